@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/bits"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -17,7 +18,8 @@ import (
 )
 
 const (
-	busyLists = 4
+	busyLists  = 4
+	leasedKeys = 1_000_000
 	// apartTime is the pause between two kinds of work, so that the first does not count for the
 	// second.
 	apartTime = 2 * time.Second
@@ -38,6 +40,8 @@ func busyStore(ctx context.Context, c *cluster) (figures []figure, err error) {
 	kv, maintenance := pb.NewKVClient(conn), pb.NewMaintenanceClient(conn)
 	all := &pb.RangeRequest{Key: []byte("bench/"), RangeEnd: []byte("bench0")}
 	var rev int64
+	const lease = 1
+	put := []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("other")}}}}
 	for _, work := range []struct {
 		beside string
 		do     func() error
@@ -47,6 +51,18 @@ func busyStore(ctx context.Context, c *cluster) (figures []figure, err error) {
 		{"a hash", func() error { _, err := maintenance.HashKV(ctx, &pb.HashKVRequest{}); return err }},
 		{"a snapshot", func() error { _, err := c.members[0].snapshot(ctx, io.Discard); return err }},
 		{"a defragmentation", func() error { _, err := maintenance.Defragment(ctx, &pb.DefragmentRequest{}); return err }},
+		{"a write that compares all", func() error {
+			exist := &pb.Compare{Key: all.Key, RangeEnd: all.RangeEnd, Target: pb.Compare_VERSION, Result: pb.Compare_GREATER}
+			_, err := kv.Txn(ctx, &pb.TxnRequest{Compare: []*pb.Compare{exist}, Success: put})
+			return err
+		}},
+		{"a write that lists all", func() error {
+			list := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: all}}
+			return c.withoutAnswer(func(kv pb.KVClient, o ...grpc.CallOption) error {
+				_, err := kv.Txn(ctx, &pb.TxnRequest{Success: append(put, list)}, o...)
+				return err
+			})
+		}},
 		{"the delete of all", func() error {
 			r, err := kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: all.Key, RangeEnd: all.RangeEnd})
 			rev = r.GetHeader().GetRevision()
@@ -54,6 +70,11 @@ func busyStore(ctx context.Context, c *cluster) (figures []figure, err error) {
 		}},
 		{"the compaction of all", func() error {
 			_, err := kv.Compact(ctx, &pb.CompactionRequest{Revision: rev, Physical: true})
+			return err
+		}},
+		{"new keys with one lease", func() error { return putLeased(ctx, conn, lease) }},
+		{"the end of their lease", func() error {
+			_, err := pb.NewLeaseClient(conn).LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: lease})
 			return err
 		}},
 	} {
@@ -70,6 +91,21 @@ func busyStore(ctx context.Context, c *cluster) (figures []figure, err error) {
 	return figures, nil
 }
 
+// putLeased grants a lease, and puts leasedKeys keys with it.
+func putLeased(ctx context.Context, conn *grpc.ClientConn, lease int64) error {
+	_, err := pb.NewLeaseClient(conn).LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: lease, TTL: 3600})
+	for n := uint32(0); n < leasedKeys && err == nil; {
+		txn := &pb.TxnRequest{}
+		for range 100 {
+			n++
+			key := fmt.Appendf(nil, "leased/%08x", bits.Reverse32(n)) // not in order
+			txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key, Lease: lease}}})
+		}
+		_, err = pb.NewKVClient(conn).Txn(ctx, txn)
+	}
+	return err
+}
+
 // longest returns the longest put as a figure.
 func longest(beside string, took waits) figure {
 	return figure{"longest put beside " + beside, float64(took[len(took)-1].Microseconds()) / 1000, "ms"}
@@ -82,23 +118,29 @@ type unread struct{ encoding.CodecV2 }
 // Unmarshal implements encoding.CodecV2.
 func (unread) Unmarshal(mem.BufferSlice, any) error { return nil }
 
+// withoutAnswer makes calls on a connection of their own, and throws their answers away.
+func (c *cluster) withoutAnswer(calls func(pb.KVClient, ...grpc.CallOption) error) error {
+	conn, err := c.members[0].dial()
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	return calls(pb.NewKVClient(conn), grpc.MaxCallRecvMsgSize(1<<30), grpc.ForceCodecV2(unread{encoding.GetCodecV2(proto.Name)}))
+}
+
 // listWithoutEnd makes clients list the same keys again and again. Each has its own connection.
 func (c *cluster) listWithoutEnd(ctx context.Context, all *pb.RangeRequest) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTime)
 	defer cancel()
-	codec := grpc.ForceCodecV2(unread{encoding.GetCodecV2(proto.Name)})
 	failed := make(chan error, busyLists)
 	for range busyLists {
 		go func() {
-			conn, err := c.members[0].dial()
-			if err != nil {
-				failed <- err
-				return
-			}
-			defer conn.Close()
-			for err == nil {
-				_, err = pb.NewKVClient(conn).Range(ctx, all, grpc.MaxCallRecvMsgSize(1<<30), codec)
-			}
+			err := c.withoutAnswer(func(kv pb.KVClient, o ...grpc.CallOption) (err error) {
+				for err == nil {
+					_, err = kv.Range(ctx, all, o...)
+				}
+				return err
+			})
 			if ctx.Err() != nil {
 				err = nil // the time is over
 			}

@@ -2,6 +2,7 @@ package auth
 
 import (
 	"bytes"
+	"iter"
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -63,6 +64,17 @@ func (s *State) CheckRead(by Identity, key, end []byte) error {
 // CheckWrite checks whether a caller may write a whole range.
 func (s *State) CheckWrite(by Identity, key, end []byte) error {
 	return s.permit(by, key, end, authpb.Permission_WRITE)
+}
+
+// Unwritable returns the ranges in which CheckWrite refuses every key, in order. A nil to is unbounded.
+func (s *State) Unwritable(by Identity) iter.Seq2[[]byte, []byte] {
+	if s.CheckWrite(by, nil, []byte{0}) == nil {
+		return spans{{open: true}}.gaps
+	}
+	if _, known := s.users[by.User]; !known || by.Revision == 0 || by.Revision < s.revision {
+		return spans(nil).gaps
+	}
+	return s.allowed[by.User].of(authpb.Permission_WRITE).gaps
 }
 
 // CheckAdmin checks whether a caller has the root role.

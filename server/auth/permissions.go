@@ -77,6 +77,18 @@ func (list spans) cover(s span) bool {
 	return !list[i].endsBefore(s)
 }
 
+// gaps calls yield for the ranges that the spans do not cover. A nil to is unbounded.
+func (list spans) gaps(yield func(from, to []byte) bool) {
+	from := ""
+	for _, s := range list {
+		if from < s.from && !yield([]byte(from), []byte(s.from)) || s.open {
+			return
+		}
+		from = s.to
+	}
+	yield([]byte(from), nil)
+}
+
 // permissions are the ranges that a user may read and write.
 type permissions struct {
 	read, write spans

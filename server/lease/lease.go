@@ -52,7 +52,7 @@ type entry struct {
 	// order is the number of the grant since the start.
 	order uint64
 	// keys is nil until a key is attached.
-	keys map[string]struct{}
+	keys Keys
 
 	// deadline is when the lease expires.
 	deadline time.Time
@@ -228,15 +228,15 @@ func (r *Registry) Grant(b *engine.Batch, id ID, ttlSeconds int64) error {
 	return nil
 }
 
-// Revoke removes a lease and stages the removal. It returns the attached keys in order, and
-// the caller has to delete them.
-func (r *Registry) Revoke(b *engine.Batch, id ID) (keys [][]byte, err error) {
+// Revoke removes a lease and stages the removal. It returns the attached keys, and the caller
+// has to delete them.
+func (r *Registry) Revoke(b *engine.Batch, id ID) (Keys, error) {
 	e := r.remove(id)
 	if e == nil {
 		return nil, ErrNotFound
 	}
 	b.Delete(engine.Meta, rowKey(r.prefix, id))
-	return sorted(e.allKeys()), nil // nobody else has the lease now
+	return e.keys, nil // nobody else has the lease now
 }
 
 // remove returns nil if there is no such lease.
@@ -269,7 +269,7 @@ func (r *Registry) Attach(id ID, key []byte) error {
 		return ErrNotFound
 	}
 	if e.keys == nil {
-		e.keys = make(map[string]struct{}, 1)
+		e.keys = make(Keys, 1)
 	}
 	e.keys[string(key)] = struct{}{}
 	return nil
@@ -367,12 +367,16 @@ func (r *Registry) Len() int {
 	return len(r.leases)
 }
 
-func (e *entry) allKeys() [][]byte {
-	keys := make([][]byte, 0, len(e.keys))
-	for k := range e.keys {
-		keys = append(keys, []byte(k))
+// Keys are the keys of a lease.
+type Keys map[string]struct{}
+
+// Sorted returns the keys in order.
+func (k Keys) Sorted() [][]byte {
+	keys := make([][]byte, 0, len(k))
+	for key := range k {
+		keys = append(keys, []byte(key))
 	}
-	return keys
+	return sorted(keys)
 }
 
 func sorted(keys [][]byte) [][]byte {

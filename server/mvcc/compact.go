@@ -105,9 +105,9 @@ func (s *Store) beginSweep(beside func(*Reading)) {
 	s.mu.Lock()
 	w := &sweep{target: s.compacted.Load(), wait: &s.pinned[s.epoch]}
 	s.epoch = 1 - s.epoch
+	s.sweptTo.Store(w.target)
 	s.mu.Unlock()
 	s.sweep = w
-	s.sweptTo.Store(w.target)
 	if s.finished.Load() >= s.resumed || s.countsRows() {
 		w.hash = &hasher{store: s, compacted: s.finished.Load()}
 		w.hash.begin(w.target)

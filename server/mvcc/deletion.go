@@ -23,9 +23,11 @@ import (
 //
 //	key    prefix 4 | "mvcc/deleting/" | main 8 | first sub 4                      big endian
 //	value  version 1 | keys 4 | length of from 4 | from | to, empty if unbounded
+//
+// The note for the keys of a lease has version 2, and the lease (8 bytes) before from.
 const (
-	deletionVersion = 1
-	deletionHeadLen = 1 + 4 + 4
+	rangeDeletion, leaseDeletion = 1, 2
+	deletionHeadLen              = 1 + 4 + 4
 )
 
 var deletionName = []byte("mvcc/deleting/")
@@ -33,7 +35,7 @@ var deletionName = []byte("mvcc/deleting/")
 // ErrDeleting says that the rows of a large delete are not all written yet. Try again soon.
 var ErrDeleting = errors.New("mvcc: a large delete is not finished")
 
-// Deletion is a delete of a range whose rows are written later. It has no events; History has them
+// Deletion is a delete of a range, or of the keys of a lease, whose rows are written later. It has no events; History has them
 // once the rows are there.
 type Deletion = keyindex.Deletion
 
@@ -55,11 +57,11 @@ func (w *Writer) isTooMany(keys int) bool {
 	return w.maxDeleted > 0 && keys > w.maxDeleted/smallDeleteShare && w.deleted+keys > w.maxDeleted
 }
 
-// beginDeletion deletes the keys of a range without writing their rows.
-func (w *Writer) beginDeletion(from, to []byte, keys int) {
-	d := Deletion{From: bytes.Clone(from), To: bytes.Clone(to), First: w.takeRevisions(keys, true), Keys: keys}
+// beginDeletion deletes keys without writing their rows. ids are all keys that d names, in order.
+func (w *Writer) beginDeletion(d Deletion, ids []keyindex.ID) {
+	d.First, d.Keys = w.takeRevisions(len(ids), true), len(ids)
 	w.s.mu.Lock()
-	w.s.index.BeginDeletion(d)
+	w.s.index.BeginDeletion(d, ids)
 	w.s.deleting.Add(1)
 	w.s.mu.Unlock()
 	w.b.Put(engine.Meta, deletionKey(w.s.prefix, d.First), appendDeletion(nil, d))
@@ -188,19 +190,32 @@ func deletionKey(prefix engine.Prefix, first keyindex.Revision) []byte {
 }
 
 func appendDeletion(dst []byte, d Deletion) []byte {
-	dst = binary.BigEndian.AppendUint32(append(dst, deletionVersion), uint32(d.Keys))
+	version := byte(rangeDeletion)
+	if d.Lease != 0 {
+		version = leaseDeletion
+	}
+	dst = binary.BigEndian.AppendUint32(append(dst, version), uint32(d.Keys))
 	dst = binary.BigEndian.AppendUint32(dst, uint32(len(d.From)))
+	if version == leaseDeletion {
+		dst = binary.BigEndian.AppendUint64(dst, uint64(d.Lease))
+	}
 	return append(append(dst, d.From...), d.To...)
 }
 
 // decodeDeletion decodes a note. at is its key without the prefix and the name.
 func decodeDeletion(at, value []byte) (d Deletion, err error) {
-	damaged := fmt.Errorf("note %x is not of format %d: %w", at, deletionVersion, engine.ErrCorrupt)
-	if len(at) != 8+4 || len(value) < deletionHeadLen || value[0] != deletionVersion {
+	damaged := fmt.Errorf("note %x is not of format %d or %d: %w", at, rangeDeletion, leaseDeletion, engine.ErrCorrupt)
+	if len(at) != 8+4 || len(value) < deletionHeadLen || value[0] != rangeDeletion && value[0] != leaseDeletion {
 		return d, damaged
 	}
 	d.First = keyindex.Revision{Main: int64(binary.BigEndian.Uint64(at)), Sub: binary.BigEndian.Uint32(at[8:]), Tombstone: true}
 	keys, fromLen, rest := binary.BigEndian.Uint32(value[1:]), binary.BigEndian.Uint32(value[5:]), value[deletionHeadLen:]
+	if value[0] == leaseDeletion {
+		if len(rest) < 8 || binary.BigEndian.Uint64(rest) == 0 {
+			return Deletion{}, damaged
+		}
+		d.Lease, rest = int64(binary.BigEndian.Uint64(rest)), rest[8:]
+	}
 	if d.First.Main <= firstRevision || keys == 0 || uint64(d.First.Sub)+uint64(keys) > keyindex.MaxSub || uint64(fromLen) > uint64(len(rest)) {
 		return Deletion{}, damaged
 	}

@@ -49,11 +49,31 @@ func (s *twin) play(t *testing.T, seed uint64, keys, maxDeleted int) (answers st
 		o := RangeOptions{Rev: max(s.Rev()-r.Int64N(12), 0) * r.Int64N(2), Limit: 1 + r.Int64N(9), CountOnly: r.IntN(4) == 0, KeysOnly: r.IntN(4) == 0}
 		answers += showRange(from(key(), end(), o))
 	}
+	var later []func()
+	// readStaged reads now, and expects the same pairs from the moment after the batch.
+	readStaged := func(w *Writer) {
+		read(func(key, end []byte, o RangeOptions) (RangeResult, error) {
+			want, err := w.Range(key, end, o)
+			if at := w.Now(); err == nil {
+				later = append(later, func() {
+					got, err := at.Range(key, end, o)
+					if got.Rev = want.Rev; showRange(got, err) != showRange(want, nil) {
+						t.Errorf("%q to %q with %+v is later\n%s\nwant\n%s", key, end, o, showRange(got, err), showRange(want, nil))
+					}
+				})
+			}
+			return want, err
+		})
+	}
 	batch(t, s.Store, func(w *Writer) {
 		w.LimitDeletes(maxDeleted)
 		for range 1 + r.IntN(4) {
 			w.Begin()
-			for range 1 + r.IntN(3) {
+			changes := 1 + r.IntN(3)
+			if readStaged(w); r.IntN(5) == 0 {
+				changes, answers = 0, answers+fmt.Sprintln("revoked", s.revoke(w, 1+r.Int64N(2)))
+			}
+			for range changes {
 				if r.IntN(4) == 0 {
 					answers += fmt.Sprintln("deleted", w.DeleteRange(key(), end()))
 				} else {
@@ -61,10 +81,15 @@ func (s *twin) play(t *testing.T, seed uint64, keys, maxDeleted int) (answers st
 						answers += s.put(w, key(), r.Int64N(3))
 					}
 				}
-				var kv mvccpb.KeyValue
-				w.Versions(key(), &kv)
-				answers += fmt.Sprintln(showKV(&kv), s.LeaseOf(key()))
-				read(w.Range)
+				left := 5
+				w.EachKey(key(), end(), func(kv *mvccpb.KeyValue) bool {
+					answers += fmt.Sprintln(showKV(kv), kv.Lease)
+					left--
+					return left > 0
+				})
+				leased, _ := w.FindLeased(key(), nil, 1)
+				answers += fmt.Sprintln(string(leased), s.LeaseOf(key()))
+				readStaged(w)
 				read(s.Range)
 			}
 			rev, _, _ := w.End()
@@ -78,6 +103,9 @@ func (s *twin) play(t *testing.T, seed uint64, keys, maxDeleted int) (answers st
 	for range 3 {
 		read(s.Range)
 	}
+	for _, check := range later {
+		check()
+	}
 	return answers, deletions
 }
 
@@ -88,6 +116,18 @@ func (s *twin) put(w *Writer, key []byte, lease int64) string {
 		s.leases[string(key)] = lease
 	}
 	return answer
+}
+
+// revoke deletes the keys of a lease, and returns their number.
+func (s *twin) revoke(w *Writer, lease int64) (deleted int) {
+	keys := slices.DeleteFunc(slices.Sorted(maps.Keys(s.leases)), func(key string) bool { return s.leases[key] != lease })
+	if n := w.DeleteLeased(lease, len(keys)); n > 0 {
+		return n
+	}
+	for _, key := range keys {
+		deleted += int(w.DeleteRange([]byte(key), nil))
+	}
+	return deleted
 }
 
 func finishDeletes(t *testing.T, s *Store) {
@@ -248,6 +288,46 @@ func TestNoteOfADelete(t *testing.T) {
 	}
 }
 
+// The bytes of this note are those of level 9.
+func TestNoteOfALease(t *testing.T) {
+	s := openStore(t, openEngine(t, t.TempDir()))
+	command(t, s, func(w *Writer) {
+		for key, lease := range map[string]int64{"a": 0, "b": 7, "c": 8, "d": 7} {
+			w.Put([]byte(key), nil, lease)
+		}
+	})
+	command(t, s, func(w *Writer) {
+		w.LimitDeletes(1)
+		if n := w.DeleteLeased(7, 2); n != 2 || w.b.Len() != 1 {
+			t.Errorf("%d keys are deleted with %d rows, want 2 with 1", n, w.b.Len())
+		}
+	})
+	const key, value = "\x00\x00\x00\x01mvcc/deleting/\x00\x00\x00\x00\x00\x00\x00\x03\x00\x00\x00\x00",
+		"\x02\x00\x00\x00\x02\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x07bd\x00"
+	if got := rowsIn(t, s.engine, engine.Meta, s.prefix.Key()); !slices.Equal(got, []string{key + "=" + value}) {
+		t.Fatalf("the rows are %q", got)
+	}
+}
+
+// A moment can be read after a later compaction, until its rows are being removed.
+func TestMomentBeforeACompaction(t *testing.T) {
+	s := openStore(t, openEngine(t, t.TempDir()))
+	put(t, s, "k", "old")
+	var at Moment
+	command(t, s, func(w *Writer) {
+		at = w.Now()
+		w.Put([]byte("k"), []byte("new"), 0)
+	})
+	batch(t, s, func(w *Writer) { _ = w.Compact(w.Rev()) })
+	if r, err := at.Range([]byte("k"), nil, RangeOptions{}); err != nil || string(r.KVs[0].Value) != "old" {
+		t.Errorf("after the compaction: %v, %v", r, err)
+	}
+	sweepAll(t, s, 10)
+	if _, err := at.Range([]byte("k"), nil, RangeOptions{}); !errors.Is(err, ErrCompacted) {
+		t.Errorf("after the sweep: %v, want %v", err, ErrCompacted)
+	}
+}
+
 // The batch of a large delete has the same size whatever the number of keys.
 func TestLargeDeleteStagesOneRow(t *testing.T) {
 	const keys = 20_000
@@ -287,6 +367,8 @@ func TestStepsKeepUpWithDeletes(t *testing.T) {
 
 func FuzzDeletionNote(f *testing.F) {
 	d := Deletion{From: []byte("a"), To: []byte("b"), First: keyindex.Revision{Main: 9, Sub: 2}, Keys: 5000}
+	f.Add(deletionKey(0, d.First)[prefixLen+len(deletionName):], appendDeletion(nil, d))
+	d.Lease = -3
 	f.Add(deletionKey(0, d.First)[prefixLen+len(deletionName):], appendDeletion(nil, d))
 	f.Fuzz(func(t *testing.T, at, value []byte) {
 		d, err := decodeDeletion(at, value)

@@ -36,6 +36,8 @@ var (
 	ErrCompacted = errors.New("mvcc: required revision has been compacted")
 	// ErrFutureRev says that the revision has not been reached.
 	ErrFutureRev = errors.New("mvcc: required revision is a future revision")
+	// ErrWouldWait says that a read may take long, see RangeOptions.NowBytes.
+	ErrWouldWait = errors.New("mvcc: the read may take long")
 )
 
 // firstRevision is the revision of a store that was never written.
@@ -63,6 +65,11 @@ type RangeOptions struct {
 	// a repeated field with this tag: for each pair the tag, the length as a varint and
 	// the pair. KeysOnly is ignored then.
 	EncodeTag byte
+	// EncodeTo is empty memory for the encoded pair of a single key. It may be nil.
+	EncodeTo []byte
+	// NowBytes, if it is above 0, is for callers that must not wait. The read fails with ErrWouldWait, unless
+	// it is for the whole pair of one key, and that pair is in memory and has at most so many bytes.
+	NowBytes int
 	// Grow, if it is set, is called repeatedly during the read with the number of bytes
 	// that were added to the result. Its error ends the read. No lock is held meanwhile.
 	Grow func(sizeBytes int) error

@@ -150,9 +150,12 @@ func (f *fetch) encode(res *RangeResult, tag byte) {
 			res.More = append(res.More, NewPiece(max(size, pieceBytes)))
 			last = &res.More[len(res.More)-1]
 		}
-		*last = binary.AppendUvarint(append(*last, tag), uint64(len(row)))
-		*last = append(*last, row...)
+		*last = appendEncoded(*last, tag, row)
 	}
+}
+
+func appendEncoded(to []byte, tag byte, row []byte) []byte {
+	return append(binary.AppendUvarint(append(to, tag), uint64(len(row))), row...)
 }
 
 // encodedBytes is the largest size of an encoded row.
@@ -324,71 +327,45 @@ func (s *Store) getRows(keys, rows [][]byte, mem *engine.Scratch) (n int, err er
 	return s.engine.GetMany(engine.Revisions, keys, rows, mem)
 }
 
-// fetchOne reads the row of a single pair.
-func (s *Store) fetchOne(at keyindex.Revision, kv *mvccpb.KeyValue) error {
-	m := pendingPair{kv: kv, at: at}
+// withRow calls use with the row of a revision, which it must not keep unless it may. nowBytes is
+// RangeOptions.NowBytes.
+func (s *Store) withRow(at keyindex.Revision, nowBytes int, use func(row []byte, mayKeep bool) error) error {
+	tooLong := func(row []byte) bool { return nowBytes > 0 && len(row) > nowBytes }
 	if s.cache != nil {
-		if row := s.cache.get(idOf(at)); row != nil {
-			return m.take(bytes.Clone(row))
+		if row := s.cache.get(idOf(at)); row != nil && !tooLong(row) {
+			return use(row, false)
+		}
+		if nowBytes > 0 {
+			return ErrWouldWait
 		}
 	}
 	f := fetches.Get().(*fetch)
 	defer fetches.Put(f)
 	f.keyMem = appendRowKey(f.keyMem[:0], s.prefix, at)
 	row, _, err := s.engine.Get(engine.Revisions, f.keyMem)
-	if err != nil {
+	switch {
+	case err != nil:
 		return fmt.Errorf("read rows: %w", err)
+	case row == nil:
+		return missingRow(at)
+	case tooLong(row):
+		return ErrWouldWait
 	}
-	if err := m.take(row); err != nil || s.cache == nil {
+	if err := use(row, true); err != nil || s.cache == nil {
 		return err
 	}
 	s.cache.add([]cachedRow{{idOf(at), row}})
 	return nil
 }
 
-// Newest finds the newest pair of a key. found tells whether the key exists at the
-// revision rev.
-func (s *Store) Newest(key []byte) (at keyindex.Revision, rev int64, found bool) {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	rev = s.published.Load()
-	if id := s.index.Find(key); id != 0 {
-		at, found = s.index.Visible(id, rev)
-	}
-	return at, rev, found
-}
-
-// AppendNow appends a pair that Newest found, as RangeOptions.EncodeTag says. It returns
-// false if it would have to wait for a disk, if the pair has more than limit bytes, or if it
-// is not there any more.
-func (s *Store) AppendNow(b []byte, at keyindex.Revision, tag byte, limit int) ([]byte, bool) {
-	if s.cache != nil {
-		s.cache.mu.RLock()
-		defer s.cache.mu.RUnlock()
-		return appendPair(b, s.cache.find(idOf(at)), tag, limit)
-	}
-	f := fetches.Get().(*fetch)
-	defer fetches.Put(f)
-	f.keyMem = appendRowKey(f.keyMem[:0], s.prefix, at)
-	row, _, err := s.engine.Get(engine.Revisions, f.keyMem)
-	if err != nil {
-		return b, false
-	}
-	return appendPair(b, row, tag, limit)
-}
-
-func appendPair(b, row []byte, tag byte, limit int) ([]byte, bool) {
-	if row == nil || len(row) > limit {
-		return b, false
-	}
-	b = binary.AppendUvarint(append(b, tag), uint64(len(row)))
-	return append(b, row...), true
+func missingRow(at keyindex.Revision) error {
+	return fmt.Errorf("mvcc: row of revision %d.%d is missing: %w", at.Main, at.Sub, engine.ErrCorrupt)
 }
 
 // take gives the pair its row.
 func (m *pendingPair) take(row []byte) error {
 	if row == nil {
-		return fmt.Errorf("mvcc: row of revision %d.%d is missing: %w", m.at.Main, m.at.Sub, engine.ErrCorrupt)
+		return missingRow(m.at)
 	}
 	m.row = row
 	if m.kv == nil {

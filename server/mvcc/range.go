@@ -1,6 +1,9 @@
 package mvcc
 
 import (
+	"bytes"
+	"slices"
+
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"metastore.io/metastore/server/mvcc/keyindex"
@@ -43,6 +46,16 @@ type view struct {
 	current, compacted int64
 	// staged holds the rows that the engine does not have yet; nil for readers.
 	staged *Writer
+	// before is set for a read inside of a command, see Moment. The read sees the changes before it.
+	before Revision
+}
+
+// visible returns the revision of a key that a read at rev finds. The caller holds mu.
+func (v *view) visible(id keyindex.ID, rev int64) (Revision, bool) {
+	if v.before.Main != 0 {
+		return v.store.index.VisibleBefore(id, v.before)
+	}
+	return v.store.index.Visible(id, rev)
 }
 
 // resolve returns the revision to read at when rev was asked for.
@@ -68,8 +81,12 @@ func upperBound(end []byte) []byte {
 
 // read is called with mu read-locked and releases it.
 func (v *view) read(key, end []byte, rev int64, o RangeOptions) (RangeResult, error) {
-	if len(end) == 0 && v.staged == nil && !o.CountOnly && !o.KeysOnly && o.EncodeTag == 0 {
-		return v.readOne(key, rev, o.Grow)
+	if len(end) == 0 && v.staged == nil && !o.CountOnly && !o.KeysOnly {
+		return v.readOne(key, rev, o)
+	}
+	if o.NowBytes > 0 {
+		v.store.mu.RUnlock()
+		return RangeResult{}, ErrWouldWait
 	}
 	res := RangeResult{Rev: v.current}
 	f := fetches.Get().(*fetch)
@@ -82,7 +99,7 @@ func (v *view) read(key, end []byte, rev int64, o RangeOptions) (RangeResult, er
 		return res, v.load(f, &res, o)
 	}
 	to := upperBound(end)
-	known := rev == v.current
+	known := rev == v.current && v.before.Main == 0
 	if known {
 		res.Count = v.count(key, to)
 		if o.CountOnly {
@@ -102,28 +119,37 @@ type single struct {
 
 // readOne reads one key that is not staged. It is called with mu read-locked and
 // releases it.
-func (v *view) readOne(key []byte, rev int64, grow func(int) error) (RangeResult, error) {
+func (v *view) readOne(key []byte, rev int64, o RangeOptions) (RangeResult, error) {
 	s, res := v.store, RangeResult{Rev: v.current}
 	var at keyindex.Revision
 	id, ok := s.index.Find(key), false
 	if id != 0 {
-		at, ok = s.index.Visible(id, rev)
+		at, ok = v.visible(id, rev)
 	}
 	s.mu.RUnlock()
 	if !ok {
 		return res, nil
 	}
-	answer := new(single)
-	answer.kvs[0] = &answer.kv
-	if err := s.fetchOne(at, &answer.kv); err != nil {
-		return res, err
-	}
-	if grow != nil {
-		if err := grow(pairBytes(&answer.kv)); err != nil {
-			return res, err
+	sizeBytes := pairOverheadBytes
+	err := s.withRow(at, o.NowBytes, func(row []byte, mayKeep bool) error {
+		if sizeBytes += len(row); o.EncodeTag != 0 {
+			res.Encoded = appendEncoded(slices.Grow(o.EncodeTo, encodedBytes(row)), o.EncodeTag, row)
+			return nil
 		}
+		if !mayKeep {
+			row = bytes.Clone(row)
+		}
+		answer := new(single)
+		answer.kvs[0], res.KVs = &answer.kv, answer.kvs[:]
+		return (&pendingPair{kv: &answer.kv, at: at}).take(row)
+	})
+	if err == nil && o.Grow != nil {
+		err = o.Grow(sizeBytes)
 	}
-	res.KVs, res.Count = answer.kvs[:], 1
+	if err != nil {
+		return RangeResult{Rev: v.current}, err
+	}
+	res.Count = 1
 	return res, nil
 }
 
@@ -159,7 +185,7 @@ func (v *view) readRange(f *fetch, res *RangeResult, from, to []byte, rev int64,
 				if known || o.Uncounted && pairs {
 					return false
 				}
-				if _, ok := v.store.index.Visible(id, rev); ok {
+				if _, ok := v.visible(id, rev); ok {
 					total++
 				}
 				return true
@@ -219,7 +245,7 @@ func (w *walker) chunk(x *keyindex.Index, fn func(id keyindex.ID, live bool) boo
 // caller holds mu.
 func (v *view) collect(f *fetch, id keyindex.ID, rev int64, o RangeOptions) bool {
 	x := v.store.index
-	at, ok := x.Visible(id, rev)
+	at, ok := v.visible(id, rev)
 	if !ok || o.CountOnly {
 		return ok
 	}

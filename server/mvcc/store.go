@@ -34,7 +34,7 @@ type Store struct {
 	// goroutine that applies.
 	finished atomic.Int64
 
-	// sweptTo is SweptTo. Written by the goroutine that applies.
+	// sweptTo is SweptTo. The goroutine that applies changes it under mu.
 	sweptTo atomic.Int64
 
 	// deleting counts the large deletes that lack rows. The goroutine that applies changes it under mu.
@@ -56,8 +56,8 @@ type Store struct {
 	hashes []compactionHash
 
 	// pinned counts the readers that are under way, by the epoch in which they began. A
-	// reader checks its revision against compacted and pins itself without releasing mu
-	// in between. A sweep begins a new epoch and waits until the old one has no readers.
+	// reader checks its revision against compacted or sweptTo, and pins itself without releasing
+	// mu in between. A sweep begins a new epoch and waits until the old one has no readers.
 	// So all readers beside a sweep read at or above the compact revision, and the sweep
 	// removes nothing that is visible there.
 	// Invariant: outside of a sweep's wait, pinned[1-epoch] is 0.

@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"bytes"
 	"errors"
 	"slices"
 	"sort"
@@ -61,6 +62,8 @@ type Memory struct {
 	events []*mvccpb.Event
 	// changes is memory for deleteKeys.
 	changes []keyindex.Change
+	// pair is memory for EachKey.
+	pair mvccpb.KeyValue
 	// rows are spare slices for later batches.
 	rows [][]stagedRow
 	// key is memory for the key that is being written, with or without its engine prefix.
@@ -185,7 +188,7 @@ func (w *Writer) DeleteRange(key, end []byte) int64 {
 	to := upperBound(end)
 	keys := int(x.Count(key, to))
 	if w.isTooMany(keys) {
-		w.beginDeletion(key, to, keys)
+		w.beginDeletion(Deletion{From: bytes.Clone(key), To: bytes.Clone(to)}, x.AppendLive(make([]keyindex.ID, 0, keys), key, to))
 		return int64(keys)
 	}
 	w.deleted += keys
@@ -234,15 +237,21 @@ func (w *Writer) Range(key, end []byte, o RangeOptions) (RangeResult, error) {
 	return v.read(key, end, rev, o)
 }
 
-// Versions sets the revisions and the version of a key's pair, which stay 0 if there is none.
-func (w *Writer) Versions(key []byte, kv *mvccpb.KeyValue) {
-	x := w.s.index
-	w.s.mu.RLock()
-	defer w.s.mu.RUnlock()
-	if id := x.Find(key); id != 0 && x.Live(id) {
-		kv.ModRevision = x.Newest(id).Main
+// EachKey calls fn for the keys of a range in order, until it returns false. fn gets the pair without its
+// key and value, and must not keep it. It returns whether the range has any key. Only the index is read.
+func (w *Writer) EachKey(key, end []byte, fn func(*mvccpb.KeyValue) bool) (found bool) {
+	x, kv := w.s.index, &w.mem.pair
+	visit := func(id keyindex.ID) bool {
+		kv.ModRevision, kv.Lease, found = x.Newest(id).Main, x.Lease(id), true
 		kv.CreateRevision, kv.Version = x.Generation(id)
+		return fn(kv)
 	}
+	if len(end) > 0 {
+		x.EachLive(key, upperBound(end), visit)
+	} else if id := x.Find(key); id != 0 && x.Live(id) {
+		visit(id)
+	}
+	return found
 }
 
 // row returns the staged pair of a revision.

@@ -1,8 +1,12 @@
 package node
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
 	"net/url"
+	"slices"
+	"strings"
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -112,4 +116,59 @@ func TestLargeDeleteInSteps(t *testing.T) {
 	if got := fmt.Sprint(seen); got != "[DELETE 2 PUT 3]" {
 		t.Errorf("the watcher gets %s", got)
 	}
+}
+
+// The answer of a write has all its pairs, although the member reads most of them after it has applied the
+// write. The keys of a large lease end in one revision.
+func TestLargeAnswersAndLeases(t *testing.T) {
+	t.Parallel()
+	const txns, ops = 50, 100
+	eachEngine(t, func(t *testing.T, engine string) {
+		config := loneConfig(engine, t.TempDir())
+		config.ListenClientURLs = []url.URL{freeURL()}
+		n := startReady(t, config)[0]
+		c, ctx := clientFor(t, n, "127.0.0.1"), t.Context()
+		_, err := n.host.FinishUpgrade(ctx)
+		lease, grantErr := c.Grant(ctx, 3600)
+		if err := errors.Join(err, grantErr); err != nil {
+			t.Fatal(err)
+		}
+		value := strings.Repeat("v", 1000)
+		for i := range txns {
+			var puts []clientv3.Op
+			for j := range ops / 2 {
+				for _, prefix := range []string{"a", "b"} {
+					puts = append(puts, clientv3.OpPut(fmt.Sprintf("%s/%d/%d", prefix, i, j), value, clientv3.WithLease(lease.ID)))
+				}
+			}
+			if _, err := c.Txn(ctx).Then(puts...).Commit(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		all := clientv3.OpGet("", clientv3.WithPrefix())
+		r, err := c.Txn(ctx).Then(all, clientv3.OpDelete("a/0/", clientv3.WithPrefix(), clientv3.WithPrevKV()), all, clientv3.OpPut("c", ""), all).Commit()
+		if err != nil {
+			t.Fatal(err)
+		}
+		const left = txns*ops - ops/2
+		for i, want := range []int{txns * ops, ops / 2, left, 0, left + 1} {
+			if got := len(r.Responses[i].GetResponseRange().GetKvs()) + len(r.Responses[i].GetResponseDeleteRange().GetPrevKvs()); got != want {
+				t.Errorf("operation %d returns %d pairs, want %d", i, got, want)
+			}
+		}
+
+		events := c.Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
+		<-events
+		if _, err := c.Revoke(ctx, lease.ID); err != nil {
+			t.Fatal(err)
+		}
+		if r, err := c.Do(ctx, all); err != nil || r.Get().Count != 1 {
+			t.Errorf("after the end of the lease: %v", err)
+		}
+		deleted := (<-events).Events
+		inOrder := slices.IsSortedFunc(deleted, func(a, b *clientv3.Event) int { return bytes.Compare(a.Kv.Key, b.Kv.Key) })
+		if len(deleted) != left || !inOrder || deleted[left-1].Kv.ModRevision != r.Header.Revision+1 {
+			t.Errorf("the watcher gets %d events, in order: %t; want %d of one revision", len(deleted), inOrder, left)
+		}
+	})
 }

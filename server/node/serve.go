@@ -43,6 +43,7 @@ func (n *Node) rpcOptions(t listen.TLS) (rpc.Options, error) {
 		QuotaBytes:           n.c.QuotaBackendBytes,
 		RequestsBytes:        n.shares.RequestsBytes(),
 		ResponsesBytes:       n.shares.ResponsesBytes(),
+		AnswerBytes:          n.shares.AnswerBytes(),
 		MaxConcurrentStreams: n.c.MaxConcurrentStreams,
 		KeepAliveMinTime:     n.c.KeepAliveMinTime,
 		WarnRequestAfter:     n.c.WarnRequestAfter,

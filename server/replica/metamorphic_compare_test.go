@@ -132,6 +132,9 @@ func (r *metamorphic) answered(l *logged, got state.EntryResult) {
 			fmt.Fprint(h, res.Err)
 			continue
 		}
+		if res.Unread != nil {
+			r.must(res.Unread.Read(nil))
+		}
 		b, err := proto.MarshalOptions{Deterministic: true}.Marshal(res.Response)
 		r.must(err)
 		_, _ = h.Write(b) // never fails

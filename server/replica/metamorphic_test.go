@@ -261,7 +261,7 @@ func (s *side) open() {
 func (s *side) use(e engine.Engine) {
 	o := state.Options{Engine: e, Group: metamorphicGroup(s.run.seed)}
 	if s == s.run.sides[1] {
-		o.MaxDeletedKeys = 1 + s.rng.IntN(3)
+		o.MaxDeletedKeys, o.MaxAnswersBytes = 1+s.rng.IntN(3), 1+s.rng.IntN(100)
 	}
 	m, err := state.Open(o)
 	s.run.must(err)

@@ -128,8 +128,8 @@ func TestPrepareRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.open()
-	if at, _, found := r.machine.KV().Newest([]byte("c")); r.image != nil || r.flushed != 5 || r.machine.Imaged() != 4 || !found || at.Main != 5 {
-		t.Errorf("%d is flushed, image: %v of %d; c was found: %v, at %v", r.flushed, r.image, r.machine.Imaged(), found, at)
+	if c, err := r.machine.KV().Range([]byte("c"), nil, mvcc.RangeOptions{}); err != nil || r.image != nil || r.flushed != 5 || r.machine.Imaged() != 4 || len(c.KVs) != 1 || c.KVs[0].ModRevision != 5 {
+		t.Errorf("%d is flushed, image: %v of %d; c is %v, %v", r.flushed, r.image, r.machine.Imaged(), c.KVs, err)
 	}
 }
 

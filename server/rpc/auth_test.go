@@ -214,25 +214,25 @@ func TestPermissionsAreCheckedAgain(t *testing.T) {
 	a := serveAuthed(t, auth.Scheme{})
 	u := a.as(t, "u", "secret")
 	md, _ := metadata.FromOutgoingContext(u)
-	recheck, err := a.s.allowRange(metadata.NewIncomingContext(t.Context(), md), []byte("a"), nil)
-	if err != nil || recheck() != nil {
+	allowed, err := a.s.allowRange(metadata.NewIncomingContext(t.Context(), md), []byte("a"), nil)
+	if err != nil || allowed.recheck() != nil {
 		t.Fatal(err)
 	}
 	if _, err := a.auth.RoleAdd(a.as(t, "root", "top-secret"), &pb.AuthRoleAddRequest{Name: "other"}); err != nil {
 		t.Fatal(err)
 	}
-	wantErr(t, "after a change", recheck(), rpctypes.ErrGRPCAuthOldRevision)
+	wantErr(t, "after a change", allowed.recheck(), rpctypes.ErrGRPCAuthOldRevision)
 
 	if _, err := a.auth.AuthDisable(a.as(t, "root", "top-secret"), &pb.AuthDisableRequest{}); err != nil {
 		t.Fatal(err)
 	}
-	if recheck, err = a.s.allowRange(t.Context(), []byte("a"), nil); err != nil || recheck() != nil {
+	if allowed, err = a.s.allowRange(t.Context(), []byte("a"), nil); err != nil || allowed.recheck() != nil {
 		t.Fatal(err)
 	}
 	if _, err := a.auth.AuthEnable(t.Context(), &pb.AuthEnableRequest{}); err != nil {
 		t.Fatal(err)
 	}
-	wantErr(t, "after authentication was switched on", recheck(), rpctypes.ErrGRPCUserEmpty)
+	wantErr(t, "after authentication was switched on", allowed.recheck(), rpctypes.ErrGRPCUserEmpty)
 }
 
 // Clients of the gateway send their token in a header of HTTP.

@@ -93,6 +93,9 @@ func (s *Server) knowsToken(token string, index uint64) bool {
 
 func (s *Server) fromToken(ctx context.Context, token string) (auth.Identity, error) {
 	if s.o.Auth.Scheme.JWT != nil {
+		if err := mustStop(ctx); err != nil { // to verify a signature takes long
+			return auth.Identity{}, err
+		}
 		return s.o.Auth.Scheme.JWT.Identify(token, s.tokenScope(), s.now())
 	}
 	index, ok := auth.TokenIndex(token)
@@ -101,6 +104,9 @@ func (s *Server) fromToken(ctx context.Context, token string) (auth.Identity, er
 	}
 	if !s.knowsToken(token, index) {
 		// Another member issued it. Catch up first.
+		if err := mustStop(ctx); err != nil {
+			return auth.Identity{}, err
+		}
 		if err := s.b.ReadBarrier(ctx); err != nil {
 			return auth.Identity{}, err
 		}
@@ -136,27 +142,38 @@ type permission func(users *auth.State, by auth.Identity) error
 
 // allow identifies the caller and checks its permission. The permission may change while data is read.
 // So recheck has to be called before the data is sent. All errors are ready for the client.
-func (s *Server) allow(ctx context.Context, check permission) (recheck func() error, err error) {
+func (s *Server) allow(ctx context.Context, check permission) (allowance, error) {
 	by, err := s.identify(ctx)
 	if err != nil {
-		return nil, wireError(err)
+		return allowance{}, wireError(err)
 	}
 	// Load the users again. If they have changed since the caller was identified, the
 	// check fails because of the old revision.
 	users := s.b.Keyspace().Auth()
 	if err := check(users, by); err != nil {
-		return nil, wireError(err)
+		return allowance{}, wireError(err)
 	}
-	return func() error {
-		now := s.b.Keyspace().Auth()
-		if now.Enabled() && !users.Enabled() { // so the caller was not identified
-			return wireError(auth.ErrUserEmpty)
-		}
-		if err := now.CheckFresh(by); err != nil {
-			return wireError(err)
-		}
-		return nil
-	}, nil
+	return allowance{s: s, by: by, identified: users.Enabled()}, nil
+}
+
+// allowance is a permission that a caller had.
+type allowance struct {
+	s  *Server
+	by auth.Identity
+	// identified is false if users were off.
+	identified bool
+}
+
+// recheck fails if users or roles have changed since.
+func (a allowance) recheck() error {
+	now := a.s.b.Keyspace().Auth()
+	if now.Enabled() && !a.identified {
+		return wireError(auth.ErrUserEmpty)
+	}
+	if err := now.CheckFresh(a.by); err != nil {
+		return wireError(err)
+	}
+	return nil
 }
 
 // allowAdmin is like allow, for requests that only administrators may make.
@@ -166,7 +183,7 @@ func (s *Server) allowAdmin(ctx context.Context) error {
 }
 
 // allowRange is like allow, for reads of a range.
-func (s *Server) allowRange(ctx context.Context, key, end []byte) (recheck func() error, err error) {
+func (s *Server) allowRange(ctx context.Context, key, end []byte) (allowance, error) {
 	return s.allow(ctx, func(users *auth.State, by auth.Identity) error { return users.CheckRead(by, key, end) })
 }
 

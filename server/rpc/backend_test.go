@@ -117,13 +117,21 @@ func (b *member) apply(e state.Entry) (state.EntryResult, error) {
 	return out.Entries[0], nil
 }
 
-func (b *member) Propose(_ context.Context, c state.Command) (state.Result, uint64, error) {
+func (b *member) Propose(ctx context.Context, c state.Command) (state.Result, uint64, error) {
+	mayWait(ctx)
 	b.wait()
 	r, err := b.apply(state.Entry{Commands: []state.Command{c}})
 	if err != nil {
 		return state.Result{}, 0, err
 	}
 	return r.Results[0], 5, nil
+}
+
+// mayWait ends the tests if the goroutine that reads a connection is about to wait.
+func mayWait(ctx context.Context) {
+	if callOf(ctx).isInline() {
+		panic("an inline call waits")
+	}
 }
 
 func (b *member) ProposeThen(w *replica.Waiter, c state.Command, receiver replica.Receiver) error {
@@ -147,6 +155,7 @@ func (b *member) wait() {
 }
 
 func (b *member) ReadBarrier(ctx context.Context) error {
+	mayWait(ctx)
 	b.wait()
 	if err := ctx.Err(); err != nil {
 		return err

@@ -3,11 +3,7 @@ package rpc
 import (
 	"context"
 	"sync"
-	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-
-	"metastore.io/metastore/server/rpc/requests"
 	"metastore.io/metastore/server/transport"
 )
 
@@ -24,9 +20,7 @@ type barrier struct {
 
 // barredReads are reads that wait for the same ReadBarrier.
 type barredReads struct {
-	reads []barredRead
-	// requests has the encoded requests, one after the other.
-	requests []byte
+	reads []*unaryCall
 	// waiting counts the reads whose clients have not given up.
 	waiting int
 	// cancel ends the ReadBarrier when nobody waits for it any more. It is nil until the
@@ -34,43 +28,40 @@ type barredReads struct {
 	cancel context.CancelFunc
 }
 
-// barredRead is a read of a single key that waits for a ReadBarrier.
-type barredRead struct {
-	*atOnce
-	call     *transport.Deferred
-	began    time.Time
-	from, to int // its request in barredReads.requests
+// wait returns when the state has all writes that were acknowledged before the call. Its error is ready for
+// the client.
+func (b *barrier) wait(ctx context.Context) (err error) {
+	switch c := callOf(ctx); {
+	case c != nil && c.barred:
+		err = c.barrierErr
+	case !c.isInline():
+		err = b.s.b.ReadBarrier(ctx)
+	case !b.s.b.CanReadNow():
+		return c.stop(readBarrier)
+	}
+	if err != nil {
+		return wireError(err)
+	}
+	return nil
 }
 
-// barredKey is set in the context of a read that has waited for its ReadBarrier before its handler
-// began. The value is the Server that waited. The handler may have another Server, if the name of the
-// keyspace leads to another keyspace by now.
-type barredKey struct{}
-
-// add queues a read. Without a leader, on a learner, and while users are on, the handler has to serve
-// it.
-func (b *barrier) add(r barredRead, request []byte) transport.Outcome {
-	st := b.s.b.Status()
-	if st.Leader == 0 || st.Learner || b.s.b.Keyspace().Auth().Enabled() {
-		return transport.ForHandler
-	}
+// add queues an inline call.
+func (b *barrier) add(c *unaryCall) {
+	d := c.deferred
 	b.mu.Lock()
 	if b.next == nil {
 		b.next = new(barredReads)
 	}
 	all := b.next
-	r.from, r.to = len(all.requests), len(all.requests)+len(request)
-	all.requests = append(all.requests, request...)
-	all.reads = append(all.reads, r)
+	all.reads = append(all.reads, c)
 	all.waiting++
 	first := !b.running
 	b.running = true
 	b.mu.Unlock()
-	r.call.Forget(&forgottenRead{b, all, r.call})
+	d.Forget(&forgottenRead{b, all, d})
 	if first {
-		r.call.Go(b.run)
+		d.Go(b.run)
 	}
-	return transport.AnsweredLater
 }
 
 // forgottenRead is a read whose client may give up.
@@ -93,13 +84,12 @@ func (r *forgottenRead) Forgotten() {
 
 // run answers reads while there are any.
 func (b *barrier) run() {
-	var response []byte
 	for {
 		ctx, all := b.begin()
 		if all == nil {
 			return
 		}
-		response = b.answer(ctx, all, response)
+		b.answer(ctx, all)
 		all.cancel()
 	}
 }
@@ -121,34 +111,17 @@ func (b *barrier) begin() (context.Context, *barredReads) {
 	return ctx, all
 }
 
-// answer waits for the ReadBarrier, and answers the reads. It uses the memory of an earlier response,
-// and returns that memory.
-func (b *barrier) answer(ctx context.Context, all *barredReads, response []byte) []byte {
-	err := b.s.b.ReadBarrier(ctx)
-	var h pb.ResponseHeader
-	b.s.complete(&h)
-	for _, r := range all.reads {
-		request := all.requests[r.from:r.to]
-		key, _ := requests.SimpleRead(request)
-		if err != nil {
-			r.fail(request, wireError(err))
-			continue
+// answer waits for the ReadBarrier, and serves the reads.
+func (b *barrier) answer(ctx context.Context, all *barredReads) {
+	barrierErr := b.s.b.ReadBarrier(ctx)
+	mem := spares.Get().(*spare)
+	defer spares.Put(mem)
+	for _, c := range all.reads {
+		c.barred, c.barrierErr, c.memory = true, barrierErr, &mem.memory
+		if resp, err := c.serve(); c.hasStopped() {
+			c.goOn()
+		} else {
+			c.deferred.Answer(c.end(resp, err))
 		}
-		if answer, ok := r.read(&h, request, key, response[:0], r.began); ok {
-			r.call.AnswerEncoded(answer)
-			response = answer
-			continue
-		}
-		r.call.Handle(request, barredKey{}, r.s)
 	}
-	return response
-}
-
-// fail answers a read with an error.
-func (r *barredRead) fail(request []byte, err error) {
-	r.begin(request)
-	r.s.metrics.ranges.Add(1)
-	r.s.calls.Answered("Range", time.Since(r.began), err)
-	c := r.newCall(request, r.began)
-	r.call.Answer(c.end(nil, err))
 }

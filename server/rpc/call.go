@@ -5,11 +5,13 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/protobuf/proto"
 
 	"metastore.io/metastore/server/rpc/access"
 	"metastore.io/metastore/server/rpc/budget"
-	"metastore.io/metastore/server/rpc/callmetrics"
 	"metastore.io/metastore/server/rpc/codec"
 	"metastore.io/metastore/server/rpc/metastorepb"
 	"metastore.io/metastore/server/state"
@@ -23,18 +25,102 @@ type unaryCall struct {
 	// more has the pairs of a large response that follow the message.
 	more codec.Pairs
 
-	s      *Server
-	method *callmetrics.Method
-	// request is nil for a call without a handler. Then encoded is its request.
+	// s is the Server of the call's keyspace, once that is found.
+	s       *Server
+	header  *callHeader
 	request any
-	encoded []byte
+	handler grpc.UnaryHandler
 	begin   time.Time
-	// rules are the rules of the keyspace that have accepted the caller.
-	rules *access.Rules
+	// rules are the rules of the keyspace that have accepted the caller. The call has taken so many turns,
+	// which begin at turnAt.
+	rules  *access.Rules
+	turns  int
+	turnAt time.Time
+	// admitted says that only the handler is left to run.
+	admitted bool
+
+	inlineCall
 }
 
-func (s *Server) newCall(ctx context.Context, method *callmetrics.Method, begin time.Time) unaryCall {
-	return unaryCall{Context: ctx, reservation: s.reservation(ctx, s.responses), s: s, method: method, begin: begin}
+// start begins a call that s has received.
+func (c *unaryCall) start(ctx context.Context, s *Server, h *callHeader, request any, handler grpc.UnaryHandler) {
+	h.method.Started.Inc()
+	h.method.Received.Inc()
+	*c = unaryCall{Context: ctx, reservation: s.reservation(ctx, s.responses), s: s, header: h, request: request, handler: handler, begin: time.Now()}
+}
+
+// unary serves a call that has a goroutine of its own from the start.
+func (s *Server) unary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	c := new(unaryCall)
+	c.start(ctx, s, s.readHeader(ctx, info.FullMethod, "unary"), request, handler)
+	return c.end(c.serve())
+}
+
+// serve finds the keyspace of the call, makes the checks that all calls need, and runs the handler. If an
+// inline call stops, serve is called again.
+func (c *unaryCall) serve() (any, error) {
+	if !c.admitted {
+		if err := c.enterKeyspace(); err != nil {
+			return nil, err
+		}
+		if err := c.admit(); err != nil {
+			return nil, err
+		}
+		c.admitted = true
+	}
+	return c.handler(c, c.request)
+}
+
+// admit refuses calls that a learner does not serve, calls that require a leader while there is none,
+// and calls for which the caller has no permission.
+func (c *unaryCall) admit() error {
+	s := c.s
+	if !s.b.Current() {
+		switch c.request.(type) {
+		case *healthpb.HealthCheckRequest:
+		case *pb.StatusRequest:
+			s.tellStatus(c)
+			return rpctypes.ErrGRPCNoLeader
+		default:
+			if err := mustStop(c); err != nil {
+				return err
+			}
+			patience, cancel := context.WithTimeout(c, currentTimeout)
+			defer cancel()
+			if err := s.untilCurrent(patience); err != nil {
+				return err
+			}
+		}
+	}
+	st := s.b.Status()
+	if st.Learner && !servedByLearner(c.request) {
+		return rpctypes.ErrGRPCNotSupportedForLearner
+	}
+	if st.Leader == 0 && c.isInline() { // only a goroutine of the call's own watches its deadline
+		return c.stop(ownGoroutine)
+	}
+	if err := c.header.admit(st.Leader); err != nil {
+		return err
+	}
+	return s.allowCall(c, c.request)
+}
+
+func servedByLearner(req any) bool {
+	switch r := req.(type) {
+	case *pb.StatusRequest, *healthpb.HealthCheckRequest:
+		return true
+	case *pb.RangeRequest:
+		return r.Serializable
+	}
+	return false
+}
+
+// beginOf returns when the work on a request began.
+func beginOf(c *unaryCall, request any) time.Time {
+	if c != nil && c.request == request {
+		return c.begin
+	}
+	return time.Now()
 }
 
 // reservation begins the reservation of a call that s serves.
@@ -58,7 +144,10 @@ func (c *unaryCall) Value(key any) any {
 
 // callOf returns the unary call that a context belongs to; nil: there is none.
 func callOf(ctx context.Context) *unaryCall {
-	c, _ := ctx.Value(callKey{}).(*unaryCall)
+	c, ok := ctx.(*unaryCall)
+	if !ok {
+		c, _ = ctx.Value(callKey{}).(*unaryCall)
+	}
 	return c
 }
 
@@ -70,8 +159,16 @@ func reservationOf(ctx context.Context) *budget.Reservation {
 	return nil
 }
 
-// end counts and logs a call, and returns what gRPC gets. All unary calls end here, except for the
-// reads that atOnce.read answers.
+// grow reserves memory while the call's response is read. It is nil if there is no call, and for an inline
+// one, which reads only small pairs.
+func (c *unaryCall) grow() state.Grow {
+	if c == nil || c.isInline() {
+		return nil
+	}
+	return c.reservation.Grow
+}
+
+// end counts and logs a call, and returns what gRPC gets. All unary calls end here.
 func (c *unaryCall) end(resp any, err error) (any, error) {
 	if api := c.s.keyspace; api != nil {
 		err = api.outcome(err)
@@ -83,25 +180,25 @@ func (c *unaryCall) end(resp any, err error) (any, error) {
 			}
 		}
 	}
-	if took := time.Since(c.begin); c.s.ended(c.method, took, err) {
+	if took := time.Since(c.begin); c.s.ended(c.header.method, took, err) {
 		c.log(resp, took)
 	}
 	m, ok := resp.(proto.Message)
-	if err != nil || !ok || codec.IsSmall(m) || !m.ProtoReflect().IsValid() {
+	if err != nil || !ok || len(c.more) == 0 && codec.IsSmall(m) || !m.ProtoReflect().IsValid() {
 		c.reservation.Release()
 		return resp, err
 	}
 	return codec.Reserve(m, c.more, &c.reservation), nil
 }
 
-// answerBytes is the size by which an answer counts for the limit of its keyspace. Writes reserve
-// nothing while they read.
+// answerBytes is the size by which an answer counts for the limit of its keyspace. Inline calls and most
+// writes reserve nothing while they read.
 func (c *unaryCall) answerBytes(resp any) int64 {
 	m, ok := resp.(proto.Message)
-	if c.reservation.SizeBytes() > 0 || !ok || codec.IsSmall(m) {
+	if c.reservation.SizeBytes() > 0 || !ok {
 		return c.reservation.SizeBytes()
 	}
-	return int64(proto.Size(m))
+	return int64(codec.AboutBytes(m))
 }
 
 // onlyReads tells whether a request reads keys and changes nothing. Only then may the answer be

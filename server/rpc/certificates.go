@@ -32,9 +32,13 @@ func (a *keyspaceAPI) checkCaller(ctx context.Context, begun bool) error {
 		return a.rules().CheckTLS(nil)
 	}
 	err := a.rules().CheckTLS(&info.State)
-	if err != nil {
-		transport.Dismiss(ctx, begun)
+	if err == nil {
+		return nil
 	}
+	if err := mustStop(ctx); err != nil { // Dismiss needs the context of a handler
+		return err
+	}
+	transport.Dismiss(ctx, begun)
 	return err
 }
 

@@ -56,7 +56,9 @@ type localKV struct {
 }
 
 func (l localKV) Range(ctx context.Context, r *pb.RangeRequest, _ ...grpc.CallOption) (*pb.RangeResponse, error) {
-	return l.kv.rangeBy(ctx, r, (*state.Keyspace).RangeWithin)
+	return l.kv.rangeBy(ctx, r, func(c *unaryCall, k *state.Keyspace, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+		return k.RangeWithin(r, c.grow())
+	})
 }
 
 func (l localKV) Put(ctx context.Context, r *pb.PutRequest, _ ...grpc.CallOption) (*pb.PutResponse, error) {

@@ -11,9 +11,9 @@
 // the limits of keyspaces, budget bounds the memory, codec encodes messages, callmetrics counts
 // calls, and httpapi answers HTTP.
 //
-// Handlers may wait. Simple requests, which are the most frequent ones, need no handler. They are
-// checked as the client encoded them, on the goroutine that reads the connection and must not wait
-// (atonce.go). All other requests go to their handlers. The same functions count and log all calls.
+// Each method has one handler, and each unary call goes through unaryCall.serve (call.go). Small requests
+// for keys begin on the goroutine that reads their connection, and leave it only if they have to wait
+// (inline.go).
 //
 // node creates a Server, and listen mounts it. No other room calls this package.
 package rpc

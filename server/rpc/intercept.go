@@ -5,64 +5,13 @@ import (
 	"errors"
 	"sync"
 	"time"
-	"unicode/utf8"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 )
-
-// unary wraps each unary call. A chain of interceptors would cost each call allocations and
-// a deeper stack.
-func (s *Server) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-	method := s.methods.Method(info.FullMethod)
-	method.Started.Inc()
-	method.Received.Inc()
-	c := s.newCall(ctx, method, time.Now())
-	c.request = req
-	var resp any
-	name, named, err := s.router.named(ctx)
-	switch {
-	case err != nil:
-	case named:
-		resp, err = s.router.serve(&c, name)
-	default:
-		resp, err = s.serve(&c, req, next)
-	}
-	return c.end(resp, err)
-}
-
-// serve refuses calls that a learner does not serve, calls that require a leader while there is none,
-// and calls for which the caller has no permission. It hands all others to next.
-func (s *Server) serve(ctx context.Context, req any, next grpc.UnaryHandler) (any, error) {
-	if !s.b.Current() {
-		switch req.(type) {
-		case *healthpb.HealthCheckRequest:
-		case *pb.StatusRequest:
-			s.tellStatus(ctx)
-			return nil, rpctypes.ErrGRPCNoLeader
-		default:
-			patience, cancel := context.WithTimeout(ctx, currentTimeout)
-			defer cancel()
-			if err := s.untilCurrent(patience); err != nil {
-				return nil, err
-			}
-		}
-	}
-	if s.b.Status().Learner && !servedByLearner(req) {
-		return nil, rpctypes.ErrGRPCNotSupportedForLearner
-	}
-	if _, err := s.admit(ctx, "unary"); err != nil {
-		return nil, err
-	}
-	if err := s.allowCall(ctx, req); err != nil {
-		return nil, err
-	}
-	return next(ctx, req)
-}
 
 // currentTimeout is how long a call waits for the state to be current. In etcd, a call waits for a
 // leader for the same time.
@@ -83,25 +32,15 @@ func (s *Server) untilCurrent(ctx context.Context) error {
 	}
 }
 
-func servedByLearner(req any) bool {
-	switch r := req.(type) {
-	case *pb.StatusRequest, *healthpb.HealthCheckRequest:
-		return true
-	case *pb.RangeRequest:
-		return r.Serializable
-	}
-	return false
-}
-
-// stream makes the checks of serve for a stream. If the stream requires a leader, it ends some time
+// stream makes the checks of unaryCall.admit for a stream. If the stream requires a leader, it ends some time
 // after the leader was lost.
 func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
-	name, named, err := s.router.named(ss.Context())
-	if err != nil {
-		return err
+	h := s.readHeader(ss.Context(), info.FullMethod, "stream")
+	if h.routeErr != nil {
+		return h.routeErr
 	}
-	if named {
-		api, err := s.router.await(ss.Context(), name)
+	if h.named {
+		api, err := s.router.await(ss.Context(), h.keyspace)
 		if err != nil {
 			return err
 		}
@@ -116,8 +55,7 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 	if s.b.Status().Learner && info.FullMethod != pb.Maintenance_Snapshot_FullMethodName {
 		return rpctypes.ErrGRPCNotSupportedForLearner
 	}
-	needsLeader, err := s.admit(ss.Context(), "stream")
-	if err != nil {
+	if err := h.admit(s.b.Status().Leader); err != nil {
 		return err
 	}
 	if !s.b.Current() && info.FullMethod != healthpb.Health_Watch_FullMethodName {
@@ -125,7 +63,7 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 			return err
 		}
 	}
-	if !needsLeader {
+	if !h.needsLeader {
 		return next(srv, ss)
 	}
 	ctx, cancel := context.WithCancelCause(ss.Context())
@@ -133,23 +71,6 @@ func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 	release := s.leader.watch(cancel)
 	defer release()
 	return next(srv, streamWithContext{ss, ctx})
-}
-
-// admit checks the metadata of a call, and tells whether the call requires a leader. kind is unary or
-// stream.
-func (s *Server) admit(ctx context.Context, kind string) (needsLeader bool, err error) {
-	version := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey)
-	if len(version) > 0 && !utf8.ValidString(version[0]) {
-		return false, rpctypes.ErrGRPCInvalidClientAPIVersion
-	}
-	s.calls.Counter(kind, version).Inc()
-	if v := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey); len(v) == 0 || v[0] != rpctypes.MetadataHasLeader {
-		return false, nil
-	}
-	if s.b.Status().Leader == 0 {
-		return true, rpctypes.ErrGRPCNoLeader
-	}
-	return true, nil
 }
 
 type streamWithContext struct {

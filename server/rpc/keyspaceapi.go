@@ -95,33 +95,62 @@ func pause(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// serve answers a unary call.
-func (a *keyspaceAPI) serve(c *unaryCall) (any, error) {
-	handler := a.handlers[c.method.Name]
-	if handler == nil {
-		return nil, errDefaultOnly(c.method.Name)
+// enterKeyspace hands a call to the keyspace that it names, and waits for the call's turn there.
+func (c *unaryCall) enterKeyspace() error {
+	if h := c.header; h.routeErr != nil || !h.named {
+		return h.routeErr
 	}
-	c.s = a.server
-	c.reservation.In(a.id())
+	if c.s.keyspace == nil {
+		api, err := c.s.router.await(c, c.header.keyspace)
+		if err != nil {
+			return err
+		}
+		if c.handler = api.handlers[c.header.method.Name]; c.handler == nil {
+			return errDefaultOnly(c.header.method.Name)
+		}
+		c.s = api.server
+		c.reservation.In(api.id())
+	}
+	if c.rules == nil {
+		if err := c.s.keyspace.accept(c); err != nil {
+			return err
+		}
+	}
+	if c.turnAt.IsZero() {
+		return nil
+	}
+	if err := mustStop(c); err != nil {
+		return err
+	}
+	err := pause(c, max(time.Until(c.turnAt), 0))
+	if err != nil {
+		c.rules.GiveBack(c.turns)
+	}
+	return err
+}
+
+// accept checks the certificate of a call, and takes the call's turns.
+func (a *keyspaceAPI) accept(c *unaryCall) error {
 	r := a.rules()
-	if err := a.checkCaller(c, false); err != nil {
-		return nil, err
+	if r != c.header.accepted.Load() {
+		if err := a.checkCaller(c, false); err != nil {
+			return err
+		}
+		c.header.accepted.Store(r)
 	}
-	c.rules = r
 	req := c.request.(proto.Message)
 	turns, wait, err := r.Take(a.server.requestBytes(req))
 	if err != nil {
 		a.refused.Add(1)
-		return nil, err
+		return err
 	}
 	if mayReadMuch(req) {
 		wait = max(wait, r.Debt())
 	}
-	if err := pause(c, wait); err != nil {
-		r.GiveBack(turns)
-		return nil, err
+	if c.rules, c.turns = r, turns; wait > 0 {
+		c.turnAt = time.Now().Add(wait)
 	}
-	return a.server.serve(c, req, handler)
+	return nil
 }
 
 // mayReadMuch tells whether the answer to a request may have many keys.

@@ -2,9 +2,11 @@ package rpc
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"metastore.io/metastore/server/auth"
+	"metastore.io/metastore/server/mvcc"
 	"metastore.io/metastore/server/rpc/requests"
 	"metastore.io/metastore/server/state"
 
@@ -19,33 +21,57 @@ type kvServer struct {
 
 // Range answers remote callers. Pairs may be encoded already, see state.RangeEncoded.
 func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
-	return s.rangeBy(ctx, r, func(k *state.Keyspace, r *pb.RangeRequest, grow state.Grow) (resp *pb.RangeResponse, err error) {
-		resp, callOf(ctx).more, err = k.RangeEncoded(r, grow)
-		return resp, err
-	})
+	return s.rangeBy(ctx, r, readEncoded)
 }
 
-func (s *kvServer) rangeBy(ctx context.Context, r *pb.RangeRequest, read func(*state.Keyspace, *pb.RangeRequest, state.Grow) (*pb.RangeResponse, error)) (resp *pb.RangeResponse, err error) {
-	defer func(begin time.Time) { s.calls.Answered("Range", time.Since(begin), err) }(time.Now())
+func readEncoded(c *unaryCall, k *state.Keyspace, r *pb.RangeRequest) (resp *pb.RangeResponse, err error) {
+	memory := c.memory
+	if !c.isInline() {
+		memory = new(state.RangeMemory)
+	}
+	if resp, c.more, err = k.RangeEncoded(r, c.grow(), memory); errors.Is(err, mvcc.ErrWouldWait) {
+		err = c.stop(ownGoroutine)
+	}
+	return resp, err
+}
+
+func (s *kvServer) rangeBy(ctx context.Context, r *pb.RangeRequest, read func(*unaryCall, *state.Keyspace, *pb.RangeRequest) (*pb.RangeResponse, error)) (resp *pb.RangeResponse, err error) {
+	c := callOf(ctx)
+	called := beginOf(c, r)
 	if err := requests.CheckRange(r); err != nil {
+		s.calls.Answered("Range", time.Since(called), err)
 		return nil, err
 	}
-	s.metrics.ranges.Add(1)
-	m, err := s.readable(ctx, r.Serializable || ctx.Value(barredKey{}) == any(s.Server))
+	var took time.Duration // 0 until the pairs are read
+	defer func() {
+		if c.hasStopped() {
+			return
+		}
+		if took == 0 {
+			took = time.Since(called)
+		}
+		s.metrics.ranges.Add(1)
+		s.calls.Answered("Range", took, err)
+	}()
+	m, err := s.readable(ctx, r.Serializable)
 	if err != nil {
 		return nil, err
 	}
-	recheck, err := s.allowRange(ctx, r.Key, r.RangeEnd)
+	allowed, err := s.allowRange(ctx, r.Key, r.RangeEnd)
 	if err != nil {
 		return nil, err
 	}
-	begin := time.Now()
-	resp, err = read(m, r, reservationOf(ctx).Grow)
-	s.calls.Ranged(time.Since(begin), err)
+	waited := time.Since(called)
+	resp, err = read(c, m, r)
+	if c.hasStopped() {
+		return nil, err
+	}
+	took = time.Since(called)
+	s.calls.Ranged(took-waited, err)
 	if err != nil {
 		return nil, wireError(err)
 	}
-	if err := recheck(); err != nil {
+	if err := allowed.recheck(); err != nil {
 		return nil, err
 	}
 	s.complete(resp.Header)
@@ -56,8 +82,8 @@ func (s *kvServer) rangeBy(ctx context.Context, r *pb.RangeRequest, read func(*s
 // was acknowledged before the call.
 func (s *Server) readable(ctx context.Context, serializable bool) (*state.Keyspace, error) {
 	if !serializable {
-		if err := s.b.ReadBarrier(ctx); err != nil {
-			return nil, wireError(err)
+		if err := s.barrier.wait(ctx); err != nil {
+			return nil, err
 		}
 	}
 	k := s.b.Keyspace()
@@ -104,7 +130,11 @@ func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, 
 	if err := requests.CheckKeysOnce(r.Failure); err != nil {
 		return nil, err
 	}
-	s.metrics.txns.Add(1)
+	defer func() {
+		if c := callOf(ctx); !c.hasStopped() || c.needs == commit { // otherwise the handler runs again
+			s.metrics.txns.Add(1)
+		}
+	}()
 	if state.IsReadOnly(r) {
 		return s.readTxn(ctx, r)
 	}
@@ -117,12 +147,15 @@ func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, 
 }
 
 func (s *kvServer) readTxn(ctx context.Context, r *pb.TxnRequest) (resp *pb.TxnResponse, err error) {
+	if err := mustStop(ctx); err != nil {
+		return nil, err
+	}
 	defer func(begin time.Time) { s.calls.Answered("ReadonlyTxn", time.Since(begin), err) }(time.Now())
 	m, err := s.readable(ctx, allSerializable(r))
 	if err != nil {
 		return nil, err
 	}
-	recheck, err := s.allow(ctx, func(users *auth.State, by auth.Identity) error {
+	allowed, err := s.allow(ctx, func(users *auth.State, by auth.Identity) error {
 		return users.CheckTxn(by, r, leaseKeys(m))
 	})
 	if err != nil {
@@ -132,7 +165,7 @@ func (s *kvServer) readTxn(ctx context.Context, r *pb.TxnRequest) (resp *pb.TxnR
 	if err != nil {
 		return nil, wireError(err)
 	}
-	if err := recheck(); err != nil {
+	if err := allowed.recheck(); err != nil {
 		return nil, err
 	}
 	s.complete(resp.Header)

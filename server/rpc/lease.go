@@ -9,14 +9,13 @@ import (
 
 	"metastore.io/metastore/server/auth"
 	"metastore.io/metastore/server/lease"
-	"metastore.io/metastore/server/rpc/codec"
 	"metastore.io/metastore/server/state"
 	"metastore.io/metastore/server/transport"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
 )
 
 // leaseServer is etcdserverpb.Lease.
@@ -84,9 +83,8 @@ func (s *leaseServer) LeaseKeepAlive(stream grpc.BidiStreamingServer[pb.LeaseKee
 func (s *leaseServer) keepAlive(ctx context.Context, stream grpc.BidiStreamingServer[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse]) error {
 	// All messages share one request and one response: nobody keeps them.
 	r, resp := new(pb.LeaseKeepAliveRequest), &pb.LeaseKeepAliveResponse{Header: new(pb.ResponseHeader)}
-	renew := func(users *auth.State, by auth.Identity) error { return s.mayRenew(users, by, r.ID) }
 	if s.keyspace == nil { // in others, messages have to wait for their turn, see limitedStream
-		s.renewAtOnce(ctx)
+		s.renewInline(ctx)
 	}
 	ctx = rememberCaller(ctx)
 	for {
@@ -98,16 +96,8 @@ func (s *leaseServer) keepAlive(ctx context.Context, stream grpc.BidiStreamingSe
 			s.calls.StreamEnded(ctx, "receive", "lease-keepalive", err)
 			return err
 		}
-		if _, err := s.allow(ctx, renew); err != nil {
+		if err := s.renew(ctx, r.ID, resp, true); err != nil {
 			return err
-		}
-		s.beginRenewed(resp, r.ID)
-		resp.TTL, err = s.b.RenewLease(ctx, lease.ID(r.ID))
-		if errors.Is(err, lease.ErrNotFound) {
-			resp.TTL, err = 0, nil
-		}
-		if err != nil {
-			return wireError(err)
 		}
 		if err := stream.Send(resp); err != nil {
 			s.calls.StreamEnded(ctx, "send", "lease-keepalive", err)
@@ -116,52 +106,47 @@ func (s *leaseServer) keepAlive(ctx context.Context, stream grpc.BidiStreamingSe
 	}
 }
 
-// renewAtOnce renews leases on the goroutine that reads the connection, if that does not
-// have to wait. Waking up the stream's goroutine would cost more than the renewal.
-func (s *leaseServer) renewAtOnce(ctx context.Context) {
+// renewInline lets the goroutine that reads the connection renew leases, unless it would have to wait.
+// To wake the stream's goroutine would cost more than the renewal (make bench WORKLOAD=lease-keepalive).
+func (s *leaseServer) renewInline(ctx context.Context) {
 	counted := s.methods.Method(pb.Lease_LeaseKeepAlive_FullMethodName)
-	resp := &pb.LeaseKeepAliveResponse{Header: new(pb.ResponseHeader)}
+	r, resp := new(pb.LeaseKeepAliveRequest), &pb.LeaseKeepAliveResponse{Header: new(pb.ResponseHeader)}
 	transport.AnswerAtOnce(ctx, func(message, to []byte) ([]byte, bool) {
-		id, ok := renewedID(message)
-		if !ok || s.b.Keyspace().Auth().Enabled() { // identifying the caller may take time
+		if proto.Unmarshal(message, r) != nil || s.renew(ctx, r.ID, resp, false) != nil {
 			return nil, false
 		}
-		s.beginRenewed(resp, id)
-		if resp.TTL, ok = s.b.RenewLeaseAtOnce(lease.ID(id)); !ok {
-			return nil, false
-		}
-		to = appendRenewed(to, resp)
+		s.codec.Received.Add(uint64(len(message)))
 		counted.Received.Inc()
 		counted.Sent.Inc()
-		s.codec.Received.Add(uint64(len(message)))
-		s.codec.Sent.Add(uint64(len(to)))
-		return to, true
+		return s.codec.AppendSmall(to, resp)
 	})
 }
 
-// renewedID decodes a LeaseKeepAliveRequest that has nothing but an ID.
-func renewedID(message []byte) (int64, bool) {
-	if len(message) < 2 || message[0] != byte(protowire.EncodeTag(1, protowire.VarintType)) {
-		return 0, false
+// renew renews a lease and fills the response. If it would have to wait and may not, it returns errStopped.
+func (s *leaseServer) renew(ctx context.Context, id int64, resp *pb.LeaseKeepAliveResponse, mayWait bool) (err error) {
+	if s.b.Keyspace().Auth().Enabled() {
+		if !mayWait { // the lease may have many keys to check
+			return errStopped
+		}
+		if _, err := s.allow(ctx, func(users *auth.State, by auth.Identity) error { return s.mayRenew(users, by, id) }); err != nil {
+			return err
+		}
 	}
-	id, n := protowire.ConsumeVarint(message[1:])
-	return int64(id), n == len(message)-1
-}
-
-// appendRenewed encodes a response with an ID and a TTL.
-func appendRenewed(b []byte, r *pb.LeaseKeepAliveResponse) []byte {
-	b = codec.AppendHeader(b, r.Header)
-	b = protowire.AppendTag(b, 2, protowire.VarintType)
-	b = protowire.AppendVarint(b, uint64(r.ID))
-	b = protowire.AppendTag(b, 3, protowire.VarintType)
-	return protowire.AppendVarint(b, uint64(r.TTL))
-}
-
-// beginRenewed sets the response's revision before the lease is renewed. A client that sees
-// its lease alive at a revision must not find it revoked at an earlier one.
-func (s *leaseServer) beginRenewed(resp *pb.LeaseKeepAliveResponse, id int64) {
+	// The revision comes first: a client that sees its lease alive at a revision must not find it revoked
+	// at an earlier one.
 	resp.Header.Revision, resp.ID = s.b.Keyspace().KV().Rev(), id
 	s.complete(resp.Header)
+	var renewed bool
+	if resp.TTL, renewed = s.b.RenewLeaseAtOnce(lease.ID(id)); renewed {
+		return nil
+	}
+	if !mayWait {
+		return errStopped
+	}
+	if resp.TTL, err = s.b.RenewLease(ctx, lease.ID(id)); err != nil && !errors.Is(err, lease.ErrNotFound) {
+		return wireError(err)
+	}
+	return nil
 }
 
 // mayRenew allows users to renew a lease if they may write all its keys.
@@ -200,7 +185,7 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 	if r.Keys {
 		wanted = append(wanted, lease.ID(r.ID))
 	}
-	recheck, err := s.allow(ctx, mayList(m, wanted...))
+	allowed, err := s.allow(ctx, mayList(m, wanted...))
 	if err != nil {
 		return nil, err
 	}
@@ -219,7 +204,7 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 	resp.TTL, resp.GrantedTTL = int64(max(left, 0).Seconds()), granted.TTLSeconds
 	if r.Keys {
 		resp.Keys = m.LeaseKeys(lease.ID(r.ID))
-		return resp, recheck()
+		return resp, allowed.recheck()
 	}
 	return resp, nil
 }
@@ -240,7 +225,7 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 		return nil, err
 	}
 	ids := m.Leases().ByExpiry(s.now())
-	recheck, err := s.allow(ctx, mayList(m, ids...))
+	allowed, err := s.allow(ctx, mayList(m, ids...))
 	if err != nil {
 		return nil, err
 	}
@@ -248,5 +233,5 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 	for _, id := range ids {
 		resp.Leases = append(resp.Leases, &pb.LeaseStatus{ID: int64(id)})
 	}
-	return resp, recheck()
+	return resp, allowed.recheck()
 }

@@ -166,7 +166,7 @@ func TestResponseTooLarge(t *testing.T) {
 	if n != 80 {
 		t.Errorf("%d pairs came in chunks", n)
 	}
-	// The answer to a write is never refused.
+	// The answer to a write may be larger.
 	if r, err := s.client.Delete(ctx, "k", clientv3.WithPrefix(), clientv3.WithPrevKV()); err != nil || len(r.PrevKvs) != 80 {
 		t.Errorf("delete: %v", err)
 	}

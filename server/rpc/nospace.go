@@ -20,6 +20,9 @@ func (s *Server) refuseFull(ctx context.Context, r proto.Message) error {
 	if !s.isFull(r) {
 		return nil
 	}
+	if err := mustStop(ctx); err != nil {
+		return err
+	}
 	if err := s.b.ReadBarrier(ctx); err != nil {
 		return wireError(err)
 	}

@@ -57,7 +57,7 @@ func TestRefusedPutsAreNotProposed(t *testing.T) {
 	must[*clientv3.DeleteResponse](t)(c.Delete(ctx, "a"))
 }
 
-// A put that needs no handler is refused like all others once there are too many keys.
+// An inline put is refused like all others once there are too many keys.
 func TestPutsToAStoreFullOfKeys(t *testing.T) {
 	s := serve(t, Options{}, watch.Options{})
 	// The limit is two keys here. To write 234 million would take too long.

@@ -29,6 +29,9 @@ type Options struct {
 	// calls wait for a while and are then refused. Small requests and responses do not count, see budget.FreeBytes.
 	// 256 MiB, 4 GiB.
 	RequestsBytes, ResponsesBytes int64
+	// AnswerBytes is how large the answer to a write may be, if that is more than for a read. The client
+	// cannot ask for it again in parts. The default is 256 MiB.
+	AnswerBytes int64
 	// KeepAliveMinTime is the shortest time between two pings of a client. A client that pings more
 	// often is disconnected. 5 s.
 	KeepAliveMinTime time.Duration
@@ -81,6 +84,7 @@ func (o Options) withDefaults() Options {
 	setDefault(&o.MaxConcurrentStreams, math.MaxUint32)
 	setDefault(&o.RequestsBytes, 256<<20)
 	setDefault(&o.ResponsesBytes, 4<<30)
+	setDefault(&o.AnswerBytes, 256<<20)
 	// There is always room for the largest request, and for a response with an equally large value.
 	o.RequestsBytes = max(o.RequestsBytes, 4*int64(o.MaxRequestBytes))
 	o.ResponsesBytes = max(o.ResponsesBytes, 8*int64(o.MaxRequestBytes))

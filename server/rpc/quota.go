@@ -43,6 +43,9 @@ func (s *Server) checkQuota(ctx context.Context, costBytes int) error {
 	if s.keyspace != nil && !s.b.Keyspace().KV().Settled() { // there may be room soon, without anybody's help
 		return rpctypes.ErrGRPCNoSpace
 	}
+	if err := mustStop(ctx); err != nil {
+		return err
+	}
 	id := s.b.Status().ID
 	for _, a := range s.b.Keyspace().Alarms() {
 		if a.Alarm == pb.AlarmType_NOSPACE && a.MemberID == id {
@@ -61,6 +64,9 @@ func (s *Server) checkQuota(ctx context.Context, costBytes int) error {
 func (s *Server) checkKept(ctx context.Context, by auth.Identity, r proto.Message) (bytes int, err error) {
 	if !requests.KeepsValues(r) {
 		return 0, nil
+	}
+	if err := mustStop(ctx); err != nil { // the values may be on disk
+		return 0, err
 	}
 	k, users := s.b.Keyspace(), s.b.Keyspace().Auth()
 	txn, ok := r.(*pb.TxnRequest)

@@ -31,11 +31,11 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingSe
 	if _, err := s.readable(stream.Context(), r.Serializable); err != nil {
 		return err
 	}
-	recheck, err := s.allowRange(stream.Context(), r.Key, r.RangeEnd)
+	allowed, err := s.allowRange(stream.Context(), r.Key, r.RangeEnd)
 	if err != nil {
 		return err
 	}
-	c := chunks{s: s.Server, ctx: stream.Context(), recheck: recheck, key: r.Key, end: r.RangeEnd, rev: r.Revision, left: r.Limit,
+	c := chunks{s: s.Server, ctx: stream.Context(), recheck: allowed.recheck, key: r.Key, end: r.RangeEnd, rev: r.Revision, left: r.Limit,
 		shape: &pb.RangeRequest{KeysOnly: r.KeysOnly, SortTarget: r.SortTarget}}
 	c.pacer = pace.New(budget.ReadShare, s.served)
 	if c.left <= 0 {

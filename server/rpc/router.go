@@ -146,6 +146,9 @@ func (r *router) await(ctx context.Context, name string) (*keyspaceAPI, error) {
 	if api := r.find(name); api != nil {
 		return api, nil
 	}
+	if err := mustStop(ctx); err != nil {
+		return nil, err
+	}
 	if err := r.base.o.Keyspaces.Await(ctx, name); err != nil {
 		return nil, wireError(err)
 	}
@@ -156,15 +159,6 @@ func (r *router) await(ctx context.Context, name string) (*keyspaceAPI, error) {
 		return nil, status.Errorf(codes.Unavailable, "the keyspace %q is being imported", name)
 	}
 	return nil, status.Errorf(codes.NotFound, "there is no keyspace %q", name)
-}
-
-// serve answers a unary call for a keyspace.
-func (r *router) serve(c *unaryCall, name string) (any, error) {
-	api, err := r.await(c, name)
-	if err != nil {
-		return nil, err
-	}
-	return api.serve(c)
 }
 
 // forDefaultOnly are the methods that change or reveal the cluster.

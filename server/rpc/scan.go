@@ -33,6 +33,9 @@ func (s *Server) checkScanned(ctx context.Context, r *pb.TxnRequest) error {
 	if n <= maxScannedKeys {
 		return nil
 	}
+	if err := mustStop(ctx); err != nil { // a lease may have many keys to check
+		return err
+	}
 	by, err := s.identify(ctx)
 	if err != nil {
 		return wireError(err)

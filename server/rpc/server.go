@@ -14,7 +14,6 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 
-	"metastore.io/metastore/server/replica"
 	"metastore.io/metastore/server/rpc/budget"
 	"metastore.io/metastore/server/rpc/callmetrics"
 	"metastore.io/metastore/server/rpc/codec"
@@ -108,14 +107,9 @@ func (s *Server) TransportOptions(c credentials.TransportCredentials) transport.
 		Keepalive:            keepalive.ServerParameters{Time: s.o.KeepAliveInterval, Timeout: s.o.KeepAliveTimeout},
 		AtOnceBytes:          budget.FreeBytes,
 		UnreadBytes:          s.o.ResponsesBytes / 4,
-		AtOnce: map[string]transport.AtOnce{
-			pb.KV_Range_FullMethodName:       s.inKeyspace((*Server).rangeAtOnce),
-			pb.KV_Put_FullMethodName:         s.inKeyspace((*Server).putAtOnce),
-			pb.KV_DeleteRange_FullMethodName: s.inKeyspace((*Server).deleteAtOnce),
-			pb.KV_Txn_FullMethodName:         s.inKeyspace((*Server).txnAtOnce),
-		},
-		TimedStreams: []string{pb.KV_RangeStream_FullMethodName},
-		Unary:        s.unary,
+		AtOnce:               s.inlineMethods(),
+		TimedStreams:         []string{pb.KV_RangeStream_FullMethodName},
+		Unary:                s.unary,
 		Stream: func(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
 			return s.methods.CountStream(srv, ss, info.FullMethod, func(srv any, ss grpc.ServerStream) error { return s.stream(srv, ss, info, next) })
 		},
@@ -167,8 +161,7 @@ func (s *Server) headerAt(rev int64) *pb.ResponseHeader {
 }
 
 // complete fills the fields of a header that the state machine does not know.
-func (s *Server) complete(h *pb.ResponseHeader) replica.Status {
+func (s *Server) complete(h *pb.ResponseHeader) {
 	st := s.b.Status()
 	h.ClusterId, h.MemberId, h.RaftTerm = st.ClusterID, st.ID, st.Term
-	return st
 }

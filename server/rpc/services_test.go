@@ -216,7 +216,7 @@ func TestMetrics(t *testing.T) {
 	}
 }
 
-// A call that its client gives up is counted as ended, even if it needed no handler.
+// A call that its client gives up is counted as ended, even if it had no goroutine.
 func TestMetricsOfCallsGivenUp(t *testing.T) {
 	s := serve(t, Options{}, watch.Options{})
 	hold := make(chan struct{})

@@ -12,7 +12,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"metastore.io/metastore/server/rpc/callmetrics"
-	"metastore.io/metastore/server/rpc/requests"
 )
 
 // ended counts a unary call that is about to be answered, and tells whether the call has to be logged.
@@ -32,9 +31,6 @@ func (s *Server) levelOf(took time.Duration) slog.Level {
 
 // log writes what the call asked for, its size and its client, but never the value of a key.
 func (c *unaryCall) log(resp any, took time.Duration) {
-	if c.request == nil {
-		c.request = requests.DecodeSimple(c.method.Name, c.encoded)
-	}
 	remote := ""
 	if p, ok := peer.FromContext(c.Context); ok {
 		remote = p.Addr.String()
@@ -43,8 +39,8 @@ func (c *unaryCall) log(resp any, took time.Duration) {
 	responses, responseBytes := measure(resp)
 	c.s.o.Logger.Log(c.Context, c.s.levelOf(took), "request stats",
 		"start time", c.begin, "time spent", took, "remote", remote,
-		"response type", c.method.Name, "request count", requests, "request size", requestBytes,
-		"response count", responses, "response size", responseBytes+c.more.SizeBytes(), "request content", summary(c.method.Name, c.request))
+		"response type", c.header.method.Name, "request count", requests, "request size", requestBytes,
+		"response count", responses, "response size", responseBytes+c.more.SizeBytes(), "request content", summary(c.header.method.Name, c.request))
 }
 
 // measure returns the number of keys in a message, and its size.

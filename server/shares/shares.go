@@ -72,7 +72,7 @@ const (
 	responsesShare = 4
 	outboxesShare  = 16
 	replaysShare   = 16
-	answersShare   = 8
+	answerShare    = 8
 )
 
 // maxPendingBytes is the largest budget. More would only make queues longer.
@@ -92,8 +92,8 @@ func (s *Shares) PendingBytes(groups int) int {
 	return int(s.volume.bound(min(s.c.MemoryBytes/pendingShare, maxPendingBytes), pendingVolumeShare)) / groups
 }
 
-// AnswersBytes is for the answers of commands that are applied together; 0 is the default of state.
-func (s *Shares) AnswersBytes() int { return int(s.c.MemoryBytes / answersShare) }
+// AnswerBytes is the size of the largest answer to a write; 0 is the default of rpc.
+func (s *Shares) AnswerBytes() int64 { return s.c.MemoryBytes / answerShare }
 
 // WatchOptions has the budgets for events. They are shared by all groups.
 func (s *Shares) WatchOptions() watch.Options {

@@ -3,6 +3,7 @@ package state
 import (
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
@@ -10,80 +11,142 @@ import (
 	"metastore.io/metastore/server/mvcc"
 )
 
+// A command that writes may also read for its answer: previous values, and the ranges of a transaction.
+// All other commands wait meanwhile. So a batch reads only a little. It leaves the rest to the goroutine
+// that waits for the answer, which finds the same pairs in the history.
+
 const (
-	// maxAnswersBytes bounds what the commands of one batch read for their answers.
-	maxAnswersBytes = 256 << 20
-	// smallAnswerBytes is what each command may read in any case.
-	smallAnswerBytes = 16 << 10
+	// maxAnswersBytes is the default of Options.MaxAnswersBytes. Reading so much takes a few milliseconds.
+	maxAnswersBytes = 2 << 20
+	// stepBytes is the least that a step of a read counts for. A step may visit many keys and return none.
+	stepBytes = 16 << 10
 )
 
-// ErrAnswerTooLarge is the result of a command that had read too much for its answer. The text
-// tells whether the command took effect.
-var ErrAnswerTooLarge = errors.New("state: the answer is too large")
+// ErrNoAnswer says that a command was applied, but its answer could not be read. The text tells whether
+// the command has changed anything.
+var ErrNoAnswer = errors.New("state: the answer could not be read")
 
-// answerSize counts what answers take.
-type answerSize struct {
+// errReadLater ends a read that takes too long for a batch.
+var errReadLater = errors.New("state: read later")
+
+// answers is what a batch knows about the answers of its commands.
+type answers struct {
 	// unanswered says that nobody waits for the answers of the entry being applied.
 	unanswered bool
-	// sizeBytes is what the batch has read, and commandBytes the part of the running command.
-	sizeBytes, commandBytes, limitBytes int
-	// exceeded says that the running command has read too much, and changed that it made a
-	// revision.
-	exceeded, changed bool
-	// spent says that the keyspace gets only small answers, see applier.tooLargeIn.
-	spent bool
+	// leftBytes is how much the batch may still read.
+	leftBytes int
+	// unread belongs to the running command; nil: its answer is complete.
+	unread *Unread
 }
 
-func (s *answerSize) grow(sizeBytes int) error {
-	s.add(sizeBytes)
-	if s.commandBytes > smallAnswerBytes && (s.spent || s.sizeBytes > s.limitBytes) {
-		s.exceeded = true
-		return ErrAnswerTooLarge
+// Unread is what a response still lacks.
+type Unread struct {
+	k     *Keyspace
+	reads []laterRead
+	// changed says that the command has made a revision.
+	changed bool
+	// waiting counts this answer until it is read, see keepers.answers.
+	waiting *atomic.Int64
+}
+
+// laterRead is a read whose pairs belong into a response, see fill.
+type laterRead struct {
+	request *pb.RangeRequest
+	at      mvcc.Moment
+	into    proto.Message
+}
+
+// Read completes the response. It may take long, and is called at most once. Its errors wrap ErrNoAnswer.
+func (u *Unread) Read(grow Grow) error {
+	defer u.waiting.Add(-1)
+	for _, r := range u.reads {
+		pairs, err := rangeFrom(growing{r.at, grow}, r.request)
+		if u.k.Gone() {
+			err = ErrKeyspaceNotFound
+		}
+		if err != nil {
+			return u.failed(err)
+		}
+		fill(r.into, pairs)
 	}
 	return nil
 }
 
-// add counts bytes. A negative number gives them back.
-func (s *answerSize) add(sizeBytes int) {
-	s.sizeBytes += sizeBytes
-	s.commandBytes += sizeBytes
-}
-
-// endCommand returns ErrAnswerTooLarge if the command has read too much. The next one begins anew.
-func (s *answerSize) endCommand() error {
-	defer func() { s.commandBytes, s.exceeded = 0, false }()
-	if !s.exceeded {
-		return nil
-	}
-	s.add(-s.commandBytes) // the answer is not sent
+// failed keeps only the text of err. Otherwise a client might think that it can repeat the request.
+func (u *Unread) failed(err error) error {
 	effect := "and nothing was changed"
-	if s.changed {
+	if u.changed {
 		effect = "but the change took effect"
 	}
-	return fmt.Errorf("%w, %s; ask for fewer keys at a time, or without their previous values", ErrAnswerTooLarge, effect)
+	return fmt.Errorf("%w, %s; ask for fewer keys at a time, or without their previous values (%s)", ErrNoAnswer, effect, err)
 }
 
-// counted counts what it reads for an answer.
+// growing tells grow about all that it reads.
+type growing struct {
+	from ranger
+	grow Grow
+}
+
+func (g growing) Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, error) {
+	o.Grow = g.grow
+	return g.from.Range(key, end, o)
+}
+
+// read puts the pairs of a range into a response, or leaves that to Unread.Read. It reads nothing if nobody
+// waits for the response.
+func (c *change) read(r *pb.RangeRequest, into proto.Message) error {
+	a := &c.answers
+	if a.unanswered {
+		return nil
+	}
+	if a.leftBytes > 0 {
+		pairs, err := rangeFrom(counted{c}, r)
+		if err == nil {
+			fill(into, pairs)
+		}
+		if !errors.Is(err, errReadLater) {
+			return err
+		}
+	}
+	if a.unread == nil {
+		a.unread = &Unread{k: c.k, waiting: c.k.keepers.addAnswer()}
+	}
+	// The keys of r may lie in the entry, which may be gone by then.
+	a.unread.reads = append(a.unread.reads, laterRead{request: proto.CloneOf(r), at: c.w.Now(), into: into})
+	return nil
+}
+
+// counted reads what is staged, and counts that for the batch.
 type counted struct{ *change }
 
 func (c counted) Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, error) {
-	o.Grow = c.answers.grow
+	a := &c.answers
+	if len(end) == 0 { // its size is known only when it has been read
+		res, err := c.w.Range(key, end, o)
+		for _, kv := range res.KVs {
+			a.leftBytes -= len(kv.Key) + len(kv.Value)
+		}
+		return res, err
+	}
+	o.Grow = func(sizeBytes int) error {
+		if a.leftBytes -= max(sizeBytes, stepBytes); a.leftBytes < 0 {
+			return errReadLater
+		}
+		return nil
+	}
 	return c.w.Range(key, end, o)
 }
 
-// read reads the pairs for the answer of a change. If nobody waits for the answer, or if it
-// becomes too large, the answer is empty and the change goes on.
-func (c *change) read(r *pb.RangeRequest) (*pb.RangeResponse, error) {
-	if c.answers.unanswered || c.answers.exceeded {
-		return &pb.RangeResponse{}, nil
+// fill puts pairs into the response of a put, a delete or a range.
+func fill(into proto.Message, pairs *pb.RangeResponse) {
+	switch r := into.(type) {
+	case *pb.PutResponse:
+		if len(pairs.Kvs) > 0 {
+			r.PrevKv = pairs.Kvs[0]
+		}
+	case *pb.DeleteRangeResponse:
+		r.PrevKvs = pairs.Kvs
+	case *pb.RangeResponse:
+		r.Kvs, r.More, r.Count = pairs.Kvs, pairs.More, pairs.Count
 	}
-	before := c.answers.sizeBytes
-	resp, err := rangeFrom(counted{c}, r)
-	if c.answers.exceeded {
-		return &pb.RangeResponse{}, nil
-	}
-	if resp.GetMore() { // the pairs beyond the limit do not stay in memory
-		c.answers.add(before + proto.Size(resp) - c.answers.sizeBytes)
-	}
-	return resp, err
 }

@@ -3,20 +3,21 @@ package state
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
 	"metastore.io/metastore/server/engine/memory"
 )
 
-// If nobody waits for an answer, a command reads nothing for it: all members apply the command,
-// and do so again after a restart. For other answers, it reads only so much. It takes effect in
-// any case.
-func TestAnswersOfWritesAreLimited(t *testing.T) {
-	const keys, few = 10, 3 * smallAnswerBytes
+// A batch reads only so much for answers, and nothing if nobody waits for them: all members apply a command,
+// and do so again after a restart. The rest is read later, whatever has happened to the keys meanwhile.
+func TestAnswersOfWritesAreReadLater(t *testing.T) {
+	const keys, few = 10, 30_000
 	all := &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true}
 	list := &pb.RangeRequest{Key: all.Key, RangeEnd: all.RangeEnd}
 	first := &pb.RangeRequest{Key: all.Key, RangeEnd: all.RangeEnd, Limit: 1, SortTarget: pb.RangeRequest_CREATE}
@@ -39,109 +40,102 @@ func TestAnswersOfWritesAreLimited(t *testing.T) {
 		body       proto.Message
 		limitBytes int
 		unanswered bool
-		pairs      int    // in the answer
-		err        string // there is one, with this text
-		left       int64
+		later      bool // the batch leaves something to read
+		pairs      int  // in the answer
 	}{
-		"delete":                    {KindDeleteRange, all, 1 << 20, false, keys, "", 0},
-		"delete, too large":         {KindDeleteRange, all, few, false, 0, "the change took effect", 0},
-		"delete, nobody waits":      {KindDeleteRange, all, few, true, 0, "", 0},
-		"transaction":               {KindTxn, txn(list), 1 << 20, false, keys, "", keys + 1},
-		"transaction, too large":    {KindTxn, txn(list), few, false, 0, "the change took effect", keys + 1},
-		"transaction, nobody waits": {KindTxn, txn(list), few, true, 0, "", keys + 1},
-		"only a list, too large":    {KindTxn, txn(list, fails), few, false, 0, "nothing was changed", keys},
-		"the oldest":                {KindTxn, txn(first), 1 << 20, false, 1, "", keys + 1},
-		"puts":                      {KindTxn, replace, 1 << 20, false, keys, "", keys},
-		"puts, too large":           {KindTxn, replace, few, false, 0, "the change took effect", keys},
-		"one key":                   {KindTxn, txn(one), 1, false, 1, "", keys + 1},
+		"delete":                    {KindDeleteRange, all, 1 << 20, false, false, keys},
+		"delete, large":             {KindDeleteRange, all, few, false, true, keys},
+		"delete, nobody waits":      {KindDeleteRange, all, few, true, false, 0},
+		"transaction":               {KindTxn, txn(list), 1 << 20, false, false, keys},
+		"transaction, large":        {KindTxn, txn(list), few, false, true, keys},
+		"transaction, nobody waits": {KindTxn, txn(list), few, true, false, 0},
+		"only a list, large":        {KindTxn, txn(list, fails), few, false, true, keys},
+		"the oldest":                {KindTxn, txn(first), few, false, false, 1},
+		"puts":                      {KindTxn, replace, 1 << 20, false, false, keys},
+		"puts, large":               {KindTxn, replace, few, false, true, keys},
+		"one key":                   {KindTxn, txn(one), 1, false, false, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := openMachineOf(t, memory.Opener{}, t.TempDir(), Options{Group: testGroup, MaxAnswersBytes: c.limitBytes})
-			m.bootstrap()
-			for i := range keys {
-				m.do(KindPut, &pb.PutRequest{Key: fmt.Append(nil, "k", i), Value: make([]byte, 10_000)})
-			}
+			m := withValues(t, keys, c.limitBytes)
 			e := m.entry(command(t, c.kind, c.body))
 			e.Unanswered = c.unanswered
 			r := m.apply(e).Entries[0].Results[0]
-			if errors.Is(r.Err, ErrAnswerTooLarge) != (c.err != "") || c.err != "" && !strings.Contains(r.Err.Error(), c.err) {
-				t.Errorf("the result is %v, want %q", r.Err, c.err)
+			if r.Err != nil || (r.Unread != nil) != c.later {
+				t.Fatalf("the error is %v, and %v is left to read", r.Err, r.Unread)
 			}
-			pairs := 0
-			switch a := r.Response.(type) {
-			case *pb.DeleteRangeResponse:
-				pairs = len(a.PrevKvs)
-			case *pb.TxnResponse:
-				for _, r := range a.Responses {
-					pairs += len(r.GetResponseRange().GetKvs())
-					if r.GetResponsePut().GetPrevKv() != nil {
-						pairs++
-					}
+			m.do(KindPut, put("k0", "newer"))
+			m.do(KindCompact, &pb.CompactionRequest{Revision: m.KV().Rev()})
+			for range 10 {
+				if _, err := m.Step(100, nil); err != nil {
+					t.Fatal(err)
 				}
 			}
-			if pairs != c.pairs {
-				t.Errorf("the answer has %d pairs, want %d", pairs, c.pairs)
+			if c.later {
+				if err := r.Unread.Read(nil); err != nil {
+					t.Fatal(err)
+				}
 			}
-			if got, err := m.Range(&pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("z"), CountOnly: true}); err != nil || got.Count != c.left {
-				t.Errorf("%d keys are left, %v, want %d", got.GetCount(), err, c.left)
+			pairs := pairsOf(r.Response)
+			if len(pairs) != c.pairs || slices.ContainsFunc(pairs, func(kv *mvccpb.KeyValue) bool { return len(kv.Value) != 10_000 }) {
+				t.Errorf("the answer has %d pairs, want %d with their old values", len(pairs), c.pairs)
+			}
+			if _, err := m.Step(100, nil); err != nil || m.KV().SweptTo() != m.KV().CompactRev() {
+				t.Errorf("the compaction still waits: %v", err)
 			}
 		})
 	}
 }
 
-// Small answers do not fail because others of the same batch are large.
-func TestSmallAnswersBesideLargeOnes(t *testing.T) {
-	m := openMachineOf(t, memory.Opener{}, t.TempDir(), Options{Group: testGroup, MaxAnswersBytes: 1 << 20})
+// withValues returns a machine with so many keys that begin with k. Each has a value of 10,000 bytes.
+func withValues(t *testing.T, keys, maxAnswersBytes int) *testMachine {
+	t.Helper()
+	m := openMachineOf(t, memory.Opener{}, t.TempDir(), Options{Group: testGroup, MaxAnswersBytes: maxAnswersBytes})
 	m.bootstrap()
-	var cmds []Command
-	for _, key := range []string{"large", "small"} {
-		size := 1000
-		if key == "large" {
-			size = 1<<20 - 100
-		}
-		m.do(KindPut, &pb.PutRequest{Key: []byte(key), Value: make([]byte, size)})
-		cmds = append(cmds, command(t, KindDeleteRange, &pb.DeleteRangeRequest{Key: []byte(key), PrevKv: true}))
+	for i := range keys {
+		m.do(KindPut, &pb.PutRequest{Key: fmt.Append(nil, "k", i), Value: make([]byte, 10_000)})
 	}
-	for i, r := range m.runAll(cmds...).Entries[0].Results {
-		if r.Err != nil || len(r.Response.(*pb.DeleteRangeResponse).PrevKvs) != 1 {
-			t.Errorf("delete %d: %v", i, r.Err)
+	return m
+}
+
+func pairsOf(response proto.Message) (pairs []*mvccpb.KeyValue) {
+	if r, ok := response.(*pb.DeleteRangeResponse); ok {
+		return r.PrevKvs
+	}
+	for _, r := range response.(*pb.TxnResponse).Responses {
+		pairs = append(pairs, r.GetResponseRange().GetKvs()...)
+		if prev := r.GetResponsePut().GetPrevKv(); prev != nil {
+			pairs = append(pairs, prev)
+		}
+	}
+	return pairs
+}
+
+// A client must not repeat a command because its answer could not be read. So the error hides its cause.
+func TestAnswerThatCannotBeRead(t *testing.T) {
+	full := errors.New("no memory")
+	list := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}}}
+	for effect, c := range map[string]Command{
+		"the change took effect": command(t, KindDeleteRange, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true}),
+		"nothing was changed":    command(t, KindTxn, &pb.TxnRequest{Success: []*pb.RequestOp{list}}),
+	} {
+		r := withValues(t, 3, 1).runAll(c).Entries[0].Results[0]
+		err := r.Unread.Read(func(int) error { return full })
+		if !errors.Is(err, ErrNoAnswer) || errors.Is(err, full) || !strings.Contains(err.Error(), effect) {
+			t.Errorf("the error is %v, want %v and %q", err, ErrNoAnswer, effect)
 		}
 	}
 }
 
-// A command that reads too much holds up others. So its keyspace gets only small answers in the rest of
-// the entry. Other keyspaces get theirs as usual.
-func TestKeyspacesThatReadTooMuch(t *testing.T) {
-	m := openMachineOf(t, memory.Opener{}, t.TempDir(), Options{Group: testGroup, MaxAnswersBytes: 10 * smallAnswerBytes})
-	m.bootstrap()
-	if r := m.runAll(CreateKeyspace("other", KeyspaceSettings{}, false)).Entries[0].Results[0]; r.Err != nil {
-		t.Fatal(r.Err)
+// Deleted keys take time, too, although they add nothing to the answer.
+func TestListOfDeletedKeysIsReadLater(t *testing.T) {
+	m := withValues(t, 0, 2*stepBytes)
+	for i := range 2000 {
+		m.do(KindPut, put(fmt.Sprint("k", i), ""))
 	}
-	for _, id := range []KeyspaceID{DefaultKeyspace, firstKeyspace} {
-		for i := range 20 {
-			c := command(t, KindPut, &pb.PutRequest{Key: fmt.Appendf(nil, "k%02d", i), Value: make([]byte, smallAnswerBytes*3/4)})
-			c.Keyspace = id
-			m.runAll(c)
-		}
-	}
-	list := func(id KeyspaceID, end string) Command {
-		c := command(t, KindTxn, &pb.TxnRequest{Success: []*pb.RequestOp{
-			{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte(end)}}},
-			{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("other")}}},
-		}})
-		c.Keyspace = id
-		return c
-	}
-	for range 2 { // the next entry begins anew
-		results := m.runAll(
-			list(DefaultKeyspace, "k03"), list(DefaultKeyspace, "l"), list(DefaultKeyspace, "k03"),
-			list(DefaultKeyspace, "k01"), list(firstKeyspace, "k03"),
-		).Entries[0].Results
-		for i, tooLarge := range []bool{false, true, true, false, false} {
-			if err := results[i].Err; errors.Is(err, ErrAnswerTooLarge) != tooLarge || err != nil && !tooLarge {
-				t.Errorf("command %d: %v", i, err)
-			}
-		}
+	all := &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}
+	m.do(KindDeleteRange, all)
+	if all.PrevKv = true; m.run(KindDeleteRange, all).Unread == nil {
+		t.Error("the batch has gone through all deleted keys")
 	}
 }
 

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -118,7 +117,7 @@ type step struct {
 	retired, purged []*Keyspace
 	// filled are the keyspaces that the entry being applied has filled.
 	filled  []KeyspaceID
-	answers answerSize
+	answers answers
 	// prevBytes is what was read for the previous values of events.
 	prevBytes int
 }
@@ -139,9 +138,6 @@ type applier struct {
 	tokens *auth.Tokens
 	// by is the user who asked for the command being applied.
 	by auth.Identity
-	// tooLargeIn is the last entry in which a command read too much for its answer. For the rest
-	// of that entry, the keyspace gets only small answers, since others wait meanwhile.
-	tooLargeIn uint64
 
 	// events has the events of all revisions that the batch has made. rev is the newest revision.
 	events []RevisionEvents
@@ -172,7 +168,7 @@ func (m *Machine) apply(entries []Entry) (Outcome, error) {
 		}
 		out.Entries[i] = r
 		next.index, next.term = e.Index, e.Term
-		if a.batch.SizeBytes() > maxBatchBytes || a.batch.Len() > maxBatchOps || a.answers.sizeBytes > a.answers.limitBytes/2 {
+		if a.batch.SizeBytes() > maxBatchBytes || a.batch.Len() > maxBatchOps || a.answers.leftBytes <= 0 {
 			out.Entries = out.Entries[:i+1]
 			break
 		}
@@ -250,7 +246,7 @@ func (m *Machine) begin(p *published, entries []Entry) *applier {
 	for i := range entries {
 		commands += len(entries[i].Commands)
 	}
-	m.step = step{m: m, batch: m.batch, cluster: p.cluster, answers: answerSize{limitBytes: m.o.MaxAnswersBytes}}
+	m.step = step{m: m, batch: m.batch, cluster: p.cluster, answers: answers{leftBytes: m.o.MaxAnswersBytes}}
 	m.applier.reset(&m.step, m.Keyspace, m.skipPrevValues)
 	m.applier.events = make([]RevisionEvents, 0, commands)
 	return &m.applier
@@ -309,11 +305,12 @@ func (a *applier) entry(e Entry) (EntryResult, error) {
 		if err != nil && !isResult(err) {
 			return EntryResult{}, fmt.Errorf("command %d: %w", i, err)
 		}
-		if tooLarge := a.answers.endCommand(); err != nil || tooLarge != nil {
-			r.Results[i].Err = cmp.Or(err, tooLarge)
+		if err != nil {
+			r.Results[i].Err = err
 		} else {
-			r.Results[i].Response = resp
+			r.Results[i] = Result{Response: resp, Unread: a.answers.unread}
 		}
+		a.answers.unread = nil
 	}
 	return r, nil
 }
@@ -341,7 +338,7 @@ func (a *applier) command(c Command) (proto.Message, error) {
 	if a == nil {
 		return nil, ErrKeyspaceNotFound
 	}
-	a.by, a.answers.spent = c.By, a.tooLargeIn == a.index
+	a.by = c.By
 	if a.k.id != DefaultKeyspace && a.k.Info().Frozen != 0 {
 		return nil, ErrKeyspaceMoving
 	}

@@ -275,3 +275,25 @@ func TestKeysOfALeaseAreCheckedOnce(t *testing.T) {
 		t.Errorf("a put with a lease whose other keys the user may not write any more: %v", err)
 	}
 }
+
+// The search for another's key goes through the lease or through the keys of others, with the same result.
+func TestLeaseWithAnothersKey(t *testing.T) {
+	for _, others := range []int{0, 2 * fewLeaseKeys * searchedPerCheck} {
+		for key, want := range map[string]error{"A": auth.ErrPermissionDenied, "b": nil, "c": auth.ErrPermissionDenied} {
+			m := newMachine(t)
+			m.do(KindLeaseGrant, &pb.LeaseGrantRequest{ID: 1, TTL: 60})
+			puts := []Command{command(t, KindPut, putLeased(key, 1))}
+			for i := range fewLeaseKeys {
+				puts = append(puts, command(t, KindPut, putLeased(fmt.Sprint("a", i), 1)))
+			}
+			for i := range others {
+				puts = append(puts, command(t, KindPut, put(fmt.Sprint("other", i), "")))
+			}
+			m.runAll(puts...)
+			withUsers(t, m)
+			if err := m.runAs(m.as("u"), KindPut, putLeased("a", 1)); !errors.Is(err, want) {
+				t.Errorf("beside %d other keys, a put with the lease of %q: %v, want %v", others, key, err, want)
+			}
+		}
+	}
+}

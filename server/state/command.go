@@ -119,8 +119,9 @@ type Result struct {
 	// Response is the etcd response of the request with Header.Revision set
 	// and the other header fields empty. It is nil when Err is not.
 	Response proto.Message
-	// Err is a sentinel of state, mvcc, lease or auth. The command has changed nothing, except
-	// with ErrAnswerTooLarge, whose text tells.
+	// Unread is set if Response lacks pairs. Its Read adds them.
+	Unread *Unread
+	// Err is a sentinel of state, mvcc, lease or auth. The command has changed nothing.
 	Err error
 }
 

@@ -247,6 +247,7 @@ func (d *differ) flush() {
 		last := &entries[len(entries)-1]
 		last.Commands = append(last.Commands, p.command)
 	}
+	d.m.o.MaxAnswersBytes = []int{1, 100, maxAnswersBytes}[len(d.events)%3] // so that some answers are read later
 	out := d.m.apply(entries...)
 	d.events = append(d.events, out.Events...)
 	var results []Result
@@ -254,6 +255,9 @@ func (d *differ) flush() {
 		results = append(results, e.Results...)
 	}
 	for i, p := range d.queue {
+		if u := results[i].Unread; u != nil {
+			results[i].Err = u.Read(nil)
+		}
 		d.compare(p.request, results[i].Response, results[i].Err, p.want, p.wantErr)
 	}
 	d.queue = d.queue[:0]

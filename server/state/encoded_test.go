@@ -39,7 +39,7 @@ func TestRangeEncoded(t *testing.T) {
 					t.Fatal(err)
 				}
 				sum := 0
-				got, more, err := m.RangeEncoded(r, func(n int) error { sum += n; return nil })
+				got, more, err := m.RangeEncoded(r, func(n int) error { sum += n; return nil }, new(RangeMemory))
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -68,7 +68,7 @@ func TestRangeEncoded(t *testing.T) {
 	if encoded < 20 {
 		t.Errorf("%d answers were encoded", encoded)
 	}
-	if _, _, err := m.RangeEncoded(&pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), Revision: 1 << 40}, nil); err == nil {
+	if _, _, err := m.RangeEncoded(&pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), Revision: 1 << 40}, nil, new(RangeMemory)); err == nil {
 		t.Error("a revision that is not there was read")
 	}
 }

@@ -3,11 +3,12 @@ package state
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
 const (
-	// KeepTime is how long a compaction waits at most for readers of changes.
+	// KeepTime is how long a compaction waits at most for readers of changes and answers.
 	KeepTime = 30 * time.Second
 	// maxKeepers is for how many readers a compaction waits: so many of the keyspace alone, and so many of the
 	// whole cluster.
@@ -21,12 +22,24 @@ type ChangesReader struct {
 	OfCluster bool
 }
 
-// keepers are the readers of a keyspace's changes.
+// keepers are the readers that compactions wait for: they read a keyspace's changes, or answers.
 type keepers struct {
 	mu  sync.Mutex
 	all []keeper
 	// waitsSince is when the next compaction first waited for a reader. It belongs to Apply's goroutine.
 	waitsSince time.Time
+	// answers counts the answers that are still to be read, see Unread. Some never are, since their clients
+	// have given up. So each compaction begins a new count. The pointer belongs to Apply's goroutine.
+	answers *atomic.Int64
+}
+
+// addAnswer counts an answer that is read later. Its reader takes it off the returned count.
+func (s *keepers) addAnswer() *atomic.Int64 {
+	if s.answers == nil {
+		s.answers = new(atomic.Int64)
+	}
+	s.answers.Add(1)
+	return s.answers
 }
 
 // keeper is a reader that needs the rows from a revision on, until some time.
@@ -70,7 +83,8 @@ func (k *Keyspace) keepsChanges() bool {
 	s, now := &k.keepers, time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !slices.ContainsFunc(s.all, func(o keeper) bool { return o.from < to && now.Before(o.until) }) {
+	forAnswers := s.answers != nil && s.answers.Load() > 0
+	if !forAnswers && !slices.ContainsFunc(s.all, func(o keeper) bool { return o.from < to && now.Before(o.until) }) {
 		return false
 	}
 	if s.waitsSince.IsZero() {

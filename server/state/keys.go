@@ -29,9 +29,9 @@ func (a *applier) begin() *change {
 // end finishes the command and keeps its events for publication (invariant 5).
 func (c *change) end() {
 	rev, evs, prevs := c.w.End()
-	c.rev, c.answers.changed = rev, c.dirty
-	if c.answers.exceeded {
-		c.tooLargeIn = c.index
+	c.rev = rev
+	if u := c.answers.unread; u != nil {
+		u.changed = c.dirty
 	}
 	if c.dirty {
 		c.events = append(c.events, RevisionEvents{Rev: rev, Events: evs, NoPrevValues: !prevs, Deletions: c.w.Deletions()})
@@ -54,7 +54,7 @@ func (a *applier) header() *pb.ResponseHeader { return &pb.ResponseHeader{Revisi
 
 func (a *applier) put(body []byte) (proto.Message, error) {
 	r := &a.request
-	if err := decodePut(body, r); err != nil {
+	if err := DecodePut(body, r); err != nil {
 		return nil, err
 	}
 	if err := a.checkAlarms(true); err != nil {
@@ -130,12 +130,8 @@ func (c *change) put(r *pb.PutRequest) (*pb.PutResponse, error) {
 		}
 	}
 	if r.PrevKv {
-		prevs, err := c.read(&pb.RangeRequest{Key: r.Key})
-		if err != nil {
+		if err := c.read(&pb.RangeRequest{Key: r.Key}, resp); err != nil {
 			return nil, fmt.Errorf("read previous pair: %w", err)
-		}
-		if len(prevs.Kvs) > 0 {
-			resp.PrevKv = prevs.Kvs[0]
 		}
 	}
 	if r.Lease != 0 {
@@ -188,11 +184,9 @@ func (a *applier) deleteRange(body []byte) (proto.Message, error) {
 func (c *change) deleteRange(r *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
 	resp := &pb.DeleteRangeResponse{}
 	if r.PrevKv {
-		prevs, err := c.read(&pb.RangeRequest{Key: r.Key, RangeEnd: r.RangeEnd})
-		if err != nil {
+		if err := c.read(&pb.RangeRequest{Key: r.Key, RangeEnd: r.RangeEnd}, resp); err != nil {
 			return nil, fmt.Errorf("read previous pairs: %w", err)
 		}
-		resp.PrevKvs = prevs.Kvs
 	}
 	resp.Deleted = c.delete(r.Key, r.RangeEnd)
 	resp.Header = c.header()
@@ -222,8 +216,8 @@ func (a *applier) compact(body []byte) (proto.Message, error) {
 }
 
 func (a *applier) txn(body []byte) (proto.Message, error) {
-	r := &pb.TxnRequest{}
-	if err := decode(body, r); err != nil {
+	r, err := DecodeTxn(body)
+	if err != nil {
 		return nil, err
 	}
 	if err := a.checkAlarms(hasPut(r)); err != nil {
@@ -342,11 +336,10 @@ func (c *change) branch(b *branch) (*pb.TxnResponse, error) {
 func (c *change) op(op *pb.RequestOp) (*pb.ResponseOp, error) {
 	switch o := op.Request.(type) {
 	case *pb.RequestOp_RequestRange:
-		r, err := c.read(o.RequestRange)
-		if err != nil {
+		r := &pb.RangeResponse{Header: c.header()}
+		if err := c.read(o.RequestRange, r); err != nil {
 			return nil, fmt.Errorf("range in a checked transaction: %s", err)
 		}
-		r.Header = c.header()
 		return rangeOp(r), nil
 	case *pb.RequestOp_RequestPut:
 		r, err := c.put(o.RequestPut)

@@ -43,6 +43,27 @@ func TestDeletesInStepsNeedTheirLevel(t *testing.T) {
 	}
 }
 
+func TestRevokesInStepsNeedTheirLevel(t *testing.T) {
+	for level, inSteps := range map[Level]bool{LargeLeasesLevel - 1: false, LargeLeasesLevel: true} {
+		m := withLeasedKeys(t, level, 3)
+		m.do(KindPut, put("other", "stays"))
+		r := m.runAll(command(t, KindLeaseRevoke, &pb.LeaseRevokeRequest{ID: 1})).Events[0]
+		if m.KV().Deleting() != inSteps || (len(r.Deletions) == 1) != inSteps || (len(r.Events) == 4) == inSteps {
+			t.Errorf("at level %d, a revocation is published as %+v", level, r)
+		}
+		// The same ID may come back before the rows are written.
+		m.do(KindLeaseGrant, &pb.LeaseGrantRequest{ID: 1, TTL: 60})
+		m.do(KindPut, putLeased("z1", 1))
+		for range 2 {
+			all, err := m.Range(&pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
+			if keys := fmt.Sprintf("%s", m.LeaseKeys(1)); err != nil || all.Count != 2 || len(all.Kvs) != 2 || keys != "[z1]" {
+				t.Errorf("at level %d, %v is left, and the lease has %s: %v", level, all, keys, err)
+			}
+			m.settle()
+		}
+	}
+}
+
 // A deleted key has left its lease at once. Otherwise answers would depend on how far a member is with its steps.
 func TestLeasesOfALargeDelete(t *testing.T) {
 	for _, keys := range []int{3, 2 * fewLeaseKeys} {

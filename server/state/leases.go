@@ -59,6 +59,9 @@ const (
 	fewLeaseKeys = 64
 	// maxLeaseCallers is how many callers are remembered for a lease with more keys.
 	maxLeaseCallers = 16
+	// searchedPerCheck is how many keys the index searches for a lease in the time that the check of one
+	// key's permission takes.
+	searchedPerCheck = 32
 )
 
 // leaseCaller is what is known of a caller and a lease.
@@ -88,8 +91,7 @@ func (a *applier) leaseKeys(id int64) [][]byte {
 		}
 	}
 	var barred [][]byte
-	isBarred := func(key []byte) bool { return a.auth.CheckWrite(a.by, key, nil) != nil && a.k.hasLease(key, l) }
-	if key, found := a.leases.Find(l, isBarred); found {
+	if key, found := a.findBarred(l); found {
 		c.barred, barred = string(key), [][]byte{key}
 	}
 	callers = slices.DeleteFunc(callers, func(o leaseCaller) bool { return o.writer == c.writer || o.at != c.at })
@@ -101,6 +103,24 @@ func (a *applier) leaseKeys(id int64) [][]byte {
 	}
 	a.k.leaseCallers[l] = append(callers, c)
 	return barred
+}
+
+// findBarred returns a key of a lease that the caller may not write. It goes through the keys of the lease,
+// or through all keys that the caller may not write, whichever is faster.
+func (a *applier) findBarred(id lease.ID) (key []byte, found bool) {
+	barred, others := a.auth.Unwritable(a.by), int64(0)
+	for from, to := range barred {
+		others += a.w.Count(from, to)
+	}
+	if int64(a.leases.KeyCount(id))*searchedPerCheck < others {
+		return a.leases.Find(id, func(key []byte) bool { return a.auth.CheckWrite(a.by, key, nil) != nil && a.k.hasLease(key, id) })
+	}
+	for from, to := range barred {
+		if key, found = a.w.FindLeased(from, to, int64(id)); found {
+			break
+		}
+	}
+	return key, found
 }
 
 // noteLeaseKey notes that a key is attached to a lease, which some callers may not write.
@@ -139,14 +159,18 @@ func (a *applier) leaseExpire(body []byte) (proto.Message, error) {
 // every member stages the same rows.
 func (a *applier) revoke(id lease.ID) error {
 	delete(a.k.leaseCallers, id)
-	keys, err := a.leases.Revoke(a.batch, id)
+	revoked, err := a.leases.Revoke(a.batch, id)
 	if err != nil {
 		return err
 	}
 	c := a.begin()
-	for _, key := range keys {
+	defer c.end()
+	if a.k.Level() >= LargeLeasesLevel && c.w.DeleteLeased(int64(id), len(revoked)) > 0 {
+		c.dirty = true
+		return nil
+	}
+	for _, key := range revoked.Sorted() {
 		c.delete(key, nil)
 	}
-	c.end()
 	return nil
 }

@@ -38,8 +38,10 @@ const (
 	RetiringLevel Level = 7
 	// LargeDeletesLevel brings deletes whose rows are written in steps, and their notes, see package mvcc.
 	LargeDeletesLevel Level = 8
+	// LargeLeasesLevel brings such deletes for the keys of a lease.
+	LargeLeasesLevel Level = 9
 	// NewestLevel is the highest that this version knows.
-	NewestLevel = LargeDeletesLevel
+	NewestLevel = LargeLeasesLevel
 )
 
 var (

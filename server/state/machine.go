@@ -31,8 +31,8 @@ type Options struct {
 	// it. OnImage, if it is set, is told why the image was of no use, or nil if it was used.
 	Image   io.Reader
 	OnImage func(error)
-	// MaxAnswersBytes bounds what the commands of one batch read for their answers. The default is
-	// maxAnswersBytes, which is also the maximum.
+	// MaxAnswersBytes is about how much the commands of one batch read for their answers. Result.Unread
+	// has the rest. The default is maxAnswersBytes.
 	MaxAnswersBytes int
 	// MaxDeletedKeys is about how many keys a batch deletes with their rows, in the ranges of one
 	// keyspace. Step writes the rows of further deletes. No answer depends on it. The default is
@@ -108,7 +108,7 @@ func Open(o Options) (*Machine, error) {
 		return nil, err
 	}
 	o.Image, o.OnImage = nil, nil
-	if o.MaxAnswersBytes <= 0 || o.MaxAnswersBytes > maxAnswersBytes {
+	if o.MaxAnswersBytes <= 0 {
 		o.MaxAnswersBytes = maxAnswersBytes
 	}
 	if o.MaxDeletedKeys <= 0 {

@@ -22,9 +22,9 @@ const (
 	tagCompareKey = 3<<3 | 2
 )
 
-// decodePut is decode for puts, which most commands are. Key and value may alias
+// DecodePut decodes a put, which most commands are. It is faster than protobuf, since key and value may alias
 // body.
-func decodePut(body []byte, r *pb.PutRequest) error {
+func DecodePut(body []byte, r *pb.PutRequest) error {
 	r.Reset()
 	if plainPut(body, r) {
 		return nil

@@ -29,7 +29,7 @@ func FuzzDecodePut(f *testing.F) {
 	f.Add([]byte{7<<3 | 2, 1, 'a', tagPutKey, 1, 'b'}) // a field of a later version
 	f.Fuzz(func(t *testing.T, body []byte) {
 		got, want := &pb.PutRequest{Key: []byte("left over"), IgnoreLease: true}, &pb.PutRequest{}
-		err, wantErr := decodePut(body, got), decode(body, want)
+		err, wantErr := DecodePut(body, got), decode(body, want)
 		if (err == nil) != (wantErr == nil) {
 			t.Fatalf("error %v, protobuf's %v", err, wantErr)
 		}

@@ -28,24 +28,36 @@ func (k *Keyspace) RangeWithin(r *pb.RangeRequest, grow Grow) (*pb.RangeResponse
 	return rangeFrom(current{kv: k.kv, grow: grow}, r)
 }
 
+// RangeMemory is memory for the answer of RangeEncoded. It can be used again once the answer is sent.
+type RangeMemory struct {
+	// NowBytes is for callers that must not wait, see mvcc.RangeOptions.
+	NowBytes int
+
+	resp   pb.RangeResponse
+	header pb.ResponseHeader
+	pair   []byte
+}
+
 // RangeEncoded is RangeWithin for an answer that is only sent. If the request allows it, the
 // pairs are not in Kvs but in the message's unknown fields. There they are encoded as they
 // are stored, so that they need not be decoded and encoded again. On the wire, nothing
 // changes. A large answer goes on in more, whose pieces the caller sends behind the message.
-func (k *Keyspace) RangeEncoded(r *pb.RangeRequest, grow Grow) (resp *pb.RangeResponse, more [][]byte, err error) {
-	if len(r.RangeEnd) == 0 || r.CountOnly || r.KeysOnly || hasRevisionFilter(r) ||
-		r.SortTarget != pb.RangeRequest_KEY || !isDefaultOrder(r.SortTarget, r.SortOrder) {
-		resp, err = k.RangeWithin(r, grow)
+func (k *Keyspace) RangeEncoded(r *pb.RangeRequest, grow Grow, m *RangeMemory) (resp *pb.RangeResponse, more [][]byte, err error) {
+	if r.CountOnly || r.KeysOnly || hasRevisionFilter(r) || r.SortTarget != pb.RangeRequest_KEY || !isDefaultOrder(r.SortTarget, r.SortOrder) {
+		resp, err = rangeFrom(current{kv: k.kv, grow: grow, nowBytes: m.NowBytes}, r)
 		return resp, nil, err
 	}
-	res, err := k.kv.Range(r.Key, r.RangeEnd, mvcc.RangeOptions{Rev: r.Revision, Limit: r.Limit, EncodeTag: kvsTag, Grow: grow})
+	res, err := k.kv.Range(r.Key, r.RangeEnd, mvcc.RangeOptions{
+		Rev: r.Revision, Limit: r.Limit, EncodeTag: kvsTag, EncodeTo: m.pair[:0], NowBytes: m.NowBytes, Grow: grow,
+	})
 	if err != nil {
 		return nil, nil, err
 	}
-	resp = &pb.RangeResponse{
-		Header: &pb.ResponseHeader{Revision: res.Rev}, Count: res.Count,
-		More: r.Limit > 0 && res.Count > r.Limit,
+	if m.NowBytes > 0 && res.Encoded != nil { // other answers give their memory to mvcc.Recycle
+		m.pair = res.Encoded
 	}
+	resp, m.header.Revision = &m.resp, res.Rev
+	resp.Header, resp.Count, resp.More = &m.header, res.Count, r.Limit > 0 && res.Count > r.Limit
 	resp.ProtoReflect().SetUnknown(res.Encoded)
 	return resp, res.More, nil
 }
@@ -64,10 +76,11 @@ type current struct {
 	kv        *mvcc.Store
 	grow      Grow
 	uncounted bool
+	nowBytes  int
 }
 
 func (c current) Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, error) {
-	o.Uncounted, o.Grow = o.Uncounted || c.uncounted, c.grow
+	o.Uncounted, o.Grow, o.NowBytes = o.Uncounted || c.uncounted, c.grow, c.nowBytes
 	return c.kv.Range(key, end, o)
 }
 

@@ -63,10 +63,13 @@ func allHold(from ranger, compares []*pb.Compare) (bool, error) {
 // compares as one key whose fields are zero; a missing value does not count as an empty
 // one: its compare fails.
 func holds(from ranger, c *pb.Compare) (bool, error) {
-	if w, ok := from.(*mvcc.Writer); ok && len(c.RangeEnd) == 0 && needsKeyOnly(c.Target) {
-		var kv mvccpb.KeyValue
-		w.Versions(c.Key, &kv)
-		return holdsFor(c, &kv), nil
+	if w, ok := from.(*mvcc.Writer); ok && c.Target != pb.Compare_VALUE {
+		all := true
+		found := w.EachKey(c.Key, c.RangeEnd, func(kv *mvccpb.KeyValue) bool {
+			all = holdsFor(c, kv)
+			return all
+		})
+		return all && (found || holdsFor(c, &mvccpb.KeyValue{})), nil
 	}
 	o := mvcc.RangeOptions{KeysOnly: needsKeyOnly(c.Target), Limit: comparedAtOnce, Uncounted: true}
 	for key := c.Key; ; {

@@ -93,7 +93,7 @@ func (s *Storage) openState(engines *replica.Engines, o state.Options) (*state.M
 func (s *Storage) stateOptions(e engine.Engine) state.Options {
 	// Simple tokens end with the process.
 	tokens := auth.NewTokens(time.Duration(s.o.Config.AuthTokenTTLSeconds)*time.Second, time.Now)
-	return state.Options{Engine: e, Group: state.FirstGroup, Tokens: tokens, Leases: s.o.Metrics.Lease, OnImage: s.noteImage, MaxAnswersBytes: s.o.Shares.AnswersBytes()}
+	return state.Options{Engine: e, Group: state.FirstGroup, Tokens: tokens, Leases: s.o.Metrics.Lease, OnImage: s.noteImage}
 }
 
 // noteImage logs whether the start could use the image of the index, which saves time.

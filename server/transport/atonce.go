@@ -112,26 +112,22 @@ func (r *reader) answerInlineCall(x *stream) {
 	}
 }
 
-// AnswerEncoded ends the call with a copy of an encoded response. It does not wait for the
-// client.
-func (d *Deferred) AnswerEncoded(response []byte) {
-	(*stream)(d).end(finalMessage{copied: response}, nil, false)
-}
-
-// Handle runs the method's handler on another goroutine, with a copy of the request. The handler's
-// context holds value for key. From now on only the handler may end the call, so the call's
-// Forgetter is no longer called.
-func (d *Deferred) Handle(request []byte, key, value any) {
+// Continue lets another goroutine end the call with the result of rest, which may wait. rest gets the
+// context that a handler would get. From now on, the call's Forgetter is no longer called. If the client has
+// reset the call already, Continue ends it and returns false.
+func (d *Deferred) Continue(rest func(context.Context) (response any, err error)) bool {
 	x, c := (*stream)(d), d.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if x.closed {
 		x.handlerReturned()
-		return
+		return false
 	}
 	x.forgetter, x.handedOver = nil, true
-	x.request = []message{{data: bytes.Clone(request)}}
 	x.makeContext()
-	x.ctx = context.WithValue(x.ctx, key, value)
-	c.s.workers.do(x)
+	c.s.workers.do(function(func() {
+		response, err := rest(x.handlerContext())
+		x.answer(response, err, true)
+	}))
+	return true
 }

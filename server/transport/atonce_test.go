@@ -75,12 +75,12 @@ func TestAnswerAfterConnectionEnds(t *testing.T) {
 	held.Forget(forgetter(func() { close(forgotten) }))
 	w.must(w.nc.Close())
 	<-forgotten
-	held.AnswerEncoded(nil)
+	held.Answer(&pb.DeleteRangeResponse{}, nil)
 	eventually(t, "nothing is counted any more", func() bool { u := c.usageNow(); return u.abandoned == 0 && u.requestBytes == 0 })
 }
 
 // When the client gives up after a handler has taken over the call, the Forgetter must not end the call:
-// the handler counts until it returns. Forget may be called before or after Handle.
+// the handler counts until it returns. Forget may be called before or after Continue.
 func TestGiveUpAfterHandler(t *testing.T) {
 	forget := func(d *Deferred) { d.Forget(forgetter(func() { d.Answer(nil, context.Canceled) })) }
 	t.Run("after", func(t *testing.T) { testGiveUpAfterHandler(t, forget, func(*Deferred) {}) })
@@ -88,11 +88,16 @@ func TestGiveUpAfterHandler(t *testing.T) {
 }
 
 func testGiveUpAfterHandler(t *testing.T, before, after func(*Deferred)) {
+	began, release := make(chan struct{}), make(chan struct{})
 	r := startWith(t, func(o *Options) {
 		o.AtOnce = map[string]AtOnce{pb.Maintenance_Defragment_FullMethodName: func(context.Context) Answerer {
-			return func(d *Deferred, request, _ []byte) ([]byte, Outcome) {
+			return func(d *Deferred, _, _ []byte) ([]byte, Outcome) {
 				before(d)
-				d.Handle(request, "key", "value")
+				d.Continue(func(context.Context) (any, error) {
+					close(began)
+					<-release
+					return &pb.DefragmentResponse{}, nil
+				})
 				after(d)
 				return nil, AnsweredLater
 			}
@@ -101,7 +106,7 @@ func testGiveUpAfterHandler(t *testing.T, before, after func(*Deferred)) {
 	w := dialRaw(t, r.addr)
 	w.headers(1, false, ":path", pb.Maintenance_Defragment_FullMethodName)
 	w.must(w.WriteData(1, true, emptyMessage))
-	eventually(t, "the handler runs", func() bool { return r.defragments.Load() == 1 })
+	<-began
 	w.must(w.WriteRSTStream(1, http2.ErrCodeCancel))
 	w.headers(3, false) // its answer shows that the server has handled the reset
 	w.must(w.WriteData(3, true, emptyMessage))
@@ -110,7 +115,7 @@ func testGiveUpAfterHandler(t *testing.T, before, after func(*Deferred)) {
 	if n := c.usageNow().abandoned; n != 1 {
 		t.Errorf("%d handlers are counted", n)
 	}
-	close(r.release)
+	close(release)
 	eventually(t, "nothing is counted any more", func() bool { return c.usageNow().abandoned == 0 })
 }
 

@@ -4,7 +4,7 @@
 // to an http.Handler (Server.HandleHTTP).
 //
 // One goroutine reads each connection. A unary call starts when its request is complete, on a
-// goroutine from a pool. Small requests that need no handler are answered by the reading
+// goroutine from a pool. Small requests may begin on the reading
 // goroutine itself, which must never wait (Options.AtOnce). All goroutines append their frames
 // to the connection's buffer, and the first of them writes for all. So a call costs at most one
 // wake-up and a share of two system calls, and an idle connection costs one goroutine.

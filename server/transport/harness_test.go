@@ -184,8 +184,7 @@ func deleteAtOnce(ctx context.Context) Answerer {
 		case "now":
 			return to, Answered
 		case "later":
-			response := bytes.Clone(to)
-			d.Go(func() { d.AnswerEncoded(response) })
+			d.Go(func() { d.Answer(&pb.DeleteRangeResponse{Deleted: int64(len(r.Key))}, nil) })
 			return nil, AnsweredLater
 		case "fail":
 			d.Go(func() { d.Answer(nil, status.Error(codes.DataLoss, "as asked")) })

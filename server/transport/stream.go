@@ -95,6 +95,11 @@ func (x *stream) makeContext() {
 	}
 }
 
+// handlerContext returns the call's context, in which gRPC's functions find the stream.
+func (x *stream) handlerContext() context.Context {
+	return grpc.NewContextWithServerTransportStream(x.ctx, (*fields)(x))
+}
+
 func (x *stream) isUnary() bool { return x.head.method != nil && x.head.method.unary != nil }
 
 // needsCompleteRequest tells whether a call starts only when its request is complete. This includes
@@ -111,7 +116,7 @@ func (x *stream) run() {
 		x.serveWeb()
 		return
 	}
-	x.ctx = grpc.NewContextWithServerTransportStream(x.ctx, (*fields)(x))
+	x.ctx = x.handlerContext()
 	m, s := x.head.method, x.c.s
 	if m.unary == nil {
 		defer x.cancel()

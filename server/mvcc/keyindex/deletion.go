@@ -9,6 +9,9 @@ import (
 type Deletion struct {
 	// From and To are the range; a nil To is unbounded.
 	From, To []byte
+	// Lease, if it is not 0, limits the delete to the keys that have this lease. Its revision has no
+	// other changes.
+	Lease int64
 	// First is the tombstone of the first key. The other keys get the following sub revisions.
 	First Revision
 	// Keys is the number of deleted keys.
@@ -31,15 +34,14 @@ type Tombstone struct {
 	Lease int64
 }
 
-// BeginDeletion deletes the live keys of a range. It takes only a few nanoseconds for each of them,
-// since it changes no record. From now on, the index answers as if all keys had their tombstones.
-// It keeps the range's memory.
+// BeginDeletion deletes the live keys that d names; ids has them in order. It takes only a few nanoseconds
+// for each of them, since it changes no record. From now on, the index answers as if all keys had their
+// tombstones. It keeps the memory of both arguments.
 //
 // The caller has to give these keys their tombstones, with AddTombstones, and with AddTombstoneOf before
 // it puts a key. It must remove no revision until EndDeletion.
-func (x *Index) BeginDeletion(d Deletion) {
-	ids := x.AppendLive(make([]ID, 0, d.Keys), d.From, d.To)
-	x.tree.clearUnder(x.tree.root, x.tree.height, d.From, d.To)
+func (x *Index) BeginDeletion(d Deletion, ids []ID) {
+	x.tree.clearUnder(x.tree.root, x.tree.height, d.From, d.To, ids)
 	x.deletions = append(x.deletions, &unfinished{Deletion: d, ids: ids})
 }
 
@@ -50,9 +52,11 @@ func (x *Index) ResumeDeletion(d Deletion) (keys int) {
 	x.Ascend(d.From, d.To, func(id ID, live bool) bool {
 		r := x.record(id)
 		switch {
-		case r.newest().Before(d.First) && live:
-			ids, pending = append(ids, id), append(pending, id)
-		case !r.newest().Before(d.First) && x.wasLiveBefore(r, d.First):
+		case r.newest().Before(d.First):
+			if live && x.hasLeaseOf(&d, id) {
+				ids, pending = append(ids, id), append(pending, id)
+			}
+		case x.wasDeletedBy(&d, r):
 			ids = append(ids, id)
 		}
 		return true
@@ -64,14 +68,19 @@ func (x *Index) ResumeDeletion(d Deletion) (keys int) {
 	return len(ids)
 }
 
-// wasLiveBefore tells whether the last revision of a key before at is a put.
-func (x *Index) wasLiveBefore(r *keyRecord, at Revision) bool {
-	for i := x.keys.upTo(r, at.Main) - 1; i >= 0; i-- {
-		if last := x.keys.revision(r, i); last.Before(at) {
-			return !last.Tombstone
-		}
+// hasLeaseOf tells whether a key without a tombstone has the lease that a deletion asks for, if any.
+func (x *Index) hasLeaseOf(d *Deletion, id ID) bool {
+	return d.Lease == 0 || x.leases.of(id) == d.Lease
+}
+
+// wasDeletedBy tells whether a deletion has deleted a key in its range that has changed since it began.
+func (x *Index) wasDeletedBy(d *Deletion, r *keyRecord) bool {
+	if d.Lease != 0 { // the index does not know which lease the key had then
+		n := x.keys.upTo(r, d.First.Main)
+		return n > 0 && x.keys.revision(r, n-1).Main == d.First.Main
 	}
-	return false
+	_, wasLive := x.keys.before(r, d.First)
+	return wasLive
 }
 
 // NextDeletion returns the first main revision from rev on that has an unfinished deletion, 0 if
@@ -115,10 +124,10 @@ func (x *Index) AddTombstoneOf(key []byte) (Tombstone, bool) {
 
 // addTombstone gives the i-th key of a deletion its tombstone.
 func (x *Index) addTombstone(d *unfinished, i int) Tombstone {
-	t := Tombstone{ID: d.ids[i], At: d.First, Lease: x.leases[d.ids[i]]}
+	t := Tombstone{ID: d.ids[i], At: d.First, Lease: x.leases.of(d.ids[i])}
 	t.At.Sub += uint32(i)
 	x.keys.push(x.record(t.ID), t.At, 0, 0)
-	x.setLease(t.ID, t.Lease, 0)
+	x.leases.set(t.ID, 0)
 	return t
 }
 
@@ -129,83 +138,32 @@ func (x *Index) pendingIn(id ID) *unfinished {
 	}
 	newest := x.record(id).newest()
 	for _, d := range x.deletions {
-		if newest.Before(d.First) && x.keys.compare(id, d.From) >= 0 && (d.To == nil || x.keys.compare(id, d.To) < 0) {
+		if newest.Before(d.First) && x.hasLeaseOf(&d.Deletion, id) && x.keys.compare(id, d.From) >= 0 && (d.To == nil || x.keys.compare(id, d.To) < 0) {
 			return d
 		}
 	}
 	return nil
 }
 
-// AppendLive appends the live keys of from <= key < to in order; a nil to is unbounded. It does not
-// visit deleted keys.
-func (x *Index) AppendLive(dst []ID, from, to []byte) []ID {
-	if x.Count(from, to) == 0 {
-		return dst
-	}
-	return x.tree.appendLiveUnder(dst, x.tree.root, x.tree.height, from, to)
-}
-
-func (t *tree) appendLiveUnder(dst []ID, node uint32, height int, from, to []byte) []ID {
-	if height == 0 {
-		l := t.leaves.at(node)
-		for live := l.live & t.slotsIn(l, from, to); live != 0; live &= live - 1 {
-			dst = append(dst, l.ids[bits.TrailingZeros64(live)])
-		}
-		return dst
-	}
-	b := t.branches.at(node)
-	t.eachLiveChild(b, from, to, func(i int, from, to []byte) {
-		dst = t.appendLiveUnder(dst, b.children[i], height-1, from, to)
-	})
-	return dst
-}
-
-// clearUnder makes the keys of a range not live, and returns how many were.
-func (t *tree) clearUnder(node uint32, height int, from, to []byte) (n uint32) {
+// clearUnder makes some live keys of a range not live. ids begins with them, in order. It returns how many
+// they were.
+func (t *tree) clearUnder(node uint32, height int, from, to []byte, ids []ID) (n int) {
 	if height == 0 {
 		l := t.changing(node)
-		cleared := l.live & t.slotsIn(l, from, to)
-		l.live &^= cleared
-		return uint32(bits.OnesCount64(cleared))
+		for live := l.live; live != 0 && n < len(ids); live &= live - 1 {
+			if i := bits.TrailingZeros64(live); l.ids[i] == ids[n] {
+				l.live &^= 1 << i
+				n++
+			}
+		}
+		return n
 	}
 	b := t.changingBranch(node)
-	t.eachLiveChild(b, from, to, func(i int, from, to []byte) {
-		cleared := t.clearUnder(b.children[i], height-1, from, to)
-		b.live[i] -= cleared
+	t.eachLiveChild(b, from, to, func(i int, from, to []byte) bool {
+		cleared := t.clearUnder(b.children[i], height-1, from, to, ids[n:])
+		b.live[i] -= uint32(cleared)
 		n += cleared
+		return true
 	})
 	return n
-}
-
-// eachLiveChild calls fn for the children in a range that have live keys. It passes on a bound only
-// to the child in which it lies.
-func (t *tree) eachLiveChild(b *branch, from, to []byte, fn func(i int, from, to []byte)) {
-	i, last := 0, int(b.n)-1
-	if from != nil {
-		i = t.slot(b, from)
-	}
-	if to != nil {
-		last = t.slot(b, to)
-	}
-	for ; i <= last; i, from = i+1, nil {
-		switch {
-		case b.live[i] == 0:
-		case i < last:
-			fn(i, from, nil)
-		default:
-			fn(i, from, to)
-		}
-	}
-}
-
-// slotsIn has a bit for each slot of a leaf that is in a range.
-func (t *tree) slotsIn(l *leaf, from, to []byte) uint64 {
-	i, end := 0, int(l.n)
-	if from != nil {
-		i = t.pos(l, from)
-	}
-	if to != nil {
-		end = t.pos(l, to)
-	}
-	return (uint64(1)<<end - 1) &^ (uint64(1)<<i - 1)
 }

@@ -184,9 +184,10 @@ func TestImage(t *testing.T) {
 				t.Fatalf("seed %d, runs of %d rows: the image differs: %d and %d bytes", seed, runLen, len(got), len(image))
 			}
 			want := map[int64]bool{}
-			for _, lease := range x.leases {
-				want[lease] = true
+			for _, id := range x.AppendLive(nil, nil, nil) {
+				want[x.Lease(id)] = true
 			}
+			delete(want, 0)
 			if len(leases) != len(want) || x.HasLeases() != (len(want) > 0) {
 				t.Fatalf("seed %d: leases %v, want %v", seed, leases, want)
 			}

@@ -37,7 +37,7 @@ type Index struct {
 	table hashTable
 	seed  maphash.Seed
 	// leases are the leases of live keys that have one.
-	leases map[ID]int64
+	leases leaseTable
 	// deletions are the unfinished ones, the oldest first.
 	deletions []*unfinished
 	// scratch is the key that is being deleted or removed.
@@ -47,10 +47,9 @@ type Index struct {
 // New returns an empty index.
 func New() *Index {
 	x := &Index{
-		keys:   keyTable{arena: newArena()},
-		table:  newHashTable(),
-		seed:   maphash.MakeSeed(),
-		leases: map[ID]int64{},
+		keys:  keyTable{arena: newArena()},
+		table: newHashTable(),
+		seed:  maphash.MakeSeed(),
 	}
 	x.tree = newTree(&x.keys)
 	return x
@@ -113,6 +112,14 @@ func (x *Index) Visible(id ID, rev int64) (Revision, bool) {
 	return at, !at.Tombstone
 }
 
+// VisibleBefore is Visible for a read inside of a command: it sees the changes before next.
+func (x *Index) VisibleBefore(id ID, next Revision) (Revision, bool) {
+	if d := x.pendingIn(id); d != nil && d.First.Before(next) {
+		return Revision{}, false
+	}
+	return x.keys.before(x.record(id), next)
+}
+
 // Garbage counts the revisions of a key that a compaction at rev removes. These are all
 // revisions before the newest one at or below rev. If the newest one is a tombstone below rev,
 // it is removed as well. As in etcd, a tombstone at rev itself stays, so that a watch from rev
@@ -134,27 +141,6 @@ func (x *Index) Garbage(id ID, rev int64) int {
 func (x *Index) IsGarbage(id ID, at Revision, rev int64) bool {
 	n := x.Garbage(id, rev)
 	return n > 0 && !x.Revision(id, n-1).Before(at)
-}
-
-// Lease is the lease of a key, 0 when it has none.
-func (x *Index) Lease(id ID) int64 {
-	if len(x.leases) == 0 || x.pendingIn(id) != nil {
-		return 0
-	}
-	return x.leases[id]
-}
-
-// HasLeases tells whether any key has a lease.
-func (x *Index) HasLeases() bool { return len(x.leases) > 0 }
-
-func (x *Index) setLease(id ID, was, lease int64) {
-	switch {
-	case was == lease:
-	case lease == 0:
-		delete(x.leases, id)
-	default:
-		x.leases[id] = lease
-	}
 }
 
 // Ascend calls fn for the keys from <= key < to in order until fn returns false; a
@@ -190,7 +176,7 @@ func (x *Index) Put(key []byte, at Revision, lease int64) Change {
 	c := Change{Created: at.Main, Version: 1}
 	if id == 0 {
 		id, _ = x.add(key, h, at)
-		x.setLease(id, 0, lease)
+		x.leases.set(id, lease)
 		return c
 	}
 	r := x.record(id)
@@ -204,7 +190,7 @@ func (x *Index) Put(key []byte, at Revision, lease int64) Change {
 		x.tree.setLive(key, true)
 	}
 	x.keys.push(r, at, c.Created, c.Version)
-	x.setLease(id, c.PrevLease, lease)
+	x.leases.set(id, lease)
 	return c
 }
 
@@ -216,7 +202,7 @@ func (x *Index) Delete(id ID, at Revision) Change {
 	c.PrevLease = x.Lease(id)
 	x.keys.push(r, at, 0, 0)
 	x.tree.setLive(x.scratchKey(id), false)
-	x.setLease(id, c.PrevLease, 0)
+	x.leases.set(id, 0)
 	return c
 }
 
@@ -230,7 +216,7 @@ func (x *Index) Restore(key []byte, at Revision, created, version, lease int64) 
 		if !at.Tombstone {
 			x.keys.setGeneration(r, created, version)
 		}
-		x.setLease(id, 0, lease)
+		x.leases.set(id, lease)
 		return
 	}
 	r := x.record(id)
@@ -238,7 +224,7 @@ func (x *Index) Restore(key []byte, at Revision, created, version, lease int64) 
 		x.tree.setLive(key, !at.Tombstone)
 	}
 	x.keys.push(r, at, created, version)
-	x.setLease(id, x.Lease(id), lease)
+	x.leases.set(id, lease)
 }
 
 // RemoveOldest forgets the n oldest revisions of a key, and the key with its last

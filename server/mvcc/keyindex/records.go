@@ -248,3 +248,13 @@ func (t *keyTable) upTo(r *keyRecord, rev int64) int {
 	}
 	return lo
 }
+
+// before returns the last revision of a key before next, and whether that is a put.
+func (t *keyTable) before(r *keyRecord, next Revision) (Revision, bool) {
+	for i := t.upTo(r, next.Main) - 1; i >= 0; i-- {
+		if at := t.revision(r, i); at.Before(next) {
+			return at, !at.Tombstone
+		}
+	}
+	return Revision{}, false
+}

@@ -90,6 +90,6 @@ func (x *Index) begin(k *imageKey) ID {
 		x.keys.setGeneration(r, k.created, k.version)
 	}
 	x.keys.fillOlder(r, k.older)
-	x.setLease(id, 0, k.lease)
+	x.leases.set(id, k.lease)
 	return id
 }

@@ -54,9 +54,6 @@ func (a *Authorities) knows(own map[string]bool) bool {
 	return true
 }
 
-// HasOwnAuthorities tells whether clients need a certificate of the keyspace's own authorities.
-func (r *Rules) HasOwnAuthorities() bool { return r.own != nil }
-
 // ClientAuthorities returns the authorities that a TLS handshake for this keyspace has to accept;
 // nil: the members' authorities.
 func (r *Rules) ClientAuthorities() *x509.CertPool {

@@ -80,16 +80,20 @@ func TestKnownAuthoritiesCostNothing(t *testing.T) {
 // The turns of a request that was not served are free for the next one.
 func TestReturnTurns(t *testing.T) {
 	r := NewRules(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: 20}}, 0, nil)
+	waits := func() bool {
+		_, wait, err := r.Take(0)
+		return err != nil || wait > 0
+	}
 	for i := range 100 {
-		if !r.TakeNow(0) {
+		if waits() {
 			t.Fatalf("request %d has to wait", i)
 		}
-		r.Return(0)
+		r.GiveBack(1)
 	}
-	if !r.TakeNow(0) || r.TakeNow(0) {
+	if waits() || !waits() {
 		t.Error("a turn was returned twice, or not at all")
 	}
-	NewRules(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: -1}}, 0, nil).Return(0) // no limit
+	NewRules(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: -1}}, 0, nil).GiveBack(1) // no limit
 }
 
 // A stream has one message wait at a time. If messages had to queue behind all other requests, a client

@@ -37,18 +37,6 @@ func (r *Rules) Take(sizeBytes int) (turns int, wait time.Duration, err error) {
 	return turns, wait, nil
 }
 
-// TakeNow takes the turns of a request, unless the request would have to wait.
-func (r *Rules) TakeNow(sizeBytes int) bool {
-	return r.requests == nil || r.requests.AllowN(time.Now(), r.turns(sizeBytes))
-}
-
-// Return gives back the turns of a request that was not served after TakeNow.
-func (r *Rules) Return(sizeBytes int) {
-	if r.requests != nil {
-		r.GiveBack(r.turns(sizeBytes))
-	}
-}
-
 // turns is how many turns a request takes. It is at most the turns of one second, or a large request would
 // wait for ever under a low limit. The keyspace must have a limit.
 func (r *Rules) turns(sizeBytes int) int {

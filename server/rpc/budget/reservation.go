@@ -55,7 +55,10 @@ func (d *Reservation) SizeBytes() int64 { return d.size }
 // are served. It fails once the call is over, so that a long read ends soon. The error is then the
 // cause of the call's context. All other errors are ready for the client. Without a reservation,
 // Grow does nothing.
-func (d *Reservation) Grow(sizeBytes int) error {
+func (d *Reservation) Grow(sizeBytes int) error { return d.GrowUpTo(0, sizeBytes) }
+
+// GrowUpTo is Grow for an answer that may have mostBytes, even if that is more than a call can reserve.
+func (d *Reservation) GrowUpTo(mostBytes int64, sizeBytes int) error {
 	if d == nil {
 		return nil
 	}
@@ -66,13 +69,13 @@ func (d *Reservation) Grow(sizeBytes int) error {
 	if d.size <= FreeBytes {
 		return nil
 	}
-	if most := d.b.LargestBytes(); d.size > most {
+	if most := max(mostBytes, d.b.LargestBytes()); d.size > most {
 		return tooLarge(d.size, most)
 	}
 	d.findConnection()
 	d.reserved = true
 	// No other goroutine changes held before the call ends.
-	if err := d.b.reserve(d, d.size-d.held); err != nil {
+	if err := d.b.reserve(d, min(d.size, d.b.LargestBytes())-d.held); err != nil {
 		return err
 	}
 	return d.pause()

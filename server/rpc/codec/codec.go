@@ -53,7 +53,7 @@ func (c *Codec) AppendSmall(to []byte, v any) ([]byte, bool) {
 	if !ok || !IsSmall(m) {
 		return to, false
 	}
-	b, err := proto.MarshalOptions{}.MarshalAppend(to, m)
+	b, err := appendMessage(to, m)
 	if err != nil {
 		return to, false // Marshal returns the error
 	}
@@ -78,6 +78,43 @@ func (c *Codec) Parts(v any) [][]byte {
 func (c *Codec) Unmarshal(data mem.BufferSlice, v any) error {
 	c.Received.Add(uint64(data.Len()))
 	return c.CodecV2.Unmarshal(data, v)
+}
+
+// DecodeRange decodes a read into r, and may use the memory of its key again. It needs no protobuf if the
+// request has only a key, as most do.
+func DecodeRange(message []byte, r *pb.RangeRequest) error {
+	const keyTag, serializable = 1<<3 | byte(protowire.BytesType), "\x38\x01"
+	if len(message) > 0 && message[0] == keyTag {
+		if key, n := protowire.ConsumeBytes(message[1:]); n > 0 {
+			if rest := message[1+n:]; len(rest) == 0 || string(rest) == serializable {
+				*r = pb.RangeRequest{Key: append(r.Key[:0], key...), Serializable: len(rest) > 0}
+				return nil
+			}
+		}
+	}
+	return proto.Unmarshal(message, r)
+}
+
+// appendMessage encodes a response. For reads and renewals, protobuf would add a tenth to the CPU of a call
+// (make bench WORKLOAD=get-1000,lease-keepalive).
+func appendMessage(to []byte, m proto.Message) ([]byte, error) {
+	switch r := m.(type) {
+	case *pb.RangeResponse:
+		if len(r.Kvs) == 0 && r.Header != nil {
+			to = append(AppendHeader(to, r.Header), r.ProtoReflect().GetUnknown()...)
+			return appendNumber(appendNumber(to, 3, protowire.EncodeBool(r.More)), 4, uint64(r.Count)), nil
+		}
+	case *pb.LeaseKeepAliveResponse:
+		return appendNumber(appendNumber(AppendHeader(to, r.Header), 2, uint64(r.ID)), 3, uint64(r.TTL)), nil
+	}
+	return proto.MarshalOptions{}.MarshalAppend(to, m)
+}
+
+func appendNumber(to []byte, field protowire.Number, n uint64) []byte {
+	if n == 0 {
+		return to
+	}
+	return protowire.AppendVarint(protowire.AppendTag(to, field, protowire.VarintType), n)
 }
 
 // AppendHeader encodes a header as field 1 of a response.

@@ -121,21 +121,32 @@ func IsSmall(m proto.Message) bool {
 	return ok && size < budget.FreeBytes/2
 }
 
+// AboutBytes is about the size of a response.
+func AboutBytes(m proto.Message) int {
+	if size, ok := smallSize(m); ok {
+		return size
+	}
+	return proto.Size(m)
+}
+
 // maxSmallResults is how many results a transaction may have whose response IsSmall looks at.
 const maxSmallResults = 16
 
 // smallSize returns about how large a response is. ok is false if the response may have more than
-// one pair, or is of another kind.
+// one pair that is not encoded yet, or is of another kind.
 func smallSize(m proto.Message) (bytes int, ok bool) {
 	switch r := m.(type) {
+	case *pb.LeaseKeepAliveResponse:
+		return 0, r != nil
 	case *pb.PutResponse:
 		return 0, r != nil && r.PrevKv == nil
 	case *pb.DeleteRangeResponse:
 		return 0, r != nil && len(r.PrevKvs) == 0
 	case *pb.RangeResponse:
-		if r == nil || len(r.Kvs) > 1 || len(r.ProtoReflect().GetUnknown()) > 0 { // see takeEncoded
+		if r == nil || len(r.Kvs) > 1 {
 			return 0, false
 		}
+		bytes = len(r.ProtoReflect().GetUnknown()) // see takeEncoded
 		for _, kv := range r.Kvs {
 			bytes += len(kv.Key) + len(kv.Value)
 		}

@@ -1,7 +1,7 @@
 // Package requests looks into the requests of clients: whether they are valid, and what they cost.
 //
 // It needs no server and changes nothing. Its errors are the ones that clients get, with etcd's
-// texts. Small requests can be checked as the client encoded them, see SimplePut.
+// texts.
 //
 // rpc calls it before it serves or proposes a request.
 package requests

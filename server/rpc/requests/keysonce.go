@@ -29,6 +29,9 @@ var wholeSpace = adt.NewStringAffineInterval("\x00", "")
 
 // CheckKeysOnce refuses the operations of a branch if they put a key twice, or put and delete it.
 func CheckKeysOnce(ops []*pb.RequestOp) error {
+	if len(ops) == 0 || len(ops) == 1 && ops[0].GetRequestTxn() == nil { // as most transactions
+		return nil
+	}
 	_, err := touchedBy(ops)
 	return err
 }

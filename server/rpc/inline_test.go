@@ -24,15 +24,15 @@ import (
 	"metastore.io/metastore/server/watch"
 )
 
-// With and without their handlers, requests get the same answers, and are counted and logged in the
-// same way. Whether they need a handler does not depend on the log's level.
-func TestAtOnceAsTheHandlers(t *testing.T) {
+// Inline or on a goroutine of their own, calls get the same answers, and are counted and logged once.
+// Whether they begin inline does not depend on the log's level.
+func TestInlineCallsAsOthers(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	pick := func(from ...string) []byte { return []byte(from[rng.IntN(len(from))]) }
 	var requests []proto.Message
 	for range 3000 {
 		key := pick("", "a", "b", "c", "long "+strings.Repeat("x", 300))
-		put := &pb.PutRequest{Key: key, Value: pick("", "1", strings.Repeat("v", 9000)), Lease: int64(rng.IntN(3)), PrevKv: rng.IntN(9) == 0, IgnoreLease: rng.IntN(9) == 0}
+		put := &pb.PutRequest{Key: key, Value: pick("", "1", strings.Repeat("v", 9000)), Lease: int64(rng.IntN(3)), PrevKv: rng.IntN(9) == 0, IgnoreLease: rng.IntN(9) == 0, IgnoreValue: rng.IntN(9) == 0}
 		switch rng.IntN(5) {
 		case 0:
 			requests = append(requests, put)
@@ -41,7 +41,9 @@ func TestAtOnceAsTheHandlers(t *testing.T) {
 			for range rng.IntN(4) {
 				r.Compare = append(r.Compare, &pb.Compare{Key: pick("", "a", "b", "c", "d"), Target: pb.Compare_VERSION, Result: pb.Compare_CompareResult(rng.IntN(4)), TargetUnion: &pb.Compare_Version{Version: int64(rng.IntN(3))}})
 			}
-			if rng.IntN(3) == 0 {
+			if rng.IntN(9) == 0 {
+				r.Success = nil
+			} else if rng.IntN(3) == 0 {
 				r.Success[0] = &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: key}}}
 			}
 			for range rng.IntN(3) {
@@ -105,16 +107,16 @@ func TestAtOnceAsTheHandlers(t *testing.T) {
 				got.Log = want.Log
 			}
 			if diff := cmp.Diff(want, got); diff != "" {
-				t.Errorf("without and with answers at once, barred %v, level %v:\n%s", barred, level, diff)
+				t.Errorf("without and with inline calls, barred %v, level %v:\n%s", barred, level, diff)
 			}
 		}
-		if served[0] < len(requests)/4 || served[1] != served[0] {
-			t.Errorf("at the levels info and debug, %v of %d requests needed no handler", served, len(requests))
+		if served[0] < len(requests)/2 || served[1] != served[0] {
+			t.Errorf("at the levels info and debug, %v of %d requests began inline", served, len(requests))
 		}
 	}
 }
 
-// countServed counts the calls that need no handler. They have to come one after the other.
+// countServed counts the calls that begin inline. They have to come one after the other.
 func countServed(o *transport.Options, n *int) {
 	for method, prepare := range o.AtOnce {
 		o.AtOnce[method] = func(ctx context.Context) transport.Answerer {

@@ -1,0 +1,208 @@
+package rpc
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/auth"
+	"metastore.io/metastore/server/replica"
+	"metastore.io/metastore/server/rpc/budget"
+	"metastore.io/metastore/server/rpc/codec"
+	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/transport"
+)
+
+// To wake a goroutine costs more than a put or a get. So small requests of the KV service are served inline:
+// their handlers run on the goroutine that reads the connection, which must never wait. Before a handler
+// waits, it asks mustStop. An inline handler then returns without any effect, and its call goes on as the
+// wait requires:
+//
+//	ownGoroutine  the handler runs again, on a goroutine that may wait
+//	readBarrier   the handler runs again inline, after a barrier that many reads share (barrier.go)
+//	commit        the goroutine that applies the call's command answers it
+//
+// Without this, puts and gets of 1,000 clients cost about twice the CPU (make bench WORKLOAD=put-1000,get-1000).
+type need int
+
+const (
+	nothing need = iota
+	ownGoroutine
+	readBarrier
+	commit
+)
+
+// errStopped is what an inline handler returns when it has to stop. No client gets it.
+var errStopped = errors.New("rpc: the call goes on later")
+
+// inlineCall is the part of a unaryCall that only inline calls use.
+type inlineCall struct {
+	// deferred answers the call. It is nil if the call has a goroutine of its own.
+	deferred *transport.Deferred
+	// needs is why the handler has stopped.
+	needs need
+	// barred says that the call has waited for a ReadBarrier, and barrierErr is its error.
+	barred     bool
+	barrierErr error
+	// encoded is the request of a write, as the client has encoded it. If the call has to commit, that is the
+	// body of its command. It is small enough to need no budget.
+	encoded []byte
+	kind    state.Kind
+	by      auth.Identity
+	waiter  replica.Waiter
+	// memory is for the answer of a read. It belongs to the goroutine that runs the handler.
+	memory *state.RangeMemory
+}
+
+// isInline tells whether the call must not wait. c may be nil.
+func (c *unaryCall) isInline() bool { return c != nil && c.deferred != nil }
+
+// stop ends an inline handler.
+func (c *unaryCall) stop(n need) error {
+	c.needs = n
+	return errStopped
+}
+
+// hasStopped tells whether the handler is returning because of stop. It then counts nothing. c may be nil.
+func (c *unaryCall) hasStopped() bool { return c != nil && c.needs != nothing }
+
+// mustStop has to be asked before anything that waits or takes long, and before any effect that must not be
+// repeated. If it returns an error, the handler returns, too.
+func mustStop(ctx context.Context) error {
+	if c := callOf(ctx); c.isInline() {
+		return c.stop(ownGoroutine)
+	}
+	return nil
+}
+
+// decoder decodes a request into unused, if that is not nil. It also returns a copy of a write's request.
+type decoder func(request []byte, unused any) (r proto.Message, encoded []byte, err error)
+
+// decoders are for the methods that are served inline.
+var decoders = map[string]decoder{
+	pb.KV_Range_FullMethodName: func(request []byte, unused any) (proto.Message, []byte, error) {
+		r, ok := unused.(*pb.RangeRequest)
+		if !ok {
+			r = new(pb.RangeRequest)
+		}
+		return r, nil, codec.DecodeRange(request, r)
+	},
+	pb.KV_Put_FullMethodName: func(request []byte, _ any) (proto.Message, []byte, error) {
+		r, encoded := new(pb.PutRequest), bytes.Clone(request)
+		return r, encoded, state.DecodePut(encoded, r)
+	},
+	pb.KV_DeleteRange_FullMethodName: func(request []byte, _ any) (proto.Message, []byte, error) {
+		r := new(pb.DeleteRangeRequest)
+		return r, bytes.Clone(request), proto.Unmarshal(request, r)
+	},
+	pb.KV_Txn_FullMethodName: func(request []byte, _ any) (proto.Message, []byte, error) {
+		encoded := bytes.Clone(request)
+		r, err := state.DecodeTxn(encoded)
+		return r, encoded, err
+	},
+}
+
+// inlineMethods tells the transport how to begin these calls.
+func (s *Server) inlineMethods() map[string]transport.AtOnce {
+	all := map[string]transport.AtOnce{}
+	for _, m := range pb.KV_ServiceDesc.Methods {
+		name := "/" + pb.KV_ServiceDesc.ServiceName + "/" + m.MethodName
+		if decode := decoders[name]; decode != nil {
+			handler := bind(m.Handler, &kvServer{Server: s})
+			all[name] = func(ctx context.Context) transport.Answerer { return s.answerer(ctx, name, decode, handler) }
+		}
+	}
+	return all
+}
+
+// spare is memory that an inline call uses again if the last one has ended at once.
+type spare struct {
+	call   *unaryCall
+	memory state.RangeMemory
+}
+
+var spares = sync.Pool{New: func() any { return &spare{memory: state.RangeMemory{NowBytes: budget.FreeBytes / 2}} }}
+
+// answerer begins the calls that have the same header fields.
+func (s *Server) answerer(ctx context.Context, method string, decode decoder, handler grpc.UnaryHandler) transport.Answerer {
+	h := s.readHeader(ctx, method, "unary")
+	return func(d *transport.Deferred, request, to []byte) ([]byte, transport.Outcome) {
+		mem := spares.Get().(*spare)
+		defer spares.Put(mem)
+		if mem.call == nil {
+			mem.call = new(unaryCall)
+		}
+		c := mem.call
+		r, encoded, err := decode(request, c.request)
+		if err != nil {
+			return nil, transport.ForHandler // the transport knows gRPC's error
+		}
+		s.codec.Received.Add(uint64(len(request)))
+		c.start(ctx, s, h, r, handler)
+		c.deferred, c.encoded, c.memory = d, encoded, &mem.memory
+		resp, err := c.serve()
+		if c.hasStopped() {
+			mem.call = nil
+			c.goOn()
+			return nil, transport.AnsweredLater
+		}
+		if resp, err = c.end(resp, err); err == nil {
+			if response, ok := s.codec.AppendSmall(to, resp); ok {
+				return response, transport.Answered
+			}
+		}
+		d.Answer(resp, err)
+		return nil, transport.AnsweredLater
+	}
+}
+
+// goOn hands on a call whose handler has stopped. From now on, the call belongs to another goroutine.
+func (c *unaryCall) goOn() {
+	needs, d := c.needs, c.deferred
+	switch c.needs = nothing; needs {
+	case readBarrier:
+		c.s.barrier.add(c)
+	case commit:
+		if err := c.s.b.ProposeThen(&c.waiter, state.Command{Kind: c.kind, By: c.by, Body: c.encoded}, c); err != nil {
+			c.Receive(replica.Reply{Err: err})
+			return
+		}
+		d.Forget(c)
+	default:
+		c.leave(c.serve)
+	}
+}
+
+// leave lets a goroutine of the call's own do the rest.
+func (c *unaryCall) leave(rest func() (any, error)) {
+	d := c.deferred
+	c.deferred = nil
+	if !d.Continue(func(ctx context.Context) (any, error) {
+		c.Context = ctx
+		c.reservation = c.s.reservation(ctx, c.s.responses)
+		return c.end(rest())
+	}) {
+		_, _ = c.end(nil, wireError(context.Canceled)) // for the metrics
+	}
+}
+
+// Forgotten implements transport.Forgetter for a call that waits for its commit.
+func (c *unaryCall) Forgotten() { c.waiter.End(replica.Reply{Err: context.Canceled}) }
+
+// Receive implements replica.Receiver. Other calls wait for this goroutine, so it leaves large answers and
+// the log of slow calls to another one.
+func (c *unaryCall) Receive(r replica.Reply) {
+	isSmall := r.Result.Response == nil || r.Result.Unread == nil && codec.IsSmall(r.Result.Response)
+	if isSmall && time.Since(c.begin) < c.s.o.WarnRequestAfter {
+		c.deferred.Answer(c.end(c.s.applied(c, c.kind, c.begin, r.Result, r.Err)))
+		return
+	}
+	result, err := r.Result, r.Err
+	c.leave(func() (any, error) { return c.s.applied(c, c.kind, c.begin, result, err) })
+}

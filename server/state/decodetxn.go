@@ -1,0 +1,100 @@
+package state
+
+import (
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+// DecodeTxn decodes a transaction. Its keys and values may alias body.
+//
+// Kubernetes writes with transactions that have one compare, and at most one request for one key in each
+// branch. Protobuf needs 16 allocations for them, in rpc and again on each member. That would add a tenth to
+// their CPU (make bench WORKLOAD=txn-64).
+func DecodeTxn(body []byte) (*pb.TxnRequest, error) {
+	if t := new(smallTxn); t.decode(body) {
+		return &t.request, nil
+	}
+	r := new(pb.TxnRequest)
+	return r, decode(body, r)
+}
+
+// smallTxn has the memory for a transaction with up to one compare, and up to one request in each branch.
+type smallTxn struct {
+	request  pb.TxnRequest
+	compares [1]*pb.Compare
+	compare  pb.Compare
+	ops      [2]*pb.RequestOp
+	op       [2]pb.RequestOp
+}
+
+// decode returns false for all other transactions, and for bytes that protobuf has to judge.
+func (t *smallTxn) decode(body []byte) bool {
+	if compare, rest, ok := cutField(body, 1); ok {
+		if !plainCompare(compare, &t.compare) {
+			return false
+		}
+		t.compares[0] = &t.compare
+		t.request.Compare, body = t.compares[:], rest
+	}
+	for i, branch := range []*[]*pb.RequestOp{&t.request.Success, &t.request.Failure} {
+		if op, rest, ok := cutField(body, protowire.Number(2+i)); ok {
+			if !plainOp(op, &t.op[i]) {
+				return false
+			}
+			t.ops[i] = &t.op[i]
+			*branch, body = t.ops[i:i+1:i+1], rest
+		}
+	}
+	return len(body) == 0
+}
+
+// plainCompare reads an equality of one key's revision.
+func plainCompare(body []byte, c *pb.Compare) bool {
+	target, body, _ := cutNumber(body, 2)
+	key, body, hasKey := cutField(body, 3)
+	c.Key = key
+	ok := false
+	var revision uint64
+	switch target {
+	case uint64(pb.Compare_CREATE):
+		revision, body, ok = cutNumber(body, 5)
+		c.Target, c.TargetUnion = pb.Compare_CREATE, &pb.Compare_CreateRevision{CreateRevision: int64(revision)}
+	case uint64(pb.Compare_MOD):
+		revision, body, ok = cutNumber(body, 6)
+		c.Target, c.TargetUnion = pb.Compare_MOD, &pb.Compare_ModRevision{ModRevision: int64(revision)}
+	}
+	return ok && hasKey && len(body) == 0
+}
+
+// plainOp reads a put, or a read of one key.
+func plainOp(body []byte, op *pb.RequestOp) bool {
+	if put, rest, ok := cutField(body, 2); ok && len(rest) == 0 {
+		r := new(pb.PutRequest)
+		op.Request = &pb.RequestOp_RequestPut{RequestPut: r}
+		return plainPut(put, r)
+	}
+	read, rest, isRead := cutField(body, 1)
+	key, options, hasKey := cutField(read, 1)
+	op.Request = &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key}}
+	return isRead && hasKey && len(rest) == 0 && len(options) == 0
+}
+
+// cutField takes a field of the type bytes from the beginning of a message, if it is there and not empty.
+func cutField(message []byte, number protowire.Number) (field, rest []byte, ok bool) {
+	if len(message) > 0 && message[0] == byte(protowire.EncodeTag(number, protowire.BytesType)) {
+		if field, n := protowire.ConsumeBytes(message[1:]); len(field) > 0 {
+			return field[:len(field):len(field)], message[1+n:], true
+		}
+	}
+	return nil, message, false
+}
+
+// cutNumber is cutField for a number.
+func cutNumber(message []byte, number protowire.Number) (field uint64, rest []byte, ok bool) {
+	if len(message) > 0 && message[0] == byte(protowire.EncodeTag(number, protowire.VarintType)) {
+		if field, n := protowire.ConsumeVarint(message[1:]); n > 0 {
+			return field, message[1+n:], true
+		}
+	}
+	return 0, message, false
+}

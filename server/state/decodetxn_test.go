@@ -1,0 +1,63 @@
+package state
+
+import (
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+)
+
+// updates returns transactions as Kubernetes makes them, encoded.
+func updates(t testing.TB) (bodies [][]byte) {
+	key := []byte("/registry/pods/a")
+	write := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key, Value: []byte("v"), Lease: 7}}}
+	read := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key}}}
+	for _, c := range []*pb.Compare{
+		{Key: key, Target: pb.Compare_MOD, TargetUnion: &pb.Compare_ModRevision{}},
+		{Key: key, Target: pb.Compare_MOD, TargetUnion: &pb.Compare_ModRevision{ModRevision: 1 << 40}},
+		{Key: key, Target: pb.Compare_CREATE, TargetUnion: &pb.Compare_CreateRevision{CreateRevision: -1}},
+	} {
+		for _, failure := range [][]*pb.RequestOp{nil, {read}} {
+			bodies = append(bodies, command(t, KindTxn, &pb.TxnRequest{Compare: []*pb.Compare{c}, Success: []*pb.RequestOp{write}, Failure: failure}).Body)
+		}
+	}
+	return bodies
+}
+
+func TestUpdatesNeedNoProtobuf(t *testing.T) {
+	for _, body := range updates(t) {
+		if !new(smallTxn).decode(body) {
+			t.Errorf("%x is left to protobuf", body)
+		}
+	}
+}
+
+func decodesAsProtobuf(t *testing.T, body []byte) {
+	t.Helper()
+	want := new(pb.TxnRequest)
+	wantErr := proto.Unmarshal(body, want)
+	if got, err := DecodeTxn(body); (err == nil) != (wantErr == nil) || err == nil && !proto.Equal(got, want) {
+		t.Fatalf("%x gives %v, %v; want %v, %v", body, got, err, want, wantErr)
+	}
+}
+
+// Members of all versions have to read a transaction in the same way, also an odd one.
+func TestChangedTransactionsDecodeAsProtobuf(t *testing.T) {
+	for _, body := range updates(t) {
+		for i, was := range body {
+			decodesAsProtobuf(t, body[:i])
+			for b := range 256 {
+				body[i] = byte(b)
+				decodesAsProtobuf(t, body)
+			}
+			body[i] = was
+		}
+	}
+}
+
+func FuzzDecodeTxn(f *testing.F) {
+	for _, body := range updates(f) {
+		f.Add(body)
+	}
+	f.Fuzz(decodesAsProtobuf)
+}
