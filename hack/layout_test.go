@@ -26,6 +26,7 @@ var rooms = map[string][]string{
 	"server/disk":              {},
 	"server/pace":              {},
 	"server/goheap":            {},
+	"server/processors":        {"server/pace"},
 	"server/engine":            {"server/disk"},
 	"server/engine/memory":     {"server/engine", "server/disk"},
 	"server/engine/rocksdb":    {"server/engine", "server/disk"},

@@ -2,6 +2,7 @@ package pace
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 )
 
@@ -13,6 +14,11 @@ const (
 	// waited for a disk or a slow client.
 	maxPause = 20 * time.Millisecond
 )
+
+var steps atomic.Uint64
+
+// Steps counts the pieces of work of all Pacers in the process.
+func Steps() uint64 { return steps.Load() }
 
 // Pacer makes pauses between pieces of work. A nil Pacer never pauses. Only one
 // goroutine may use it.
@@ -61,6 +67,7 @@ func (p *Pacer) After(took time.Duration) time.Duration {
 	if p == nil {
 		return 0
 	}
+	steps.Add(1)
 	before := p.lastServed
 	p.lastServed = p.served()
 	if p.lastServed == before {

@@ -19,6 +19,7 @@ import (
 	"metastore.io/metastore/server/exit"
 	"metastore.io/metastore/server/goheap"
 	"metastore.io/metastore/server/node"
+	"metastore.io/metastore/server/processors"
 	"metastore.io/metastore/server/rpc"
 )
 
@@ -103,6 +104,7 @@ func serve(cmd *cobra.Command, f *flags) (err error) {
 		return &exit.Error{Code: exit.Usage, Err: err}
 	}
 	c.MemoryBytes = limitMemory(&c)
+	defer processors.Follow()()
 	started, stopPacing := goheap.Tune(c.MemoryBytes)
 	defer stopPacing()
 	signal.Ignore(syscall.SIGPIPE) // the member goes on when the reader of its log has ended

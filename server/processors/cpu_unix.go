@@ -1,0 +1,19 @@
+//go:build unix
+
+package processors
+
+import (
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// cpuTime is the processor time that the process has used; known is false where the system does
+// not tell.
+func cpuTime() (used time.Duration, known bool) {
+	var u unix.Rusage
+	if unix.Getrusage(unix.RUSAGE_SELF, &u) != nil {
+		return 0, false
+	}
+	return time.Duration(u.Utime.Nano() + u.Stime.Nano()), true
+}
