@@ -279,7 +279,7 @@ func TestEachControlPlaneHasATokenOfItsOwn(t *testing.T) {
 	}
 }
 
-// The cluster for tenants goes on serving its own namespace when it allows that of a vcluster.
+// The cluster for tenants goes on serving its own namespace when it also allows a vcluster's namespace.
 func TestTheClusterAllowsBothNamespaces(t *testing.T) {
 	_, patch, _ := strings.Cut(commandOfHosts(t, "allowedNamespaces"), " -p ")
 	cluster := v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "tenants"}}

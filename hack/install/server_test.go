@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -60,6 +61,8 @@ const serving = "INSTALL_TEST_SERVES"
 func startServing(assets string) (*rest.Config, error) {
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), serving+"=true", "KUBEBUILDER_ASSETS="+assets)
+	// A signal to the tests' process group must not end it halfway: etcd has a group of its own, and would stay.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	var err error
 	if server.pipe, err = cmd.StdinPipe(); err != nil {
 		return nil, err
