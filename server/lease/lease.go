@@ -370,6 +370,9 @@ func (r *Registry) Len() int {
 // Keys are the keys of a lease.
 type Keys map[string]struct{}
 
+// Len is the number of keys.
+func (k Keys) Len() int { return len(k) }
+
 // Sorted returns the keys in order.
 func (k Keys) Sorted() [][]byte {
 	keys := make([][]byte, 0, len(k))

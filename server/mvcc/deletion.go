@@ -24,7 +24,9 @@ import (
 //	key    prefix 4 | "mvcc/deleting/" | main 8 | first sub 4                      big endian
 //	value  version 1 | keys 4 | length of from 4 | from | to, empty if unbounded
 //
-// The note for the keys of a lease has version 2, and the lease (8 bytes) before from.
+// The note for the keys of a lease has this value:
+//
+//	value  version 2 | keys 4 | length of from 4 | lease 8 | from | to
 const (
 	rangeDeletion, leaseDeletion = 1, 2
 	deletionHeadLen              = 1 + 4 + 4

@@ -71,14 +71,18 @@ func (s *twin) play(t *testing.T, seed uint64, keys, maxDeleted int) (answers st
 			w.Begin()
 			changes := 1 + r.IntN(3)
 			if readStaged(w); r.IntN(5) == 0 {
-				changes, answers = 0, answers+fmt.Sprintln("revoked", s.revoke(w, 1+r.Int64N(2)))
+				changes, answers = 0, answers+fmt.Sprintln("revoked", s.revoke(w, 1+r.Int64N(3)))
 			}
 			for range changes {
 				if r.IntN(4) == 0 {
 					answers += fmt.Sprintln("deleted", w.DeleteRange(key(), end()))
 				} else {
 					for range 1 + r.IntN(keys/4) {
-						answers += s.put(w, key(), r.Int64N(3))
+						lease := r.Int64N(3)
+						if r.IntN(4*VisitsPerLookup) == 0 {
+							lease = 3 // it has so few keys that they are looked up
+						}
+						answers += s.put(w, key(), lease)
 					}
 				}
 				left := 5
@@ -121,13 +125,35 @@ func (s *twin) put(w *Writer, key []byte, lease int64) string {
 // revoke deletes the keys of a lease, and returns their number.
 func (s *twin) revoke(w *Writer, lease int64) (deleted int) {
 	keys := slices.DeleteFunc(slices.Sorted(maps.Keys(s.leases)), func(key string) bool { return s.leases[key] != lease })
-	if n := w.DeleteLeased(lease, len(keys)); n > 0 {
-		return n
+	return w.DeleteLeased(lease, listed(keys), true)
+}
+
+// listed are the keys of a lease, in order.
+type listed []string
+
+func (l listed) Len() int { return len(l) }
+
+func (l listed) Sorted() (keys [][]byte) {
+	for _, key := range l {
+		keys = append(keys, []byte(key))
 	}
-	for _, key := range keys {
-		deleted += int(w.DeleteRange([]byte(key), nil))
-	}
-	return deleted
+	return keys
+}
+
+// searched are so many keys of a lease that the store must not ask for them.
+type searched int
+
+func (s searched) Len() int         { return int(s) }
+func (s searched) Sorted() [][]byte { panic("the keys of a large lease are listed") }
+
+// A lease still lists the keys of a large delete. To look each of them up would take seconds.
+func TestLeaseOfDeletedKeys(t *testing.T) {
+	s := deleting(t)
+	command(t, s, func(w *Writer) {
+		if n := w.DeleteLeased(7, searched(1000), true); n != 0 {
+			t.Errorf("%d keys are deleted", n)
+		}
+	})
 }
 
 func finishDeletes(t *testing.T, s *Store) {
@@ -270,7 +296,7 @@ func TestOnlyCompleteRevisionsAreRead(t *testing.T) {
 	}
 }
 
-// The bytes of a note are those of level 8, and later versions have to read them.
+// Level 8 writes these bytes, and later versions have to read them.
 func TestNoteOfADelete(t *testing.T) {
 	s := deleting(t)
 	const key, value = "\x00\x00\x00\x01mvcc/deleting/\x00\x00\x00\x00\x00\x00\x00\x07\x00\x00\x00\x00", "\x01\x00\x00\x00\x03\x00\x00\x00\x01be"
@@ -288,7 +314,7 @@ func TestNoteOfADelete(t *testing.T) {
 	}
 }
 
-// The bytes of this note are those of level 9.
+// Level 9 writes these bytes, and later versions have to read them.
 func TestNoteOfALease(t *testing.T) {
 	s := openStore(t, openEngine(t, t.TempDir()))
 	command(t, s, func(w *Writer) {
@@ -298,7 +324,7 @@ func TestNoteOfALease(t *testing.T) {
 	})
 	command(t, s, func(w *Writer) {
 		w.LimitDeletes(1)
-		if n := w.DeleteLeased(7, 2); n != 2 || w.b.Len() != 1 {
+		if n := w.DeleteLeased(7, listed{"b", "d"}, true); n != 2 || w.b.Len() != 1 {
 			t.Errorf("%d keys are deleted with %d rows, want 2 with 1", n, w.b.Len())
 		}
 	})

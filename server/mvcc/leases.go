@@ -2,14 +2,13 @@ package mvcc
 
 import "metastore.io/metastore/server/mvcc/keyindex"
 
-// The index has no list of a lease's keys, but it searches all its keys quickly. It searches about
-// searchedPerDelete keys in the time that the delete of one key takes, with its row.
-const searchedPerDelete = 512
+// The index has no list of a lease's keys. There are two ways to find them: to search all keys of the index,
+// or to look up the keys that the caller has listed.
 
 // Count returns how many keys of from <= key < to there are; a nil to is unbounded.
 func (w *Writer) Count(from, to []byte) int64 { return w.s.index.Count(from, to) }
 
-// FindLeased returns a key of from <= key < to that has a lease; a nil to is unbounded.
+// FindLeased searches from <= key < to for a key with this lease; a nil to is unbounded.
 func (w *Writer) FindLeased(from, to []byte, lease int64) (key []byte, found bool) {
 	x := w.s.index
 	x.EachLeased(from, to, lease, func(id keyindex.ID) bool {
@@ -19,22 +18,41 @@ func (w *Writer) FindLeased(from, to []byte, lease int64) (key []byte, found boo
 	return key, found
 }
 
-// DeleteLeased deletes the keys of a lease as a large delete, and returns their number. keys is about how
-// many there are. If they are few, it returns 0, and the caller deletes them one by one. The running command
-// must change nothing else.
-func (w *Writer) DeleteLeased(lease int64, keys int) (deleted int) {
-	if !w.isTooMany(keys) || int64(keys)*searchedPerDelete < w.Count(nil, nil) {
-		w.deleted += keys
-		return 0
-	}
-	x := w.s.index
-	ids := make([]keyindex.ID, 0, keys)
-	x.EachLeased(nil, nil, lease, func(id keyindex.ID) bool {
-		ids = append(ids, id)
-		return true
-	})
-	if len(ids) > 0 {
+// VisitsPerLookup is about how many keys a search visits in the time that it takes to look up one key.
+const VisitsPerLookup = keyindex.VisitsPerLookup
+
+// LeaseKeys lists the keys of a lease. It may also have keys that are deleted already.
+type LeaseKeys interface {
+	Len() int
+	Sorted() [][]byte
+}
+
+// DeleteLeased deletes the keys of a lease, and returns their number. If inSteps is set, that may become a
+// large delete. The running command must change nothing else.
+func (w *Writer) DeleteLeased(lease int64, keys LeaseKeys, inSteps bool) (deleted int) {
+	x, ids := w.s.index, w.leased(lease, keys)
+	if inSteps && w.isTooMany(len(ids)) {
 		w.beginDeletion(Deletion{From: x.AppendKey(nil, ids[0]), To: append(x.AppendKey(nil, ids[len(ids)-1]), 0), Lease: lease}, ids)
+	} else {
+		w.deleteAtOnce(ids)
 	}
 	return len(ids)
+}
+
+// leased returns the keys of a lease in order.
+func (w *Writer) leased(lease int64, keys LeaseKeys) []keyindex.ID {
+	x, ids := w.s.index, make([]keyindex.ID, 0, keys.Len())
+	if int64(keys.Len())*VisitsPerLookup >= w.Count(nil, nil) {
+		x.EachLeased(nil, nil, lease, func(id keyindex.ID) bool {
+			ids = append(ids, id)
+			return true
+		})
+		return ids
+	}
+	for _, key := range keys.Sorted() {
+		if id := x.Find(key); x.Lease(id) == lease {
+			ids = append(ids, id)
+		}
+	}
+	return ids
 }

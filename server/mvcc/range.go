@@ -71,8 +71,8 @@ func (v *view) resolve(rev int64) (int64, error) {
 	return rev, nil
 }
 
-// upperBound translates the end of a range from etcd's form; nil is unbounded.
-func upperBound(end []byte) []byte {
+// UpperBound translates the end of a range from etcd's form; nil is unbounded.
+func UpperBound(end []byte) []byte {
 	if len(end) == 1 && end[0] == 0 {
 		return nil
 	}
@@ -98,7 +98,7 @@ func (v *view) read(key, end []byte, rev int64, o RangeOptions) (RangeResult, er
 		v.store.mu.RUnlock()
 		return res, v.load(f, &res, o)
 	}
-	to := upperBound(end)
+	to := UpperBound(end)
 	known := rev == v.current && v.before.Main == 0
 	if known {
 		res.Count = v.count(key, to)

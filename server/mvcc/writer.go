@@ -45,7 +45,7 @@ type Writer struct {
 	prevs          []prevRef
 	skipPrevValues bool
 	mem            *Memory
-	// deleted counts the keys of ranges whose tombstones are staged, and maxDeleted is their limit if it
+	// deleted counts the keys of ranges and leases whose tombstones are staged, and maxDeleted is their limit if it
 	// is above 0. deletions has the deletes of the running command that were beyond it.
 	deleted, maxDeleted int
 	deletions           []Deletion
@@ -185,17 +185,23 @@ func (w *Writer) DeleteRange(key, end []byte) int64 {
 		w.deleteKeys([]keyindex.ID{id})
 		return 1
 	}
-	to := upperBound(end)
+	to := UpperBound(end)
 	keys := int(x.Count(key, to))
+	ids := x.AppendLive(make([]keyindex.ID, 0, keys), key, to)
 	if w.isTooMany(keys) {
-		w.beginDeletion(Deletion{From: bytes.Clone(key), To: bytes.Clone(to)}, x.AppendLive(make([]keyindex.ID, 0, keys), key, to))
+		w.beginDeletion(Deletion{From: bytes.Clone(key), To: bytes.Clone(to)}, ids)
 		return int64(keys)
 	}
-	w.deleted += keys
-	for ids := range slices.Chunk(x.AppendLive(make([]keyindex.ID, 0, keys), key, to), rangeChunk) {
-		w.deleteKeys(ids)
-	}
+	w.deleteAtOnce(ids)
 	return int64(keys)
+}
+
+// deleteAtOnce deletes keys with their rows, and counts them for the batch's limit.
+func (w *Writer) deleteAtOnce(ids []keyindex.ID) {
+	w.deleted += len(ids)
+	for part := range slices.Chunk(ids, rangeChunk) {
+		w.deleteKeys(part)
+	}
 }
 
 // deleteKeys deletes up to rangeChunk keys. It takes the lock once, since it may have to wait for
@@ -247,7 +253,7 @@ func (w *Writer) EachKey(key, end []byte, fn func(*mvccpb.KeyValue) bool) (found
 		return fn(kv)
 	}
 	if len(end) > 0 {
-		x.EachLive(key, upperBound(end), visit)
+		x.EachLive(key, UpperBound(end), visit)
 	} else if id := x.Find(key); id != 0 && x.Live(id) {
 		visit(id)
 	}

@@ -20,6 +20,8 @@ const (
 	maxAnswersBytes = 2 << 20
 	// stepBytes is the least that a step of a read counts for. A step may visit many keys and return none.
 	stepBytes = 16 << 10
+	// pairBytes is what each pair of a range counts for, besides its size.
+	pairBytes = 512
 )
 
 // ErrNoAnswer says that a command was applied, but its answer could not be read. The text tells whether
@@ -45,7 +47,7 @@ type Unread struct {
 	reads []laterRead
 	// changed says that the command has made a revision.
 	changed bool
-	// waiting counts this answer until it is read, see keepers.answers.
+	// waiting counts this answer until Read begins, see keepers.answers.
 	waiting *atomic.Int64
 }
 
@@ -58,9 +60,20 @@ type laterRead struct {
 
 // Read completes the response. It may take long, and is called at most once. Its errors wrap ErrNoAnswer.
 func (u *Unread) Read(grow Grow) error {
-	defer u.waiting.Add(-1)
+	u.k.keepers.reading.Add(1)
+	defer u.k.keepers.reading.Add(-1)
+	u.waiting.Add(-1)
+	advised := func(sizeBytes int) error {
+		if grow == nil {
+			return nil
+		}
+		if err := grow(sizeBytes); err != nil {
+			return fmt.Errorf("ask for fewer keys at a time, or without their previous values: %w", err)
+		}
+		return nil
+	}
 	for _, r := range u.reads {
-		pairs, err := rangeFrom(growing{r.at, grow}, r.request)
+		pairs, err := rangeFrom(growing{r.at, advised}, r.request)
 		if u.k.Gone() {
 			err = ErrKeyspaceNotFound
 		}
@@ -78,7 +91,7 @@ func (u *Unread) failed(err error) error {
 	if u.changed {
 		effect = "but the change took effect"
 	}
-	return fmt.Errorf("%w, %s; ask for fewer keys at a time, or without their previous values (%s)", ErrNoAnswer, effect, err)
+	return fmt.Errorf("%w, %s: %s", ErrNoAnswer, effect, err)
 }
 
 // growing tells grow about all that it reads.
@@ -127,6 +140,16 @@ func (c counted) Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, 
 			a.leftBytes -= len(kv.Key) + len(kv.Value)
 		}
 		return res, err
+	}
+	if !o.CountOnly {
+		keys := c.w.Count(key, mvcc.UpperBound(end))
+		if o.Limit > 0 {
+			keys = min(keys, o.Limit)
+		}
+		if keys*pairBytes > int64(a.leftBytes) {
+			return mvcc.RangeResult{}, errReadLater
+		}
+		a.leftBytes -= int(keys) * pairBytes
 	}
 	o.Grow = func(sizeBytes int) error {
 		if a.leftBytes -= max(sizeBytes, stepBytes); a.leftBytes < 0 {

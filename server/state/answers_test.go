@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -17,7 +19,7 @@ import (
 // A batch reads only so much for answers, and nothing if nobody waits for them: all members apply a command,
 // and do so again after a restart. The rest is read later, whatever has happened to the keys meanwhile.
 func TestAnswersOfWritesAreReadLater(t *testing.T) {
-	const keys, few = 10, 30_000
+	const keys, few = 10, 40_000
 	all := &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true}
 	list := &pb.RangeRequest{Key: all.Key, RangeEnd: all.RangeEnd}
 	first := &pb.RangeRequest{Key: all.Key, RangeEnd: all.RangeEnd, Limit: 1, SortTarget: pb.RangeRequest_CREATE}
@@ -124,6 +126,21 @@ func TestAnswerThatCannotBeRead(t *testing.T) {
 			t.Errorf("the error is %v, want %v and %q", err, ErrNoAnswer, effect)
 		}
 	}
+}
+
+// Nobody reads the answer for a client that has given up. A compaction does not wait long for it.
+func TestAnswerThatNobodyReads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := withValues(t, 3, 1)
+		m.do(KindDeleteRange, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true})
+		m.do(KindCompact, &pb.CompactionRequest{Revision: m.KV().Rev()})
+		for _, waits := range []bool{true, false} {
+			if _, err := m.Step(100, nil); err != nil || (m.KV().SweptTo() < m.KV().CompactRev()) != waits {
+				t.Errorf("want that the compaction waits: %t; %v", waits, err)
+			}
+			time.Sleep(answerTime)
+		}
+	})
 }
 
 // Deleted keys take time, too, although they add nothing to the answer.

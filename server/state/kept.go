@@ -10,6 +10,8 @@ import (
 const (
 	// KeepTime is how long a compaction waits at most for readers of changes and answers.
 	KeepTime = 30 * time.Second
+	// answerTime is how long it waits for the reading of an answer to begin.
+	answerTime = 3 * time.Second
 	// maxKeepers is for how many readers a compaction waits: so many of the keyspace alone, and so many of the
 	// whole cluster.
 	maxKeepers = 8
@@ -28,12 +30,14 @@ type keepers struct {
 	all []keeper
 	// waitsSince is when the next compaction first waited for a reader. It belongs to Apply's goroutine.
 	waitsSince time.Time
-	// answers counts the answers that are still to be read, see Unread. Some never are, since their clients
-	// have given up. So each compaction begins a new count. The pointer belongs to Apply's goroutine.
+	// answers counts the answers whose Unread.Read has not begun. It never begins if the client has given up.
+	// So each compaction starts a new count. The pointer belongs to Apply's goroutine.
 	answers *atomic.Int64
+	// reading counts the calls of Unread.Read that are under way.
+	reading atomic.Int64
 }
 
-// addAnswer counts an answer that is read later. Its reader takes it off the returned count.
+// addAnswer counts an answer that is read later. Its reader takes it off the returned count when it begins.
 func (s *keepers) addAnswer() *atomic.Int64 {
 	if s.answers == nil {
 		s.answers = new(atomic.Int64)
@@ -83,12 +87,15 @@ func (k *Keyspace) keepsChanges() bool {
 	s, now := &k.keepers, time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	forAnswers := s.answers != nil && s.answers.Load() > 0
-	if !forAnswers && !slices.ContainsFunc(s.all, func(o keeper) bool { return o.from < to && now.Before(o.until) }) {
+	patience := answerTime
+	unbegun := s.answers != nil && s.answers.Load() > 0 // before reading, which grows first
+	if s.reading.Load() > 0 || slices.ContainsFunc(s.all, func(o keeper) bool { return o.from < to && now.Before(o.until) }) {
+		patience = KeepTime
+	} else if !unbegun {
 		return false
 	}
 	if s.waitsSince.IsZero() {
 		s.waitsSince = now
 	}
-	return now.Sub(s.waitsSince) < KeepTime
+	return now.Sub(s.waitsSince) < patience
 }

@@ -11,6 +11,7 @@ import (
 
 	"metastore.io/metastore/server/auth"
 	"metastore.io/metastore/server/lease"
+	"metastore.io/metastore/server/mvcc"
 )
 
 func (a *applier) leaseGrant(body []byte) (proto.Message, error) {
@@ -59,9 +60,6 @@ const (
 	fewLeaseKeys = 64
 	// maxLeaseCallers is how many callers are remembered for a lease with more keys.
 	maxLeaseCallers = 16
-	// searchedPerCheck is how many keys the index searches for a lease in the time that the check of one
-	// key's permission takes.
-	searchedPerCheck = 32
 )
 
 // leaseCaller is what is known of a caller and a lease.
@@ -112,7 +110,7 @@ func (a *applier) findBarred(id lease.ID) (key []byte, found bool) {
 	for from, to := range barred {
 		others += a.w.Count(from, to)
 	}
-	if int64(a.leases.KeyCount(id))*searchedPerCheck < others {
+	if int64(a.leases.KeyCount(id))*mvcc.VisitsPerLookup < others {
 		return a.leases.Find(id, func(key []byte) bool { return a.auth.CheckWrite(a.by, key, nil) != nil && a.k.hasLease(key, id) })
 	}
 	for from, to := range barred {
@@ -164,13 +162,7 @@ func (a *applier) revoke(id lease.ID) error {
 		return err
 	}
 	c := a.begin()
-	defer c.end()
-	if a.k.Level() >= LargeLeasesLevel && c.w.DeleteLeased(int64(id), len(revoked)) > 0 {
-		c.dirty = true
-		return nil
-	}
-	for _, key := range revoked.Sorted() {
-		c.delete(key, nil)
-	}
+	c.dirty = c.w.DeleteLeased(int64(id), revoked, a.k.Level() >= LargeLeasesLevel) > 0
+	c.end()
 	return nil
 }

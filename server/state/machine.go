@@ -34,8 +34,8 @@ type Options struct {
 	// MaxAnswersBytes is about how much the commands of one batch read for their answers. Result.Unread
 	// has the rest. The default is maxAnswersBytes.
 	MaxAnswersBytes int
-	// MaxDeletedKeys is about how many keys a batch deletes with their rows, in the ranges of one
-	// keyspace. Step writes the rows of further deletes. No answer depends on it. The default is
+	// MaxDeletedKeys is about how many keys a batch deletes with their rows, in the ranges and leases of
+	// one keyspace. Step writes the rows of further deletes. No answer depends on it. The default is
 	// maxDeletedKeys.
 	MaxDeletedKeys int
 }

@@ -53,7 +53,7 @@ func (k *Keyspace) RangeEncoded(r *pb.RangeRequest, grow Grow, m *RangeMemory) (
 	if err != nil {
 		return nil, nil, err
 	}
-	if m.NowBytes > 0 && res.Encoded != nil { // other answers give their memory to mvcc.Recycle
+	if m.NowBytes > 0 && res.Encoded != nil { // only such callers use m again
 		m.pair = res.Encoded
 	}
 	resp, m.header.Revision = &m.resp, res.Rev

@@ -34,14 +34,20 @@ type Tombstone struct {
 	Lease int64
 }
 
-// BeginDeletion deletes the live keys that d names; ids has them in order. It takes only a few nanoseconds
-// for each of them, since it changes no record. From now on, the index answers as if all keys had their
+// BeginDeletion deletes the live keys that d names; ids has them in order. It is fast,
+// since it changes no record. From now on, the index answers as if all keys had their
 // tombstones. It keeps the memory of both arguments.
 //
 // The caller has to give these keys their tombstones, with AddTombstones, and with AddTombstoneOf before
 // it puts a key. It must remove no revision until EndDeletion.
 func (x *Index) BeginDeletion(d Deletion, ids []ID) {
-	x.tree.clearUnder(x.tree.root, x.tree.height, d.From, d.To, ids)
+	if int64(len(ids))*VisitsPerLookup >= x.Count(d.From, d.To) {
+		x.tree.clearUnder(x.tree.root, x.tree.height, d.From, d.To, ids)
+	} else {
+		for _, id := range ids {
+			x.tree.setLive(x.scratchKey(id), false)
+		}
+	}
 	x.deletions = append(x.deletions, &unfinished{Deletion: d, ids: ids})
 }
 
@@ -68,14 +74,15 @@ func (x *Index) ResumeDeletion(d Deletion) (keys int) {
 	return len(ids)
 }
 
-// hasLeaseOf tells whether a key without a tombstone has the lease that a deletion asks for, if any.
+// hasLeaseOf tells whether the lease of a key fits a deletion. All leases fit the delete of a range.
 func (x *Index) hasLeaseOf(d *Deletion, id ID) bool {
 	return d.Lease == 0 || x.leases.of(id) == d.Lease
 }
 
-// wasDeletedBy tells whether a deletion has deleted a key in its range that has changed since it began.
+// wasDeletedBy tells whether a deletion has deleted a key. The key is in its range, and has a revision from
+// d.First on.
 func (x *Index) wasDeletedBy(d *Deletion, r *keyRecord) bool {
-	if d.Lease != 0 { // the index does not know which lease the key had then
+	if d.Lease != 0 { // the old lease of the key is unknown, but the revision has no other changes
 		n := x.keys.upTo(r, d.First.Main)
 		return n > 0 && x.keys.revision(r, n-1).Main == d.First.Main
 	}
@@ -145,8 +152,8 @@ func (x *Index) pendingIn(id ID) *unfinished {
 	return nil
 }
 
-// clearUnder makes some live keys of a range not live. ids begins with them, in order. It returns how many
-// they were.
+// clearUnder marks keys under a node as deleted, and returns how many. ids has the keys in order, and may go
+// on with keys of later nodes.
 func (t *tree) clearUnder(node uint32, height int, from, to []byte, ids []ID) (n int) {
 	if height == 0 {
 		l := t.changing(node)

@@ -1,7 +1,11 @@
 package keyindex
 
-// leasePageLen is for how many keys a page has the leases.
-const leasePageLen = 64
+const (
+	// leasePageLen is the number of keys in a page of the leaseTable.
+	leasePageLen = 64
+	// VisitsPerLookup is about how many keys EachLeased visits in the time that it takes to look up one key.
+	VisitsPerLookup = 32
+)
 
 // leaseTable has the lease of each key, by the key's ID. A search for the keys of a lease reads it for all
 // keys, which would take ten times as long with a map.
@@ -53,7 +57,7 @@ func (x *Index) Lease(id ID) int64 {
 // HasLeases tells whether any key has a lease.
 func (x *Index) HasLeases() bool { return x.leases.leased > 0 }
 
-// EachLeased is EachLive for the keys that have a lease.
+// EachLeased is EachLive for the keys with this lease.
 func (x *Index) EachLeased(from, to []byte, lease int64, fn func(ID) bool) {
 	x.EachLive(from, to, func(id ID) bool { return x.leases.of(id) != lease || fn(id) })
 }

@@ -57,7 +57,8 @@ func (d *Reservation) SizeBytes() int64 { return d.size }
 // Grow does nothing.
 func (d *Reservation) Grow(sizeBytes int) error { return d.GrowUpTo(0, sizeBytes) }
 
-// GrowUpTo is Grow for an answer that may have mostBytes, even if that is more than a call can reserve.
+// GrowUpTo is Grow for an answer that may have mostBytes, even if that is more than LargestBytes. The
+// bytes beyond that are reserved only by HandOver.
 func (d *Reservation) GrowUpTo(mostBytes int64, sizeBytes int) error {
 	if d == nil {
 		return nil
