@@ -18,7 +18,7 @@ type Catalog interface {
 // Barrier returns when the member has all acknowledged writes of a keyspace that is Ready.
 type Barrier func(ctx context.Context, k *state.Keyspace) error
 
-// Sources returns the default keyspace and those of the catalogue, when the member has all that they have
+// Sources returns the default keyspace and all others, when the member has all that they have
 // acknowledged. The caller has passed a read barrier of the default keyspace. A nil catalogue has no keyspaces.
 func Sources(ctx context.Context, own *state.Keyspace, catalog Catalog, barrier Barrier) ([]Source, error) {
 	all := []Source{{Name: DefaultName, Keyspace: own}}

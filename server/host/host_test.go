@@ -263,6 +263,21 @@ func TestOverdueProposals(t *testing.T) {
 	}
 }
 
+// A client's reset may get lost. Its proposal must not take effect long after its deadline.
+func TestProposalEndsAtItsDeadline(t *testing.T) {
+	lost := newHost(t, memdisk.New(1), 1, 1, 2, 3)
+	lost.c.RequestTimeout = 20 * time.Second
+	lost.Start(&nobody{}, nil)
+	defer lost.Close()
+	w, heard := &replica.Waiter{Deadline: time.Now().Add(time.Millisecond)}, make(hearing, 1)
+	if err := lost.ProposeThen(w, put(t, "k"), heard); err != nil {
+		t.Fatal(err)
+	}
+	if r := <-heard; !errors.Is(r.Err, context.DeadlineExceeded) {
+		t.Errorf("got %v, want %v", r.Err, context.DeadlineExceeded)
+	}
+}
+
 // A log that fails stops the host, which says why.
 func TestFailedLogStopsAll(t *testing.T) {
 	d := memdisk.New(1)

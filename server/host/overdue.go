@@ -1,6 +1,7 @@
 package host
 
 import (
+	"context"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -11,8 +12,8 @@ import (
 // A proposal may end late by up to 1/overdueShare of the request timeout.
 const overdueShare = 64
 
-// overdue ends the proposals of ProposeThen that have waited for the request timeout. One
-// timer is enough for all of them.
+// overdue ends the proposals of ProposeThen that have waited for the request timeout, or whose deadline
+// has passed. One timer is enough for all of them. It runs while there are any.
 type overdue struct {
 	mu    sync.Mutex
 	timer *time.Timer
@@ -29,7 +30,7 @@ func (h *Host) watchOverdue() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if !o.set.Load() {
-		o.start(h.c.RequestTimeout, h.endOverdue)
+		o.start(h.c.RequestTimeout/overdueShare, h.endOverdue)
 	}
 }
 
@@ -46,13 +47,18 @@ func (h *Host) endOverdue() {
 	o, limit := &h.overdue, h.c.RequestTimeout
 	o.mu.Lock()
 	o.set.Store(false) // a proposal that is added after the next line starts the timer
-	older, oldest := h.replica.Proposals.Older(time.Now().Add(-limit))
-	if !oldest.IsZero() {
-		o.start(max(time.Until(oldest.Add(limit)), limit/overdueShare), h.endOverdue)
+	now := time.Now()
+	late, others := h.replica.Proposals.Late(now, limit)
+	if others {
+		o.start(limit/overdueShare, h.endOverdue)
 	}
 	o.mu.Unlock()
-	for _, w := range older {
-		w.End(replica.Reply{Err: h.timeoutError()})
+	for _, w := range late {
+		err := context.DeadlineExceeded
+		if now.Sub(w.Since()) >= limit {
+			err = h.timeoutError()
+		}
+		w.End(replica.Reply{Err: err})
 	}
 }
 

@@ -17,7 +17,10 @@ const (
 
 var steps atomic.Uint64
 
-// Steps counts the pieces of work of all Pacers in the process.
+// Step counts a piece of long work. Pacers call it, and so does long work that makes no pauses.
+func Step() { steps.Add(1) }
+
+// Steps returns how often the process has called Step.
 func Steps() uint64 { return steps.Load() }
 
 // Pacer makes pauses between pieces of work. A nil Pacer never pauses. Only one
@@ -67,7 +70,7 @@ func (p *Pacer) After(took time.Duration) time.Duration {
 	if p == nil {
 		return 0
 	}
-	steps.Add(1)
+	Step()
 	before := p.lastServed
 	p.lastServed = p.served()
 	if p.lastServed == before {

@@ -6,8 +6,8 @@
 //
 //	make bench WORKLOAD=put-1,put-64,txn-64,put-steady DISK=disk
 //
-// A member uses all processors as soon as one is nearly full, requests queue up, or long work begins. So
-// it loses nothing on a large machine.
+// A member uses all processors within 100 ms after requests queue up or long work begins (pace.Step), and
+// after one processor has been nearly full for a second. So it is not held on one processor of a large machine.
 //
 // This is a setting of the whole process, so only the program may use the package.
 package processors

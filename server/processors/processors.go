@@ -76,7 +76,7 @@ type sample struct {
 	// process used, on average.
 	waiting, used float64
 	heapBytes     uint64
-	// longWork says that long work has gone on, such as a large list or a snapshot. On one processor, small
+	// longWork says that long work has gone on, such as a large list or a login. On one processor, small
 	// requests would wait behind it.
 	longWork bool
 }

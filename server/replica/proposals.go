@@ -151,17 +151,17 @@ func (p *Proposals) forget(w *Waiter) Receiver {
 	return receiver
 }
 
-// Older returns the proposals of AddThen that wait for a reply and were made before a moment.
-// oldest is when the oldest later one was made, zero if there is none.
-func (p *Proposals) Older(than time.Time) (older []*Waiter, oldest time.Time) {
+// Late returns the proposals of AddThen that have waited for a reply for too long, or beyond their deadlines.
+// others tells whether more of them wait.
+func (p *Proposals) Late(now time.Time, limit time.Duration) (late []*Waiter, others bool) {
 	look := func(waiters []*Waiter) {
 		for _, w := range waiters {
 			switch {
 			case w.over || w.reply != nil:
-			case w.since.Before(than):
-				older = append(older, w)
-			case oldest.IsZero() || w.since.Before(oldest):
-				oldest = w.since
+			case now.Sub(w.since) >= limit, !w.Deadline.IsZero() && now.After(w.Deadline):
+				late = append(late, w)
+			default:
+				others = true
 			}
 		}
 	}
@@ -173,7 +173,7 @@ func (p *Proposals) Older(than time.Time) (older []*Waiter, oldest time.Time) {
 	for _, e := range p.inflight {
 		look(e.waiters)
 	}
-	return older, oldest
+	return late, others
 }
 
 // drop no longer counts a waiter, and stops tracking its entry if it was the last one.

@@ -30,6 +30,9 @@ func (c replies) Receive(r Reply) { c <- r }
 // Waiter stands for one proposal on the member that made it. It gets exactly one
 // Reply, unless Forget is called first.
 type Waiter struct {
+	// Deadline may be set before AddThen. It is when the client gives up, see Proposals.Late.
+	Deadline time.Time
+
 	command   state.Command
 	change    *state.MemberChange
 	proposals *Proposals

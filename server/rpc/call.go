@@ -96,7 +96,7 @@ func (c *unaryCall) admit() error {
 	if st.Learner && !servedByLearner(c.request) {
 		return rpctypes.ErrGRPCNotSupportedForLearner
 	}
-	if st.Leader == 0 && c.isInline() { // only a goroutine of the call's own watches its deadline
+	if st.Leader == 0 && c.isInline() { // it would wait long, and the barrier does not watch its deadline
 		return c.stop(ownGoroutine)
 	}
 	if err := c.header.admit(st.Leader); err != nil {

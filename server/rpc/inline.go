@@ -2,8 +2,10 @@ package rpc
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -50,8 +52,8 @@ type inlineCall struct {
 	// barred says that the call has waited for a ReadBarrier, and barrierErr is its error.
 	barred     bool
 	barrierErr error
-	// encoded is the request of a write, as the client has encoded it. If the call has to commit, that is the
-	// body of its command. It is small enough to need no budget.
+	// encoded is the request of a write, as the client has encoded it. It becomes the body of the command.
+	// Inline requests are so small that they need no budget.
 	encoded []byte
 	kind    state.Kind
 	by      auth.Identity
@@ -81,7 +83,8 @@ func mustStop(ctx context.Context) error {
 	return nil
 }
 
-// decoder decodes a request into unused, if that is not nil. It also returns a copy of a write's request.
+// decoder decodes a request, into unused if it can. It also returns a copy of a write's request. If it fails,
+// the call does not begin inline.
 type decoder func(request []byte, unused any) (r proto.Message, encoded []byte, err error)
 
 // decoders are for the methods that are served inline.
@@ -91,7 +94,10 @@ var decoders = map[string]decoder{
 		if !ok {
 			r = new(pb.RangeRequest)
 		}
-		return r, nil, codec.DecodeRange(request, r)
+		if err := codec.DecodeRange(request, r); err != nil || len(r.RangeEnd) > 0 {
+			return nil, nil, errLongWork
+		}
+		return r, nil, nil
 	},
 	pb.KV_Put_FullMethodName: func(request []byte, _ any) (proto.Message, []byte, error) {
 		r, encoded := new(pb.PutRequest), bytes.Clone(request)
@@ -104,8 +110,23 @@ var decoders = map[string]decoder{
 	pb.KV_Txn_FullMethodName: func(request []byte, _ any) (proto.Message, []byte, error) {
 		encoded := bytes.Clone(request)
 		r, err := state.DecodeTxn(encoded)
-		return r, encoded, err
+		if err != nil || !isShort(r) {
+			return nil, nil, errLongWork
+		}
+		return r, encoded, nil
 	},
+}
+
+var errLongWork = errors.New("rpc: the request may take long")
+
+// maxInlineOps is how many compares and operations an inline transaction may have.
+const maxInlineOps = 16
+
+// isShort tells whether the checks of a transaction take only microseconds.
+func isShort(r *pb.TxnRequest) bool {
+	isNested := func(op *pb.RequestOp) bool { return op.GetRequestTxn() != nil }
+	return len(r.Compare)+len(r.Success)+len(r.Failure) <= maxInlineOps &&
+		!slices.ContainsFunc(r.Success, isNested) && !slices.ContainsFunc(r.Failure, isNested)
 }
 
 // inlineMethods tells the transport how to begin these calls.
@@ -121,7 +142,7 @@ func (s *Server) inlineMethods() map[string]transport.AtOnce {
 	return all
 }
 
-// spare is memory that an inline call uses again if the last one has ended at once.
+// spare is memory for inline calls. A call that stops takes its unaryCall with it.
 type spare struct {
 	call   *unaryCall
 	memory state.RangeMemory
@@ -141,7 +162,7 @@ func (s *Server) answerer(ctx context.Context, method string, decode decoder, ha
 		c := mem.call
 		r, encoded, err := decode(request, c.request)
 		if err != nil {
-			return nil, transport.ForHandler // the transport knows gRPC's error
+			return nil, transport.ForHandler // it also has gRPC's error for bytes that are no request
 		}
 		s.codec.Received.Add(uint64(len(request)))
 		c.start(ctx, s, h, r, handler)
@@ -169,27 +190,36 @@ func (c *unaryCall) goOn() {
 	case readBarrier:
 		c.s.barrier.add(c)
 	case commit:
+		c.waiter.Deadline = d.Deadline()
 		if err := c.s.b.ProposeThen(&c.waiter, state.Command{Kind: c.kind, By: c.by, Body: c.encoded}, c); err != nil {
 			c.Receive(replica.Reply{Err: err})
 			return
 		}
 		d.Forget(c)
 	default:
-		c.leave(c.serve)
+		if !c.leave(c.serve) {
+			c.endUnserved()
+		}
 	}
 }
 
-// leave lets a goroutine of the call's own do the rest.
-func (c *unaryCall) leave(rest func() (any, error)) {
+// leave lets a goroutine of the call's own do the rest. It returns false if the client has given up.
+func (c *unaryCall) leave(rest func() (any, error)) bool {
 	d := c.deferred
 	c.deferred = nil
-	if !d.Continue(func(ctx context.Context) (any, error) {
+	return d.Continue(func(ctx context.Context) (any, error) {
 		c.Context = ctx
 		c.reservation = c.s.reservation(ctx, c.s.responses)
 		return c.end(rest())
-	}) {
-		_, _ = c.end(nil, wireError(context.Canceled)) // for the metrics
+	})
+}
+
+// endUnserved counts a call whose client has given up before it was served.
+func (c *unaryCall) endUnserved() {
+	if !c.turnAt.IsZero() {
+		c.rules.GiveBack(c.turns)
 	}
+	_, _ = c.end(nil, wireError(context.Canceled))
 }
 
 // Forgotten implements transport.Forgetter for a call that waits for its commit.
@@ -204,5 +234,10 @@ func (c *unaryCall) Receive(r replica.Reply) {
 		return
 	}
 	result, err := r.Result, r.Err
-	c.leave(func() (any, error) { return c.s.applied(c, c.kind, c.begin, result, err) })
+	if !c.leave(func() (any, error) { return c.s.applied(c, c.kind, c.begin, result, err) }) {
+		go func() { // nobody waits for the answer
+			_, failed := c.s.applied(c, c.kind, c.begin, state.Result{Err: result.Err}, err)
+			_, _ = c.end(nil, cmp.Or(failed, wireError(context.Canceled)))
+		}()
+	}
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/client_golang/prometheus"
@@ -205,4 +206,41 @@ func TestReadsThatNobodyWaitsFor(t *testing.T) {
 			t.Error(err)
 		}
 	}
+}
+
+// Requests whose checks or reads may take long get a goroutine from the start. Otherwise they would hold up
+// their connection, which may be the one of the HTTP gateway or of a proxy.
+func TestLongWorkDoesNotBeginInline(t *testing.T) {
+	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("k")}}}
+	nested := &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: &pb.TxnRequest{}}}
+	for _, c := range []struct {
+		method  string
+		request proto.Message
+		inline  bool
+	}{
+		{pb.KV_Txn_FullMethodName, &pb.TxnRequest{Success: slices.Repeat([]*pb.RequestOp{put}, maxInlineOps)}, true},
+		{pb.KV_Txn_FullMethodName, &pb.TxnRequest{Success: slices.Repeat([]*pb.RequestOp{put}, maxInlineOps+1)}, false},
+		{pb.KV_Txn_FullMethodName, &pb.TxnRequest{Failure: []*pb.RequestOp{nested}}, false},
+		{pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte("k"), Limit: 1}, true},
+		{pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}, false},
+	} {
+		if _, _, err := decoders[c.method](must[[]byte](t)(proto.Marshal(c.request)), nil); (err == nil) != c.inline {
+			t.Errorf("%v: %v; want it inline: %t", c.request, err, c.inline)
+		}
+	}
+}
+
+// The alert for failed proposals has to see a write whose client gives up, also if the write is slow by then.
+func TestSlowWriteThatIsGivenUp(t *testing.T) {
+	s := serve(t, Options{WarnRequestAfter: time.Nanosecond}, watch.Options{})
+	hold := make(chan struct{})
+	defer close(hold)
+	s.mu.Lock()
+	s.hold = hold
+	s.mu.Unlock()
+	ctx, cancel := context.WithCancel(t.Context())
+	go func() { _, _ = pb.NewKVClient(s.conn).Put(ctx, &pb.PutRequest{Key: []byte("k")}) }()
+	eventually(t, func() bool { return s.s.codec.Received.Load() > 0 })
+	cancel()
+	eventually(t, func() bool { return s.s.metrics.proposalsFailed.Load() == 1 })
 }

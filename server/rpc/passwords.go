@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"metastore.io/metastore/server/auth"
+	"metastore.io/metastore/server/pace"
 )
 
 // passwords limits how many password hashes are computed at the same time. Each takes a core for
@@ -44,6 +45,8 @@ func (p passwords) inTurn(ctx context.Context, hash func() error) error {
 			if end, ok := ctx.Deadline(); ok && time.Until(end) < min(loginTime, time.Since(came)) {
 				return context.DeadlineExceeded
 			}
+			pace.Step()
+			defer pace.Step()
 			return hash()
 		})
 	})

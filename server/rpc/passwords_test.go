@@ -95,7 +95,7 @@ func TestLoginsOfOneKeyspaceLeaveRoom(t *testing.T) {
 	})
 }
 
-// Even if the hashes of a keyspace never end, there is a place for those of another keyspace.
+// Even if the hashes of a keyspace never end, another keyspace can hash its passwords.
 func TestSlowHashesOfOneKeyspaceLeaveRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		member, hold := passwords{all: make(chan struct{}, 3)}, make(chan struct{})

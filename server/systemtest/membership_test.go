@@ -128,7 +128,7 @@ func TestLearnerServesLittle(t *testing.T) {
 func second[T any](_ T, err error) error { return err }
 
 // A member that has lost its data must not go on under its old identity, neither with the
-// settings of its first start nor with those of a joiner.
+// settings of its first start nor with a joiner's settings.
 func TestLostDataIsNoticed(t *testing.T) {
 	t.Parallel()
 	for _, state := range []string{"new", "existing"} {

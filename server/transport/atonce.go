@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"time"
 
 	"golang.org/x/net/http2"
 )
@@ -35,6 +36,9 @@ type Deferred stream
 
 // Go runs f on another goroutine. The server waits for it when it stops.
 func (d *Deferred) Go(f func()) { d.c.s.workers.do(function(f)) }
+
+// Deadline is when the client gives up; zero: never.
+func (d *Deferred) Deadline() time.Time { return d.deadline }
 
 // Answer ends the call with a response or an error. It does not wait for the client.
 func (d *Deferred) Answer(response any, err error) { (*stream)(d).answer(response, err, false) }

@@ -19,7 +19,7 @@ import (
 	"metastore.io/metastore/server/systemtest/member"
 )
 
-// With this domain, 127.0.0.1 is the address of the keyspace 127, and localhost that of the default one. So
+// With this domain, 127.0.0.1 is the address of the keyspace 127, and localhost leads to the default one. So
 // commands reach both without DNS.
 const addressDomain, atAddress = "--keyspace-domain=0.0.1", "127"
 

@@ -104,7 +104,6 @@ func serve(cmd *cobra.Command, f *flags) (err error) {
 		return &exit.Error{Code: exit.Usage, Err: err}
 	}
 	c.MemoryBytes = limitMemory(&c)
-	defer processors.Follow()()
 	started, stopPacing := goheap.Tune(c.MemoryBytes)
 	defer stopPacing()
 	signal.Ignore(syscall.SIGPIPE) // the member goes on when the reader of its log has ended
@@ -119,6 +118,7 @@ func serve(cmd *cobra.Command, f *flags) (err error) {
 	if err != nil {
 		return err
 	}
+	defer processors.Follow()() // only now, since the start sizes some limits by the number of processors
 	var notifying sync.WaitGroup
 	notifying.Go(func() {
 		tellSystemd(ctx, n.Ready(), c.Logger)

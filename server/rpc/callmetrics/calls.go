@@ -1,6 +1,6 @@
 // Package callmetrics counts and measures calls while they are served.
 //
-// Calls has etcd's own metrics of requests, and Methods has those of gRPC. Their names, labels and
+// Calls has etcd's own metrics of requests, and Methods has gRPC's. Their names, labels and
 // buckets are etcd's. Metrics of the store, which are read at
 // each scrape, are in rpc.
 //
