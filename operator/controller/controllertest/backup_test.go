@@ -204,7 +204,7 @@ var _ = Describe("A backup", func() {
 		Expect(f.store.has(other)).To(BeTrue())
 	})
 
-	It("has a place of its own beside that of another cluster with the same names", func(ctx SpecContext) {
+	It("does not share its place with another cluster that has the same names", func(ctx SpecContext) {
 		f := newBackups(ctx)
 		f.serves()
 		f.keep()

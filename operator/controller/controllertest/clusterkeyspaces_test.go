@@ -283,7 +283,7 @@ var _ = Describe("The keyspaces of a cluster", func() {
 		Eventually(f.settingOfKeyspaces).WithTimeout(patience).Should(BeEmpty())
 	})
 
-	It("have no names while somebody else's Service has that of theirs, and the cluster serves", func(ctx SpecContext) {
+	It("cannot be reached by name while somebody else's Service has the name of their Service, and the cluster serves", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		foreign := &corev1.Service{
 			ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "x-keyspaces"},

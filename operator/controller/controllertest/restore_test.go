@@ -365,7 +365,7 @@ var _ = Describe("A restore", func() {
 		Expect(f.ids()).To(Equal(ids))
 	})
 
-	It("takes up another image when that of its Job cannot be had", func(ctx SpecContext) {
+	It("takes up another image when its Job's image cannot be pulled", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(1, beginsWith("r"), func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/metastore" + missingTag })
