@@ -74,7 +74,7 @@ func (u *Unread) Read(grow Grow) error {
 	}
 	for _, r := range u.reads {
 		pairs, err := rangeFrom(growing{r.at, advised}, r.request)
-		if u.k.Gone() {
+		if err != nil && u.k.Gone() { // its rows are being removed
 			err = ErrKeyspaceNotFound
 		}
 		if err != nil {

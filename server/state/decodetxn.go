@@ -48,20 +48,24 @@ func (t *smallTxn) decode(body []byte) bool {
 	return len(body) == 0
 }
 
-// plainCompare reads an equality of one key's revision.
+// plainCompare reads a compare of one key's version or revision.
 func plainCompare(body []byte, c *pb.Compare) bool {
+	result, body, _ := cutNumber(body, 1)
 	target, body, _ := cutNumber(body, 2)
 	key, body, hasKey := cutField(body, 3)
-	c.Key = key
-	ok := false
-	var revision uint64
+	c.Result, c.Key = pb.Compare_CompareResult(result), key
+	var ok bool
+	var n uint64
 	switch target {
+	case uint64(pb.Compare_VERSION):
+		n, body, ok = cutNumber(body, 4)
+		c.TargetUnion = &pb.Compare_Version{Version: int64(n)}
 	case uint64(pb.Compare_CREATE):
-		revision, body, ok = cutNumber(body, 5)
-		c.Target, c.TargetUnion = pb.Compare_CREATE, &pb.Compare_CreateRevision{CreateRevision: int64(revision)}
+		n, body, ok = cutNumber(body, 5)
+		c.Target, c.TargetUnion = pb.Compare_CREATE, &pb.Compare_CreateRevision{CreateRevision: int64(n)}
 	case uint64(pb.Compare_MOD):
-		revision, body, ok = cutNumber(body, 6)
-		c.Target, c.TargetUnion = pb.Compare_MOD, &pb.Compare_ModRevision{ModRevision: int64(revision)}
+		n, body, ok = cutNumber(body, 6)
+		c.Target, c.TargetUnion = pb.Compare_MOD, &pb.Compare_ModRevision{ModRevision: int64(n)}
 	}
 	return ok && hasKey && len(body) == 0
 }

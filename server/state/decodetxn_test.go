@@ -16,6 +16,7 @@ func updates(t testing.TB) (bodies [][]byte) {
 		{Key: key, Target: pb.Compare_MOD, TargetUnion: &pb.Compare_ModRevision{}},
 		{Key: key, Target: pb.Compare_MOD, TargetUnion: &pb.Compare_ModRevision{ModRevision: 1 << 40}},
 		{Key: key, Target: pb.Compare_CREATE, TargetUnion: &pb.Compare_CreateRevision{CreateRevision: -1}},
+		{Key: key, Result: pb.Compare_GREATER, TargetUnion: &pb.Compare_Version{}},
 	} {
 		for _, failure := range [][]*pb.RequestOp{nil, {read}} {
 			bodies = append(bodies, command(t, KindTxn, &pb.TxnRequest{Compare: []*pb.Compare{c}, Success: []*pb.RequestOp{write}, Failure: failure}).Body)
