@@ -75,6 +75,9 @@ func busyStore(ctx context.Context, c *cluster) (figures []figure, err error) {
 		{"new keys with one lease", func() error { return putLeased(ctx, conn, lease) }},
 		{"the end of their lease", func() error {
 			_, err := pb.NewLeaseClient(conn).LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: lease})
+			for isTimeout(err) { // etcd is still at work
+				_, err = kv.Range(ctx, &pb.RangeRequest{Key: all.Key})
+			}
 			return err
 		}},
 	} {

@@ -43,7 +43,7 @@ func probe(ctx context.Context, conn *grpc.ClientConn, in grpc.CallOption) (took
 			began := time.Now()
 			put := &pb.PutRequest{Key: fmt.Appendf(nil, "quiet-%d", n%1000), Value: make([]byte, 256)}
 			_, putErr := pb.NewKVClient(conn).Put(context.WithoutCancel(ctx), put, in)
-			if strings.Contains(fmt.Sprint(putErr), "request timed out") {
+			if isTimeout(putErr) {
 				putErr = nil // the time it took says enough
 			}
 			mu.Lock()
@@ -73,6 +73,8 @@ func probeDuring(ctx context.Context, conn *grpc.ClientConn, in grpc.CallOption,
 	doing.Wait()
 	return took, errors.Join(err, done)
 }
+
+func isTimeout(err error) bool { return strings.Contains(fmt.Sprint(err), "request timed out") }
 
 // quietTenant makes a store for a tenant with little to do, and measures it alone.
 func (c *cluster) quietTenant(ctx context.Context) (conn *grpc.ClientConn, alone waits, err error) {

@@ -91,7 +91,7 @@ func (s *twin) play(t *testing.T, seed uint64, keys, maxDeleted int) (answers st
 					left--
 					return left > 0
 				})
-				leased, _ := w.FindLeased(key(), nil, 1)
+				leased, _ := w.FindLeased(func(yield func(from, to []byte) bool) { yield(key(), nil) }, 1)
 				answers += fmt.Sprintln(string(leased), s.LeaseOf(key()))
 				readStaged(w)
 				read(s.Range)

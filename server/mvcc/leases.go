@@ -1,6 +1,10 @@
 package mvcc
 
-import "metastore.io/metastore/server/mvcc/keyindex"
+import (
+	"iter"
+
+	"metastore.io/metastore/server/mvcc/keyindex"
+)
 
 // The index has no list of a lease's keys. There are two ways to find them: to search all keys of the index,
 // or to look up the keys that the caller has listed.
@@ -8,13 +12,18 @@ import "metastore.io/metastore/server/mvcc/keyindex"
 // Count returns how many keys of from <= key < to there are; a nil to is unbounded.
 func (w *Writer) Count(from, to []byte) int64 { return w.s.index.Count(from, to) }
 
-// FindLeased searches from <= key < to for a key with this lease; a nil to is unbounded.
-func (w *Writer) FindLeased(from, to []byte, lease int64) (key []byte, found bool) {
-	x := w.s.index
-	x.EachLeased(from, to, lease, func(id keyindex.ID) bool {
-		key, found = x.AppendKey(nil, id), true
-		return false
-	})
+// FindLeased searches ranges for a key with this lease. Each is from <= key < to; a nil to is unbounded.
+func (w *Writer) FindLeased(ranges iter.Seq2[[]byte, []byte], lease int64) (key []byte, found bool) {
+	leased := w.s.index.Leased(lease)
+	for from, to := range ranges {
+		leased.Each(from, to, func(id keyindex.ID) bool {
+			key, found = w.s.index.AppendKey(nil, id), true
+			return false
+		})
+		if found {
+			break
+		}
+	}
 	return key, found
 }
 
@@ -43,7 +52,7 @@ func (w *Writer) DeleteLeased(lease int64, keys LeaseKeys, inSteps bool) (delete
 func (w *Writer) leased(lease int64, keys LeaseKeys) []keyindex.ID {
 	x, ids := w.s.index, make([]keyindex.ID, 0, keys.Len())
 	if int64(keys.Len())*VisitsPerLookup >= w.Count(nil, nil) {
-		x.EachLeased(nil, nil, lease, func(id keyindex.ID) bool {
+		x.Leased(lease).Each(nil, nil, func(id keyindex.ID) bool {
 			ids = append(ids, id)
 			return true
 		})

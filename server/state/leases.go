@@ -110,15 +110,13 @@ func (a *applier) findBarred(id lease.ID) (key []byte, found bool) {
 	for from, to := range barred {
 		others += a.w.Count(from, to)
 	}
+	if others == 0 {
+		return nil, false
+	}
 	if int64(a.leases.KeyCount(id))*mvcc.VisitsPerLookup < others {
 		return a.leases.Find(id, func(key []byte) bool { return a.auth.CheckWrite(a.by, key, nil) != nil && a.k.hasLease(key, id) })
 	}
-	for from, to := range barred {
-		if key, found = a.w.FindLeased(from, to, int64(id)); found {
-			break
-		}
-	}
-	return key, found
+	return a.w.FindLeased(barred, int64(id))
 }
 
 // noteLeaseKey notes that a key is attached to a lease, which some callers may not write.
