@@ -3,8 +3,8 @@ package state
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
-	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/encoding/prototext"
@@ -395,7 +395,9 @@ func TestCompactionMakesRoom(t *testing.T) {
 			m.bootstrap()
 			const keys, valueBytes = 40, 512 << 10
 			for i := range keys {
-				m.do(KindPut, put(fmt.Sprint("k", i), strings.Repeat(fmt.Sprint(i), valueBytes)[:valueBytes]))
+				value := make([]byte, valueBytes)
+				_, _ = rand.NewChaCha8([32]byte{byte(i)}).Read(value) // RocksDB counts compressed bytes once it has flushed them
+				m.do(KindPut, put(fmt.Sprint("k", i), string(value)))
 			}
 			if full := m.Size().CountedBytes(); full < keys*valueBytes/2 {
 				t.Fatalf("%d bytes count before", full)
