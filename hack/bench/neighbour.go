@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,8 +34,9 @@ func (w waits) p99() time.Duration { return w[len(w)*99/100] }
 // probe puts at a steady rate until ctx ends.
 func probe(ctx context.Context, conn *grpc.ClientConn, in grpc.CallOption) (took waits, err error) {
 	var (
-		mu    sync.Mutex
-		calls sync.WaitGroup
+		mu       sync.Mutex
+		calls    sync.WaitGroup
+		timedOut bool
 	)
 	tick := time.NewTicker(probeEvery)
 	defer tick.Stop()
@@ -43,12 +45,13 @@ func probe(ctx context.Context, conn *grpc.ClientConn, in grpc.CallOption) (took
 			began := time.Now()
 			put := &pb.PutRequest{Key: fmt.Appendf(nil, "quiet-%d", n%1000), Value: make([]byte, 256)}
 			_, putErr := pb.NewKVClient(conn).Put(context.WithoutCancel(ctx), put, in)
-			if isTimeout(putErr) {
-				putErr = nil // the time it took says enough
-			}
 			mu.Lock()
 			defer mu.Unlock()
-			took, err = append(took, time.Since(began)), errors.Join(err, putErr)
+			// After a timeout, the time says enough. etcd refuses further puts if it stands still for long.
+			if timedOut = timedOut || isTimeout(putErr); !timedOut {
+				err = cmp.Or(err, putErr)
+			}
+			took = append(took, time.Since(began))
 		})
 		<-tick.C
 	}
