@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"sync"
 	"time"
 
 	"golang.org/x/net/http2"
@@ -101,7 +102,10 @@ func (r *reader) answerInlineCall(x *stream) {
 	switch {
 	case o == Answered:
 		r.response = response
-		x.endWith(finalMessage{copied: response}, succeeded)
+		wasOpen := !x.closed
+		if x.endWith(finalMessage{copied: response}, succeeded); wasOpen && x.closed {
+			r.reuse(x)
+		}
 	case x.closed:
 		x.handlerReturned()
 	default:
@@ -114,6 +118,20 @@ func (r *reader) answerInlineCall(x *stream) {
 	if !r.hasNextFrame() {
 		c.writeBeforeReading()
 	}
+}
+
+// spareStreams are streams that nobody refers to. Without them, a read of one key costs about a tenth more CPU
+// (make bench WORKLOAD=get-1000).
+var spareStreams = sync.Pool{New: func() any { return new(stream) }}
+
+// reuse takes a stream that the reader has both answered and closed. No other goroutine knows it, unless its
+// deadline is watched.
+func (r *reader) reuse(x *stream) {
+	if x.ctx != nil || x.unwatch != nil {
+		return
+	}
+	r.withDeadline = removeStream(r.withDeadline, x)
+	spareStreams.Put(x)
 }
 
 // Continue lets another goroutine end the call with the result of rest, which may wait. rest gets the

@@ -135,7 +135,8 @@ func (r *reader) remember(path string, h *head) {
 // open creates the stream of a call. The call starts now or when its request is complete.
 func (r *reader) open(id uint32, h *head) error {
 	c := r.c
-	x := &stream{c: c, id: id, head: h, window: c.peer.window, fieldBytes: h.size}
+	x := spareStreams.Get().(*stream)
+	*x = stream{c: c, id: id, head: h, window: c.peer.window, fieldBytes: h.size}
 	x.inbox.raw, x.inbox.ended = h.web, r.endsStream
 	if h.web {
 		x.inbox.missing = int(min(max(h.length, 0), int64(c.s.o.MaxReceiveBytes)))

@@ -95,14 +95,18 @@ func DecodeRange(message []byte, r *pb.RangeRequest) error {
 	return proto.Unmarshal(message, r)
 }
 
-// appendMessage encodes a response. For reads and renewals, protobuf would add a tenth to the CPU of a call
-// (make bench WORKLOAD=get-1000,lease-keepalive).
+// appendMessage encodes a response. For the most frequent ones, protobuf would add 5 to 10 % to the CPU of a
+// call (make bench WORKLOAD=put-1000,get-1000,lease-keepalive).
 func appendMessage(to []byte, m proto.Message) ([]byte, error) {
 	switch r := m.(type) {
 	case *pb.RangeResponse:
 		if len(r.Kvs) == 0 && r.Header != nil {
 			to = append(AppendHeader(to, r.Header), r.ProtoReflect().GetUnknown()...)
 			return appendNumber(appendNumber(to, 3, protowire.EncodeBool(r.More)), 4, uint64(r.Count)), nil
+		}
+	case *pb.PutResponse:
+		if r.PrevKv == nil && r.Header != nil {
+			return AppendHeader(to, r.Header), nil
 		}
 	case *pb.LeaseKeepAliveResponse:
 		return appendNumber(appendNumber(AppendHeader(to, r.Header), 2, uint64(r.ID)), 3, uint64(r.TTL)), nil

@@ -27,6 +27,7 @@ func TestSmallResponsesOnTheWire(t *testing.T) {
 	for _, sent := range []proto.Message{
 		&pb.LeaseKeepAliveResponse{Header: header, ID: -1, TTL: 60},
 		&pb.LeaseKeepAliveResponse{Header: header, ID: 128},
+		&pb.PutResponse{Header: header},
 		&pb.RangeResponse{Header: header},
 		&pb.RangeResponse{Header: header, Kvs: pairs, Count: 1},
 		withEncodedPairs,
