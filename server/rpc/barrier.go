@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 
+	"metastore.io/metastore/server/state"
 	"metastore.io/metastore/server/transport"
 )
 
@@ -114,14 +115,15 @@ func (b *barrier) begin() (context.Context, *barredReads) {
 // answer waits for the ReadBarrier, and serves the reads.
 func (b *barrier) answer(ctx context.Context, all *barredReads) {
 	barrierErr := b.s.b.ReadBarrier(ctx)
-	mem := spares.Get().(*spare)
-	defer spares.Put(mem)
+	memory := spareMemory.Get().(*state.RangeMemory)
+	defer spareMemory.Put(memory)
 	for _, c := range all.reads {
-		c.barred, c.barrierErr, c.memory = true, barrierErr, &mem.memory
+		c.barred, c.barrierErr, c.memory = true, barrierErr, memory
 		if resp, err := c.serve(); c.hasStopped() {
 			c.goOn()
 		} else {
 			c.deferred.Answer(c.end(resp, err))
+			spareCalls.Put(c)
 		}
 	}
 }

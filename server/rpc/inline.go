@@ -142,37 +142,33 @@ func (s *Server) inlineMethods() map[string]transport.AtOnce {
 	return all
 }
 
-// spare is memory for inline calls. A call that stops takes its unaryCall with it.
-type spare struct {
-	call   *unaryCall
-	memory state.RangeMemory
-}
-
-var spares = sync.Pool{New: func() any { return &spare{memory: state.RangeMemory{NowBytes: budget.FreeBytes / 2}} }}
+// spareCalls are inline calls that have ended without a goroutine or a command, and spareMemory is for the
+// answers of reads. So a read of one key allocates nothing here.
+var (
+	spareCalls  = sync.Pool{New: func() any { return new(unaryCall) }}
+	spareMemory = sync.Pool{New: func() any { return &state.RangeMemory{NowBytes: budget.FreeBytes / 2} }}
+)
 
 // answerer begins the calls that have the same header fields.
 func (s *Server) answerer(ctx context.Context, method string, decode decoder, handler grpc.UnaryHandler) transport.Answerer {
 	h := s.readHeader(ctx, method, "unary")
 	return func(d *transport.Deferred, request, to []byte) ([]byte, transport.Outcome) {
-		mem := spares.Get().(*spare)
-		defer spares.Put(mem)
-		if mem.call == nil {
-			mem.call = new(unaryCall)
-		}
-		c := mem.call
+		c := spareCalls.Get().(*unaryCall)
 		r, encoded, err := decode(request, c.request)
 		if err != nil {
+			spareCalls.Put(c)
 			return nil, transport.ForHandler // it also has gRPC's error for bytes that are no request
 		}
 		s.codec.Received.Add(uint64(len(request)))
 		c.start(ctx, s, h, r, handler)
-		c.deferred, c.encoded, c.memory = d, encoded, &mem.memory
+		c.deferred, c.encoded, c.memory = d, encoded, spareMemory.Get().(*state.RangeMemory)
+		defer spareMemory.Put(c.memory)
 		resp, err := c.serve()
 		if c.hasStopped() {
-			mem.call = nil
 			c.goOn()
 			return nil, transport.AnsweredLater
 		}
+		defer spareCalls.Put(c)
 		if resp, err = c.end(resp, err); err == nil {
 			if response, ok := s.codec.AppendSmall(to, resp); ok {
 				return response, transport.Answered
