@@ -10,9 +10,11 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/encoding/proto"
 	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/status"
 
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
@@ -144,7 +146,7 @@ func (c *cluster) listWithoutEnd(ctx context.Context, all *pb.RangeRequest) erro
 				}
 				return err
 			})
-			if ctx.Err() != nil {
+			if ctx.Err() != nil || status.Code(err) == codes.DeadlineExceeded { // the server may notice it first
 				err = nil // the time is over
 			}
 			failed <- err

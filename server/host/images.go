@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"metastore.io/metastore/server/pace"
 	"metastore.io/metastore/server/state"
 )
 
@@ -87,6 +88,7 @@ func (h *Host) writeImage(m *state.Machine) (use func(flushed bool)) {
 		err = image.RemoveLast()
 	}
 	if err == nil {
+		pace.Step()
 		err = image.Write(m.WriteImage)
 	}
 	end := h.c.Runtime.Now()

@@ -2,7 +2,6 @@ package pace
 
 import (
 	"context"
-	"sync/atomic"
 	"time"
 )
 
@@ -15,13 +14,18 @@ const (
 	maxPause = 20 * time.Millisecond
 )
 
-var steps atomic.Uint64
+var stepped = make(chan struct{}, 1)
 
-// Step counts a piece of long work. Pacers call it, and so does long work that makes no pauses.
-func Step() { steps.Add(1) }
+// Step notes a piece of long work. Pacers call it, and so does long work that makes no pauses.
+func Step() {
+	select {
+	case stepped <- struct{}{}:
+	default:
+	}
+}
 
-// Steps returns how often the process has called Step.
-func Steps() uint64 { return steps.Load() }
+// Stepped has a value if Step was called since the last receive. It is for one receiver in the process.
+func Stepped() <-chan struct{} { return stepped }
 
 // Pacer makes pauses between pieces of work. A nil Pacer never pauses. Only one
 // goroutine may use it.

@@ -6,7 +6,7 @@
 //
 //	make bench WORKLOAD=put-1,put-64,txn-64,put-steady DISK=disk
 //
-// A member uses all processors within 100 ms after requests queue up or long work begins (pace.Step), and
+// A member uses all processors when long work begins (pace.Step), within 100 ms after requests queue up, and
 // after one processor has been nearly full for a second. So it is not held on one processor of a large machine.
 //
 // This is a setting of the whole process, so only the program may use the package.

@@ -51,9 +51,15 @@ func follow(done <-chan struct{}) {
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
 	for {
+		var stepped <-chan struct{}
+		if c.one { // long work does not wait for the ticker
+			stepped = pace.Stepped()
+		}
 		select {
 		case <-done:
 			return
+		case <-stepped:
+			pace.Step() // for the meter
 		case <-ticker.C:
 		}
 		if was := c.one; c.next(m.read()) != was {
@@ -123,9 +129,8 @@ const sampledWaits = 8
 // meter reads what the process did since the last call.
 type meter struct {
 	samples []metrics.Sample
-	// waits, steps, cpu and at are from the last call.
+	// waits, cpu and at are from the last call.
 	waits []uint64
-	steps uint64
 	cpu   time.Duration
 	at    time.Time
 }
@@ -153,8 +158,11 @@ func (m *meter) read() (s sample) {
 		m.waits[i] = n
 	}
 	s.heapBytes = m.samples[1].Value.Uint64()
-	steps := pace.Steps()
-	s.longWork = steps != m.steps
-	m.steps, m.cpu, m.at = steps, cpu, now
+	select {
+	case <-pace.Stepped():
+		s.longWork = true
+	default:
+	}
+	m.cpu, m.at = cpu, now
 	return s
 }
