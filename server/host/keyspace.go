@@ -217,6 +217,12 @@ func (r *keyspaceReceiver) Receive(reply replica.Reply) {
 	go func() { // the goroutine that applies must not wait
 		defer r.at.workers.Done()
 		defer cancel()
+		ctx := ctx
+		if deadline := r.waiter.Deadline; !deadline.IsZero() {
+			var stop context.CancelFunc
+			ctx, stop = context.WithDeadline(ctx, deadline)
+			defer stop()
+		}
 		result, term, err := r.k.Propose(ctx, r.command)
 		r.Receiver.Receive(replica.Reply{Result: result, Term: term, Err: err})
 	}()

@@ -79,7 +79,7 @@ func (s *twin) play(t *testing.T, seed uint64, keys, maxDeleted int) (answers st
 				} else {
 					for range 1 + r.IntN(keys/4) {
 						lease := r.Int64N(3)
-						if r.IntN(4*VisitsPerLookup) == 0 {
+						if r.IntN(4*keyindex.VisitsPerLookup) == 0 {
 							lease = 3 // it has so few keys that they are looked up
 						}
 						answers += s.put(w, key(), lease)
@@ -152,6 +152,22 @@ func TestLeaseOfDeletedKeys(t *testing.T) {
 	command(t, s, func(w *Writer) {
 		if n := w.DeleteLeased(7, searched(1000), true); n != 0 {
 			t.Errorf("%d keys are deleted", n)
+		}
+	})
+}
+
+// After a delete of all keys, their leases end one by one. A search for each would go through all leases.
+func TestSmallLeasesOfAnEmptyStore(t *testing.T) {
+	s := openStore(t, openEngine(t, t.TempDir()))
+	command(t, s, func(w *Writer) {
+		for i := range int64(1000) {
+			w.Put(fmt.Append(nil, "k", i), nil, 1+i)
+		}
+	})
+	command(t, s, func(w *Writer) {
+		w.LimitDeletes(1)
+		if w.DeleteRange([]byte("k"), []byte("l")); w.IsSearchFaster(0, 1) || w.IsSearchFaster(0, 0) {
+			t.Error("the index is searched for a lease with one key or none")
 		}
 	})
 }

@@ -27,8 +27,10 @@ func (w *Writer) FindLeased(ranges iter.Seq2[[]byte, []byte], lease int64) (key 
 	return key, found
 }
 
-// VisitsPerLookup is about how many keys a search visits in the time that it takes to look up one key.
-const VisitsPerLookup = keyindex.VisitsPerLookup
+// IsSearchFaster tells whether a search for a lease among so many keys is faster than to look up its keys.
+func (w *Writer) IsSearchFaster(among int64, leaseKeys int) bool {
+	return among+w.s.index.LeasedVisits() < int64(leaseKeys)*keyindex.VisitsPerLookup
+}
 
 // LeaseKeys lists the keys of a lease. It may also have keys that are deleted already.
 type LeaseKeys interface {
@@ -51,7 +53,7 @@ func (w *Writer) DeleteLeased(lease int64, keys LeaseKeys, inSteps bool) (delete
 // leased returns the keys of a lease in order.
 func (w *Writer) leased(lease int64, keys LeaseKeys) []keyindex.ID {
 	x, ids := w.s.index, make([]keyindex.ID, 0, keys.Len())
-	if int64(keys.Len())*VisitsPerLookup >= w.Count(nil, nil) {
+	if w.IsSearchFaster(w.Count(nil, nil), keys.Len()) {
 		x.Leased(lease).Each(nil, nil, func(id keyindex.ID) bool {
 			ids = append(ids, id)
 			return true

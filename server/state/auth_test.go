@@ -15,7 +15,6 @@ import (
 	"metastore.io/metastore/server/auth"
 	"metastore.io/metastore/server/engine"
 	"metastore.io/metastore/server/engine/memory"
-	"metastore.io/metastore/server/mvcc"
 )
 
 // withUsers has checking on, with root, and the user u who may read and write
@@ -279,7 +278,7 @@ func TestKeysOfALeaseAreCheckedOnce(t *testing.T) {
 
 // The search for another's key goes through the lease or through the keys of others, with the same result.
 func TestLeaseWithAnothersKey(t *testing.T) {
-	for _, others := range []int{0, 2 * fewLeaseKeys * mvcc.VisitsPerLookup} {
+	for _, others := range []int{0, 100 * fewLeaseKeys} {
 		for key, want := range map[string]error{"A": auth.ErrPermissionDenied, "b": nil, "c": auth.ErrPermissionDenied} {
 			m := newMachine(t)
 			m.do(KindLeaseGrant, &pb.LeaseGrantRequest{ID: 1, TTL: 60})

@@ -11,7 +11,6 @@ import (
 
 	"metastore.io/metastore/server/auth"
 	"metastore.io/metastore/server/lease"
-	"metastore.io/metastore/server/mvcc"
 )
 
 func (a *applier) leaseGrant(body []byte) (proto.Message, error) {
@@ -113,7 +112,7 @@ func (a *applier) findBarred(id lease.ID) (key []byte, found bool) {
 	if others == 0 {
 		return nil, false
 	}
-	if int64(a.leases.KeyCount(id))*mvcc.VisitsPerLookup < others {
+	if !a.w.IsSearchFaster(others, a.leases.KeyCount(id)) {
 		return a.leases.Find(id, func(key []byte) bool { return a.auth.CheckWrite(a.by, key, nil) != nil && a.k.hasLease(key, id) })
 	}
 	return a.w.FindLeased(barred, int64(id))

@@ -81,6 +81,9 @@ func (x *Index) Leased(lease int64) Leased {
 	return Leased{x, bits}
 }
 
+// LeasedVisits is about how many keys Leased.Each visits in the time that Leased takes.
+func (x *Index) LeasedVisits() int64 { return 4 * int64(len(x.leases.pages)) }
+
 // Each is Index.EachLive for the keys with the lease.
 func (l Leased) Each(from, to []byte, fn func(ID) bool) {
 	l.x.EachLive(from, to, func(id ID) bool {
