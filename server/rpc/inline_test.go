@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -101,9 +102,9 @@ func TestInlineCallsAsOthers(t *testing.T) {
 	}
 	want := run(false, slog.LevelDebug, func(o *transport.Options) { o.AtOnce = nil })
 	for _, barred := range []bool{false, true} {
-		var served [2]int
+		var counts [2]atomic.Int64
 		for i, level := range []slog.Level{slog.LevelInfo, slog.LevelDebug} {
-			got := run(barred, level, func(o *transport.Options) { countServed(o, &served[i]) })
+			got := run(barred, level, func(o *transport.Options) { countServed(o, &counts[i]) })
 			if level > slog.LevelDebug {
 				got.Log = want.Log
 			}
@@ -111,21 +112,22 @@ func TestInlineCallsAsOthers(t *testing.T) {
 				t.Errorf("without and with inline calls, barred %v, level %v:\n%s", barred, level, diff)
 			}
 		}
-		if served[0] < len(requests)/2 || served[1] != served[0] {
+		if served := [2]int64{counts[0].Load(), counts[1].Load()}; served[0] < int64(len(requests)/2) || served[1] != served[0] {
 			t.Errorf("at the levels info and debug, %v of %d requests began inline", served, len(requests))
 		}
 	}
 }
 
-// countServed counts the calls that begin inline. They have to come one after the other.
-func countServed(o *transport.Options, n *int) {
+// countServed counts the calls that begin inline. It counts them before their clients get an answer.
+func countServed(o *transport.Options, n *atomic.Int64) {
 	for method, prepare := range o.AtOnce {
 		o.AtOnce[method] = func(ctx context.Context) transport.Answerer {
 			answer := prepare(ctx)
 			return func(d *transport.Deferred, request, to []byte) ([]byte, transport.Outcome) {
+				n.Add(1)
 				response, outcome := answer(d, request, to)
-				if outcome != transport.ForHandler {
-					*n++
+				if outcome == transport.ForHandler {
+					n.Add(-1)
 				}
 				return response, outcome
 			}
