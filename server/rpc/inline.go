@@ -83,8 +83,8 @@ func mustStop(ctx context.Context) error {
 	return nil
 }
 
-// decoder decodes a request, into unused if it can. It also returns a copy of a write's request. If it fails,
-// the call does not begin inline.
+// decoder decodes a request. unused is an earlier request whose memory it may take. For a write, it also
+// returns a copy of the bytes. If it fails, the call does not begin inline.
 type decoder func(request []byte, unused any) (r proto.Message, encoded []byte, err error)
 
 // decoders are for the methods that are served inline.
@@ -157,7 +157,7 @@ func (s *Server) answerer(ctx context.Context, method string, decode decoder, ha
 		r, encoded, err := decode(request, c.request)
 		if err != nil {
 			spareCalls.Put(c)
-			return nil, transport.ForHandler // it also has gRPC's error for bytes that are no request
+			return nil, transport.ForHandler // if the bytes are no request, the client gets gRPC's own error
 		}
 		s.codec.Received.Add(uint64(len(request)))
 		c.start(ctx, s, h, r, handler)

@@ -94,7 +94,7 @@ func (u *Unread) failed(err error) error {
 	return fmt.Errorf("%w, %s: %s", ErrNoAnswer, effect, err)
 }
 
-// growing tells grow about all that it reads.
+// growing reports the size of everything that it reads to grow.
 type growing struct {
 	from ranger
 	grow Grow

@@ -128,7 +128,7 @@ func TestAnswerThatCannotBeRead(t *testing.T) {
 	}
 }
 
-// Nobody reads the answer for a client that has given up. A compaction does not wait long for it.
+// If a client gives up, its answer is never read. A compaction waits only answerTime for such an answer.
 func TestAnswerThatNobodyReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := withValues(t, 3, 1)

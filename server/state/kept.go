@@ -88,7 +88,7 @@ func (k *Keyspace) keepsChanges() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	patience := answerTime
-	unbegun := s.answers != nil && s.answers.Load() > 0 // before reading, which grows first
+	unbegun := s.answers != nil && s.answers.Load() > 0 // load this first: Read raises reading before it lowers answers
 	if s.reading.Load() > 0 || slices.ContainsFunc(s.all, func(o keeper) bool { return o.from < to && now.Before(o.until) }) {
 		patience = KeepTime
 	} else if !unbegun {
