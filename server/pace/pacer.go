@@ -9,8 +9,8 @@ const (
 	// minPause is the shortest pause. Shorter ones cost more than they help, so they
 	// add up until they are this long.
 	minPause = time.Millisecond
-	// maxPause is the longest pause. A piece of work may have taken long only because it
-	// waited for a disk or a slow client.
+	// maxPause is the longest pause that one piece of work causes. The piece may have taken long
+	// only because it waited for a disk or a slow client.
 	maxPause = 20 * time.Millisecond
 )
 
@@ -42,6 +42,8 @@ type Pacer struct {
 	owed time.Duration
 	// timer is nil until the first pause.
 	timer *time.Timer
+	// team is nil if the Pacer has none.
+	team *Team
 }
 
 // New returns a Pacer whose first piece of work begins now. share is the part of the
@@ -64,8 +66,15 @@ func (p *Pacer) Pause(ctx context.Context) error {
 			return err
 		}
 	}
-	p.begun = time.Now()
+	p.Begin()
 	return ctx.Err()
+}
+
+// Begin begins the next piece of work. The time since the last pause does not count as work.
+func (p *Pacer) Begin() {
+	if p != nil {
+		p.begun = time.Now()
+	}
 }
 
 // After returns how long to pause after a piece of work that took that long. It is for
@@ -85,7 +94,7 @@ func (p *Pacer) After(took time.Duration) time.Duration {
 	if p.owed < minPause {
 		return 0
 	}
-	pause := p.owed
+	pause := max(p.owed, p.team.book(time.Duration(float64(p.owed)/p.pauseRatio)))
 	p.owed = 0
 	return pause
 }
