@@ -257,7 +257,7 @@ func TestOverdueProposals(t *testing.T) {
 	}
 	for i := range all {
 		r := <-all[i].heard
-		if took := time.Since(all[i].Since()); !errors.Is(r.Err, replica.ErrTimeout) || took < timeout {
+		if took := time.Since(all[i].Since); !errors.Is(r.Err, replica.ErrTimeout) || took < timeout {
 			t.Errorf("proposal %d: %v after %v", i, r.Err, took)
 		}
 	}

@@ -55,7 +55,7 @@ func (h *Host) endOverdue() {
 	o.mu.Unlock()
 	for _, w := range late {
 		err := context.DeadlineExceeded
-		if now.Sub(w.Since()) >= limit {
+		if now.Sub(w.Since) >= limit {
 			err = h.timeoutError()
 		}
 		w.End(replica.Reply{Err: err})

@@ -86,7 +86,10 @@ func (p *Proposals) Add(c state.Command) (*Waiter, error) {
 // AddThen queues a command. The receiver gets the reply, unless Forget is called first. The
 // caller has made w, which may be a part of the receiver.
 func (p *Proposals) AddThen(w *Waiter, c state.Command, receiver Receiver) error {
-	w.command, w.receiver, w.since = c, receiver, time.Now()
+	w.command, w.receiver = c, receiver
+	if w.Since.IsZero() {
+		w.Since = time.Now()
+	}
 	return p.add(w)
 }
 
@@ -158,7 +161,7 @@ func (p *Proposals) Late(now time.Time, limit time.Duration) (late []*Waiter, ot
 		for _, w := range waiters {
 			switch {
 			case w.over || w.reply != nil:
-			case now.Sub(w.since) >= limit, !w.Deadline.IsZero() && now.After(w.Deadline):
+			case now.Sub(w.Since) >= limit, !w.Deadline.IsZero() && now.After(w.Deadline):
 				late = append(late, w)
 			default:
 				others = true

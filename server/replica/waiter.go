@@ -32,14 +32,15 @@ func (c replies) Receive(r Reply) { c <- r }
 type Waiter struct {
 	// Deadline may be set before AddThen. It is when the client gives up, see Proposals.Late.
 	Deadline time.Time
+	// Since is when the request began. If it is zero, AddThen sets it.
+	Since time.Time
 
 	command   state.Command
 	change    *state.MemberChange
 	proposals *Proposals
 	// receiver gets the reply. end sets it to nil if the waiter was forgotten.
 	receiver Receiver
-	reply    replies   // see Done; nil after AddThen
-	since    time.Time // see Since
+	reply    replies // see Done; nil after AddThen
 	// over: there was a reply, or nobody waits any more. Guarded by Proposals.mu.
 	over bool
 	// entry is the entry that has the proposal; nil: none yet. Guarded by Proposals.mu.
@@ -52,9 +53,6 @@ type Waiter struct {
 
 // Done returns the channel that receives the reply, after Add or AddChange.
 func (w *Waiter) Done() <-chan Reply { return w.reply }
-
-// Since returns when AddThen was called.
-func (w *Waiter) Since() time.Time { return w.since }
 
 // End gives the receiver of AddThen a reply, unless it has one.
 func (w *Waiter) End(r Reply) {

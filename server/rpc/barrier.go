@@ -59,10 +59,10 @@ func (b *barrier) add(c *unaryCall) {
 	first := !b.running
 	b.running = true
 	b.mu.Unlock()
-	d.Forget(&forgottenRead{b, all, d})
 	if first {
 		d.Go(b.run)
 	}
+	d.Forget(&forgottenRead{b, all, d})
 }
 
 // forgottenRead is a read whose client may give up.

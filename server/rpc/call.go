@@ -20,20 +20,13 @@ import (
 // unaryCall is a unary call, and the context of its handler. Its response reserves memory while the
 // handler reads it, and in the end as much as its real size.
 type unaryCall struct {
-	context.Context
+	callFacts
 	reservation budget.Reservation
 	// more has the pairs of a large response that follow the message.
 	more codec.Pairs
 
-	// s is the Server of the call's keyspace, once that is found.
-	s       *Server
-	header  *callHeader
-	request any
 	handler grpc.UnaryHandler
-	begin   time.Time
-	// rules are the rules of the keyspace that have accepted the caller. The call has taken so many turns,
-	// which begin at turnAt.
-	rules  *access.Rules
+	// The call has taken so many turns of its rules, which begin at turnAt.
 	turns  int
 	turnAt time.Time
 	// admitted says that only the handler is left to run.
@@ -42,11 +35,26 @@ type unaryCall struct {
 	inlineCall
 }
 
+// callFacts is the part of a unaryCall that is needed to end it.
+type callFacts struct {
+	context.Context
+	// s is the Server of the call's keyspace, once that is found.
+	s       *Server
+	header  *callHeader
+	request any
+	begin   time.Time
+	// rules are the rules of the keyspace that have accepted the caller.
+	rules *access.Rules
+}
+
 // start begins a call that s has received.
 func (c *unaryCall) start(ctx context.Context, s *Server, h *callHeader, request any, handler grpc.UnaryHandler) {
 	h.method.Started.Inc()
 	h.method.Received.Inc()
-	*c = unaryCall{Context: ctx, reservation: s.reservation(ctx, s.responses), s: s, header: h, request: request, handler: handler, begin: time.Now()}
+	*c = unaryCall{
+		callFacts:   callFacts{Context: ctx, s: s, header: h, request: request, begin: time.Now()},
+		reservation: s.reservation(ctx, s.responses), handler: handler,
+	}
 }
 
 // unary serves a call that has a goroutine of its own from the start.

@@ -2,19 +2,16 @@ package rpc
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"slices"
 	"sync"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	"metastore.io/metastore/server/auth"
-	"metastore.io/metastore/server/replica"
 	"metastore.io/metastore/server/rpc/budget"
 	"metastore.io/metastore/server/rpc/codec"
 	"metastore.io/metastore/server/state"
@@ -28,7 +25,7 @@ import (
 //
 //	ownGoroutine  the handler runs again, on a goroutine that may wait
 //	readBarrier   the handler runs again inline, after a barrier that many reads share (barrier.go)
-//	commit        the goroutine that applies the call's command answers it
+//	commit        the goroutine that applies the call's command answers it (inlinewrite.go)
 //
 // Without this, puts and gets of 1,000 clients cost about twice the CPU (make bench WORKLOAD=put-1000,get-1000).
 type need int
@@ -57,7 +54,6 @@ type inlineCall struct {
 	encoded []byte
 	kind    state.Kind
 	by      auth.Identity
-	waiter  replica.Waiter
 	// memory is for the answer of a read. It belongs to the goroutine that runs the handler.
 	memory *state.RangeMemory
 }
@@ -142,8 +138,8 @@ func (s *Server) inlineMethods() map[string]transport.AtOnce {
 	return all
 }
 
-// spareCalls are inline calls that have ended without a goroutine or a command, and spareMemory is for the
-// answers of reads. So a read of one key allocates nothing here.
+// spareCalls are inline calls that nobody needs any more, and spareMemory is for the answers of reads. So a
+// read of one key allocates nothing here.
 var (
 	spareCalls  = sync.Pool{New: func() any { return new(unaryCall) }}
 	spareMemory = sync.Pool{New: func() any { return &state.RangeMemory{NowBytes: budget.FreeBytes / 2} }}
@@ -181,17 +177,12 @@ func (s *Server) answerer(ctx context.Context, method string, decode decoder, ha
 
 // goOn hands on a call whose handler has stopped. From now on, the call belongs to another goroutine.
 func (c *unaryCall) goOn() {
-	needs, d := c.needs, c.deferred
+	needs := c.needs
 	switch c.needs = nothing; needs {
 	case readBarrier:
 		c.s.barrier.add(c)
 	case commit:
-		c.waiter.Deadline = d.Deadline()
-		if err := c.s.b.ProposeThen(&c.waiter, state.Command{Kind: c.kind, By: c.by, Body: c.encoded}, c); err != nil {
-			c.Receive(replica.Reply{Err: err})
-			return
-		}
-		d.Forget(c)
+		c.propose()
 	default:
 		if !c.leave(c.serve) {
 			c.endUnserved()
@@ -216,24 +207,4 @@ func (c *unaryCall) endUnserved() {
 		c.rules.GiveBack(c.turns)
 	}
 	_, _ = c.end(nil, wireError(context.Canceled))
-}
-
-// Forgotten implements transport.Forgetter for a call that waits for its commit.
-func (c *unaryCall) Forgotten() { c.waiter.End(replica.Reply{Err: context.Canceled}) }
-
-// Receive implements replica.Receiver. Other calls wait for this goroutine, so it leaves large answers and
-// the log of slow calls to another one.
-func (c *unaryCall) Receive(r replica.Reply) {
-	isSmall := r.Result.Response == nil || r.Result.Unread == nil && codec.IsSmall(r.Result.Response)
-	if isSmall && time.Since(c.begin) < c.s.o.WarnRequestAfter {
-		c.deferred.Answer(c.end(c.s.applied(c, c.kind, c.begin, r.Result, r.Err)))
-		return
-	}
-	result, err := r.Result, r.Err
-	if !c.leave(func() (any, error) { return c.s.applied(c, c.kind, c.begin, result, err) }) {
-		go func() { // nobody waits for the answer
-			_, failed := c.s.applied(c, c.kind, c.begin, state.Result{Err: result.Err}, err)
-			_, _ = c.end(nil, cmp.Or(failed, wireError(context.Canceled)))
-		}()
-	}
 }

@@ -25,7 +25,7 @@ const (
 // DecodePut decodes a put, which most commands are. It is faster than protobuf, since key and value may alias
 // body.
 func DecodePut(body []byte, r *pb.PutRequest) error {
-	r.Reset()
+	*r = pb.PutRequest{} // faster than Reset
 	if plainPut(body, r) {
 		return nil
 	}

@@ -41,13 +41,15 @@ func (d *Deferred) Go(f func()) { d.c.s.workers.do(function(f)) }
 // Deadline is when the client gives up; zero: never.
 func (d *Deferred) Deadline() time.Time { return d.deadline }
 
-// Answer ends the call with a response or an error. It does not wait for the client.
+// Answer ends the call with a response or an error. It does not wait for the client. Unless the Forgetter is
+// called, d must not be used afterwards.
 func (d *Deferred) Answer(response any, err error) { (*stream)(d).answer(response, err, false) }
 
 // Forgetter learns that the client no longer waits for an answer. Forgotten is called once.
 type Forgetter interface{ Forgotten() }
 
-// Forget calls f.Forgotten if the client resets the call before a handler takes it over.
+// Forget calls f.Forgotten if the client resets the call before a handler takes it over. It may be called
+// once, and leaves d to whoever answers the call.
 func (d *Deferred) Forget(f Forgetter) {
 	d.c.mu.Lock()
 	gone := d.closed && !d.handedOver
@@ -82,6 +84,7 @@ func (r *reader) beginInlineCall(x *stream, f *http2.DataFrame) bool {
 		return false
 	}
 	x.finishRequest()
+	r.withDeadline = removeStream(r.withDeadline, x)
 	x.inbox.ended, x.inbox.window, x.inbox.unread = true, 0, messageBytes+len(message)
 	x.markComplete()
 	x.start()
@@ -104,7 +107,7 @@ func (r *reader) answerInlineCall(x *stream) {
 		r.response = response
 		wasOpen := !x.closed
 		if x.endWith(finalMessage{copied: response}, succeeded); wasOpen && x.closed {
-			r.reuse(x)
+			x.reuse()
 		}
 	case x.closed:
 		x.handlerReturned()
@@ -124,14 +127,12 @@ func (r *reader) answerInlineCall(x *stream) {
 // (make bench WORKLOAD=get-1000).
 var spareStreams = sync.Pool{New: func() any { return new(stream) }}
 
-// reuse takes a stream that the reader has both answered and closed. No other goroutine knows it, unless its
-// deadline is watched.
-func (r *reader) reuse(x *stream) {
-	if x.ctx != nil || x.unwatch != nil {
-		return
+// reuse takes the stream of an inline call that its answer has closed. Nobody else knows the stream, unless it
+// has a context.
+func (x *stream) reuse() {
+	if x.ctx == nil {
+		spareStreams.Put(x)
 	}
-	r.withDeadline = removeStream(r.withDeadline, x)
-	spareStreams.Put(x)
 }
 
 // Continue lets another goroutine end the call with the result of rest, which may wait. rest gets the

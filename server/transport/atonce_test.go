@@ -3,13 +3,16 @@ package transport
 import (
 	"context"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/net/http2"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 )
 
 // An Answerer answers the calls that it can, and the handler answers all others.
@@ -132,4 +135,41 @@ func TestForgottenIsCalledOnce(t *testing.T) {
 	if told != 1 {
 		t.Errorf("told %d times", told)
 	}
+}
+
+// Streams are used again after their answers. Each call still gets its own answer, also beside calls
+// that are given up.
+func TestLaterAnswersReachTheirCalls(t *testing.T) {
+	r := startWith(t, func(o *Options) {
+		o.AtOnce = map[string]AtOnce{pb.KV_DeleteRange_FullMethodName: func(context.Context) Answerer {
+			return func(d *Deferred, request, _ []byte) ([]byte, Outcome) {
+				answer := &pb.DeleteRangeResponse{Deleted: int64(len(request))}
+				d.Go(func() { d.Answer(answer, nil) })
+				d.Forget(forgetter(func() { d.Answer(nil, context.Canceled) }))
+				return nil, AnsweredLater
+			}
+		}}
+	})
+	var clients sync.WaitGroup
+	for i := range 16 {
+		clients.Go(func() {
+			request, patient := &pb.DeleteRangeRequest{Key: make([]byte, 1+i)}, i%4 > 0
+			for n := range 300 {
+				patience := time.Duration(n) * 3 * time.Microsecond
+				if patient {
+					patience = time.Minute
+				}
+				ctx, cancel := context.WithTimeout(t.Context(), patience)
+				resp, err := pb.NewKVClient(r.conn).DeleteRange(ctx, request)
+				cancel()
+				if (patient || err == nil) && resp.GetDeleted() != int64(proto.Size(request)) {
+					t.Errorf("client %d: %v, %v", i, resp, err)
+					return
+				}
+			}
+		})
+	}
+	clients.Wait()
+	c := r.onlyConn(t)
+	eventually(t, "nothing is counted any more", func() bool { u := c.usageNow(); return u.abandoned == 0 && u.requestBytes == 0 })
 }

@@ -192,7 +192,10 @@ func (x *stream) end(m finalMessage, err error, mayWait bool) {
 	}
 	c := x.c
 	c.mu.Lock()
-	x.endWith(m, st)
+	wasOpen := !x.closed
+	if x.endWith(m, st); wasOpen && x.closed && x.forgetter != nil { // the Answerer is done with it
+		x.reuse()
+	}
 	claimed, others := mayWait && c.claimWrite(), len(c.streams) > 0
 	if !claimed {
 		c.writeSoon()

@@ -1,0 +1,56 @@
+package rpc
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"metastore.io/metastore/server/replica"
+	"metastore.io/metastore/server/rpc/codec"
+	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/transport"
+)
+
+// waitingWrite is what an inline call keeps while it waits for its commit.
+type waitingWrite struct {
+	call     callFacts
+	deferred *transport.Deferred
+	kind     state.Kind
+	waiter   replica.Waiter
+}
+
+// propose proposes the command of an inline call. The caller must not use c afterwards.
+func (c *unaryCall) propose() {
+	w := &waitingWrite{call: c.callFacts, deferred: c.deferred, kind: c.kind}
+	w.waiter.Since, w.waiter.Deadline = c.begin, c.deferred.Deadline()
+	err := c.s.b.ProposeThen(&w.waiter, state.Command{Kind: c.kind, By: c.by, Body: c.encoded}, w)
+	spareCalls.Put(c)
+	if err != nil {
+		w.Receive(replica.Reply{Err: err})
+		return
+	}
+	w.deferred.Forget(w)
+}
+
+// Forgotten implements transport.Forgetter.
+func (w *waitingWrite) Forgotten() { w.waiter.End(replica.Reply{Err: context.Canceled}) }
+
+// Receive implements replica.Receiver. Other calls wait for this goroutine, so it leaves large answers and
+// the log of slow calls to another one.
+func (w *waitingWrite) Receive(r replica.Reply) {
+	c := spareCalls.Get().(*unaryCall)
+	*c = unaryCall{callFacts: w.call, inlineCall: inlineCall{deferred: w.deferred}}
+	isSmall := r.Result.Unread == nil && (r.Result.Response == nil || codec.IsSmall(r.Result.Response))
+	if isSmall && time.Since(c.begin) < c.s.o.WarnRequestAfter {
+		c.deferred.Answer(c.end(c.s.applied(c, w.kind, c.begin, r.Result, r.Err)))
+		spareCalls.Put(c)
+		return
+	}
+	result, err := r.Result, r.Err
+	if !c.leave(func() (any, error) { return c.s.applied(c, w.kind, c.begin, result, err) }) {
+		go func() { // nobody waits for the answer
+			_, failed := c.s.applied(c, w.kind, c.begin, state.Result{Err: result.Err}, err)
+			_, _ = c.end(nil, cmp.Or(failed, wireError(context.Canceled)))
+		}()
+	}
+}
