@@ -88,6 +88,7 @@ var small = []struct {
 	{"range", "--count=50 --keys-only --serializable --range-size=1000", 50},
 	{"range", "--count=50 --count-only --whole-prefix", 50},
 	{"range", "--count=20 --stream --whole-prefix", 20},
+	{"range", "--count=20 --whole-prefix --key-space=10", 20},
 	{"txn", "--count=500", 500},
 	{"txn-mixed", "--count=500", 500},
 	{"kubernetes", "--count=500 --in-flight=8", 500},

@@ -134,6 +134,10 @@ func refused(flag string, value any, allowed string) error {
 // Validate checks the values of all flags; those that a scenario does not have
 // are zero.
 func (c *Config) Validate() error {
+	rangeSize := c.RangeSize
+	if c.WholePrefix { // --range-size does not count
+		rangeSize = 0
+	}
 	for _, v := range []struct {
 		flag            string
 		value, from, to int64
@@ -145,7 +149,7 @@ func (c *Config) Validate() error {
 		{"key-space", int64(c.KeySpace), 1, 1_000_000_000},
 		{"key-size", int64(c.KeySize), 1, 1 << 16},
 		{"value-size", int64(c.ValueSize), minValueSize, 1 << 30},
-		{"range-size", int64(c.RangeSize), 0, int64(c.KeySpace)},
+		{"range-size", int64(rangeSize), 0, int64(c.KeySpace)},
 		{"read-percent", int64(c.ReadPercent), 0, 100},
 		{"watchers", int64(c.Watchers), 0, 1_000_000},
 		{"streams", int64(c.Streams), 0, 10_000},
