@@ -9,9 +9,13 @@ const (
 	// minPause is the shortest pause. Shorter ones cost more than they help, so they
 	// add up until they are this long.
 	minPause = time.Millisecond
-	// maxPause is the longest pause that one piece of work causes. The piece may have taken long
-	// only because it waited for a disk or a slow client.
+	// maxPause is the longest pause. A piece of work may have taken long only because it
+	// waited for a disk or a slow client.
 	maxPause = 20 * time.Millisecond
+	// quietTime is how long pauses go on after a request. While long work has all processors, no
+	// request gets through, although some are waiting. If the pauses ended at once, that would go on
+	// until Go interrupts the work, up to 20 ms for each step of a request.
+	quietTime = 50 * time.Millisecond
 )
 
 var stepped = make(chan struct{}, 1)
@@ -33,17 +37,16 @@ type Pacer struct {
 	// pauseRatio is the length of a pause, relative to the piece of work before it.
 	pauseRatio float64
 	served     func() uint64
-	// lastServed is the result of served after the last piece of work. Requests during a
-	// pause count for the next piece.
+	// lastServed is the result of served after the last piece of work. servedAt is when it was
+	// last found changed; zero: never.
 	lastServed uint64
+	servedAt   time.Time
 	// begun is when the current piece of work began.
 	begun time.Time
 	// owed is the sum of pauses that were too short to make.
 	owed time.Duration
 	// timer is nil until the first pause.
 	timer *time.Timer
-	// team is nil if the Pacer has none.
-	team *Team
 }
 
 // New returns a Pacer whose first piece of work begins now. share is the part of the
@@ -54,8 +57,8 @@ func New(share float64, served func() uint64) *Pacer {
 	return &Pacer{pauseRatio: 1/share - 1, served: served, lastServed: served(), begun: time.Now()}
 }
 
-// Pause is called between two pieces of work. It pauses if requests were served since
-// the last call. Pieces should take no more than a few milliseconds, so that requests
+// Pause is called between two pieces of work. It pauses if requests were served
+// lately. Pieces should take no more than a few milliseconds, so that requests
 // do not wait for them. The error is the context's.
 func (p *Pacer) Pause(ctx context.Context) error {
 	if p == nil {
@@ -66,15 +69,8 @@ func (p *Pacer) Pause(ctx context.Context) error {
 			return err
 		}
 	}
-	p.Begin()
+	p.begun = time.Now()
 	return ctx.Err()
-}
-
-// Begin begins the next piece of work. The time since the last pause does not count as work.
-func (p *Pacer) Begin() {
-	if p != nil {
-		p.begun = time.Now()
-	}
 }
 
 // After returns how long to pause after a piece of work that took that long. It is for
@@ -84,9 +80,7 @@ func (p *Pacer) After(took time.Duration) time.Duration {
 		return 0
 	}
 	Step()
-	before := p.lastServed
-	p.lastServed = p.served()
-	if p.lastServed == before {
+	if !p.othersAreServed() {
 		p.owed = 0
 		return 0
 	}
@@ -94,9 +88,18 @@ func (p *Pacer) After(took time.Duration) time.Duration {
 	if p.owed < minPause {
 		return 0
 	}
-	pause := max(p.owed, p.team.book(time.Duration(float64(p.owed)/p.pauseRatio)))
+	pause := p.owed
 	p.owed = 0
 	return pause
+}
+
+// othersAreServed tells whether a request was noticed within quietTime.
+func (p *Pacer) othersAreServed() bool {
+	served, now := p.served(), time.Now()
+	if served != p.lastServed {
+		p.lastServed, p.servedAt = served, now
+	}
+	return now.Sub(p.servedAt) < quietTime
 }
 
 func (p *Pacer) wait(ctx context.Context, pause time.Duration) error {

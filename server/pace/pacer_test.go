@@ -72,6 +72,26 @@ func TestServedDuringThePause(t *testing.T) {
 	})
 }
 
+// Work that keeps requests from being served must not take that for a quiet time.
+func TestPausesGoOnAfterARequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const piece = 5 * time.Millisecond
+		served := uint64(0)
+		p := New(0.5, func() uint64 { return served })
+		served++
+		for since := time.Duration(0); since < 100*time.Millisecond; since += piece {
+			want := piece
+			if since >= 50*time.Millisecond {
+				want = 0
+			}
+			if got := p.After(piece); got != want {
+				t.Errorf("%v after a request: a pause of %v, want %v", since, got, want)
+			}
+			time.Sleep(piece)
+		}
+	})
+}
+
 func TestPauseEndsWithItsContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		served := uint64(0)

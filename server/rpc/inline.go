@@ -181,7 +181,7 @@ func (c *unaryCall) goOn() {
 	switch c.needs = nothing; needs {
 	case readBarrier:
 		c.s.barrier.add(c)
-	case commit:
+	case commit: // no handler writes after a barrier, so Forget is called only once
 		c.propose()
 	default:
 		if !c.leave(c.serve) {

@@ -39,7 +39,7 @@ func (w *waitingWrite) Forgotten() { w.waiter.End(replica.Reply{Err: context.Can
 // the log of slow calls to another one.
 func (w *waitingWrite) Receive(r replica.Reply) {
 	c := spareCalls.Get().(*unaryCall)
-	*c = unaryCall{callFacts: w.call, inlineCall: inlineCall{deferred: w.deferred}}
+	*c = unaryCall{callFacts: w.call, inlineCall: inlineCall{deferred: w.deferred}} // a small answer needs no reservation
 	isSmall := r.Result.Unread == nil && (r.Result.Response == nil || codec.IsSmall(r.Result.Response))
 	if isSmall && time.Since(c.begin) < c.s.o.WarnRequestAfter {
 		c.deferred.Answer(c.end(c.s.applied(c, w.kind, c.begin, r.Result, r.Err)))

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"math"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -36,7 +37,7 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingSe
 	}
 	c := chunks{s: s.Server, ctx: stream.Context(), recheck: allowed.recheck, key: r.Key, end: r.RangeEnd, rev: r.Revision, left: r.Limit,
 		shape: &pb.RangeRequest{KeysOnly: r.KeysOnly, SortTarget: r.SortTarget}}
-	c.pacer = s.responses.Pacer()
+	c.pacer = pace.New(budget.ReadShare, s.served)
 	if c.left <= 0 {
 		c.left = math.MaxInt64
 	}
@@ -65,7 +66,7 @@ type chunks struct {
 	limit int64 // pairs of the next chunk; 0: all
 	left  int64 // pairs that may still be sent
 	sent  int64
-	// pacer makes way for others while chunks are read.
+	// pacer makes way for others between chunks.
 	pacer *pace.Pacer
 	// headerRev is the store's revision when the stream began.
 	headerRev int64
@@ -112,7 +113,12 @@ func (c *chunks) send(send func(any) error) error {
 		if err := c.s.keyspace.paceStream(c.ctx); err != nil {
 			return err
 		}
-		if last, err := c.sendChunk(send); err != nil || last {
+		begin := time.Now()
+		last, err := c.sendChunk(send)
+		if err != nil || last {
+			return err
+		}
+		if err := pause(c.ctx, c.pacer.After(time.Since(begin))); err != nil {
 			return err
 		}
 	}
@@ -122,7 +128,6 @@ func (c *chunks) send(send func(any) error) error {
 // when it is read until it is sent.
 func (c *chunks) sendChunk(send func(any) error) (last bool, err error) {
 	d := c.s.reservation(c.ctx, c.s.responses)
-	d.Continues(c.pacer)
 	out, last, err := c.next(&d)
 	if err == nil {
 		err = c.recheck()

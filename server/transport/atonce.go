@@ -41,15 +41,16 @@ func (d *Deferred) Go(f func()) { d.c.s.workers.do(function(f)) }
 // Deadline is when the client gives up; zero: never.
 func (d *Deferred) Deadline() time.Time { return d.deadline }
 
-// Answer ends the call with a response or an error. It does not wait for the client. Unless the Forgetter is
-// called, d must not be used afterwards.
+// Answer ends the call with a response or an error. It does not wait for the client. Once both Forget and
+// Answer have been called, the stream may serve another call. Only a call whose Forgetter is called may be
+// answered twice.
 func (d *Deferred) Answer(response any, err error) { (*stream)(d).answer(response, err, false) }
 
 // Forgetter learns that the client no longer waits for an answer. Forgotten is called once.
 type Forgetter interface{ Forgotten() }
 
-// Forget calls f.Forgotten if the client resets the call before a handler takes it over. It may be called
-// once, and leaves d to whoever answers the call.
+// Forget calls f.Forgotten if the client resets the call before a handler takes it over. Call it at most
+// once, as the Answerer's last use of d.
 func (d *Deferred) Forget(f Forgetter) {
 	d.c.mu.Lock()
 	gone := d.closed && !d.handedOver

@@ -12,8 +12,6 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-
-	"metastore.io/metastore/server/pace"
 )
 
 // FreeBytes is the size up to which requests and responses need no budget. So small ones never wait
@@ -50,8 +48,6 @@ type Budget struct {
 	limitBytes int64
 	// served counts requests, so that long reads make way for them; nil: they don't.
 	served func() uint64
-	// readers are the long reads.
-	readers pace.Team
 
 	mu sync.Mutex
 	// used is the sum of held, which has the clients that hold something. ofKeyspace has the

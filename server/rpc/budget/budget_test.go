@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -210,54 +208,6 @@ func TestLongListsPause(t *testing.T) {
 			}
 		})
 	}
-}
-
-// However many clients list, half of the processors are left for others.
-func TestLongListsShareAProcessor(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
-	synctest.Test(t, func(t *testing.T) {
-		const lists, pieces, piece = 16, 50, 2 * time.Millisecond
-		var served atomic.Uint64
-		b := New(1<<40, 1<<40, func() uint64 { return served.Add(1) })
-		var reading sync.WaitGroup
-		begin := time.Now()
-		for i := range lists {
-			reading.Go(func() {
-				list := b.ReservationOf(t.Context(), fmt.Sprint(i))
-				for range pieces {
-					time.Sleep(piece)
-					if err := list.Grow(unpacedBytes); err != nil {
-						t.Error(err)
-					}
-				}
-			})
-		}
-		reading.Wait()
-		if took, work := time.Since(begin), lists*pieces*piece; took < work*9/10 || took > work {
-			t.Errorf("work of %v took %v", work, took)
-		}
-	})
-}
-
-// The parts of a stream make pauses for what they read, and not for the time that the client takes.
-func TestPartsPauseForReadingOnly(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const reading = 2 * time.Millisecond
-		served := uint64(0)
-		b := New(1<<30, 1<<30, func() uint64 { served++; return served })
-		pacer := b.Pacer()
-		for range 3 {
-			time.Sleep(time.Second)
-			part := b.ReservationOf(t.Context(), "a")
-			part.Continues(pacer)
-			time.Sleep(reading)
-			begin := time.Now()
-			if err := part.Grow(unpacedBytes / 2); err != nil || time.Since(begin) != reading {
-				t.Errorf("paused for %v, want %v; error: %v", time.Since(begin), reading, err)
-			}
-			part.Release()
-		}
-	})
 }
 
 func TestBudgetWaits(t *testing.T) {

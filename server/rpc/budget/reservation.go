@@ -13,10 +13,10 @@ import (
 const (
 	// unpacedBytes is how much a call reads without pauses.
 	unpacedBytes = 1 << 20
-	// readShare is how much of its time a longer read may take while others are served. Without
+	// ReadShare is how much of its time a longer read may take while others are served. Without
 	// pauses, a control plane that starts with 160 MB of objects makes others' writes wait four
 	// times as long (p99).
-	readShare = 0.5
+	ReadShare = 0.5
 )
 
 // Reservation is the part of a Budget that one call holds. Any goroutine may call Release, also more
@@ -29,7 +29,7 @@ type Reservation struct {
 	size int64
 	// reserved: there may be something to release.
 	reserved bool
-	// pacer is nil until the size is above unpacedBytes, unless Continues has set it.
+	// pacer is nil until the size is above unpacedBytes.
 	pacer *pace.Pacer
 	// held, begun and turn are guarded by b.mu. begun is the call's part of b.begun. turn is the last one
 	// that the call has got; it is over unless it is b.turn.
@@ -47,13 +47,6 @@ func (b *Budget) ReservationOf(ctx context.Context, conn string) Reservation {
 
 // In names the keyspace of the call. Without it, that is the default one. Call it before Grow.
 func (d *Reservation) In(keyspace uint32) { d.keyspace = keyspace }
-
-// Continues says that the call reads the next part of a long read, which makes its pauses with p. The
-// time since the last part does not count as work, since the call may have waited for its client.
-func (d *Reservation) Continues(p *pace.Pacer) {
-	p.Begin()
-	d.pacer = p
-}
 
 // SizeBytes is the sum that Grow was told.
 func (d *Reservation) SizeBytes() int64 { return d.size }
@@ -89,21 +82,13 @@ func (d *Reservation) GrowUpTo(mostBytes int64, sizeBytes int) error {
 	return d.pause()
 }
 
-// Pacer returns the pauses for a long read. It is nil if the Budget makes none.
-func (b *Budget) Pacer() *pace.Pacer {
-	if b.served == nil {
-		return nil
-	}
-	return b.readers.New(readShare, b.served)
-}
-
 // pause makes way for others' requests.
 func (d *Reservation) pause() error {
+	if d.b.served == nil || d.size <= unpacedBytes {
+		return nil
+	}
 	if d.pacer == nil {
-		if d.size <= unpacedBytes {
-			return nil
-		}
-		d.pacer = d.b.Pacer()
+		d.pacer = pace.New(ReadShare, d.b.served)
 	}
 	if d.pacer.Pause(d.ctx) != nil {
 		return context.Cause(d.ctx)
