@@ -13,6 +13,8 @@ type rowTable struct {
 	// early makes the table grow earlier: it is how many 256ths of the slots are not used besides
 	// the last quarter.
 	early int
+	// usedBits is how many bits of a hash have chosen this table among many.
+	usedBits int
 }
 
 // rowSlot has no pointers, so the garbage collector does not look into it.
@@ -26,12 +28,15 @@ const minRowSlots = 16
 // isFree works because there are no empty rows.
 func (s *rowSlot) isFree() bool { return s.place.to == 0 }
 
-// home is the slot that the hash of a row chooses. Multiplication spreads successive revisions
-// evenly (Knuth, The Art of Computer Programming, volume 3, 6.4).
-func (t *rowTable) home(id rowID) int {
+// hash spreads successive revisions evenly over its highest bits (Knuth, The Art of Computer
+// Programming, volume 3, 6.4).
+func (id rowID) hash() uint64 {
 	const golden = 0x9e3779b97f4a7c15
-	return int((uint64(id.main) + uint64(id.sub)<<40) * golden >> t.shift)
+	return (uint64(id.main) + uint64(id.sub)<<40) * golden
 }
+
+// home is the slot that the hash of a row chooses.
+func (t *rowTable) home(id rowID) int { return int(id.hash() << t.usedBits >> t.shift) }
 
 // find returns the slot with a row, or the free one where it belongs.
 func (t *rowTable) find(id rowID) *rowSlot {
@@ -100,7 +105,8 @@ func (t *rowTable) remove(id rowID) {
 const (
 	// oneTable is how many rows lie in a single table. More are spread over manyTables.
 	oneTable   = 4 << 10
-	manyTables = 64
+	manyTables = 1 << tableBits
+	tableBits  = 6
 )
 
 // rowTables are the tables of a cache. A table that grows holds up all readers, so a large cache
@@ -112,7 +118,7 @@ type rowTables struct {
 
 // of returns the table for a row. There has to be one.
 func (t *rowTables) of(id rowID) *rowTable {
-	return &t.tables[(uint64(id.main)+uint64(id.sub))%uint64(len(t.tables))]
+	return &t.tables[id.hash()>>(64-tableBits)&uint64(len(t.tables)-1)]
 }
 
 func (t *rowTables) get(id rowID) (p rowPlace, ok bool) {
@@ -139,7 +145,7 @@ func (t *rowTables) spread() {
 	old := t.tables[0].slots
 	t.tables = make([]rowTable, manyTables)
 	for i := range t.tables {
-		t.tables[i].early = i
+		t.tables[i] = rowTable{early: i, usedBits: tableBits}
 	}
 	for _, s := range old {
 		if !s.isFree() {

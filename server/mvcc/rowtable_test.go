@@ -83,3 +83,24 @@ func TestRowTablesGrowOneAfterTheOther(t *testing.T) {
 		t.Errorf("%d rows are left", all.taken)
 	}
 }
+
+// Successive revisions hardly ever compete for a slot, in one table and in many.
+func TestRowsLieAtHome(t *testing.T) {
+	for _, rows := range []int64{3000, 10_000, 100_000} {
+		var all rowTables
+		for main := range rows {
+			all.put(rowID{main: main}, rowPlace{to: 1})
+		}
+		steps := 0
+		for _, table := range all.tables {
+			for i, s := range table.slots {
+				if !s.isFree() {
+					steps += (i - table.home(s.id)) & (len(table.slots) - 1)
+				}
+			}
+		}
+		if mean := float64(steps) / float64(rows); mean > 0.15 {
+			t.Errorf("of %d rows, each lies %.2f slots behind its home", rows, mean)
+		}
+	}
+}
