@@ -231,7 +231,7 @@ func (s *keyspacesServer) checkUsers(file *etcdfile.File) error {
 
 // fill brings the contents of a file into a keyspace, and opens it.
 func (s *keyspacesServer) fill(ctx context.Context, k *state.Keyspace, file *etcdfile.File) error {
-	own := uint64(0) // entries of the import itself
+	own := uint64(0) // entries of the import itself in the first group
 	pacer := pace.New(importShare, func() uint64 { return s.served() - own })
 	heard := time.Now()
 	quota, size, count := access.Quota(k.Info().Settings, s.o.QuotaBytes), int64(0), 0
@@ -253,10 +253,13 @@ func (s *keyspacesServer) fill(ctx context.Context, k *state.Keyspace, file *etc
 		if f.Others, err = state.FillBatch(others); err != nil {
 			return err
 		}
+		before := s.b.Status().Applied
 		if err := s.applyTo(ctx, k, state.FillKeyspace(k.ID(), f)); err != nil {
 			return err
 		}
-		own++
+		if s.b.Status().Applied > before { // else the keyspace is in another group
+			own++
+		}
 		if time.Since(heard) > catalogInterval {
 			if err := s.o.Keyspaces.Await(ctx, k.Info().Name); err != nil {
 				return err

@@ -197,6 +197,22 @@ func (g *growing) ProposeFor(context.Context, auth.Identity, *state.Keyspace, st
 	return nil
 }
 
+// An import does not take its own parts for requests, also if another group applies them.
+func TestImportIntoAnotherGroupMakesNoPauses(t *testing.T) {
+	i := newImporting(t)
+	file := i.file(t)
+	synctest.Test(t, func(t *testing.T) {
+		const commit = 10 * time.Millisecond
+		g := &growing{importing: i, grow: func() { time.Sleep(commit) }}
+		i.o.Keyspaces = g
+		begin := time.Now()
+		err := (&keyspacesServer{Server: i.Server}).fill(t.Context(), i.Server.b.Keyspace(), file)
+		if took := time.Since(begin); err != nil || g.commands < 2 || took != time.Duration(g.commands)*commit {
+			t.Errorf("%d commands took %v: %v", g.commands, took, err)
+		}
+	})
+}
+
 // Imports through several members may each have found room. They end when the members are full.
 func TestImportEndsWithoutSpace(t *testing.T) {
 	i := newImporting(t)
