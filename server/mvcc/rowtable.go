@@ -13,7 +13,7 @@ type rowTable struct {
 	// early makes the table grow earlier: it is how many 256ths of the slots are not used besides
 	// the last quarter.
 	early int
-	// usedBits is how many bits of a hash have chosen this table among many.
+	// usedBits is how many top bits of a hash select the table. home skips them.
 	usedBits int
 }
 
@@ -116,7 +116,7 @@ type rowTables struct {
 	taken  int
 }
 
-// of returns the table for a row. There has to be one.
+// of returns the table for a row. There has to be one table, or manyTables.
 func (t *rowTables) of(id rowID) *rowTable {
 	return &t.tables[id.hash()>>(64-tableBits)&uint64(len(t.tables)-1)]
 }

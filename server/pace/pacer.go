@@ -12,10 +12,8 @@ const (
 	// maxPause is the longest pause. A piece of work may have taken long only because it
 	// waited for a disk or a slow client.
 	maxPause = 20 * time.Millisecond
-	// quietTime is how long pauses go on after a request. While long work has all processors, no
-	// request gets through, although some are waiting. If the pauses ended at once, that would go on
-	// until Go interrupts the work, up to 20 ms for each step of a request.
-	quietTime = 50 * time.Millisecond
+	// crowdedTime is longer than a request waits for a processor while long work occupies all of them.
+	crowdedTime = 50 * time.Millisecond
 )
 
 var stepped = make(chan struct{}, 1)
@@ -37,10 +35,12 @@ type Pacer struct {
 	// pauseRatio is the length of a pause, relative to the piece of work before it.
 	pauseRatio float64
 	served     func() uint64
-	// lastServed is the result of served after the last piece of work. servedAt is when it was
-	// last found changed; zero: never.
+	// lastServed is the result of served after the last piece of work. Requests during a
+	// pause count for the next piece.
 	lastServed uint64
-	servedAt   time.Time
+	// lasting is how long pauses go on after a request, and pausesUntil is when that time ends.
+	lasting     time.Duration
+	pausesUntil time.Time
 	// begun is when the current piece of work began.
 	begun time.Time
 	// owed is the sum of pauses that were too short to make.
@@ -57,8 +57,16 @@ func New(share float64, served func() uint64) *Pacer {
 	return &Pacer{pauseRatio: 1/share - 1, served: served, lastServed: served(), begun: time.Now()}
 }
 
-// Pause is called between two pieces of work. It pauses if requests were served
-// lately. Pieces should take no more than a few milliseconds, so that requests
+// NewCrowded is New for work that many clients can start at once. Such work can occupy all processors, so
+// that no request is served although some are waiting. So its pauses go on for a while after a request.
+func NewCrowded(share float64, served func() uint64) *Pacer {
+	p := New(share, served)
+	p.lasting = crowdedTime
+	return p
+}
+
+// Pause is called between two pieces of work. It pauses if requests were served since
+// the last call. Pieces should take no more than a few milliseconds, so that requests
 // do not wait for them. The error is the context's.
 func (p *Pacer) Pause(ctx context.Context) error {
 	if p == nil {
@@ -93,13 +101,14 @@ func (p *Pacer) After(took time.Duration) time.Duration {
 	return pause
 }
 
-// othersAreServed tells whether a request was noticed within quietTime.
+// othersAreServed tells whether a request was served since the last piece of work, or shortly before.
 func (p *Pacer) othersAreServed() bool {
-	served, now := p.served(), time.Now()
-	if served != p.lastServed {
-		p.lastServed, p.servedAt = served, now
+	served := p.served()
+	if served == p.lastServed {
+		return time.Now().Before(p.pausesUntil)
 	}
-	return now.Sub(p.servedAt) < quietTime
+	p.lastServed, p.pausesUntil = served, time.Now().Add(p.lasting)
+	return true
 }
 
 func (p *Pacer) wait(ctx context.Context, pause time.Duration) error {

@@ -72,22 +72,23 @@ func TestServedDuringThePause(t *testing.T) {
 	})
 }
 
-// Work that keeps requests from being served must not take that for a quiet time.
-func TestPausesGoOnAfterARequest(t *testing.T) {
+// Crowded work may keep requests from being served, so it goes on with its pauses for a while. Other work
+// does not, or a few requests would slow it down as much as many.
+func TestPausesAfterARequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const piece = 5 * time.Millisecond
 		served := uint64(0)
-		p := New(0.5, func() uint64 { return served })
+		count := func() uint64 { return served }
+		plain, crowded := New(0.5, count), NewCrowded(0.5, count)
 		served++
-		for since := time.Duration(0); since < 100*time.Millisecond; since += piece {
-			want := piece
-			if since >= 50*time.Millisecond {
-				want = 0
-			}
-			if got := p.After(piece); got != want {
-				t.Errorf("%v after a request: a pause of %v, want %v", since, got, want)
-			}
+		var plainPauses, crowdedPauses time.Duration
+		for range 100 {
+			plainPauses += plain.After(piece)
+			crowdedPauses += crowded.After(piece)
 			time.Sleep(piece)
+		}
+		if plainPauses != piece || crowdedPauses != 50*time.Millisecond {
+			t.Errorf("plain work pauses for %v, and crowded work for %v", plainPauses, crowdedPauses)
 		}
 	})
 }

@@ -62,7 +62,7 @@ func (b *barrier) add(c *unaryCall) {
 	if first {
 		d.Go(b.run)
 	}
-	d.Forget(&forgottenRead{b, all, d}) // it has to be the last use of d
+	d.Forget(&forgottenRead{b, all, d}) // afterwards, d may serve another call
 }
 
 // forgottenRead is a read whose client may give up.

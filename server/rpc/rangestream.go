@@ -37,7 +37,7 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingSe
 	}
 	c := chunks{s: s.Server, ctx: stream.Context(), recheck: allowed.recheck, key: r.Key, end: r.RangeEnd, rev: r.Revision, left: r.Limit,
 		shape: &pb.RangeRequest{KeysOnly: r.KeysOnly, SortTarget: r.SortTarget}}
-	c.pacer = pace.New(budget.ReadShare, s.served)
+	c.pacer = pace.NewCrowded(budget.ReadShare, s.served)
 	if c.left <= 0 {
 		c.left = math.MaxInt64
 	}

@@ -49,8 +49,8 @@ func (d *Deferred) Answer(response any, err error) { (*stream)(d).answer(respons
 // Forgetter learns that the client no longer waits for an answer. Forgotten is called once.
 type Forgetter interface{ Forgotten() }
 
-// Forget calls f.Forgotten if the client resets the call before a handler takes it over. Call it at most
-// once, as the Answerer's last use of d.
+// Forget calls f.Forgotten if the client resets the call before a handler takes it over, or if the call has
+// ended already. Call it at most once. Afterwards, use d only to end the call.
 func (d *Deferred) Forget(f Forgetter) {
 	d.c.mu.Lock()
 	gone := d.closed && !d.handedOver

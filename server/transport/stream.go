@@ -193,7 +193,7 @@ func (x *stream) end(m finalMessage, err error, mayWait bool) {
 	c := x.c
 	c.mu.Lock()
 	wasOpen := !x.closed
-	if x.endWith(m, st); wasOpen && x.closed && x.forgetter != nil { // Forget was the Answerer's last use of x
+	if x.endWith(m, st); wasOpen && x.closed && x.forgetter != nil { // after Forget, x is only used to end it
 		x.reuse()
 	}
 	claimed, others := mayWait && c.claimWrite(), len(c.streams) > 0

@@ -88,7 +88,7 @@ func (d *Reservation) pause() error {
 		return nil
 	}
 	if d.pacer == nil {
-		d.pacer = pace.New(ReadShare, d.b.served)
+		d.pacer = pace.NewCrowded(ReadShare, d.b.served)
 	}
 	if d.pacer.Pause(d.ctx) != nil {
 		return context.Cause(d.ctx)
