@@ -11,7 +11,8 @@ import (
 	"metastore.io/metastore/server/transport"
 )
 
-// waitingWrite is what an inline call keeps while it waits for its commit.
+// waitingWrite is what an inline call keeps while it waits for its commit. Its unaryCall serves other calls
+// meanwhile.
 type waitingWrite struct {
 	call     callFacts
 	deferred *transport.Deferred

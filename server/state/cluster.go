@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -27,7 +26,11 @@ type cluster struct {
 }
 
 func (c *cluster) find(id uint64) (int, bool) {
-	return slices.BinarySearchFunc(c.members, id, func(m Member, id uint64) int { return cmp.Compare(m.ID, id) })
+	i := 0
+	for i < len(c.members) && c.members[i].ID < id { // there are only a few
+		i++
+	}
+	return i, i < len(c.members) && c.members[i].ID == id
 }
 
 func (c *cluster) isRemoved(id uint64) bool {

@@ -8,7 +8,7 @@ import (
 // DecodeTxn decodes a transaction. Its keys and values may alias body.
 //
 // Kubernetes writes with transactions that have one compare, and at most one request for one key in each
-// branch. Protobuf needs 16 allocations for them, in rpc and again on each member. That would add a tenth to
+// branch. Protobuf needs 16 allocations for them, in rpc and again on each member. That would add a third to
 // their CPU (make bench WORKLOAD=txn-64).
 func DecodeTxn(body []byte) (*pb.TxnRequest, error) {
 	if t := new(smallTxn); t.decode(body) {

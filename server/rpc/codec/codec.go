@@ -95,8 +95,8 @@ func DecodeRange(message []byte, r *pb.RangeRequest) error {
 	return proto.Unmarshal(message, r)
 }
 
-// appendMessage encodes a response. For the most frequent ones, protobuf would add 5 to 10 % to the CPU of a
-// call (make bench WORKLOAD=put-1000,get-1000,lease-keepalive).
+// appendMessage encodes a response. Protobuf would add 5 % to the CPU of a put, and 10 % to a renewal. Here
+// and in DecodeRange together, it would add 7 % to a get (make bench WORKLOAD=put-1000,get-1000,lease-keepalive).
 func appendMessage(to []byte, m proto.Message) ([]byte, error) {
 	switch r := m.(type) {
 	case *pb.RangeResponse:
