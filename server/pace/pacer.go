@@ -57,8 +57,8 @@ func New(share float64, served func() uint64) *Pacer {
 	return &Pacer{pauseRatio: 1/share - 1, served: served, lastServed: served(), begun: time.Now()}
 }
 
-// NewCrowded is New for work that many clients can start at once. Such work can occupy all processors, so
-// that no request is served although some are waiting. So its pauses go on for a while after a request.
+// NewCrowded is New for work that many clients can start at once. If such work occupies all processors,
+// requests wait, but none is served. So this Pacer goes on with its pauses for a while after a request.
 func NewCrowded(share float64, served func() uint64) *Pacer {
 	p := New(share, served)
 	p.lasting = crowdedTime

@@ -128,8 +128,8 @@ func (r *reader) answerInlineCall(x *stream) {
 // (make bench WORKLOAD=get-1000).
 var spareStreams = sync.Pool{New: func() any { return new(stream) }}
 
-// reuse takes the stream of an inline call that its answer has closed. Nobody else knows the stream, unless it
-// has a context.
+// reuse keeps the stream for another call. It is for inline calls that have been answered. A stream with a
+// context is not kept, since a handler or a timer may still use it.
 func (x *stream) reuse() {
 	if x.ctx == nil {
 		spareStreams.Put(x)
