@@ -35,13 +35,26 @@ type doubts struct {
 	ticks int
 }
 
-// disconnected notes that the connection to a leader has ended. Entries on it may be lost.
-func (p *Proposals) disconnected(term uint64) {
+// pastLeader is a member that has stopped leading. No entry from endSeq on was sent to it.
+type pastLeader struct {
+	id, endSeq uint64
+}
+
+// upcomingSeq returns the first sequence number of the next entry.
+func (p *Proposals) upcomingSeq() uint64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.nextSeq
+}
+
+// disconnected notes that a connection has ended on which the entries before endSeq were sent.
+// They may be lost.
+func (p *Proposals) disconnected(term, endSeq uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	d := &doubt{term: term, nextSeq: p.nextSeq, tick: p.doubts.ticks}
 	for _, e := range p.inflight {
-		if e.index == 0 && e.doubt == nil {
+		if e.seq < endSeq && e.index == 0 && e.doubt == nil {
 			e.doubt = d
 			p.doubts.any.Store(true)
 		}

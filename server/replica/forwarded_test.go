@@ -139,3 +139,27 @@ func TestForwardedProposalsOutliveOtherConnections(t *testing.T) {
 	}
 	f.wantLost([]*Waiter{w})
 }
+
+// A leader hands over and then stops, as when it is removed or upgraded. Only what was sent to it
+// is in doubt. Proposals for the new leader outlive a slow leader and another change of the leader.
+func TestProposalsForTheNewLeaderOutliveTheOldOne(t *testing.T) {
+	for name, goOn := range map[string]func(follower){
+		"the new leader is slow": func(f follower) {
+			for range 2 * doubtTicks {
+				heartbeat(f.t, f.Replica, 3, 3)
+				f.Tick()
+			}
+		},
+		"another term begins": func(f follower) { f.hearLog(3, 4, &raftpb.Entry{}) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFollower(t)
+			forOld, _ := f.forward("for the old leader")
+			f.hearLog(3, 3)
+			forNew, _ := f.forward("for the new leader")
+			f.Disconnected(2)
+			goOn(f)
+			f.wantLost([]*Waiter{forOld, forNew}, forOld)
+		})
+	}
+}

@@ -73,9 +73,10 @@ type Replica struct {
 	// append; 0: there is none.
 	newChange uint64
 	// leader is 0 while none is known, and lastLeader is the one before.
-	leader, lastLeader uint64
-	leaderChanges      uint64
-	isLeader           bool
+	leader        uint64
+	lastLeader    pastLeader
+	leaderChanges uint64
+	isLeader      bool
 	// leadsAlone says that this member is the leader and the only voter.
 	leadsAlone bool
 	clusterID  uint64
@@ -194,11 +195,14 @@ func (r *Replica) Step(m *raftpb.Message) error {
 	return err
 }
 
-// Disconnected notes that the connection to a member has ended. If that member leads, or has
-// led until a moment ago, proposals on their way to it may be lost.
+// Disconnected notes that the connection to a member has ended. Proposals that were sent to it
+// while it led may be lost.
 func (r *Replica) Disconnected(id uint64) {
-	if s := r.node.BasicStatus(); id == s.Lead || id == r.leader || id == r.lastLeader {
-		r.Proposals.disconnected(s.GetTerm())
+	switch s := r.node.BasicStatus(); id {
+	case s.Lead, r.leader:
+		r.Proposals.disconnected(s.GetTerm(), r.Proposals.upcomingSeq())
+	case r.lastLeader.id:
+		r.Proposals.disconnected(s.GetTerm(), r.lastLeader.endSeq)
 	}
 }
 
@@ -362,7 +366,7 @@ func (r *Replica) softState(s raft.SoftState) {
 	}
 	r.logLeader(s.Lead)
 	if r.leader != 0 {
-		r.lastLeader = r.leader
+		r.lastLeader = pastLeader{id: r.leader, endSeq: r.Proposals.upcomingSeq()}
 	}
 	r.leader = s.Lead
 	r.leaderChanges++
