@@ -40,13 +40,6 @@ type pastLeader struct {
 	id, endSeq uint64
 }
 
-// upcomingSeq returns the first sequence number of the next entry.
-func (p *Proposals) upcomingSeq() uint64 {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.nextSeq
-}
-
 // disconnected notes that a connection has ended on which the entries before endSeq were sent.
 // They may be lost.
 func (p *Proposals) disconnected(term, endSeq uint64) {
@@ -70,18 +63,26 @@ func (p *Proposals) unsent(firstSeq uint64) {
 	}
 }
 
-// appended notes an entry that is appended to this member's log. It fails the entries in
-// doubt that would have come earlier.
-func (p *Proposals) appended(entry *raftpb.Entry) {
-	firstSeq, own := p.isOwn(entry)
-	if !own && !p.doubts.any.Load() {
+// appended notes entries that are appended to this member's log. It fails the entries in
+// doubt that are not among them, and would have come earlier.
+func (p *Proposals) appended(entries ...*raftpb.Entry) {
+	var lastTerm, newestSeq uint64
+	for _, entry := range entries {
+		lastTerm = entry.GetTerm()
+		if firstSeq, own := p.isOwn(entry); own {
+			newestSeq = max(newestSeq, firstSeq)
+			p.mu.Lock()
+			if e := p.inflight[firstSeq]; e != nil {
+				e.index, e.doubt = entry.GetIndex(), nil
+			}
+			p.mu.Unlock()
+		}
+	}
+	if !p.doubts.any.Load() {
 		return
 	}
 	p.mu.Lock()
-	if e := p.inflight[firstSeq]; own && e != nil {
-		e.index, e.doubt = entry.GetIndex(), nil
-	}
-	lost := p.endLost(func(d *doubt) bool { return entry.GetTerm() > d.term || own && firstSeq >= d.nextSeq })
+	lost := p.endLost(func(d *doubt) bool { return lastTerm > d.term || newestSeq >= d.nextSeq })
 	p.mu.Unlock()
 	reply(lost, connectionLost)
 }

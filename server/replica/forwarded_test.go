@@ -163,3 +163,23 @@ func TestProposalsForTheNewLeaderOutliveTheOldOne(t *testing.T) {
 		})
 	}
 }
+
+// A proposal may leave for the new leader in the turn in which this member hears of it.
+func TestFirstProposalForTheNewLeaderOutlivesTheOldOne(t *testing.T) {
+	f := newFollower(t)
+	heartbeat(t, f.Replica, 3, 3)
+	w, _ := f.forward("a")
+	f.Disconnected(2)
+	f.hearLog(3, 4, &raftpb.Entry{})
+	f.wantLost([]*Waiter{w})
+}
+
+// The old leader has passed a proposal on, so it comes after the new leader's first entry.
+func TestProposalsThatWerePassedOnAreNotLost(t *testing.T) {
+	f := newFollower(t)
+	passed, p := f.forward("passed on")
+	lost, _ := f.forward("lost")
+	f.Disconnected(2)
+	f.hearLog(3, 3, &raftpb.Entry{}, p)
+	f.wantLost([]*Waiter{passed, lost}, lost)
+}

@@ -57,7 +57,8 @@ type Proposals struct {
 	changes []*Waiter
 	// abandoned counts the forgotten waiters in waiting and changes.
 	abandoned int
-	nextSeq   uint64
+	// nextSeq is written only by the raft goroutine, which may read it without mu.
+	nextSeq uint64
 	// limitBytes is the limit for pendingBytes.
 	limitBytes int
 	// inflight has the proposed entries by their first sequence number.

@@ -200,7 +200,7 @@ func (r *Replica) Step(m *raftpb.Message) error {
 func (r *Replica) Disconnected(id uint64) {
 	switch s := r.node.BasicStatus(); id {
 	case s.Lead, r.leader:
-		r.Proposals.disconnected(s.GetTerm(), r.Proposals.upcomingSeq())
+		r.Proposals.disconnected(s.GetTerm(), r.Proposals.nextSeq)
 	case r.lastLeader.id:
 		r.Proposals.disconnected(s.GetTerm(), r.lastLeader.endSeq)
 	}
@@ -227,13 +227,14 @@ func (r *Replica) Campaign() error { return r.node.Campaign() }
 // Ready proposes waiting commands and returns raft's next work, or false if there is
 // none.
 func (r *Replica) Ready() (Work, bool) {
+	firstSeq := r.Proposals.nextSeq
 	r.proposeWaiting()
 	if !r.node.HasReady() {
 		return Work{}, false
 	}
 	rd := r.node.Ready()
 	if rd.SoftState != nil {
-		r.softState(*rd.SoftState)
+		r.softState(*rd.SoftState, firstSeq)
 	}
 	var w Work
 	var votes []*raftpb.Message
@@ -355,7 +356,9 @@ func (r *Replica) logLeader(to uint64) {
 	r.logger.Info(fmt.Sprintf("raft.node: %s %s %s at term %d", idString(r.id), change, idString(who), term), "group", r.group)
 }
 
-func (r *Replica) softState(s raft.SoftState) {
+// softState notes raft's role and leader. The entries from firstSeq on were proposed in this turn,
+// and so they went to that leader.
+func (r *Replica) softState(s raft.SoftState, firstSeq uint64) {
 	leads := s.RaftState == raft.StateLeader
 	if leads && !r.isLeader {
 		r.lastChange = 0 // gone from the log, or applied with the first entry of this term
@@ -366,7 +369,7 @@ func (r *Replica) softState(s raft.SoftState) {
 	}
 	r.logLeader(s.Lead)
 	if r.leader != 0 {
-		r.lastLeader = pastLeader{id: r.leader, endSeq: r.Proposals.upcomingSeq()}
+		r.lastLeader = pastLeader{id: r.leader, endSeq: firstSeq}
 	}
 	r.leader = s.Lead
 	r.leaderChanges++
@@ -392,9 +395,7 @@ func (r *Replica) appendWork(m *raftpb.Message) *Append {
 	for _, m := range a.responses {
 		r.earlyElection.sends(r, m)
 	}
-	for _, e := range a.Write.Entries {
-		r.Proposals.appended(e)
-	}
+	r.Proposals.appended(a.Write.Entries...)
 	r.noteChanges(a.Write.Entries)
 	r.appends++
 	return a
