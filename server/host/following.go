@@ -150,11 +150,11 @@ func isIn(c state.ConfState, id uint64) bool {
 // example because its disk hangs, the next try asks another one. Between two tries the group takes
 // writes.
 func (h *Host) passOn() {
-	f, leaving := &h.following, h.home().Leaving()
+	f := &h.following
 	if h.ticks < f.nextPass {
 		return
 	}
-	staying := slices.DeleteFunc(h.connectedVoters(), func(id uint64) bool { return slices.Contains(leaving, id) })
+	staying := h.successors()
 	if len(staying) == 0 {
 		return
 	}

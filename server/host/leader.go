@@ -127,15 +127,15 @@ func (h *Host) MoveLeader(ctx context.Context, target uint64) error {
 	}
 }
 
-// HandOver transfers leadership to any other voter before a planned stop. It tries the
-// connected voters, the longest connected first, until the context ends. It does nothing
-// if this member does not lead, or no other voter is connected.
+// HandOver transfers leadership to another voter before a planned stop. It tries the
+// successors in their order until the context ends. It does nothing if this member does
+// not lead, or has no successor.
 func (h *Host) HandOver(ctx context.Context) error {
 	for {
 		if !h.Status().IsLeader() {
 			return nil
 		}
-		targets := h.connectedVoters()
+		targets := h.successors()
 		if len(targets) == 0 {
 			return nil
 		}
@@ -151,11 +151,11 @@ func (h *Host) HandOver(ctx context.Context) error {
 	}
 }
 
-// connectedVoters returns the other voters that are connected, the longest connected first. On
-// the leader, voters that have not stored everything that is committed come last, since their
-// disks may hang.
-func (h *Host) connectedVoters() []uint64 {
-	s := h.replica.Status()
+// successors returns the other voters that are connected and stay in the cluster, the longest
+// connected first. On the leader, voters that have not stored everything that is committed come
+// last, since their disks may hang.
+func (h *Host) successors() []uint64 {
+	s, home := h.replica.Status(), h.home()
 	lacks := func(id uint64) int {
 		if s.IsLeader() && s.Progress[id] < s.Committed {
 			return 1
@@ -165,7 +165,8 @@ func (h *Host) connectedVoters() []uint64 {
 	since := map[uint64]time.Time{}
 	var ids []uint64
 	for _, id := range h.machine.Load().ConfState().Voters {
-		if t := h.peers.Connected(id); id != h.c.ID && !t.IsZero() {
+		leaves := slices.Contains(home.Leaving(), id) || home.Removed(id)
+		if t := h.peers.Connected(id); id != h.c.ID && !t.IsZero() && !leaves {
 			since[id] = t
 			ids = append(ids, id)
 		}

@@ -33,7 +33,7 @@ func (h *Host) spread() {
 		}
 	}
 	target := uint64(0)
-	for _, id := range h.connectedVoters() {
+	for _, id := range h.successors() {
 		// A process that hangs keeps its connection. It must not get the leadership.
 		answers := h.heard[id]+1 >= h.ticks
 		steady := h.c.Runtime.Now().Sub(h.peers.Connected(id)) >= min(healthyFor, spreadElections*time.Duration(h.c.ElectionTicks)*h.c.TickInterval)

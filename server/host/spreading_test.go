@@ -1,6 +1,8 @@
 package host
 
 import (
+	"maps"
+	"slices"
 	"testing"
 	"time"
 
@@ -8,6 +10,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"metastore.io/metastore/server/disk/memdisk"
+	"metastore.io/metastore/server/replica"
+	"metastore.io/metastore/server/state"
 )
 
 // connected is answers with peers that have been connected for long.
@@ -16,20 +20,25 @@ type connected struct{ *answers }
 func (connected) Connected(uint64) time.Time { return time.Unix(1, 0) }
 
 // A leader gives one of its groups away, but not to a member that has applied nothing lately. That
-// one would give it back. Members of older versions do not say what they have applied.
-func TestSpreadingAvoidsWhoseApplyingHangs(t *testing.T) {
+// one would give it back. Members of older versions do not say what they have applied. A member
+// that leaves gets no group either: it would commit its own removal, and leave no leader behind.
+func TestSpreadingAvoidsWhoHangsOrLeaves(t *testing.T) {
 	const hangs, unknown = 1, 0
+	const elected = 2 // the index of the election's entry
 	for _, c := range []struct {
 		name    string
 		applied map[uint64]uint64
+		leaves  uint64 // 0: nobody
 		want    uint64 // 0: nobody
 	}{
-		{"all older", map[uint64]uint64{2: unknown, 3: unknown}, 2},
-		{"one hangs", map[uint64]uint64{2: hangs, 3: unknown}, 3},
-		{"all hang", map[uint64]uint64{2: hangs, 3: hangs}, 0},
+		{"all older", map[uint64]uint64{2: unknown, 3: unknown}, 0, 2},
+		{"one hangs", map[uint64]uint64{2: hangs, 3: unknown}, 0, 3},
+		{"all hang", map[uint64]uint64{2: hangs, 3: hangs}, 0, 0},
+		{"one leaves", map[uint64]uint64{2: unknown, 3: unknown, 4: unknown}, 2, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			first, h := newHost(t, memdisk.New(1), 1, 1), newHost(t, memdisk.New(2), 1, 1, 2, 3)
+			members := append([]uint64{1}, slices.Sorted(maps.Keys(c.applied))...)
+			first, h := newHost(t, memdisk.New(1), 1, 1), newHost(t, memdisk.New(2), 1, members...)
 			h.c.Groups = first.c.Groups
 			h.c.Groups.add(h)
 			m1, err := first.StartManually(&nobody{}, nil)
@@ -55,9 +64,12 @@ func TestSpreadingAvoidsWhoseApplyingHangs(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+			if c.leaves != 0 {
+				letLeave(t, first, c.leaves, func() { work(m1) })
+			}
 			var next uint64
 			for range 5 * h.c.ElectionTicks {
-				h.spreadFrom = 2 // the last look saw the entry of the election
+				h.spreadFrom = elected // the last look saw it
 				work(m1)
 				work(m)
 				for len(a.sent) > 0 {
@@ -70,6 +82,9 @@ func TestSpreadingAvoidsWhoseApplyingHangs(t *testing.T) {
 						r.Type = raftpb.MsgVoteResp.Enum()
 					case raftpb.MsgApp:
 						r.Type, r.Index = raftpb.MsgAppResp.Enum(), proto.Uint64(q.GetIndex()+uint64(len(q.GetEntries())))
+						if r.GetIndex() > elected && q.GetTo() != c.leaves {
+							continue // only the member that leaves has stored its removal yet
+						}
 					case raftpb.MsgHeartbeat:
 						r.Type, r.Index = raftpb.MsgHeartbeatResp.Enum(), proto.Uint64(c.applied[q.GetTo()])
 					case raftpb.MsgTimeoutNow:
@@ -90,4 +105,28 @@ func TestSpreadingAvoidsWhoseApplyingHangs(t *testing.T) {
 			}
 		})
 	}
+}
+
+// letLeave adds a learner to a cluster of one, and says that it is to leave. work does a turn.
+func letLeave(t *testing.T, h *Host, id uint64, work func()) {
+	t.Helper()
+	await := func(w *replica.Waiter, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		for len(w.Done()) == 0 {
+			work()
+		}
+		if r := <-w.Done(); r.Err != nil || r.Result.Err != nil || r.Change.Err != nil {
+			t.Fatalf("%+v", r)
+		}
+	}
+	for !h.Status().IsLeader() {
+		work()
+	}
+	p := h.replica.Proposals
+	await(p.Add(state.RaiseLevel(state.NewestLevel, []uint64{h.c.ID})))
+	await(p.AddChange(state.MemberChange{Kind: state.AddLearner, MaxLearners: 1, Member: state.Member{ID: id, PeerURLs: []string{"http://h:2"}}}))
+	await(p.Add(state.LeaveMember(id)))
 }
