@@ -69,5 +69,16 @@ func (g *shared) Removed(id uint64) bool { return g.published.Load().cluster.isR
 // ConfState is the membership as raft needs it.
 func (g *shared) ConfState() ConfState { return g.published.Load().cluster.confState() }
 
-// CheckChange says whether a change would be valid now; apply checks it again.
-func (g *shared) CheckChange(c MemberChange) error { return g.published.Load().cluster.check(c) }
+// CheckChange says whether a change would be valid now; apply checks it again. Unlike apply, it
+// does not count voters that are leaving: if all leave, none can lead their removal.
+func (g *shared) CheckChange(ch MemberChange) error {
+	c := g.published.Load().cluster
+	if err := c.check(ch); err != nil || ch.Kind != Remove {
+		return err
+	}
+	stays := func(id uint64) bool { return id != ch.Member.ID && !slices.Contains(c.leaving, id) }
+	if voters := c.confState().Voters; slices.Contains(voters, ch.Member.ID) && !slices.ContainsFunc(voters, stays) {
+		return ErrLastVoter
+	}
+	return nil
+}

@@ -70,6 +70,11 @@ func TestAddGroup(t *testing.T) {
 				t.Errorf("a removed member is still leaving: %x", l)
 			}
 			m.must(LeaveMember(10))
+			for id, want := range map[uint64]error{10: nil, 20: ErrLastVoter, 25: nil} {
+				if err := m.CheckChange(MemberChange{Kind: Remove, Member: Member{ID: id}}); !errors.Is(err, want) {
+					t.Errorf("removing %d while the voter 10 leaves: %v, want %v", id, err, want)
+				}
+			}
 			for _, id := range []uint64{20, 25} {
 				m.must(LeaveMember(id))
 				if r := m.change(MemberChange{Kind: Remove, Member: Member{ID: id}}); r.Err != nil {
