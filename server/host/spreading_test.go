@@ -34,7 +34,7 @@ func TestSpreadingAvoidsWhoHangsOrLeaves(t *testing.T) {
 		{"all older", map[uint64]uint64{2: unknown, 3: unknown}, 0, 2},
 		{"one hangs", map[uint64]uint64{2: hangs, 3: unknown}, 0, 3},
 		{"all hang", map[uint64]uint64{2: hangs, 3: hangs}, 0, 0},
-		{"one leaves", map[uint64]uint64{2: unknown, 3: unknown, 4: unknown}, 2, 0},
+		{"one leaves", map[uint64]uint64{2: unknown, 3: unknown, 4: unknown, 5: unknown, 6: unknown}, 2, 3},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			members := append([]uint64{1}, slices.Sorted(maps.Keys(c.applied))...)
@@ -82,8 +82,8 @@ func TestSpreadingAvoidsWhoHangsOrLeaves(t *testing.T) {
 						r.Type = raftpb.MsgVoteResp.Enum()
 					case raftpb.MsgApp:
 						r.Type, r.Index = raftpb.MsgAppResp.Enum(), proto.Uint64(q.GetIndex()+uint64(len(q.GetEntries())))
-						if r.GetIndex() > elected && q.GetTo() != c.leaves {
-							continue // only the member that leaves has stored its removal yet
+						if r.GetIndex() > elected && q.GetTo() > 3 {
+							continue // no quorum has stored the removal yet
 						}
 					case raftpb.MsgHeartbeat:
 						r.Type, r.Index = raftpb.MsgHeartbeatResp.Enum(), proto.Uint64(c.applied[q.GetTo()])
@@ -110,21 +110,26 @@ func TestSpreadingAvoidsWhoHangsOrLeaves(t *testing.T) {
 // letLeave adds a learner to a cluster of one, and says that it is to leave. work does a turn.
 func letLeave(t *testing.T, h *Host, id uint64, work func()) {
 	t.Helper()
+	until := func(done func() bool) {
+		t.Helper()
+		for turns := 0; !done(); turns++ {
+			if turns > 10*h.c.ElectionTicks {
+				t.Fatalf("the member does not get on: %+v", h.Status())
+			}
+			work()
+		}
+	}
 	await := func(w *replica.Waiter, err error) {
 		t.Helper()
 		if err != nil {
 			t.Fatal(err)
 		}
-		for len(w.Done()) == 0 {
-			work()
-		}
+		until(func() bool { return len(w.Done()) > 0 })
 		if r := <-w.Done(); r.Err != nil || r.Result.Err != nil || r.Change.Err != nil {
 			t.Fatalf("%+v", r)
 		}
 	}
-	for !h.Status().IsLeader() {
-		work()
-	}
+	until(func() bool { return h.Status().IsLeader() })
 	p := h.replica.Proposals
 	await(p.Add(state.RaiseLevel(state.NewestLevel, []uint64{h.c.ID})))
 	await(p.AddChange(state.MemberChange{Kind: state.AddLearner, MaxLearners: 1, Member: state.Member{ID: id, PeerURLs: []string{"http://h:2"}}}))

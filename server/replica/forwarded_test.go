@@ -174,7 +174,8 @@ func TestFirstProposalForTheNewLeaderOutlivesTheOldOne(t *testing.T) {
 	f.wantLost([]*Waiter{w})
 }
 
-// The old leader has passed a proposal on, so it comes after the new leader's first entry.
+// The old leader has passed a proposal on, so it comes after the new leader's first entry. It is not
+// lost if it is in the same append.
 func TestProposalsThatWerePassedOnAreNotLost(t *testing.T) {
 	f := newFollower(t)
 	passed, p := f.forward("passed on")
