@@ -96,9 +96,9 @@ test: ## unit, contract and multi-member server tests on both engines, operator 
 test-stages: test-packages $(GOTESTSUM)
 	@NICENESS=0 hack/beside.sh 'nice $(MAKE) test-tools && $(MAKE) test-programs' '$(MAKE) test-server'
 
-# The limit is for a package that hangs, also where other work wants all processors. What a test
-# waits for has a limit of its own.
-TEST_FLAGS ?= -timeout 45m
+# The limit is for a package that hangs. What a test waits for has a limit of its own. The operator's
+# specs take 24 minutes on two slow cores, and twice that beside other work.
+TEST_FLAGS ?= -timeout 2h
 
 # For each failed test, `make test` prints a command with this target.
 .PHONY: test-one

@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+	"time"
 )
 
 const (
@@ -29,11 +30,21 @@ func runProcesses(t *testing.T, count string) {
 		}
 	}
 	cmd := exec.CommandContext(t.Context(), "go", "run", "github.com/onsi/ginkgo/v2/ginkgo", "--no-color",
-		"--procs="+count, os.Args[0], "--", "-test.run=^"+t.Name()+"$")
+		"--timeout="+timeForSpecs(t, time.Hour).String(), "--procs="+count, os.Args[0], "--", "-test.run=^"+t.Name()+"$")
 	// The API server spends much of its time collecting garbage, and there is enough memory.
 	cmd.Env = append(os.Environ(), folderOfSpecs+"="+here, "GOGC=300")
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	if err := cmd.Run(); err != nil {
 		t.Fatalf("ginkgo: %v", err)
 	}
+}
+
+// timeForSpecs is a little less than what go test's -timeout leaves, so that ginkgo can still name
+// a spec that hangs, and stop the API server.
+func timeForSpecs(t *testing.T, withoutLimit time.Duration) time.Duration {
+	end, limited := t.Deadline()
+	if !limited {
+		return withoutLimit
+	}
+	return time.Until(end) * 19 / 20
 }

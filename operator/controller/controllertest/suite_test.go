@@ -69,7 +69,7 @@ func TestController(t *testing.T) {
 	// Each poll is a call to the API server, which is busy enough.
 	SetDefaultEventuallyPollingInterval(50 * time.Millisecond)
 	suite, reporter := GinkgoConfiguration()
-	suite.Timeout = 43 * time.Minute // make test ends it after 45
+	suite.Timeout = timeForSpecs(t, suite.Timeout)
 	RunSpecs(t, "operator/controller", suite, reporter)
 }
 
