@@ -11,6 +11,12 @@ import (
 // If two processes ask many times, they never get the same address.
 func TestNobodyElseGetsIt(t *testing.T) {
 	const asks = 2000
+	t.Cleanup(func() { // or ten runs in one process take all ports, also from other tests
+		for _, r := range reserved {
+			_ = r.Close() // nothing was sent
+		}
+		reserved = nil
+	})
 	mine := map[string]bool{}
 	take := func() []string {
 		var got []string
