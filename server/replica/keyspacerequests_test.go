@@ -69,7 +69,7 @@ func (g *requests) keyspaceCommand() state.Command {
 		g.home += g.rng.Uint64N(3)
 		g.placed++ // an ID never comes back
 		id := state.KeyspaceID(engine.FirstKeyspace) + g.placed
-		return state.PlaceKeyspace(g.home-g.rng.Uint64N(min(g.home, 1)+1), &state.KeyspaceInfo{ID: id, Name: name, Filling: g.oneIn(2)})
+		return g.place(g.home-g.rng.Uint64N(min(g.home, 1)+1), &state.KeyspaceInfo{ID: id, Name: name, Filling: g.oneIn(2)})
 	case n < 8:
 		return state.CreateKeyspace(name, state.KeyspaceSettings{QuotaBytes: g.rng.Int64N(9)}, g.oneIn(2))
 	case n < 12:
@@ -79,7 +79,7 @@ func (g *requests) keyspaceCommand() state.Command {
 	case g.group != state.FirstGroup && g.oneIn(2):
 		return g.retireCommand(id)
 	case g.group != state.FirstGroup:
-		return state.DisplaceKeyspace(g.home, id)
+		return g.displace(id)
 	case n < 17:
 		quota := g.rng.Int64N(9)
 		return state.ChangeKeyspace(name, state.SettingsChange{QuotaBytes: &quota})
@@ -95,6 +95,23 @@ func (g *requests) keyspaceCommand() state.Command {
 	return state.DeleteKeyspace(id)
 }
 
+// displace deletes a keyspace for good. The first group has done so with an entry of its own.
+func (g *requests) displace(id state.KeyspaceID) state.Command {
+	g.home++
+	if g.deletedAt[id] == 0 {
+		g.deletedAt[id] = g.home
+	}
+	return state.DisplaceKeyspace(g.home, id)
+}
+
+// place places a keyspace. One that was deleted for good can only be seen in a state from before that.
+func (g *requests) place(at uint64, i *state.KeyspaceInfo) state.Command {
+	if deleted := g.deletedAt[i.ID]; deleted != 0 {
+		at = min(at, deleted-1)
+	}
+	return state.PlaceKeyspace(at, i)
+}
+
 // retireCommand deletes a keyspace that can come back, or brings one back.
 func (g *requests) retireCommand(id state.KeyspaceID) state.Command {
 	if g.oneIn(2) {
@@ -102,7 +119,7 @@ func (g *requests) retireCommand(id state.KeyspaceID) state.Command {
 		id = state.KeyspaceID(engine.FirstKeyspace) + state.KeyspaceID(g.rng.IntN(20))
 		i := &state.KeyspaceInfo{ID: id, Name: fmt.Sprintf("t%d", g.rng.IntN(9))}
 		if g.group != state.FirstGroup {
-			return state.PlaceKeyspace(g.home, i)
+			return g.place(g.home, i)
 		}
 		return state.ReviveKeyspace(id, i.Name)
 	}

@@ -40,6 +40,7 @@ func TestMetamorphic(t *testing.T) {
 	if seed == 0 {
 		seed = uint64(time.Now().UnixNano())
 	}
+	t.Logf("-metamorphic.seed=%d repeats this run", seed)
 	r := newMetamorphic(t, seed)
 	began := time.Now()
 	for r.ops < *metamorphicOps {
@@ -126,7 +127,8 @@ func (o anyRocks) Open(dir string) (engine.Engine, error) {
 
 func newMetamorphic(t *testing.T, seed uint64) *metamorphic {
 	random := func(stream uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, stream)) }
-	r := &metamorphic{t: t, seed: seed, gen: &requests{rng: random(1), group: metamorphicGroup(seed)}, fate: random(2), events: map[revision]digest{}}
+	gen := &requests{rng: random(1), group: metamorphicGroup(seed), deletedAt: map[state.KeyspaceID]uint64{}}
+	r := &metamorphic{t: t, seed: seed, gen: gen, fate: random(2), events: map[revision]digest{}}
 	openers := [2]engine.Opener{memory.Opener{}, memory.Opener{}}
 	if rocksdb.Built {
 		openers[1] = anyRocks{random(3)}

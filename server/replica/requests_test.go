@@ -27,6 +27,8 @@ type requests struct {
 	// home is the applied index of the first group, and placed how many keyspaces it has placed.
 	home   uint64
 	placed state.KeyspaceID
+	// deletedAt has the index of the first group at which it has deleted a keyspace for good.
+	deletedAt map[state.KeyspaceID]uint64
 }
 
 func (g *requests) oneIn(n int) bool { return g.rng.IntN(n) == 0 }
