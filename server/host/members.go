@@ -87,6 +87,9 @@ func (h *Host) changeMembers(ctx context.Context, c state.MemberChange) (answer 
 		if !h.Status().IsLeader() {
 			return callAnswer{}, errMoved
 		}
+		if len(h.machine.Load().Groups()) > 0 { // only another leader could end this removal
+			return callAnswer{}, replica.ErrUnhealthy
+		}
 	}
 	if c.Kind == state.Remove && len(h.machine.Load().Groups()) > 0 {
 		return h.removeFromAll(ctx, c.Member.ID)

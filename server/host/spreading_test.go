@@ -19,6 +19,22 @@ type connected struct{ *answers }
 
 func (connected) Connected(uint64) time.Time { return time.Unix(1, 0) }
 
+// agree is the answer of a peer that votes for this member and stores all that it sends.
+func agree(q *raftpb.Message) *raftpb.Message {
+	r := &raftpb.Message{From: q.To, To: q.From, Term: q.Term}
+	switch q.GetType() {
+	case raftpb.MsgPreVote:
+		r.Type = raftpb.MsgPreVoteResp.Enum()
+	case raftpb.MsgVote:
+		r.Type = raftpb.MsgVoteResp.Enum()
+	case raftpb.MsgApp:
+		r.Type, r.Index = raftpb.MsgAppResp.Enum(), proto.Uint64(q.GetIndex()+uint64(len(q.GetEntries())))
+	case raftpb.MsgHeartbeat:
+		r.Type, r.Context = raftpb.MsgHeartbeatResp.Enum(), q.GetContext()
+	}
+	return r
+}
+
 // A leader gives one of its groups away, but not to a member that has applied nothing lately. That
 // one would give it back. Members of older versions do not say what they have applied. A member
 // that leaves gets no group either: it would commit its own removal, and leave no leader behind.
@@ -74,19 +90,14 @@ func TestSpreadingAvoidsWhoHangsOrLeaves(t *testing.T) {
 				work(m)
 				for len(a.sent) > 0 {
 					q := <-a.sent
-					r := &raftpb.Message{From: q.To, To: q.From, Term: q.Term}
+					r := agree(q)
 					switch q.GetType() {
-					case raftpb.MsgPreVote:
-						r.Type = raftpb.MsgPreVoteResp.Enum()
-					case raftpb.MsgVote:
-						r.Type = raftpb.MsgVoteResp.Enum()
 					case raftpb.MsgApp:
-						r.Type, r.Index = raftpb.MsgAppResp.Enum(), proto.Uint64(q.GetIndex()+uint64(len(q.GetEntries())))
 						if r.GetIndex() > elected && q.GetTo() > 3 {
 							continue // no quorum has stored the removal yet
 						}
 					case raftpb.MsgHeartbeat:
-						r.Type, r.Index = raftpb.MsgHeartbeatResp.Enum(), proto.Uint64(c.applied[q.GetTo()])
+						r.Index = proto.Uint64(c.applied[q.GetTo()])
 					case raftpb.MsgTimeoutNow:
 						next = q.GetTo()
 						continue

@@ -32,7 +32,7 @@ var (
 	ErrNotLearner = errors.New("membership: can only promote a learner member")
 	// ErrTooManyLearners: the cluster has MaxLearners already.
 	ErrTooManyLearners = errors.New("membership: too many learner members in cluster")
-	// ErrLastVoter: removing the only voter would leave a group that can never
+	// ErrLastVoter: without the only voter that is not leaving, a group could never
 	// commit again.
 	ErrLastVoter = errors.New("membership: cannot remove the last voter")
 
