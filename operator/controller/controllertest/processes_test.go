@@ -30,7 +30,7 @@ func runProcesses(t *testing.T, count string) {
 		}
 	}
 	cmd := exec.CommandContext(t.Context(), "go", "run", "github.com/onsi/ginkgo/v2/ginkgo", "--no-color",
-		"--timeout="+timeForSpecs(t, time.Hour).String(), "--procs="+count, os.Args[0], "--", "-test.run=^"+t.Name()+"$")
+		"--timeout="+timeForSpecs(t, 24*time.Hour).String(), "--procs="+count, os.Args[0], "--", "-test.run=^"+t.Name()+"$")
 	// The API server spends much of its time collecting garbage, and there is enough memory.
 	cmd.Env = append(os.Environ(), folderOfSpecs+"="+here, "GOGC=300")
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
@@ -40,11 +40,11 @@ func runProcesses(t *testing.T, count string) {
 }
 
 // timeForSpecs is a little less than what go test's -timeout leaves, so that ginkgo can still name
-// a spec that hangs, and stop the API server.
-func timeForSpecs(t *testing.T, withoutLimit time.Duration) time.Duration {
+// a spec that hangs, and stop the API server. It returns fallback if there is no -timeout.
+func timeForSpecs(t *testing.T, fallback time.Duration) time.Duration {
 	end, limited := t.Deadline()
 	if !limited {
-		return withoutLimit
+		return fallback
 	}
 	return time.Until(end) * 19 / 20
 }
