@@ -95,7 +95,7 @@ func (g *requests) keyspaceCommand() state.Command {
 	return state.DeleteKeyspace(id)
 }
 
-// displace deletes a keyspace for good. The first group has done so with an entry of its own.
+// displace deletes a keyspace for good. Nobody has seen it at the index of its deletion, or later.
 func (g *requests) displace(id state.KeyspaceID) state.Command {
 	g.home++
 	if g.deletedAt[id] == 0 {

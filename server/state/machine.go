@@ -168,7 +168,11 @@ func (m *Machine) publishCatalog(s *step) {
 	}
 	m.catalogAt.Store(s.index)
 	for _, k := range s.created {
-		m.catalog.put(k)
+		// One that came back and is gone again is not shown: a reader could place it in its group
+		// with the index of its deletion, and the group would accept that.
+		if k.backAt == 0 || m.byID[k.id] == k {
+			m.catalog.put(k)
+		}
 	}
 	m.catalog.setRetired(m.retired)
 	for _, k := range slices.Concat(s.deleted, s.retired) {

@@ -1,7 +1,12 @@
 package state
 
 import (
+	"context"
 	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -167,6 +172,38 @@ func TestRetiredKeyspaceTakesNoUsedName(t *testing.T) {
 	m.must(CreateKeyspace("new", KeyspaceSettings{}, false))
 	if id := m.Find("new").ID(); id != second+2 {
 		t.Errorf("a new keyspace has the ID %d", id)
+	}
+}
+
+// A keyspace that one entry brings back and deletes is never seen to be back. Whoever saw it would
+// place it in its group again, with the very index of its deletion.
+func TestKeyspaceThatIsBackAndGoneIsNotSeen(t *testing.T) {
+	m := newMachine(t)
+	var seen atomic.Bool
+	var reader sync.WaitGroup
+	ctx, stop := context.WithCancel(t.Context())
+	defer reader.Wait()
+	defer stop()
+	reader.Go(func() {
+		for ctx.Err() == nil {
+			if slices.ContainsFunc(m.Keyspaces(), func(k *Keyspace) bool { return k.BackAt() != 0 }) {
+				seen.Store(true)
+			}
+		}
+	})
+	for round := 0; round < 500 && !seen.Load(); round++ {
+		name := fmt.Sprint("k", round)
+		m.must(CreateKeyspace(name, KeyspaceSettings{}, false))
+		id := m.Find(name).ID()
+		m.must(RetireKeyspace(id, 1, deletedAt))
+		for _, r := range m.runAll(ReviveKeyspace(id, name), DeleteKeyspace(id)).Entries[0].Results {
+			if r.Err != nil {
+				t.Fatal(r.Err)
+			}
+		}
+	}
+	if seen.Load() {
+		t.Error("a reader has found it")
 	}
 }
 
