@@ -11,7 +11,8 @@ import (
 // If two processes ask many times, they never get the same address.
 func TestNobodyElseGetsIt(t *testing.T) {
 	const asks = 2000
-	t.Cleanup(func() { // or ten runs in one process take all ports, also from other tests
+	// Give the ports back. Otherwise ten runs in one process would use up all ports.
+	t.Cleanup(func() {
 		for _, r := range reserved {
 			_ = r.Close() // nothing was sent
 		}

@@ -87,7 +87,7 @@ func (h *Host) changeMembers(ctx context.Context, c state.MemberChange) (answer 
 		if !h.Status().IsLeader() {
 			return callAnswer{}, errMoved
 		}
-		if len(h.machine.Load().Groups()) > 0 { // only another leader could end this removal
+		if len(h.machine.Load().Groups()) > 0 { // with several groups, a leader cannot remove itself
 			return callAnswer{}, replica.ErrUnhealthy
 		}
 	}

@@ -95,7 +95,7 @@ func (g *requests) keyspaceCommand() state.Command {
 	return state.DeleteKeyspace(id)
 }
 
-// displace deletes a keyspace for good. Nobody has seen it at the index of its deletion, or later.
+// displace is the command that deletes a keyspace for good. It notes the index of the deletion.
 func (g *requests) displace(id state.KeyspaceID) state.Command {
 	g.home++
 	if g.deletedAt[id] == 0 {
@@ -104,7 +104,8 @@ func (g *requests) displace(id state.KeyspaceID) state.Command {
 	return state.DisplaceKeyspace(g.home, id)
 }
 
-// place places a keyspace. One that was deleted for good can only be seen in a state from before that.
+// place is the command that makes a keyspace in this group. For a deleted keyspace it names an index
+// before the deletion, as a leader with an old state would.
 func (g *requests) place(at uint64, i *state.KeyspaceInfo) state.Command {
 	if deleted := g.deletedAt[i.ID]; deleted != 0 {
 		at = min(at, deleted-1)

@@ -32,8 +32,7 @@ var (
 	ErrNotLearner = errors.New("membership: can only promote a learner member")
 	// ErrTooManyLearners: the cluster has MaxLearners already.
 	ErrTooManyLearners = errors.New("membership: too many learner members in cluster")
-	// ErrLastVoter: without the only voter that is not leaving, a group could never
-	// commit again.
+	// ErrLastVoter: the removal would leave no voter, or only voters that are leaving.
 	ErrLastVoter = errors.New("membership: cannot remove the last voter")
 
 	// ErrNoRoom is wrapped by the error of a Defragment that would fill the volume.

@@ -168,8 +168,8 @@ func (m *Machine) publishCatalog(s *step) {
 	}
 	m.catalogAt.Store(s.index)
 	for _, k := range s.created {
-		// One that came back and is gone again is not shown: a reader could place it in its group
-		// with the index of its deletion, and the group would accept that.
+		// Do not show a keyspace that this batch has brought back and deleted again. A reader could
+		// send PlaceKeyspace with the index of the deletion, and the group would accept that.
 		if k.backAt == 0 || m.byID[k.id] == k {
 			m.catalog.put(k)
 		}

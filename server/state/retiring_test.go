@@ -175,8 +175,7 @@ func TestRetiredKeyspaceTakesNoUsedName(t *testing.T) {
 	}
 }
 
-// A keyspace that one entry brings back and deletes is never seen to be back. Whoever saw it would
-// place it in its group again, with the very index of its deletion.
+// If one entry brings a keyspace back and deletes it again, no reader finds the keyspace.
 func TestKeyspaceThatIsBackAndGoneIsNotSeen(t *testing.T) {
 	m := newMachine(t)
 	var seen atomic.Bool
