@@ -3,7 +3,6 @@ package state
 import (
 	"errors"
 	"fmt"
-	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
@@ -47,8 +46,8 @@ type Unread struct {
 	reads []laterRead
 	// changed says that the command has made a revision.
 	changed bool
-	// waiting counts this answer until Read begins, see keepers.answers.
-	waiting *atomic.Int64
+	// kept makes compactions wait until Read begins.
+	kept *keptAnswer
 }
 
 // laterRead is a read whose pairs belong into a response, see fill.
@@ -62,7 +61,7 @@ type laterRead struct {
 func (u *Unread) Read(grow Grow) error {
 	u.k.keepers.reading.Add(1)
 	defer u.k.keepers.reading.Add(-1)
-	u.waiting.Add(-1)
+	u.kept.begun.Store(true)
 	advised := func(sizeBytes int) error {
 		if grow == nil {
 			return nil
@@ -122,7 +121,7 @@ func (c *change) read(r *pb.RangeRequest, into proto.Message) error {
 		}
 	}
 	if a.unread == nil {
-		a.unread = &Unread{k: c.k, waiting: c.k.keepers.addAnswer()}
+		a.unread = &Unread{k: c.k, kept: c.k.keepers.addAnswer(c.k.kv.CompactRev())}
 	}
 	// The keys of r may lie in the entry, which may be gone by then.
 	a.unread.reads = append(a.unread.reads, laterRead{request: proto.CloneOf(r), at: c.w.Now(), into: into})

@@ -143,6 +143,34 @@ func TestAnswerThatNobodyReads(t *testing.T) {
 	})
 }
 
+// An answer gets all of answerTime, even if a compaction has already waited longer for another reader.
+func TestAnswerAfterASlowReader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := withValues(t, 3, 1)
+		step := func() {
+			if _, err := m.Step(100, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		reader := ChangesReader{ID: 1}
+		m.KeepChanges(reader, 1, time.Now())
+		m.do(KindCompact, &pb.CompactionRequest{Revision: m.KV().Rev()})
+		step()
+		time.Sleep(2 * answerTime)
+
+		r := m.run(KindDeleteRange, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true})
+		m.do(KindCompact, &pb.CompactionRequest{Revision: m.KV().Rev()})
+		m.KeepChanges(reader, m.KV().Rev(), time.Now()) // the reader has caught up
+		step()
+		if err := r.Unread.Read(nil); err != nil || len(pairsOf(r.Response)) != 3 {
+			t.Errorf("the answer has %d pairs, want 3; %v", len(pairsOf(r.Response)), err)
+		}
+		if step(); m.KV().SweptTo() != m.KV().CompactRev() {
+			t.Error("the compaction still waits")
+		}
+	})
+}
+
 // Deleted keys take time, too, although they add nothing to the answer.
 func TestListOfDeletedKeysIsReadLater(t *testing.T) {
 	m := withValues(t, 0, 2*stepBytes)

@@ -10,7 +10,7 @@ import (
 const (
 	// KeepTime is how long a compaction waits at most for readers of changes and answers.
 	KeepTime = 30 * time.Second
-	// answerTime is how long it waits for the reading of an answer to begin.
+	// answerTime is how long after a command it waits for the reading of the answer to begin.
 	answerTime = 3 * time.Second
 	// maxKeepers is for how many readers a compaction waits: so many of the keyspace alone, and so many of the
 	// whole cluster.
@@ -30,20 +30,35 @@ type keepers struct {
 	all []keeper
 	// waitsSince is when the next compaction first waited for a reader. It belongs to Apply's goroutine.
 	waitsSince time.Time
-	// answers counts the answers whose Unread.Read has not begun. It never begins if the client has given up.
-	// So each compaction starts a new count. The pointer belongs to Apply's goroutine.
-	answers *atomic.Int64
+	// answers are those whose Unread.Read may not have begun, the oldest first. The slice belongs to Apply's
+	// goroutine.
+	answers []*keptAnswer
 	// reading counts the calls of Unread.Read that are under way.
 	reading atomic.Int64
 }
 
-// addAnswer counts an answer that is read later. Its reader takes it off the returned count when it begins.
-func (s *keepers) addAnswer() *atomic.Int64 {
-	if s.answers == nil {
-		s.answers = new(atomic.Int64)
+// keptAnswer is an answer that needs the rows from a revision on. If its client has given up, its reading
+// never begins. So it keeps the rows only until some time.
+type keptAnswer struct {
+	from  int64
+	until time.Time
+	begun atomic.Bool
+}
+
+// addAnswer notes an answer that is read later.
+func (s *keepers) addAnswer(from int64) *keptAnswer {
+	now := time.Now()
+	s.dropAnswers(now)
+	a := &keptAnswer{from: from, until: now.Add(answerTime)}
+	s.answers = append(s.answers, a)
+	return a
+}
+
+// dropAnswers drops the oldest answers, up to the first one that still keeps rows.
+func (s *keepers) dropAnswers(now time.Time) {
+	for len(s.answers) > 0 && (s.answers[0].begun.Load() || !now.Before(s.answers[0].until)) {
+		s.answers = s.answers[1:]
 	}
-	s.answers.Add(1)
-	return s.answers
 }
 
 // keeper is a reader that needs the rows from a revision on, until some time.
@@ -87,15 +102,13 @@ func (k *Keyspace) keepsChanges() bool {
 	s, now := &k.keepers, time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	patience := answerTime
-	unbegun := s.answers != nil && s.answers.Load() > 0 // load this first: Read raises reading before it lowers answers
-	if s.reading.Load() > 0 || slices.ContainsFunc(s.all, func(o keeper) bool { return o.from < to && now.Before(o.until) }) {
-		patience = KeepTime
-	} else if !unbegun {
+	s.dropAnswers(now) // before reading is loaded: Read raises reading before it sets begun
+	forAnswers := len(s.answers) > 0 && s.answers[0].from < to || s.reading.Load() > 0
+	if !forAnswers && !slices.ContainsFunc(s.all, func(o keeper) bool { return o.from < to && now.Before(o.until) }) {
 		return false
 	}
 	if s.waitsSince.IsZero() {
 		s.waitsSince = now
 	}
-	return now.Sub(s.waitsSince) < patience
+	return now.Sub(s.waitsSince) < KeepTime
 }

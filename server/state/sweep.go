@@ -51,7 +51,7 @@ func (k *Keyspace) settleStep(maxRows int, beside func(*Reading)) (done bool, er
 		return false, fmt.Errorf("compact: %w", err)
 	}
 	if k.kv.SweptTo() != sweptTo {
-		k.keepers.waitsSince, k.keepers.answers = time.Time{}, nil
+		k.keepers.waitsSince = time.Time{}
 	}
 	return done, nil
 }
