@@ -16,7 +16,7 @@ import (
 func TestInteroperability(t *testing.T) {
 	s := NewServer(options())
 	testpb.RegisterTestServiceServer(s, interop.NewTestServer())
-	r := serve(t, "transport", s)
+	r := serve(t, "transport", s, grpc.WithStreamInterceptor(cancelFirst))
 	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()
 	client := testpb.NewTestServiceClient(r.conn)
@@ -34,4 +34,26 @@ func TestInteroperability(t *testing.T) {
 	if ctx.Err() != nil {
 		t.Errorf("it took more than %v", waitLimit.Round(time.Second))
 	}
+}
+
+// cancelFirst keeps a cancelled stream from being closed for sending. gRPC's client acts on a cancellation in
+// another goroutine. So the close could overtake it, and any server would then rightly answer with OK.
+func cancelFirst(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption) (grpc.ClientStream, error) {
+	stream, err := open(ctx, desc, cc, method, options...)
+	if err != nil {
+		return nil, err
+	}
+	return cancelFirstStream{stream, ctx}, nil
+}
+
+type cancelFirstStream struct {
+	grpc.ClientStream
+	ctx context.Context
+}
+
+func (s cancelFirstStream) CloseSend() error {
+	if s.ctx.Err() == nil {
+		return s.ClientStream.CloseSend()
+	}
+	return nil
 }
