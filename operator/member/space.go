@@ -39,10 +39,12 @@ func compacted(ctx context.Context, c *clientv3.Client, s Status) bool {
 
 // goesOn says that a call has only run out of time: the member was reached, and does what
 // it was asked for.
-func goesOn(c *clientv3.Client, err error) bool {
-	// The member may notice the deadline first, and end the call.
+func goesOn(ctx context.Context, c *clientv3.Client, err error) bool {
 	ranOut := errors.Is(err, context.DeadlineExceeded) || grpcstatus.Code(err) == codes.DeadlineExceeded
-	return ranOut && c.ActiveConnection().GetState() == connectivity.Ready
+	// The member may notice the deadline first, and end the call. Its answer can come before gRPC
+	// says that the connection is ready.
+	answered := ctx.Err() == nil
+	return ranOut && (answered || c.ActiveConnection().GetState() == connectivity.Ready)
 }
 
 // Compact implements Access. It waits until the rows are deleted, up to the time limit
@@ -50,7 +52,7 @@ func goesOn(c *clientv3.Client, err error) bool {
 func (e *Etcd) Compact(ctx context.Context, endpoints []string, revision int64) error {
 	err := e.change(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
 		_, err := c.Compact(ctx, revision, clientv3.WithCompactPhysical())
-		if goesOn(c, err) || errors.Is(err, rpctypes.ErrCompacted) {
+		if goesOn(ctx, c, err) || errors.Is(err, rpctypes.ErrCompacted) {
 			return nil
 		}
 		return err
@@ -68,7 +70,7 @@ func (e *Etcd) Defragment(ctx context.Context, endpoint string) error {
 		_, err := pb.NewMaintenanceClient(c.ActiveConnection()).Defragment(ctx, &pb.DefragmentRequest{})
 		err = clientv3.ContextError(ctx, err)
 		switch {
-		case goesOn(c, err):
+		case goesOn(ctx, c, err):
 			return nil
 		case grpcstatus.Code(err) == codes.ResourceExhausted: // etcd's own errors have no such code here
 			return fmt.Errorf("%w: %s", ErrNoRoom, grpcstatus.Convert(err).Message())
