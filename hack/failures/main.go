@@ -187,6 +187,14 @@ func (f failure) saw() []string {
 
 func last(lines []string, n int) []string { return lines[max(0, len(lines)-n):] }
 
+// bothEnds returns the first and the last n lines. A spec says first what it saw, and last what it wanted.
+func bothEnds(lines []string, n int) []string {
+	if len(lines) <= 2*n+1 {
+		return lines
+	}
+	return slices.Concat(lines[:n], []string{fmt.Sprintf("(%d more lines)", len(lines)-2*n)}, last(lines, n))
+}
+
 func indent(lines []string) string {
 	b := &strings.Builder{}
 	for _, l := range lines {
@@ -223,7 +231,7 @@ func (f failure) specs() (found []spec) {
 				s.saw = append(s.saw, f.output[i])
 			}
 		}
-		s.saw = s.saw[:min(len(s.saw), 12)]
+		s.saw = bothEnds(s.saw, 8)
 		found = append(found, s)
 	}
 	slices.SortStableFunc(found, func(a, b spec) int { return cmp.Compare(a.name, b.name) })

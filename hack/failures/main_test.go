@@ -63,13 +63,14 @@ func TestFailuresOfARun(t *testing.T) {
 		"FAILED: " + here + "hangs TestHangs/here\n    panic: test timed out after 5s\n",
 		"FAILED: " + here + "specs, a cluster grows (today's way)\n", "to equal\n    <int>: 2\n",
 		"PACKAGE=" + here + "specs TEST=TestSpecs SPEC='a cluster grows .today.s way.'\n",
+		"    \"one of many events, none of which is a warning\",\n    (", "<string>: the warning\n",
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("the report lacks %q", want)
 		}
 	}
-	if n := strings.Count(got, "FAILED: "); n != 8 {
-		t.Errorf("%d failures are told, want 8", n)
+	if n := strings.Count(got, "FAILED: "); n != 9 {
+		t.Errorf("%d failures are told, want 9", n)
 	}
 	if t.Failed() {
 		t.Log(got)

@@ -1,7 +1,8 @@
-// Package specs has a spec that fails, as an example for package failures.
+// Package specs has specs that fail, as examples for package failures.
 package specs
 
 import (
+	"slices"
 	"testing"
 
 	. "github.com/onsi/ginkgo/v2"
@@ -23,4 +24,7 @@ var _ = Describe("a cluster", func() {
 		Expect(1).To(Equal(2))
 	})
 	It("shrinks", func() {})
+	It("warns", func() {
+		Expect(slices.Repeat([]string{"one of many events, none of which is a warning"}, 30)).To(ContainElement("the warning"))
+	})
 })
