@@ -79,8 +79,8 @@ func (t *tlsFacts) soonest(now time.Time) v1alpha1.CertificateStatus {
 	return out
 }
 
-// reportCertificates sets the metrics, and sends a warning when a certificate is about to
-// end and when it has ended.
+// reportCertificates sets the metrics. It sends a warning for each certificate that TLSReady names
+// as about to end, or as ended.
 func (r *Reconciler) reportCertificates(o *observation, updated *v1alpha1.MetaStoreCluster) {
 	gone := map[string]bool{"operator": true}
 	for _, e := range bothEnds {
@@ -97,7 +97,7 @@ func (r *Reconciler) reportCertificates(o *observation, updated *v1alpha1.MetaSt
 	}
 	was := meta.FindStatusCondition(o.cluster.Status.Conditions, v1alpha1.ConditionTLSReady)
 	is := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionTLSReady)
-	if is != nil && (is.Reason == plan.ReasonExpiring || is.Reason == reasonExpired) && (was == nil || was.Reason != is.Reason) {
+	if is != nil && (is.Reason == plan.ReasonExpiring || is.Reason == reasonExpired) && (was == nil || was.Message != is.Message) {
 		r.Events.Eventf(o.cluster, nil, corev1.EventTypeWarning, is.Reason, "Certificates", "%s", is.Message)
 	}
 }

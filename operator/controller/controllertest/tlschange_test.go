@@ -105,6 +105,22 @@ var _ = Describe("A cluster that has TLS", func() {
 		Eventually(f.certificateEnds).WithTimeout(patience).Should(BeEmpty())
 	})
 
+	It("warns of a second certificate, too, if that ends sooner", func(ctx SpecContext) {
+		f.ctx = ctx
+		f.startOperator()
+		ca := authority()
+		f.writeSecretOf("mine", ca, time.Hour, time.Now(), f.memberNames()...)
+		f.writeSecretOf("peers", ca, 10*time.Hour, time.Now().Add(-9*time.Hour), f.memberNames()...)
+		f.create(1, withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, mine), func(c *v1alpha1.MetaStoreCluster) {
+			c.Spec.TLS.Peer.Source = &v1alpha1.TLSSource{SecretRef: &v1alpha1.SecretRef{Name: "peers"}}
+		})
+		Eventually(tlsReady).WithTimeout(patience).Should(HavePrefix(`True CertificateExpiring: the certificate "peer"`))
+		f.writeSecretOf("mine", ca, time.Hour, time.Now().Add(-50*time.Minute), f.memberNames()...)
+		Eventually(f.events.actions).WithTimeout(patience).Should(ContainElements(
+			HavePrefix(`Warning Certificates CertificateExpiring: the certificate "peer"`),
+			HavePrefix(`Warning Certificates CertificateExpiring: the certificate "client"`)))
+	})
+
 	It("takes over no Secret of somebody else", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
