@@ -176,8 +176,12 @@ func (r *Reconciler) facts(ctx context.Context, j *batchv1.Job) (*backup.Job, er
 // job is a Job of this very backup; nil when there is none. The Job of an earlier backup of
 // the same name does not count: it is about to be deleted.
 func (r *Reconciler) job(ctx context.Context, o *observation, name string) (*batchv1.Job, error) {
+	from := client.Reader(r.Client)
+	if o.world.Deleting { // a cache may lack a new Job, and the backup would go without stopping it
+		from = r.Live
+	}
 	j := &batchv1.Job{}
-	err := r.Client.Get(ctx, client.ObjectKey{Namespace: o.backup.Namespace, Name: name}, j)
+	err := from.Get(ctx, client.ObjectKey{Namespace: o.backup.Namespace, Name: name}, j)
 	switch {
 	case client.IgnoreNotFound(err) != nil:
 		return nil, fmt.Errorf("get Job %s: %w", name, err)

@@ -1,16 +1,21 @@
 package controllertest
 
 import (
+	"context"
 	"fmt"
 	"time"
 
 	. "github.com/onsi/ginkgo/v2"
 	. "github.com/onsi/gomega"
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
+	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/backup"
@@ -41,9 +46,9 @@ var _ = Describe("A backup", func() {
 		Expect(kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: "backups"}, claim)).To(Succeed())
 		Expect(claim.OwnerReferences).To(BeEmpty())
 		Expect(claim.Spec.Resources.Requests.Storage().String()).To(Equal("1Gi"))
-		Expect(f.metric("metastore_operator_backups_total", "outcome")).To(HaveKeyWithValue("Complete", 1.0))
 		By("leaving nothing else behind")
 		Eventually(f.jobs).WithTimeout(patience).Should(BeEmpty())
+		Expect(f.metric("metastore_operator_backups_total", "outcome")).To(HaveKeyWithValue("Complete", 1.0))
 		Expect(f.store.args[0]).To(ContainElements("--endpoints=http://x-0.x-peers."+f.namespace+".svc:2379", "--cluster-id=c1"))
 		By("going without its artifact")
 		Expect(kube.Delete(ctx, b)).To(Succeed())
@@ -185,6 +190,29 @@ var _ = Describe("A backup", func() {
 			ContainSubstring("the store says so"), ContainSubstring("pvc://backups/"+f.namespace+"/x/a"))))
 	})
 
+	It("that is deleted before its status and the cache show its Job, still stops that Job", func(ctx SpecContext) {
+		f := newBackups(ctx)
+		f.serves()
+		f.store.change(nil, func(verb string) bool { return verb == "take" })
+		b := f.take("a", deleted)
+		f.passBackup("a", func() bool { return len(f.jobs()) > 0 })
+		Expect(f.get("a").Status.StartedAt).To(BeNil())
+		Expect(kube.Delete(ctx, b)).To(Succeed())
+		r, _ := f.reconcilers(interceptor.NewClient(kube, interceptor.Funcs{
+			Get: func(ctx context.Context, c client.WithWatch, key client.ObjectKey, o client.Object, options ...client.GetOption) error {
+				if _, isJob := o.(*batchv1.Job); isJob {
+					return apierrors.NewNotFound(batchv1.Resource("jobs"), key.Name)
+				}
+				return c.Get(ctx, key, o, options...)
+			},
+		}), kube)
+		_, err := r.Reconcile(ctx, ctrl.Request{NamespacedName: client.ObjectKeyFromObject(b)})
+		Expect(err).NotTo(HaveOccurred())
+		f.start()
+		f.untilGone("a")
+		Expect(f.store.called()).To(Equal([]string{"delete a"}))
+	})
+
 	It("that is deleted in the midst stops, and takes along only what its own tries may have left", func(ctx SpecContext) {
 		f := newBackups(ctx)
 		f.serves()
@@ -288,8 +316,8 @@ var _ = Describe("A backup", func() {
 		f.start()
 		f.take("a")
 		f.untilWaiting("a", "CertificatesMissing")
-		f.secret(resources.CertificatesName("x"), "client-ca.crt")
 		f.secret(resources.ClientSecretName("x"), corev1.TLSCertKey, corev1.TLSPrivateKeyKey)
+		f.secret(resources.CertificatesName("x"), "client-ca.crt")
 		f.untilWaiting("a", "CredentialsMissing")
 		f.secret(resources.CredentialsName("x"), corev1.BasicAuthPasswordKey)
 		f.untilEnd("a", backup.Complete)
