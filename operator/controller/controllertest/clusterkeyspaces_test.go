@@ -102,7 +102,7 @@ func (f *fixture) settingOfKeyspaces() string {
 var _ = Describe("The keyspaces of a cluster", func() {
 	It("have names that lead to the Service for clients, and restart the members once", func(ctx SpecContext) {
 		f := newFixture(ctx)
-		f.startOperator()
+		stop := f.startOperator()
 		f.create(3)
 		f.awaitReady()
 		blue := f.tenant(f.namespace, "blue")
@@ -137,7 +137,9 @@ var _ = Describe("The keyspaces of a cluster", func() {
 		Eventually(f.names).WithTimeout(patience).Should(Equal(wanted))
 		f.awaitReady()
 		Expect(f.podIDs()).To(Equal(pods), "a keyspace restarted a member")
-		f.expectNothingWritten()
+		stop()
+		f.expectOnlyStatusWritten()
+		stop = f.startOperator()
 
 		By("deleting one")
 		Expect(kube.Delete(ctx, &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "k7"}})).To(Succeed())
@@ -171,7 +173,8 @@ var _ = Describe("The keyspaces of a cluster", func() {
 		f.awaitReady()
 		Expect(f.podIDs()).To(Equal(pods))
 		Expect(f.settingOfKeyspaces()).To(HavePrefix(domain), "clients that still call would get to the keyspace default")
-		f.expectNothingWritten()
+		stop()
+		f.expectOnlyStatusWritten()
 	})
 
 	It("have names only while the cluster admits their namespaces", func(ctx SpecContext) {

@@ -71,6 +71,16 @@ func (f *fixture) expectNothingWritten() {
 	Expect(counted.calls()).To(BeEmpty())
 }
 
+// expectOnlyStatusWritten is expectNothingWritten for an operator that was stopped before its last report.
+func (f *fixture) expectOnlyStatusWritten() {
+	GinkgoHelper()
+	counted := counting(kube, f.fake)
+	_, err := f.reconciler(counted, kube, counted.access()).Reconcile(f.ctx, request(f))
+	Expect(err).NotTo(HaveOccurred())
+	Expect(counted.calls()).To(Or(BeEmpty(), ConsistOf("status "+f.name)))
+	f.expectNothingWritten()
+}
+
 func (n *counter) count(what, on string, err error) error {
 	n.mu.Lock()
 	n.list = append(n.list, what+" "+on)

@@ -12,9 +12,18 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// lose empties the volumes of pods and ends their processes, all at once, and waits until the
-// kubelet has reported it.
+// lose wipes pods, and waits until the kubelet has reported it. The operator must not be able to
+// repair them meanwhile.
 func (f *fixture) lose(pods ...string) {
+	GinkgoHelper()
+	f.wipe(pods...)
+	for _, pod := range pods {
+		awaitUnready(f, pod)
+	}
+}
+
+// wipe empties the volumes of pods and ends their processes, all at once.
+func (f *fixture) wipe(pods ...string) {
 	GinkgoHelper()
 	claims := f.claims()
 	for _, pod := range pods {
@@ -22,9 +31,6 @@ func (f *fixture) lose(pods ...string) {
 	}
 	for _, pod := range pods {
 		f.fake.Stop(pod)
-	}
-	for _, pod := range pods {
-		awaitUnready(f, pod)
 	}
 }
 

@@ -116,8 +116,9 @@ var _ = Describe("A manifest that is applied again and again", func() {
 		before := len(f.events.actions())
 		k.apply(ctx, strings.Replace(manifestOfX, "retention: 1h", "retention: 2h", 1))
 		f.awaitRolled(before)
+		before = len(f.events.actions())
 		k.apply(ctx, strings.Replace(manifestOfX, "spec:\n", "spec:\n  version: 1.4.9\n", 1))
-		f.awaitRolled(len(f.events.actions()))
+		f.awaitRolled(before)
 		for name, pod := range f.pods() {
 			Expect(pod.Spec.Containers[0].Image).To(And(HavePrefix(mirror), HaveSuffix(":1.4.9")), "pod %s", name)
 		}
@@ -133,12 +134,15 @@ var _ = Describe("A manifest that is applied again and again", func() {
 		f.startOperator()
 		f.awaitReady()
 		Expect(f.kstatus("ready")).To(Equal(status.CurrentStatus))
+		pod := f.pods()["x-2"]
+		f.kubelet.hold(&pod, true) // the restarts cannot end before the spec has looked
 		f.edit(func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.Server = &v1alpha1.ServerSpec{SnapshotCount: ptr.To(int64(5000))}
 		})
 		Expect(f.kstatus("changed")).To(Equal(status.InProgressStatus))
 		Eventually(func() *v1alpha1.OperationStatus { return f.cluster().Status.Operation }).WithTimeout(patience).ShouldNot(BeNil())
 		Expect(f.kstatus("rolling")).To(Equal(status.InProgressStatus))
+		f.kubelet.hold(&pod, false)
 		f.awaitReady()
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/metastore" + missingTag })
 		f.awaitStalled(plan.ReasonPodRefused, "pod x-2 cannot get its image")

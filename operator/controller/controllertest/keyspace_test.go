@@ -131,15 +131,15 @@ var _ = Describe("A keyspace", Ordered, func() {
 			_, err := f.connectTo(s, s).Put(ctx, "greeting", "hello")
 			Expect(err).NotTo(HaveOccurred())
 		}
-		reported := func() int64 { return f.keyspace("busy").Status.Revision }
+		f.stopThat() // during a put, a pass could see the new size with the old revision
 		r := f.keeper(kube, kube)
 		pass := func() int64 {
 			_, err := r.Reconcile(ctx, ctrl.Request{NamespacedName: client.ObjectKeyFromObject(k)})
 			Expect(err).NotTo(HaveOccurred())
-			return reported()
+			return f.keyspace("busy").Status.Revision
 		}
 		put()
-		Eventually(reported).WithTimeout(patience).Should(BeEquivalentTo(2), "with the first size")
+		Expect(pass()).To(BeEquivalentTo(2), "with the first size")
 		put()
 		Expect(pass()).To(BeEquivalentTo(2), "reported a moment ago")
 		r.Now = func() time.Time { return time.Now().Add(5 * time.Minute) }

@@ -58,9 +58,7 @@ var _ = Describe("A MetaStoreKeyspace that its cluster never served", func() {
 		Expect(kube.Create(ctx, n)).To(Succeed())
 		members, endpoints := f.asOperator()
 		name := resources.KeyspaceName(n.Name, "blue")
-		Eventually(func() error { // the member may still be starting
-			return members.CreateKeyspace(ctx, endpoints, name, member.KeyspaceSettings{})
-		}).WithTimeout(patience).Should(Succeed())
+		Expect(members.CreateKeyspace(ctx, endpoints, name, member.KeyspaceSettings{})).To(Succeed())
 
 		k := &v1alpha1.MetaStoreKeyspace{
 			ObjectMeta: metav1.ObjectMeta{Namespace: n.Name, Name: "blue"},

@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	. "github.com/onsi/ginkgo/v2"
@@ -34,6 +35,9 @@ import (
 	"metastore.io/metastore/operator/pki"
 	"metastore.io/metastore/operator/resources"
 )
+
+// callTime is how long a call to the member may take on a busy machine.
+const callTime = patience / 3
 
 // programs is the folder of the server that program has built; empty before.
 var programs string
@@ -66,6 +70,8 @@ type stores struct {
 	*fixture
 	// address is where the member serves clients.
 	address string
+	// stopThat stops the controller of keyspaces.
+	stopThat func()
 }
 
 // newStores makes the cluster, its member, and the operator.
@@ -87,7 +93,7 @@ func (f *stores) startStores(change ...func(*v1alpha1.MetaStoreCluster)) {
 	f.startMember()
 }
 
-// startMember starts the server with the members' certificates, if there are any.
+// startMember starts the server with the members' certificates, if there are any, and waits until it serves.
 func (f *stores) startMember() {
 	GinkgoHelper()
 	dir, peer, scheme := GinkgoT().TempDir(), freeport.On("127.0.0.1"), "http"
@@ -112,6 +118,7 @@ func (f *stores) startMember() {
 		_ = cmd.Process.Kill() // it may have ended by itself, which a spec has noticed
 		<-ended
 	})
+	Eventually(func() error { _, err := f.kept("none"); return err }).WithTimeout(patience).Should(MatchError(member.ErrNoKeyspace))
 }
 
 func (f *stores) domain() string { return "x-keyspaces." + f.namespace + ".svc" }
@@ -133,7 +140,9 @@ func (f *stores) keeper(c client.Client, live client.Reader) *controller.Keyspac
 			}
 			return found, err
 		},
-		Members: func(c member.Credentials) member.Keyspaces { return member.NewEtcd(member.Options{}).With(c) },
+		Members: func(c member.Credentials) member.Keyspaces {
+			return member.NewEtcd(member.Options{LookTimeout: callTime, ChangeTimeout: callTime}).With(c)
+		},
 	}
 }
 
@@ -153,10 +162,11 @@ func (f *stores) startThat(change ...func(*controller.KeyspaceReconciler)) {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- mgr.Start(ctx) }()
-	DeferCleanup(func() {
+	f.stopThat = sync.OnceFunc(func() {
 		cancel()
 		Expect(<-ended).To(Succeed())
 	})
+	DeferCleanup(f.stopThat)
 }
 
 // order makes a MetaStoreKeyspace.

@@ -50,10 +50,13 @@ type kubelet struct {
 	// live reads from the API server, client from a cache.
 	live client.Reader
 
+	// steps is locked for reading during each step for a member's pod, so that hold can wait for it.
+	steps sync.RWMutex
+
 	mu sync.Mutex
 	// fakes are the clusters, by name.
 	fakes map[string]*membertest.Fake
-	// held are pods that the kubelet leaves alone, as if their node were down.
+	// held are members' pods that the kubelet leaves alone, as if their node were down.
 	held map[types.UID]bool
 	// command is the command of Jobs.
 	command command
@@ -70,7 +73,10 @@ func (k *kubelet) fake(cluster string) *membertest.Fake {
 	return k.fakes[cluster]
 }
 
+// hold first waits for the steps that are under way: one of them could start a server again.
 func (k *kubelet) hold(pod *corev1.Pod, on bool) {
+	k.steps.Lock()
+	defer k.steps.Unlock()
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.held[pod.UID] = on
@@ -111,11 +117,13 @@ func (k *kubelet) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Result,
 	if err := k.client.Get(ctx, req.NamespacedName, pod); err != nil {
 		return ctrl.Result{}, client.IgnoreNotFound(err)
 	}
-	if k.holds(pod) {
-		return again, nil
-	}
 	if pod.Labels[labelComponent] != resources.ComponentMember {
 		return again, k.runJob(ctx, pod)
+	}
+	k.steps.RLock()
+	defer k.steps.RUnlock()
+	if k.holds(pod) {
+		return again, nil
 	}
 	cluster := pod.Labels[labelInstance]
 	fake := k.fake(cluster)

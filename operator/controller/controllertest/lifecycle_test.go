@@ -93,8 +93,7 @@ var _ = Describe("A cluster", func() {
 		f.awaitReady()
 		ids, before := f.ids(), len(f.fake.Changes())
 		claim := f.claims()["data-"+pod]
-		f.fake.Wipe(string(claim.UID))
-		f.fake.Stop(pod)
+		f.wipe(pod)
 		Eventually(func() string { return f.ids()[pod] }).WithTimeout(patience).ShouldNot(BeElementOf(ids[pod], ""))
 		f.awaitReady()
 		changes := f.fake.Changes()[before:]
@@ -173,7 +172,7 @@ var _ = Describe("A cluster", func() {
 		f.awaitReady()
 		ids, before := f.ids(), podUIDs(f)
 		newest := f.pods()["x-2"].CreationTimestamp
-		Eventually(time.Now).Should(BeTemporally(">=", newest.Add(time.Second)), "times have whole seconds")
+		Eventually(time.Now).WithTimeout(patience).Should(BeTemporally(">=", newest.Add(time.Second)), "times have whole seconds")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Storage.Size = resource.MustParse("2Gi") })
 		Eventually(func(g Gomega) {
 			for name, claim := range f.claims() {

@@ -29,7 +29,7 @@ var _ = Describe("Events and metrics", func() {
 		f.awaitReady()
 		f.scale(3)
 		f.awaitReady()
-		f.lose("x-1")
+		f.wipe("x-1")
 		// The condition Ready may still be from before the loss.
 		Eventually(func() string { return strings.Join(f.fake.Changes(), ", ") }).WithTimeout(patience).
 			Should(HaveSuffix("remove x-1, add x-1, promote x-1"))

@@ -72,7 +72,7 @@ var _ = Describe("A cluster's policy", func() {
 			c.Spec.Hibernated = true
 		})
 		Eventually(f.pods).WithTimeout(patience).Should(BeEmpty())
-		Expect(f.condition(v1alpha1.ConditionConfigValid)).To(HavePrefix("False"))
+		Eventually(f.condition).WithArguments(v1alpha1.ConditionConfigValid).WithTimeout(patience).Should(HavePrefix("False"))
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Hibernated = false })
 		Eventually(f.pods).WithTimeout(patience).Should(HaveKey("x-0"))
 		Expect(f.pods()["x-0"].Spec.Containers[0].Resources).To(Equal(before.Spec.Containers[0].Resources))

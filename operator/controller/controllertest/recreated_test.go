@@ -36,7 +36,7 @@ var _ = Describe("A cluster that is deleted while its first member starts", func
 			base := claim.DeepCopy()
 			delete(claim.Annotations, annotationToken)
 			Expect(kube.Patch(ctx, &claim, client.MergeFrom(base))).To(Succeed())
-			Eventually(time.Now).Should(BeTemporally(">=", claim.CreationTimestamp.Add(time.Second)), "times have whole seconds")
+			Eventually(time.Now).WithTimeout(patience).Should(BeTemporally(">=", claim.CreationTimestamp.Add(time.Second)), "times have whole seconds")
 		}
 		f.fake.Fail(nil)
 		f.create(1)

@@ -3,6 +3,7 @@ package controllertest
 import (
 	. "github.com/onsi/ginkgo/v2"
 	. "github.com/onsi/gomega"
+	batchv1 "k8s.io/api/batch/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -50,8 +51,9 @@ var _ = Describe("A restore into a new cluster whose member may have served unse
 		Eventually(func() *metav1.Time { return f.pods()["x-0"].Status.StartTime }).WithTimeout(patience).ShouldNot(BeNil())
 		claim := f.claims()["data-x-0"].UID
 		Expect(kube.Delete(ctx, f.restored(), client.PropagationPolicy(metav1.DeletePropagationForeground))).To(Succeed())
-		Eventually(f.jobs).WithTimeout(patience).Should(HaveKey("r-undo"))
-		Expect(f.jobs()["r-undo"].Spec.Template.Spec.Containers[0].Image).To(Equal("registry.test/metastore:1"), "the first release deletes them")
+		var undo batchv1.Job // the garbage collector may delete the first one
+		Eventually(func() string { undo = f.jobs()["r-undo"]; return undo.Name }).WithTimeout(patience).ShouldNot(BeEmpty())
+		Expect(undo.Spec.Template.Spec.Containers[0].Image).To(Equal("registry.test/metastore:1"), "the first release deletes them")
 		f.reads(artifact{kept: "they stay in a folder"})
 		f.awaitNoRestore()
 		Expect(f.claims()["data-x-0"].UID).To(Equal(claim))

@@ -220,6 +220,7 @@ var _ = Describe("A schedule of backups", func() {
 		f.now = f.now.Add(time.Hour)
 		Eventually(f.pass).WithTimeout(patience).Should(BeFalse())
 		Expect(f.hours()).To(Equal([]string{"01"}))
+		Eventually(f.list).WithTimeout(patience).Should(ConsistOf(HaveField("Status.StartedAt", Not(BeNil()))), "one that has not begun leaves nothing to delete")
 		f.change(func(s *v1alpha1.MetaStoreBackupSchedule) { s.Spec.ConcurrencyPolicy = v1alpha1.BackupReplace })
 		Eventually(func() []string { f.pass(); return f.hours() }).WithTimeout(patience).Should(Equal([]string{"02"}))
 		f.store.change(nil, func(string) bool { return false })
