@@ -143,7 +143,8 @@ func TestAnswerThatNobodyReads(t *testing.T) {
 	})
 }
 
-// An answer gets all of answerTime, even if a compaction has already waited longer for another reader.
+// An answer gets answerTime from the compaction that passes it, within KeepTime. It does not count how long
+// that compaction has waited for another reader, or how long the answer's batch took.
 func TestAnswerAfterASlowReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := withValues(t, 3, 1)
@@ -159,6 +160,7 @@ func TestAnswerAfterASlowReader(t *testing.T) {
 		time.Sleep(2 * answerTime)
 
 		r := m.run(KindDeleteRange, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true})
+		time.Sleep(2 * answerTime)
 		m.do(KindCompact, &pb.CompactionRequest{Revision: m.KV().Rev()})
 		m.KeepChanges(reader, m.KV().Rev(), time.Now()) // the reader has caught up
 		step()

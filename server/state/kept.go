@@ -10,7 +10,7 @@ import (
 const (
 	// KeepTime is how long a compaction waits at most for readers of changes and answers.
 	KeepTime = 30 * time.Second
-	// answerTime is how long after a command it waits for the reading of the answer to begin.
+	// answerTime is how long it waits for the reading of an answer to begin.
 	answerTime = 3 * time.Second
 	// maxKeepers is for how many readers a compaction waits: so many of the keyspace alone, and so many of the
 	// whole cluster.
@@ -38,7 +38,7 @@ type keepers struct {
 }
 
 // keptAnswer is an answer that needs the rows from a revision on. If its client has given up, its reading
-// never begins. So it keeps the rows only until some time.
+// never begins. So it keeps the rows for KeepTime, or for answerTime once a compaction waits for it.
 type keptAnswer struct {
 	from  int64
 	until time.Time
@@ -49,7 +49,7 @@ type keptAnswer struct {
 func (s *keepers) addAnswer(from int64) *keptAnswer {
 	now := time.Now()
 	s.dropAnswers(now)
-	a := &keptAnswer{from: from, until: now.Add(answerTime)}
+	a := &keptAnswer{from: from, until: now.Add(KeepTime)}
 	s.answers = append(s.answers, a)
 	return a
 }
@@ -59,6 +59,21 @@ func (s *keepers) dropAnswers(now time.Time) {
 	for len(s.answers) > 0 && (s.answers[0].begun.Load() || !now.Before(s.answers[0].until)) {
 		s.answers = s.answers[1:]
 	}
+}
+
+// awaitsAnswer tells whether a compaction to a revision waits for the reading of an answer to begin.
+func (s *keepers) awaitsAnswer(to int64, now time.Time) (waits bool) {
+	s.dropAnswers(now)
+	limit := now.Add(answerTime)
+	for _, a := range s.answers {
+		if a.from >= to {
+			break
+		}
+		if waits = true; a.until.After(limit) {
+			a.until = limit
+		}
+	}
+	return waits
 }
 
 // keeper is a reader that needs the rows from a revision on, until some time.
@@ -102,8 +117,7 @@ func (k *Keyspace) keepsChanges() bool {
 	s, now := &k.keepers, time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.dropAnswers(now) // before reading is loaded: Read raises reading before it sets begun
-	forAnswers := len(s.answers) > 0 && s.answers[0].from < to || s.reading.Load() > 0
+	forAnswers := s.awaitsAnswer(to, now) || s.reading.Load() > 0 // in this order: Read raises reading before it sets begun
 	if !forAnswers && !slices.ContainsFunc(s.all, func(o keeper) bool { return o.from < to && now.Before(o.until) }) {
 		return false
 	}
