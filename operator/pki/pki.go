@@ -264,7 +264,12 @@ func Judge(p Pair, hosts []string, usages []x509.ExtKeyUsage, now time.Time) err
 	}
 	for _, usage := range usages {
 		o := x509.VerifyOptions{Roots: roots, Intermediates: between, CurrentTime: later(now, leaf.NotBefore), KeyUsages: []x509.ExtKeyUsage{usage}}
-		if _, err := leaf.Verify(o); err != nil {
+		_, err := leaf.Verify(o)
+		if e := (x509.CertificateInvalidError{}); errors.As(err, &e) && e.Reason == x509.Expired { // its own text changes each second
+			return fmt.Errorf("has an authority %q that is valid only from %s to %s; renew it", e.Cert.Subject.CommonName,
+				e.Cert.NotBefore.UTC().Format(time.RFC3339), e.Cert.NotAfter.UTC().Format(time.RFC3339))
+		}
+		if err != nil {
 			return fmt.Errorf("has a tls.crt that its ca.crt does not verify as %s; renew one of them: %w", usageName(usage), err)
 		}
 	}

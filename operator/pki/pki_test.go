@@ -65,6 +65,10 @@ func TestWhatIsMadeIsGood(t *testing.T) {
 func TestBadPairsAreExplained(t *testing.T) {
 	a, b := authority(t, "a"), authority(t, "b")
 	good, other := issue(t, a, both, "host"), issue(t, b, both, "host")
+	late, err := NewAuthority("late", time.Hour, now.Add(time.Hour))
+	if err != nil {
+		t.Fatal(err)
+	}
 	for _, c := range []struct {
 		name   string
 		change func(*Pair)
@@ -82,6 +86,7 @@ func TestBadPairsAreExplained(t *testing.T) {
 		{"another's authority", func(p *Pair) { p.CA = b.Cert }, 0, "does not verify"},
 		{"ended", func(*Pair) {}, 91 * time.Hour, "expired at 2030-01-05T06:00:00Z; renew it"},
 		{"not begun", func(*Pair) {}, -time.Hour, "not valid before"},
+		{"authority out of its time", func(p *Pair) { *p = issue(t, late, both, "host") }, 0, `has an authority "late" that is valid only from 2030-`},
 		{"slow clock", func(*Pair) {}, -8 * time.Minute, ""},
 		{"for clients only", func(p *Pair) { *p = issue(t, a, both[1:], "host") }, 0, "as a server's (usage server auth)"},
 		{"for servers only", func(p *Pair) { *p = issue(t, a, both[:1], "host") }, 0, "as a client's (usage client auth)"},

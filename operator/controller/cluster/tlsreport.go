@@ -97,7 +97,7 @@ func (r *Reconciler) reportCertificates(o *observation, updated *v1alpha1.MetaSt
 	}
 	was := meta.FindStatusCondition(o.cluster.Status.Conditions, v1alpha1.ConditionTLSReady)
 	is := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionTLSReady)
-	if is != nil && (is.Reason == plan.ReasonExpiring || is.Reason == reasonExpired) && (was == nil || was.Message != is.Message) {
+	if is != nil && (is.Reason == plan.ReasonExpiring || is.Reason == reasonExpired) && (was == nil || withoutCause(was.Message) != withoutCause(is.Message)) {
 		r.Events.Eventf(o.cluster, nil, corev1.EventTypeWarning, is.Reason, "Certificates", "%s", is.Message)
 	}
 }
@@ -138,4 +138,10 @@ func (o *observation) because() string {
 		return ""
 	}
 	return ": " + o.tls.trouble
+}
+
+// withoutCause cuts off what because has added to a message. That may change in each pass.
+func withoutCause(message string) string {
+	message, _, _ = strings.Cut(message, ": ")
+	return message
 }
