@@ -25,6 +25,9 @@ func (r *Reconciler) act(ctx context.Context, o *observation, d backup.Decision)
 	if d.Action == backup.Nothing {
 		return nil
 	}
+	if d.Action == backup.DropTake && o.backup.Status.StartedAt == nil {
+		return nil // the report comes first: afterwards, only the status tells that a Job has run
+	}
 	err := r.take(ctx, o, d.Action)
 	if d.Action == backup.CreateDelete && apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
 		d.Warning, d.Reason = true, "ArtifactLeft"

@@ -208,6 +208,10 @@ var _ = Describe("A backup", func() {
 		}), kube)
 		_, err := r.Reconcile(ctx, ctrl.Request{NamespacedName: client.ObjectKeyFromObject(b)})
 		Expect(err).NotTo(HaveOccurred())
+		Expect(f.get("a").Status.StartedAt).NotTo(BeNil())
+		job := &batchv1.Job{}
+		Expect(kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: "a-take"}, job)).To(Succeed())
+		Expect(job.DeletionTimestamp).To(BeNil(), "an operator that died before its report would forget the Job")
 		f.start()
 		f.untilGone("a")
 		Expect(f.store.called()).To(Equal([]string{"delete a"}))
