@@ -123,29 +123,6 @@ var _ = Describe("A keyspace", Ordered, func() {
 		Expect(err).NotTo(HaveOccurred())
 	})
 
-	It("reports its revision from time to time", func(ctx SpecContext) {
-		f.order("busy")
-		f.awaitKeyspace("busy")
-		k, s := f.keyspace("busy"), f.secret("busy-keyspace")
-		put := func() {
-			_, err := f.connectTo(s, s).Put(ctx, "greeting", "hello")
-			Expect(err).NotTo(HaveOccurred())
-		}
-		f.stopThat() // during a put, a pass could see the new size with the old revision
-		r := f.keeper(kube, kube)
-		pass := func() int64 {
-			_, err := r.Reconcile(ctx, ctrl.Request{NamespacedName: client.ObjectKeyFromObject(k)})
-			Expect(err).NotTo(HaveOccurred())
-			return f.keyspace("busy").Status.Revision
-		}
-		put()
-		Expect(pass()).To(BeEquivalentTo(2), "with the first size")
-		put()
-		Expect(pass()).To(BeEquivalentTo(2), "reported a moment ago")
-		r.Now = func() time.Time { return time.Now().Add(5 * time.Minute) }
-		Expect(pass()).To(BeEquivalentTo(3))
-	})
-
 	It("gets another authority when its Secret is deleted", func(ctx SpecContext) {
 		f.order("leaked")
 		f.awaitKeyspace("leaked")
@@ -289,6 +266,32 @@ var _ = Describe("A keyspace", Ordered, func() {
 			return apierrors.IsNotFound(kube.Get(ctx, client.ObjectKeyFromObject(k), k))
 		}).WithTimeout(patience).Should(BeTrue())
 		Expect(calls).To(Equal([]string{"delete keyspace", "patch blue"}))
+	})
+})
+
+var _ = Describe("A keyspace that is written to", func() {
+	It("reports its revision from time to time", func(ctx SpecContext) {
+		f := newStores(ctx, closed)
+		f.order("busy")
+		f.awaitKeyspace("busy")
+		k, s := f.keyspace("busy"), f.secret("busy-keyspace")
+		put := func() {
+			_, err := f.connectTo(s, s).Put(ctx, "greeting", "hello")
+			Expect(err).NotTo(HaveOccurred())
+		}
+		f.stopThat() // during a put, a pass could see the new size with the old revision
+		r := f.keeper(kube, kube)
+		pass := func() int64 {
+			_, err := r.Reconcile(ctx, ctrl.Request{NamespacedName: client.ObjectKeyFromObject(k)})
+			Expect(err).NotTo(HaveOccurred())
+			return f.keyspace("busy").Status.Revision
+		}
+		put()
+		Expect(pass()).To(BeEquivalentTo(2), "with the first size")
+		put()
+		Expect(pass()).To(BeEquivalentTo(2), "reported a moment ago")
+		r.Now = func() time.Time { return time.Now().Add(5 * time.Minute) }
+		Expect(pass()).To(BeEquivalentTo(3))
 	})
 })
 
