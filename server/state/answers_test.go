@@ -143,8 +143,8 @@ func TestAnswerThatNobodyReads(t *testing.T) {
 	})
 }
 
-// An answer gets answerTime from the compaction that passes it, within KeepTime. It does not count how long
-// that compaction has waited for another reader, or how long the answer's batch took.
+// An answer gets answerTime from the compaction that passes it, within KeepTime. Neither the wait for another
+// reader nor the time of the answer's batch counts.
 func TestAnswerAfterASlowReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := withValues(t, 3, 1)

@@ -10,7 +10,7 @@ import (
 const (
 	// KeepTime is how long a compaction waits at most for readers of changes and answers.
 	KeepTime = 30 * time.Second
-	// answerTime is how long it waits for the reading of an answer to begin.
+	// answerTime is how long a compaction waits for the reading of an answer to begin.
 	answerTime = 3 * time.Second
 	// maxKeepers is for how many readers a compaction waits: so many of the keyspace alone, and so many of the
 	// whole cluster.
@@ -38,7 +38,8 @@ type keepers struct {
 }
 
 // keptAnswer is an answer that needs the rows from a revision on. If its client has given up, its reading
-// never begins. So it keeps the rows for KeepTime, or for answerTime once a compaction waits for it.
+// never begins. So it keeps the rows for at most KeepTime, and at most answerTime after a compaction first
+// waits for it.
 type keptAnswer struct {
 	from  int64
 	until time.Time
