@@ -98,7 +98,7 @@ var small = []struct {
 	{"snapshot", "--count=2000", 2000},
 	{"lease-grant", "--count=300", 300},
 	{"lease-keepalive", "--count=300 --leases=50 --in-flight=10", 300},
-	{"lease-expiry", "--leases=50 --ttl=1", 50},
+	{"lease-expiry", "--leases=50 --ttl=8", 50},
 	{"delete", "--key-space=300", 300},
 	{"delete", "--key-space=300 --count=100", 100},
 }

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -199,8 +200,8 @@ var spoiled = []struct {
 		}
 		return ok
 	}, "there are fewer or more keys than there should be"},
-	{"kubernetes", "--timeout=2s", dropEvent, "1 of "},
-	{"watch", "--watchers=4 --timeout=2s", dropEvent, "1 of 1600 events did not come within"},
+	{"kubernetes", "--timeout=8s", dropEvent, "1 of "},
+	{"watch", "--watchers=4 --timeout=8s", dropEvent, "1 of 1600 events did not come within"},
 	{"watch", "--watchers=4", func(m proto.Message) bool {
 		r, ok := m.(*pb.WatchResponse)
 		ok = ok && len(r.Events) > 0
@@ -247,8 +248,8 @@ var spoiled = []struct {
 		}
 		return ok
 	}, "a lease that lives was not renewed"},
-	{"lease-expiry", "--leases=200 --ttl=8 --timeout=2s", dropEvent, "1 of 200 events did not come within"},
-	{"lease-expiry", "--leases=200 --ttl=3", func(m proto.Message) bool {
+	{"lease-expiry", "--leases=200 --ttl=8 --timeout=8s", dropEvent, "1 of 200 events did not come within"},
+	{"lease-expiry", "--leases=200 --ttl=8", func(m proto.Message) bool {
 		r, ok := m.(*pb.LeaseGrantResponse)
 		if ok {
 			r.TTL += 3600
@@ -277,7 +278,10 @@ func TestWrongRepliesAreNoticed(t *testing.T) {
 			t.Parallel()
 			var seen atomic.Int64
 			var planted atomic.Bool
+			var planting sync.Mutex // several streams get the same event at once
 			proxy := startSpoiler(t, startMember(t), func(m proto.Message) error {
+				planting.Lock()
+				defer planting.Unlock()
 				if seen.Add(1) > skipReplies && !planted.Load() && c.change(m) {
 					planted.Store(true)
 				}

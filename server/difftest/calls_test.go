@@ -177,8 +177,11 @@ func (e awaitExpiry) String() string { return fmt.Sprintf("lease %d ends", e.id)
 func (e awaitExpiry) play(ctx context.Context, s *side) answer {
 	ctx, cancel := context.WithTimeout(s.withToken(ctx, "root"), callTimeout)
 	defer cancel()
-	for {
+	for ; ; time.Sleep(10 * time.Millisecond) {
 		r, err := pb.NewLeaseClient(s.conn).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: e.id})
+		if s.name == "etcd" && errors.Is(err, rpctypes.ErrGRPCTimeoutWaitAppliedIndex) { // it waits only for a second
+			continue
+		}
 		if err != nil {
 			return answer{err: err}
 		}

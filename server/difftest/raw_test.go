@@ -102,7 +102,7 @@ func TestSameHTTP2AsEtcd(t *testing.T) {
 		{"GET", path, with(), good},
 		{"PUT", path, with(), good},
 		{"POST", path, with("Te", ""), good},
-		{"POST", path, with("Grpc-Timeout", "1S"), good},
+		{"POST", path, with("Grpc-Timeout", "20S"), good},
 		{"POST", path, with("Grpc-Timeout", "1x"), good},
 		{"POST", path, with("Grpc-Timeout", "S"), good},
 		{"POST", path, with("Grpc-Timeout", "999999999S"), good},

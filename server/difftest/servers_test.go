@@ -124,6 +124,12 @@ func startEtcd(t testing.TB, l limits) *side {
 	}
 	t.Cleanup(etcd.Close)
 	<-etcd.Server.ReadyNotify()
+	// Without a cluster version, etcd refuses to validate a downgrade, and panics when one is cancelled.
+	for began := time.Now(); etcd.Server.ClusterVersion() == nil; time.Sleep(5 * time.Millisecond) {
+		if time.Since(began) > time.Minute {
+			t.Fatal("etcd has no cluster version after a minute")
+		}
+	}
 	return &side{name: "etcd", addr: u.Host + u.Path}
 }
 

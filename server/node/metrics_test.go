@@ -154,10 +154,10 @@ func metricSteps(ctx context.Context, t *testing.T, c *clientv3.Client) []metric
 			"etcd_debugging_server_watch_send_loop_control_stream_duration_seconds", "etcd_debugging_server_watch_send_loop_progress_duration_seconds",
 		}},
 		{"lease", func() {
-			l, err := c.Grant(ctx, 1)
+			l, err := c.Grant(ctx, 600)
 			must(nil, err)
-			_, err = c.KeepAliveOnce(ctx, l.ID)
-			must(nil, err)
+			must(c.KeepAliveOnce(ctx, l.ID))
+			must(c.Grant(ctx, 1)) // this one expires
 		}, []string{
 			"etcd_debugging_lease_granted_total", "etcd_debugging_lease_ttl_total", "etcd_debugging_lease_renewed_total",
 			"etcd_debugging_server_lease_expired_total", "etcd_debugging_lease_revoked_total",
@@ -240,29 +240,35 @@ func TestMetricsOfThreeMembers(t *testing.T) {
 	wantMoved(t, r, write, "etcd_network_peer_sent_bytes_total{"+away+"}", "etcd_network_peer_received_bytes_total{"+away+"}",
 		"etcd_network_peer_round_trip_time_seconds{"+away+"}")
 	waitMetric(t, r, "etcd_network_active_peers", func(n float64) bool { return n == 2 })
+	var stoppedAt uint64
 	wantMoved(t, r, func() {
 		if err := nodes[2].Stop(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+		stoppedAt = nodes[2].host.Status().Committed
 		for range 3 { // a flush comes at the latest when the log has doubled
 			write()
 		}
 	}, "etcd_network_disconnected_peers_total{"+away+"}")
 	waitMetric(t, r, "etcd_network_active_peers", func(n float64) bool { return n == 1 })
-	leader := nodes[0]
-	if nodes[1].host.Status().IsLeader() {
-		leader = nodes[1]
+	for _, n := range nodes[:2] {
+		until(t, "the log is shortened", func() bool { return n.storage.Log.Group(1).FirstIndex() > stoppedAt+1 })
 	}
-	var back *prometheus.Registry
-	wantMoved(t, leader.metrics.Registry, func() { back = startReady(t, configs[2])[0].metrics.Registry },
-		"etcd_network_snapshot_send_success{"+away+"}", "etcd_network_snapshot_send_total_duration_seconds{"+away+"}")
+	other := nodes[1].metrics.Registry
+	sent := func(name string) float64 { // the leader may change
+		return gathered(t, r, name+"{"+away+"}") + gathered(t, other, name+"{"+away+"}")
+	}
+	const successes, durations = "etcd_network_snapshot_send_success", "etcd_network_snapshot_send_total_duration_seconds"
+	successesBefore, durationsBefore := sent(successes), sent(durations)
+	back := startReady(t, configs[2])[0].metrics.Registry
+	until(t, "a sent snapshot is counted", func() bool { return sent(successes) > successesBefore && sent(durations) > durationsBefore })
 	for _, name := range []string{
 		"etcd_network_snapshot_receive_success", "etcd_network_snapshot_receive_total_duration_seconds",
 		"etcd_snap_db_fsync_duration_seconds", "etcd_snap_db_save_total_duration_seconds",
 	} {
 		waitMetric(t, back, name, func(n float64) bool { return n > 0 })
 	}
-	for _, reg := range []*prometheus.Registry{back, leader.metrics.Registry} {
+	for _, reg := range []*prometheus.Registry{back, r, other} {
 		for _, name := range []string{"etcd_network_snapshot_send_inflights_total", "etcd_network_snapshot_receive_inflights_total", "etcd_server_snapshot_apply_in_progress_total"} {
 			waitMetric(t, reg, name, func(n float64) bool { return n == 0 })
 		}

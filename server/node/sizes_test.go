@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -45,6 +46,9 @@ func TestQuotaIsOfAllGroups(t *testing.T) {
 		_, _ = rand.Read(value) // it never fails; an engine would compress zeros
 		var refusal error
 		for puts := 0; refusal == nil; puts++ { // each group alone stays far below the quota
+			if nodes[0].host.Machine().Size().CountedBytes() >= configs[0].QuotaBackendBytes {
+				time.Sleep(5 * fullnessInterval) // these puts pass until the alarm has reached their groups
+			}
 			refusal = errors.Join(tryPutIn(t, nodes[0], "g2", rand.Text(), string(value)), tryPutIn(t, nodes[0], "g3", rand.Text(), string(value)))
 			if refusal != nil && !errors.Is(refusal, state.ErrNoSpace) || puts > 200 {
 				t.Fatalf("after %d puts to each group: %v", puts, refusal)

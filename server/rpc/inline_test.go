@@ -75,7 +75,8 @@ func TestInlineCallsAsOthers(t *testing.T) {
 			}
 			return a
 		}}))
-		s := serveWith(t, Options{Registry: registry, MaxTxnOps: 2, Logger: logger}, watch.Options{}, change)
+		// A slow call would be logged at another level.
+		s := serveWith(t, Options{Registry: registry, MaxTxnOps: 2, Logger: logger, WarnRequestAfter: time.Hour}, watch.Options{}, change)
 		s.mu.Lock()
 		s.barred = barred
 		s.mu.Unlock()

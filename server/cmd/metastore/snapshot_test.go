@@ -26,6 +26,9 @@ import (
 	"metastore.io/metastore/server/systemtest/member"
 )
 
+// snapshotVersion is the version of all snapshots.
+const snapshotVersion = "3.7.0"
+
 // etcdServer is a real etcd in this process.
 type etcdServer struct {
 	dir, client, peer string
@@ -57,6 +60,12 @@ func startEtcd(t *testing.T, dir, peer string) *etcdServer {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = e.client3.Close() })
+	member.Eventually(t, time.Minute, func() error { // until then, its snapshots have no version
+		if v := s.Server.StorageVersion(); v == nil || v.String() != snapshotVersion {
+			return fmt.Errorf("etcd has the storage version %v", v)
+		}
+		return nil
+	})
 	return e
 }
 
@@ -117,7 +126,7 @@ func save(t *testing.T, c *clientv3.Client) string {
 	if err := errors.Join(err, f.Close(), r.Snapshot.Close()); err != nil {
 		t.Fatal(err)
 	}
-	if r.Version != "3.7.0" {
+	if r.Version != snapshotVersion {
 		t.Errorf("the snapshot has the version %q", r.Version)
 	}
 	return name
