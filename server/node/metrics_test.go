@@ -225,7 +225,8 @@ func TestMetricsOfThreeMembers(t *testing.T) {
 	t.Parallel()
 	configs := threeConfigs(t)
 	for i := range configs {
-		configs[i].SnapshotCount, configs[i].SnapshotCatchUp = 10, 5
+		// The first writes need no snapshot. For a member that has just got one, the log would be kept.
+		configs[i].SnapshotCount, configs[i].SnapshotCatchUp = 10, 250
 	}
 	nodes := startReady(t, configs...)
 	c := clientOf(t, configs[0].ListenClientURLs[0].Host)
@@ -240,19 +241,19 @@ func TestMetricsOfThreeMembers(t *testing.T) {
 	wantMoved(t, r, write, "etcd_network_peer_sent_bytes_total{"+away+"}", "etcd_network_peer_received_bytes_total{"+away+"}",
 		"etcd_network_peer_round_trip_time_seconds{"+away+"}")
 	waitMetric(t, r, "etcd_network_active_peers", func(n float64) bool { return n == 2 })
-	var stoppedAt uint64
 	wantMoved(t, r, func() {
 		if err := nodes[2].Stop(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		stoppedAt = nodes[2].host.Status().Committed
-		for range 3 { // a flush comes at the latest when the log has doubled
-			write()
-		}
 	}, "etcd_network_disconnected_peers_total{"+away+"}")
 	waitMetric(t, r, "etcd_network_active_peers", func(n float64) bool { return n == 1 })
-	for _, n := range nodes[:2] {
-		until(t, "the log is shortened", func() bool { return n.storage.Log.Group(1).FirstIndex() > stoppedAt+1 })
+	ours, theirs := nodes[0].storage.Log.Group(1), nodes[1].storage.Log.Group(1)
+	missed := max(ours.LastIndex(), theirs.LastIndex()) + 1
+	for writes := 0; min(ours.FirstIndex(), theirs.FirstIndex()) <= missed; writes++ {
+		if writes == 100 {
+			t.Fatal("the logs are not shortened")
+		}
+		write()
 	}
 	other := nodes[1].metrics.Registry
 	sent := func(name string) float64 { // the leader may change
