@@ -265,7 +265,7 @@ func Judge(p Pair, hosts []string, usages []x509.ExtKeyUsage, now time.Time) err
 	for _, usage := range usages {
 		o := x509.VerifyOptions{Roots: roots, Intermediates: between, CurrentTime: later(now, leaf.NotBefore), KeyUsages: []x509.ExtKeyUsage{usage}}
 		_, err := leaf.Verify(o)
-		if e := (x509.CertificateInvalidError{}); errors.As(err, &e) && e.Reason == x509.Expired { // its own text changes each second
+		if e := (x509.CertificateInvalidError{}); errors.As(err, &e) && e.Reason == x509.Expired { // x509's text has the present time in it
 			return fmt.Errorf("has an authority %q that is valid only from %s to %s; renew it, or check the clocks", e.Cert.Subject.CommonName,
 				e.Cert.NotBefore.UTC().Format(time.RFC3339), e.Cert.NotAfter.UTC().Format(time.RFC3339))
 		}

@@ -47,7 +47,7 @@ func TestQuotaIsOfAllGroups(t *testing.T) {
 		var refusal error
 		for puts := 0; refusal == nil; puts++ { // each group alone stays far below the quota
 			if nodes[0].host.Machine().Size().CountedBytes() >= configs[0].QuotaBackendBytes {
-				time.Sleep(5 * fullnessInterval) // these puts pass until the alarm has reached their groups
+				time.Sleep(5 * fullnessInterval) // put slowly until the alarm has reached the groups
 			}
 			refusal = errors.Join(tryPutIn(t, nodes[0], "g2", rand.Text(), string(value)), tryPutIn(t, nodes[0], "g3", rand.Text(), string(value)))
 			if refusal != nil && !errors.Is(refusal, state.ErrNoSpace) || puts > 200 {

@@ -63,6 +63,7 @@ func (s *keepers) dropAnswers(now time.Time) {
 }
 
 // awaitsAnswer tells whether a compaction to a revision waits for the reading of an answer to begin.
+// It leaves each such answer at most answerTime.
 func (s *keepers) awaitsAnswer(to int64, now time.Time) (waits bool) {
 	s.dropAnswers(now)
 	limit := now.Add(answerTime)
@@ -70,7 +71,8 @@ func (s *keepers) awaitsAnswer(to int64, now time.Time) (waits bool) {
 		if a.from >= to {
 			break
 		}
-		if waits = true; a.until.After(limit) {
+		waits = true
+		if a.until.After(limit) {
 			a.until = limit
 		}
 	}

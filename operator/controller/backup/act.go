@@ -26,7 +26,7 @@ func (r *Reconciler) act(ctx context.Context, o *observation, d backup.Decision)
 		return nil
 	}
 	if d.Action == backup.DropTake && o.backup.Status.StartedAt == nil {
-		return nil // the report comes first: afterwards, only the status tells that a Job has run
+		return nil // write StartedAt first: once the Job is gone, nothing else shows that it has run
 	}
 	err := r.take(ctx, o, d.Action)
 	if d.Action == backup.CreateDelete && apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {

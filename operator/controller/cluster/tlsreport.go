@@ -140,7 +140,7 @@ func (o *observation) because() string {
 	return ": " + o.tls.trouble
 }
 
-// withoutCause cuts off what because has added to a message. That may change in each pass.
+// withoutCause cuts off the cause at the end of a message. The cause may change in each pass.
 func withoutCause(message string) string {
 	message, _, _ = strings.Cut(message, ": ")
 	return message

@@ -133,8 +133,8 @@ var _ = Describe("A cluster that is backed up before it is deleted", func() {
 		f.awaitReady()
 		claim, pod := f.claims()["data-x-1"], f.pods()["x-1"]
 		Expect(kube.Delete(ctx, &claim)).To(Succeed())
-		wasFirst := Or(Satisfy(apierrors.IsNotFound), Satisfy(apierrors.IsConflict)) // the operator deletes the pod, too
-		Expect(kube.Delete(ctx, &pod, client.Preconditions{UID: &pod.UID})).To(Or(Succeed(), wasFirst))
+		alreadyGone := Or(Satisfy(apierrors.IsNotFound), Satisfy(apierrors.IsConflict)) // the operator deletes the pod, too
+		Expect(kube.Delete(ctx, &pod, client.Preconditions{UID: &pod.UID})).To(Or(Succeed(), alreadyGone))
 		Eventually(func() types.UID { return f.claims()["data-x-1"].UID }).WithTimeout(patience).ShouldNot(BeElementOf(claim.UID, types.UID("")))
 		f.awaitReady()
 	})

@@ -71,7 +71,8 @@ func (f *fixture) expectNothingWritten() {
 	Expect(counted.calls()).To(BeEmpty())
 }
 
-// expectOnlyStatusWritten is expectNothingWritten for an operator that was stopped before its last report.
+// expectOnlyStatusWritten allows one write of the status, and then none. A stopped operator may not have
+// made its last report.
 func (f *fixture) expectOnlyStatusWritten() {
 	GinkgoHelper()
 	counted := counting(kube, f.fake)
