@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -41,13 +42,14 @@ func newTwin(t *testing.T, s *Store) *twin {
 
 // play does the same random things for the same seed, and returns all answers. It returns the number of
 // deletes that were left to steps, too.
-func (s *twin) play(t *testing.T, seed uint64, keys, maxDeleted int) (answers string, deletions int) {
+func (s *twin) play(t *testing.T, seed uint64, keys, maxDeleted int) (_ string, deletions int) {
+	var answers strings.Builder
 	r := rand.New(rand.NewPCG(seed, 1))
 	key := func() []byte { return fmt.Appendf(nil, "key/%04d", r.IntN(keys)) }
 	end := func() []byte { return [][]byte{nil, {0}, key(), key(), key()}[r.IntN(5)] }
 	read := func(from func(key, end []byte, o RangeOptions) (RangeResult, error)) {
 		o := RangeOptions{Rev: max(s.Rev()-r.Int64N(12), 0) * r.Int64N(2), Limit: 1 + r.Int64N(9), CountOnly: r.IntN(4) == 0, KeysOnly: r.IntN(4) == 0}
-		answers += showRange(from(key(), end(), o))
+		answers.WriteString(showRange(from(key(), end(), o)))
 	}
 	var later []func()
 	// readStaged reads now, and expects the same pairs from the moment after the batch.
@@ -71,37 +73,38 @@ func (s *twin) play(t *testing.T, seed uint64, keys, maxDeleted int) (answers st
 			w.Begin()
 			changes := 1 + r.IntN(3)
 			if readStaged(w); r.IntN(5) == 0 {
-				changes, answers = 0, answers+fmt.Sprintln("revoked", s.revoke(w, 1+r.Int64N(3)))
+				changes = 0
+				fmt.Fprintln(&answers, "revoked", s.revoke(w, 1+r.Int64N(3)))
 			}
 			for range changes {
 				if r.IntN(4) == 0 {
-					answers += fmt.Sprintln("deleted", w.DeleteRange(key(), end()))
+					fmt.Fprintln(&answers, "deleted", w.DeleteRange(key(), end()))
 				} else {
 					for range 1 + r.IntN(keys/4) {
 						lease := r.Int64N(3)
 						if r.IntN(4*keyindex.VisitsPerLookup) == 0 {
 							lease = 3 // it has so few keys that they are looked up
 						}
-						answers += s.put(w, key(), lease)
+						answers.WriteString(s.put(w, key(), lease))
 					}
 				}
 				left := 5
 				w.EachKey(key(), end(), func(kv *mvccpb.KeyValue) bool {
-					answers += fmt.Sprintln(showKV(kv), kv.Lease)
+					fmt.Fprintln(&answers, showKV(kv), kv.Lease)
 					left--
 					return left > 0
 				})
 				leased, _ := w.FindLeased(func(yield func(from, to []byte) bool) { yield(key(), nil) }, 1)
-				answers += fmt.Sprintln(string(leased), s.LeaseOf(key()))
+				fmt.Fprintln(&answers, string(leased), s.LeaseOf(key()))
 				readStaged(w)
 				read(s.Range)
 			}
 			rev, _, _ := w.End()
-			answers += fmt.Sprintln("revision", rev)
+			fmt.Fprintln(&answers, "revision", rev)
 			deletions += len(w.Deletions())
 		}
 		if r.IntN(10) == 0 {
-			answers += fmt.Sprintln(w.Compact(w.Rev() - r.Int64N(10)))
+			fmt.Fprintln(&answers, w.Compact(w.Rev()-r.Int64N(10)))
 		}
 	})
 	for range 3 {
@@ -110,7 +113,7 @@ func (s *twin) play(t *testing.T, seed uint64, keys, maxDeleted int) (answers st
 	for _, check := range later {
 		check()
 	}
-	return answers, deletions
+	return answers.String(), deletions
 }
 
 func (s *twin) put(w *Writer, key []byte, lease int64) string {

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"testing"
+	"testing/synctest"
 
 	"metastore.io/metastore/server/engine"
 )
@@ -33,7 +34,10 @@ func busyStore(t testing.TB, seed uint64, commands int) *Store {
 	r := rand.New(rand.NewPCG(seed, 1))
 	s := openStore(t, openEngine(t, t.TempDir()))
 	key := func() []byte { return fmt.Appendf(nil, "%.*s/%d", r.IntN(9), "/registry", r.IntN(1+commands/3)) }
-	compactEvery := max(50, commands/60) // a compaction reads all rows
+	compactEvery := 50
+	if commands > 10_000 { // Each compaction reads all rows.
+		compactEvery = commands / 5
+	}
 	for range commands {
 		command(t, s, func(w *Writer) {
 			for range 1 + r.IntN(3) {
@@ -68,8 +72,12 @@ func imageOf(t testing.TB, s *Store) []byte {
 
 // A store that is opened with its image equals one that is opened from its rows, and
 // stays equal to it through further changes.
-func TestImage(t *testing.T) {
-	for seed := range uint64(40) {
+func TestImage(t *testing.T) { testImage(t, 0, 5) }
+
+func TestSoakImage(t *testing.T) { testImage(t, 5, 40) }
+
+func testImage(t *testing.T, firstSeed, endSeed uint64) {
+	for seed := firstSeed; seed < endSeed; seed++ {
 		s := busyStore(t, seed, []int{0, 1, 30, 300, 3000}[seed%5])
 		image := imageOf(t, s)
 		read, _, err := OpenImage(s.engine, 1, bytes.NewReader(image), imageAt)
@@ -162,8 +170,12 @@ func (f *changingFile) WriteAt(b []byte, at int64) (int, error) {
 
 // An image that was written while the store changed gives the same index as all rows, also when
 // the store has changed further since.
-func TestImageOfAChangingStore(t *testing.T) {
-	for seed := range uint64(20) {
+func TestImageOfAChangingStore(t *testing.T) { testImageOfAChangingStore(t, 0, 2) }
+
+func TestSoakImageOfAChangingStore(t *testing.T) { testImageOfAChangingStore(t, 2, 20) }
+
+func testImageOfAChangingStore(t *testing.T, firstSeed, endSeed uint64) {
+	for seed := firstSeed; seed < endSeed; seed++ {
 		s := busyStore(t, seed, 3000)
 		r := rand.New(rand.NewPCG(seed, 3))
 		const long = "/reg/long" // it has more revisions than are read at once
@@ -213,7 +225,9 @@ func TestCompactionDuringAnImage(t *testing.T) {
 
 // A batch changes the index before it changes the engine. An image with such changes would be
 // wrong after a crash.
-func TestImageAmidABatch(t *testing.T) {
+func TestImageAmidABatch(t *testing.T) { synctest.Test(t, testImageAmidABatch) }
+
+func testImageAmidABatch(t *testing.T) {
 	s := openStore(t, openEngine(t, t.TempDir()))
 	for range 3 {
 		put(t, s, "a", "")

@@ -12,8 +12,14 @@ import (
 
 // A Loader makes the same image of a store's rows as the store itself, whatever the
 // order of their keys and wherever its parts end.
-func TestLoaderWritesTheImageOfTheStore(t *testing.T) {
-	for seed := range uint64(40) {
+func TestLoaderWritesTheImageOfTheStore(t *testing.T) { testLoaderWritesTheImageOfTheStore(t, 0, 5) }
+
+func TestSoakLoaderWritesTheImageOfTheStore(t *testing.T) {
+	testLoaderWritesTheImageOfTheStore(t, 5, 40)
+}
+
+func testLoaderWritesTheImageOfTheStore(t *testing.T, firstSeed, endSeed uint64) {
+	for seed := firstSeed; seed < endSeed; seed++ {
 		s := busyStore(t, seed, []int{0, 1, 30, 300, 3000}[seed%5])
 		for _, every := range []int{100, 1000, 1 << 30} {
 			if got, want := loadedImage(t, s, every), imageOf(t, s); !bytes.Equal(got, want) {

@@ -52,22 +52,20 @@ func TestRowTablesGrowOneAfterTheOther(t *testing.T) {
 	var all rowTables
 	const rows = 300_000
 	most := 0
+	var before [manyTables]int // slots of each table after the previous put
 	for i := range rows {
-		before := make([]int, len(all.tables))
-		for n := range all.tables {
-			before[n] = len(all.tables[n].slots)
-		}
 		all.put(rowID{main: int64(i)}, rowPlace{0, uint32(i), uint32(i) + 1})
-		if i < 2*oneTable {
-			continue
-		}
 		grown := 0
-		for n := range before {
-			if len(all.tables[n].slots) > before[n] {
+		for n := range all.tables {
+			slots := len(all.tables[n].slots)
+			if slots > before[n] {
 				grown += before[n]
 			}
+			before[n] = slots
 		}
-		most = max(most, grown)
+		if i >= 2*oneTable {
+			most = max(most, grown)
+		}
 	}
 	if most > rows/manyTables*2 {
 		t.Errorf("a single put moved up to %d slots", most)

@@ -158,8 +158,12 @@ func sortedIndex(t testing.TB, rows []row, runLen int) *Index {
 
 // An index is the same whether it comes from changes, from the rows that these left, or
 // from an image, and a Sorter makes the same image of the rows.
-func TestImage(t *testing.T) {
-	for seed := range uint64(40) {
+func TestImage(t *testing.T) { testImage(t, 0, 5) }
+
+func TestSoakImage(t *testing.T) { testImage(t, 5, 40) }
+
+func testImage(t *testing.T, firstSeed, endSeed uint64) {
+	for seed := firstSeed; seed < endSeed; seed++ {
 		x, rows, rev := changedIndex(seed, []int{0, 1, 30, 300, 3000}[seed%5])
 		if err := x.Compare(restored(rows)); err != nil {
 			t.Fatalf("seed %d: the index of the rows differs: %v", seed, err)
