@@ -23,14 +23,12 @@ func TestWriteHoldsOneBatch(t *testing.T) {
 		t.Fatal(err)
 	}
 	value := make([]byte, valueBytes)
-	rnd := rand.New(rand.NewPCG(1, 1))
+	rnd := rand.NewChaCha8([32]byte{})
 	for range rounds {
 		for k := 0; k < keys; k += 500 {
 			var cmds []state.Command
 			for i := range 500 {
-				for j := range value {
-					value[j] = byte(rnd.Uint32())
-				}
+				_, _ = rnd.Read(value) // never fails
 				body, err := proto.Marshal(&pb.PutRequest{Key: fmt.Appendf(nil, "key/%06d", k+i), Value: value})
 				if err != nil {
 					t.Fatal(err)

@@ -162,7 +162,7 @@ func TestBadFiles(t *testing.T) {
 
 // A key of more than 64 MiB, or with millions of revisions, does not fit into an image of the index. A
 // snapshot with one can be restored nevertheless, and the keys after it do not keep a lost lease.
-func TestKeyTooLongForAnImage(t *testing.T) {
+func TestSoakKeyTooLongForAnImage(t *testing.T) {
 	f := open(t, bolt(t, func(tx *bbolt.Tx) error {
 		for i, key := range [][]byte{make([]byte, 65<<20), []byte("leased")} {
 			row, err := proto.Marshal(&mvccpb.KeyValue{Key: key, CreateRevision: int64(i + 2), ModRevision: int64(i + 2), Version: 1, Lease: 7})

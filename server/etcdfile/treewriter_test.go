@@ -66,8 +66,9 @@ func TestTreeWriter(t *testing.T) {
 
 // bbolt panics later if a branch has fewer than two children.
 func TestTreeWriterBranches(t *testing.T) {
-	const pageSize = 1024
-	for rows := range 4000 {
+	// A page holds 9 rows or 10 children, so the largest trees have three levels of branches.
+	const pageSize = 256
+	for rows := range 1000 {
 		w := newTreeWriter(pageSize, 0)
 		for i := range rows {
 			w.row(testKey(i), []byte{1})
