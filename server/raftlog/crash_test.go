@@ -63,14 +63,15 @@ type crashRun struct {
 	recoveries, kept, dropped int
 }
 
-func TestCrashes(t *testing.T) {
-	seeds, steps := uint64(30), 300
-	if testing.Short() {
-		seeds = 10
-	}
+func TestCrashes(t *testing.T) { testCrashes(t, 0, 10) }
+
+func TestSoakCrashes(t *testing.T) { testCrashes(t, 10, 40) }
+
+func testCrashes(t *testing.T, firstSeed, endSeed uint64) {
+	const steps = 300
 	var kept, dropped int
-	ran := uint64(0) // fewer than seeds when one is run alone
-	for seed := range seeds {
+	ran := uint64(0) // -run may select only some of the seeds.
+	for seed := firstSeed; seed < endSeed; seed++ {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			r := &crashRun{t: t, rng: rand.New(rand.NewPCG(seed, 1)), d: newDisk(t, seed)}
 			r.l = mustOpen(t, testOptions(r.d))
@@ -81,7 +82,7 @@ func TestCrashes(t *testing.T) {
 			kept, dropped, ran = kept+r.kept, dropped+r.dropped, ran+1
 		})
 	}
-	if ran == seeds && (kept < 10 || dropped < 10) {
+	if ran == endSeed-firstSeed && (kept < 10 || dropped < 10) {
 		t.Errorf("of the appends under way in a crash %d were kept and %d dropped: the test wants both", kept, dropped)
 	}
 }
