@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"log/slog"
@@ -27,7 +28,10 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	_ = flag.Set("test.parallel", "8") // several tests wait for leases to expire; the command line overrides this
+	goleak.VerifyTestMain(m)
+}
 
 // startMember returns the address of a member with the memory engine.
 func startMember(t *testing.T) string {
@@ -39,7 +43,6 @@ func startMember(t *testing.T) string {
 	client, peer := []url.URL{{Scheme: "http", Host: addr}}, []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
 	c.ListenClientURLs, c.AdvertiseClientURLs, c.ListenPeerURLs, c.AdvertisePeerURLs = client, client, peer, peer
 	c.InitialCluster = "default=http://127.0.0.1:0"
-	c.HeartbeatMillis, c.ElectionMillis = 10, 100
 	c.KeyspaceDomain = "stores.test"
 	n, err := node.Start(t.Context(), c)
 	if err != nil {
@@ -104,29 +107,37 @@ var small = []struct {
 }
 
 func TestScenarios(t *testing.T) {
-	for _, client := range []string{ClientLean, ClientGRPC} {
-		for _, c := range small {
-			t.Run(client+"/"+c.scenario+c.flags, func(t *testing.T) {
-				t.Parallel()
-				addr := startMember(t)
-				flags := append([]string{"--endpoints=" + addr, "--client=" + client, "--key-space=1000", fmt.Sprint("--server-pid=", os.Getpid()), "--duration=1m"}, strings.Fields(c.flags)...)
-				p, err := runScenario(t, c.scenario, flags...)
-				if err != nil {
-					t.Fatal(err)
-				}
-				if p.Total.Operations != c.operations || p.Total.P50 <= 0 || p.Total.Max < p.Total.P99 {
-					t.Errorf("%d operations expected, got %+v", c.operations, p.Total)
-				}
-				if p.ClientCPU <= 0 || p.Server.RSSBytes <= 0 {
-					t.Errorf("client CPU %v, server %+v", p.ClientCPU, p.Server)
-				}
-				var table, svg bytes.Buffer
-				if err := errors.Join(p.Print(&table), p.Plot(&svg)); err != nil {
-					t.Error(err)
-				}
-				checkXML(t, svg.Bytes())
-			})
-		}
+	t.Parallel()
+	testScenarios(t, ClientLean)
+}
+
+func TestSoakScenariosWithGRPCClient(t *testing.T) {
+	t.Parallel()
+	testScenarios(t, ClientGRPC)
+}
+
+func testScenarios(t *testing.T, client string) {
+	for _, c := range small {
+		t.Run(c.scenario+c.flags, func(t *testing.T) {
+			t.Parallel()
+			addr := startMember(t)
+			flags := append([]string{"--endpoints=" + addr, "--client=" + client, "--key-space=1000", fmt.Sprint("--server-pid=", os.Getpid()), "--duration=1m"}, strings.Fields(c.flags)...)
+			p, err := runScenario(t, c.scenario, flags...)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if p.Total.Operations != c.operations || p.Total.P50 <= 0 || p.Total.Max < p.Total.P99 {
+				t.Errorf("%d operations expected, got %+v", c.operations, p.Total)
+			}
+			if p.ClientCPU <= 0 || p.Server.RSSBytes <= 0 {
+				t.Errorf("client CPU %v, server %+v", p.ClientCPU, p.Server)
+			}
+			var table, svg bytes.Buffer
+			if err := errors.Join(p.Print(&table), p.Plot(&svg)); err != nil {
+				t.Error(err)
+			}
+			checkXML(t, svg.Bytes())
+		})
 	}
 }
 

@@ -273,7 +273,21 @@ func dropEvent(m proto.Message) bool {
 const skipReplies = 100
 
 func TestWrongRepliesAreNoticed(t *testing.T) {
+	t.Parallel()
+	testWrongReplies(t, func(scenario string) bool { return scenario != "lease-expiry" })
+}
+
+// These cases wait for leases to expire, and then for a timeout.
+func TestSoakWrongLeaseExpiryIsNoticed(t *testing.T) {
+	t.Parallel()
+	testWrongReplies(t, func(scenario string) bool { return scenario == "lease-expiry" })
+}
+
+func testWrongReplies(t *testing.T, selected func(scenario string) bool) {
 	for _, c := range spoiled {
+		if !selected(c.scenario) {
+			continue
+		}
 		t.Run(fmt.Sprint(c.scenario, c.flags, " ", c.want), func(t *testing.T) {
 			t.Parallel()
 			var seen atomic.Int64
