@@ -7,6 +7,7 @@ import (
 
 // A snapshot file without a manifest is verified in the same way as for a restore.
 func TestBareFileIsVerified(t *testing.T) {
+	t.Parallel()
 	endpoint, _ := serve(t, 5)
 	dest := t.TempDir()
 	m := take(t, endpoint, "b", dest, func(o *TakeOptions) { o.Codec.Compression = CompressionNone })

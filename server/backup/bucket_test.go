@@ -48,6 +48,7 @@ func bucketAt(t *testing.T, answer http.HandlerFunc) *bucket {
 // A manifest that comes late does not replace another one. If none is there, it is stored, even by
 // storage that refuses the condition.
 func TestManifestIsNotReplaced(t *testing.T) {
+	t.Parallel()
 	for _, status := range []int{400, 403, 404, 405, 412, 422, 501} {
 		for _, there := range []bool{false, true} {
 			var stored atomic.Bool
@@ -80,6 +81,7 @@ func TestManifestIsNotReplaced(t *testing.T) {
 
 // Storage that is busy, or has another request for the same object, has not refused the condition.
 func TestManifestKeepsItsCondition(t *testing.T) {
+	t.Parallel()
 	for _, tc := range []struct{ status, failures int }{{409, 1}, {409, firstRetries}, {429, firstRetries}, {500, firstRetries}, {503, firstRetries}} {
 		status, failures := tc.status, tc.failures
 		requests := 0
@@ -109,6 +111,7 @@ func TestManifestKeepsItsCondition(t *testing.T) {
 
 // If a policy allows lists only below a prefix, Amazon denies access to a missing object.
 func TestMissingObjectIsForbidden(t *testing.T) {
+	t.Parallel()
 	list := ""
 	b := bucketAt(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Get("prefix") != "b/" {
@@ -126,6 +129,7 @@ func TestMissingObjectIsForbidden(t *testing.T) {
 
 // Some tools store an empty object for each folder. That is no file of a backup.
 func TestFolderObject(t *testing.T) {
+	t.Parallel()
 	b := bucketAt(t, func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, "<ListBucketResult><Contents><Key>b/</Key></Contents><Contents><Key>b/taking-1</Key></Contents></ListBucketResult>")
 	})
@@ -136,6 +140,7 @@ func TestFolderObject(t *testing.T) {
 
 // Some storages answer 404 if the object to delete is not there. A missing bucket stays an error.
 func TestDropOfAMissingObject(t *testing.T) {
+	t.Parallel()
 	answer := ""
 	b := bucketAt(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusNotFound)

@@ -13,6 +13,7 @@ import (
 // Two clusters take a backup with the same name at the same time. One of them succeeds, and its
 // backup is there. The other one fails and leaves nothing.
 func TestTwoClustersWithOneName(t *testing.T) {
+	t.Parallel()
 	first, _ := serve(t, 10)
 	second, _ := serve(t, 20)
 	for range 20 {
@@ -88,6 +89,7 @@ func kill(t *testing.T, endpoint, dest, at string) *taker {
 // A backup that was killed is taken again by its own cluster. Another cluster does not touch what
 // is there, until somebody deletes it.
 func TestClaimOfAKilledBackup(t *testing.T) {
+	t.Parallel()
 	first, _ := serve(t, 10)
 	second, _ := serve(t, 20)
 	dest := t.TempDir()
@@ -107,6 +109,7 @@ func TestClaimOfAKilledBackup(t *testing.T) {
 
 // The operator does not know whether a failed backup is complete all the same.
 func TestDeletionOfAnIncompleteBackup(t *testing.T) {
+	t.Parallel()
 	endpoint, _ := serve(t, 10)
 	dest := t.TempDir()
 	kill(t, endpoint, dest, lastStepFile)
@@ -138,6 +141,7 @@ func (m meanwhile) put(ctx context.Context, name string, r io.Reader, most int64
 // Two processes of the same cluster take the same backup, because the first was thought to be
 // dead. The second finishes first.
 func TestSecondProcessIsFaster(t *testing.T) {
+	t.Parallel()
 	endpoint, _ := serve(t, 10)
 	dest := t.TempDir()
 	k, err := newTaker(takeOptions(t, endpoint, "b", dest))
@@ -163,6 +167,7 @@ func TestSecondProcessIsFaster(t *testing.T) {
 // The same, but the later process has only replaced the snapshot when the first one goes on. The
 // first one must not describe what it has not stored, nor remove it.
 func TestSecondProcessIsInTheMidst(t *testing.T) {
+	t.Parallel()
 	endpoint, _ := serve(t, 10)
 	dest := t.TempDir()
 	k, err := newTaker(takeOptions(t, endpoint, "b", dest))
@@ -196,6 +201,7 @@ func TestSecondProcessIsInTheMidst(t *testing.T) {
 
 // Two clusters share a place. Older operators did not give each backup a place of its own.
 func TestDeletionOfAnotherClustersBackup(t *testing.T) {
+	t.Parallel()
 	endpoint, _ := serve(t, 10)
 	dest := t.TempDir()
 	from, own := Location{URL: dest}, take(t, endpoint, "b", dest, nil).ClusterID
@@ -238,6 +244,7 @@ func (f *failing) drop(ctx context.Context, name string) error {
 
 // An interrupted deletion can be repeated, but only by the cluster that made the backup.
 func TestInterruptedDeletion(t *testing.T) {
+	t.Parallel()
 	endpoint, _ := serve(t, 10)
 	for drops := range 3 {
 		dest := t.TempDir()
@@ -269,6 +276,7 @@ func (d deaf) put(ctx context.Context, name string, r io.Reader, most int64) err
 // A complete backup is kept even if the process that made it does not know that it is
 // complete.
 func TestCompleteBackupStays(t *testing.T) {
+	t.Parallel()
 	endpoint, _ := serve(t, 10)
 	dest := t.TempDir()
 	k, err := newTaker(takeOptions(t, endpoint, "b", dest))

@@ -37,6 +37,7 @@ func (r recorded) put(ctx context.Context, name string, from io.Reader, most int
 // A process is killed, or fails by itself, and the next one completes the backup. Then the last
 // requests of the first process arrive at the storage, to store or to remove an object.
 func TestLateRequestsOfAReplacedProcess(t *testing.T) {
+	t.Parallel()
 	endpoint, _ := serve(t, 10)
 	for _, killed := range []bool{true, false} {
 		dest := t.TempDir()
@@ -101,6 +102,7 @@ func (r refusing) put(ctx context.Context, name string, from io.Reader, most int
 
 // Each process removes what killed ones before it have left.
 func TestLeftoversOfKilledProcesses(t *testing.T) {
+	t.Parallel()
 	endpoint, _ := serve(t, 10)
 	dest := t.TempDir()
 	for range 3 {
@@ -119,6 +121,7 @@ func TestLeftoversOfKilledProcesses(t *testing.T) {
 // A process has looked at its claim for the last time, and stores its manifest while another one
 // begins. The other one must not remove the objects of this complete backup.
 func TestNextProcessBeginsInTheLastStep(t *testing.T) {
+	t.Parallel()
 	endpoint, _ := serve(t, 10)
 	dest := t.TempDir()
 	k, err := newTaker(takeOptions(t, endpoint, "b", dest))
@@ -138,6 +141,7 @@ func TestNextProcessBeginsInTheLastStep(t *testing.T) {
 
 // A backup is deleted while it is taken. Afterwards it is there as a whole, or not at all.
 func TestDeletionOfARunningBackup(t *testing.T) {
+	t.Parallel()
 	endpoint, _ := serve(t, 10)
 	for _, step := range []string{snapshotFile, lastStepFile, manifestFile} {
 		for _, after := range []bool{false, true} {
@@ -184,6 +188,7 @@ func (c completing) drop(ctx context.Context, name string) error {
 
 // A backup becomes complete while it is deleted.
 func TestDeletionOfABackupThatBecomesComplete(t *testing.T) {
+	t.Parallel()
 	endpoint, _ := serve(t, 10)
 	dest := t.TempDir()
 	take(t, endpoint, "b", dest, nil)
@@ -205,6 +210,7 @@ func (s silent) open(ctx context.Context, name string) (io.ReadCloser, int64, er
 
 // A backup whose snapshot is gone does not become complete, and does not count as complete.
 func TestLostObject(t *testing.T) {
+	t.Parallel()
 	endpoint, _ := serve(t, 10)
 	dest := t.TempDir()
 	k, err := newTaker(takeOptions(t, endpoint, "b", dest))
@@ -257,6 +263,7 @@ func (s slow) put(ctx context.Context, name string, r io.Reader, most int64) err
 
 // If nobody knows whether the manifest is stored, what it describes stays.
 func TestLateManifest(t *testing.T) {
+	t.Parallel()
 	endpoint, _ := serve(t, 10)
 	dest := t.TempDir()
 	k, err := newTaker(takeOptions(t, endpoint, "b", dest))
@@ -277,6 +284,7 @@ func TestLateManifest(t *testing.T) {
 // Another process completes the backup, and the storage does not answer when this one looks at it.
 // The next try reports the complete backup.
 func TestOwnBackupBehindAnError(t *testing.T) {
+	t.Parallel()
 	endpoint, _ := serve(t, 10)
 	dest := t.TempDir()
 	k, err := newTaker(takeOptions(t, endpoint, "b", dest))

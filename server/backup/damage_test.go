@@ -54,13 +54,24 @@ func (d damaged) wantNotRestored(t *testing.T, what string) {
 
 // A flipped bit is found in every file of a backup, with every compression and encryption.
 func TestEveryFlippedBitIsFound(t *testing.T) {
+	t.Parallel()
+	testFlippedBits(t, 15)
+}
+
+func TestSoakEveryFlippedBitIsFound(t *testing.T) {
+	t.Parallel()
+	testFlippedBits(t, 650)
+}
+
+// testFlippedBits flips about the given number of bits in each file, one at a time.
+func testFlippedBits(t *testing.T, flips int) {
 	for _, d := range kinds(t) {
 		t.Run(d.name, func(t *testing.T) {
 			if err := d.verify(t); err != nil {
 				t.Fatal(err)
 			}
 			for _, file := range []string{d.artifact, d.archive, d.manifest} {
-				d.flipAll(t, file)
+				d.flipBits(t, file, flips)
 			}
 			if err := d.verify(t); err != nil {
 				t.Errorf("the backup as it was: %v", err)
@@ -69,13 +80,10 @@ func TestEveryFlippedBitIsFound(t *testing.T) {
 	}
 }
 
-// maxFlips is roughly how many bits of a file are flipped.
-const maxFlips = 650
-
-func (d damaged) flipAll(t *testing.T, file string) {
+func (d damaged) flipBits(t *testing.T, file string, flips int) {
 	t.Helper()
 	good := read(t, file)
-	step := max(len(good)*8/maxFlips, 1) | 1 // odd, so that it is another bit of each byte
+	step := max(len(good)*8/flips, 1) | 1 // odd, so that it is another bit of each byte
 	for bit := 0; bit < len(good)*8; bit += step {
 		bad := bytes.Clone(good)
 		bad[bit/8] ^= 1 << (bit % 8)
@@ -97,10 +105,22 @@ func (d damaged) flipAll(t *testing.T, file string) {
 
 // A file that is cut, too long or missing is found.
 func TestTruncatedIsFound(t *testing.T) {
+	t.Parallel()
+	testTruncated(t, 5, 97)
+}
+
+func TestSoakTruncatedIsFound(t *testing.T) {
+	t.Parallel()
+	testTruncated(t, 50, 1)
+}
+
+// testTruncated truncates each object at the given number of lengths, and the manifest at every
+// manifestStepBytes.
+func testTruncated(t *testing.T, lengths, manifestStepBytes int) {
 	for _, d := range kinds(t) {
 		for _, file := range []string{d.artifact, d.archive} {
 			good := read(t, file)
-			for n := 0; n < len(good); n += len(good)/50 + 1 {
+			for n := 0; n < len(good); n += len(good)/lengths + 1 {
 				write(t, file, good[:n])
 				wantReason(t, "truncated", d.verify(t), Corrupt)
 			}
@@ -110,7 +130,7 @@ func TestTruncatedIsFound(t *testing.T) {
 			write(t, file, good)
 		}
 		manifest := read(t, d.manifest)
-		for n := range len(manifest) {
+		for n := len(manifest) - 1; n >= 0; n -= manifestStepBytes {
 			write(t, d.manifest, manifest[:n])
 			wantReason(t, "a truncated manifest", d.verify(t), Corrupt)
 		}

@@ -9,6 +9,7 @@ import (
 // The last part of a name, which tells the backups of two clusters apart, is needed only where
 // there are several.
 func TestShortNames(t *testing.T) {
+	t.Parallel()
 	first, _ := serve(t, 1)
 	second, _ := serve(t, 2)
 	dest := t.TempDir()

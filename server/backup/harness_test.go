@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"log/slog"
 	"net"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"filippo.io/age"
+	"github.com/minio/minio-go/v7"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
@@ -27,6 +29,12 @@ import (
 const domain = "stores.test"
 
 var quiet = slog.New(slog.DiscardHandler)
+
+func TestMain(m *testing.M) {
+	_ = flag.Set("test.parallel", "16")       // most tests wait for members; the command line overrides this
+	minio.DefaultRetryUnit = time.Millisecond // tests count the retries of S3 requests, not their backoff
+	os.Exit(m.Run())
+}
 
 // serve runs a member in this process that holds some keys.
 func serve(t *testing.T, keys int) (endpoint string, client *clientv3.Client) {

@@ -132,6 +132,7 @@ func (r *relay) serve(t *testing.T) (endpoint string) {
 // A backup is stored while a member sends it, without a copy in the scratch folder. Only a member
 // that does not say what its snapshot holds needs room there.
 func TestBackupStreams(t *testing.T) {
+	t.Parallel()
 	endpoint, client := serve(t, 50)
 	addKeyspace(t, endpoint, client, "a", 5)
 	addKeyspace(t, endpoint, client, "b", 5)
@@ -175,6 +176,7 @@ func TestBackupStreams(t *testing.T) {
 // A snapshot that was cut off or damaged on its way never looks complete: another member sends it
 // again, or there is no backup.
 func TestInterruptedSnapshotIsNoBackup(t *testing.T) {
+	t.Parallel()
 	endpoint, client := serve(t, 50)
 	addKeyspace(t, endpoint, client, "a", 50)
 	faults := map[string]func([]byte, uint64) error{
@@ -218,6 +220,7 @@ func errAt(now bool, err error) error {
 
 // A member that sends another number of bytes than it has said is not believed.
 func TestSnapshotOfAnotherLength(t *testing.T) {
+	t.Parallel()
 	sum := sha256.Sum256([]byte("12345678"))
 	header := func() (metadata.MD, error) {
 		return metadata.Pairs(headerSnapshot, "5 -1 7 2 later versions may say more"), nil
@@ -261,6 +264,7 @@ func TestSnapshotOfAnotherLength(t *testing.T) {
 // If a member is compacted before it has told the hash of its snapshot, the backup takes another
 // snapshot, and leaves nothing of the first. After some tries, it is stored without a hash.
 func TestCompactionBeforeTheHash(t *testing.T) {
+	t.Parallel()
 	for compactions, wantTries := range map[int]int{0: 1, 1: 2, 9: maxCompacted + 1} {
 		_, client := serve(t, 50)
 		dest, asked, tries := t.TempDir(), 0, 0
@@ -298,6 +302,7 @@ func TestCompactionBeforeTheHash(t *testing.T) {
 // Keyspaces that are deleted before the member sends them are left out. Without any other, nothing of
 // an archive is stored.
 func TestKeyspaceDeletedMeanwhile(t *testing.T) {
+	t.Parallel()
 	endpoint, client := serve(t, 5)
 	dest := t.TempDir()
 	gone := (&relay{to: client, gone: "gone"}).serve(t)
@@ -314,6 +319,7 @@ func TestKeyspaceDeletedMeanwhile(t *testing.T) {
 // member until it is sent. The member catches up after the claim, so the snapshot also holds the
 // writes that came while the destination was slow.
 func TestClaimComesBeforeTheSnapshot(t *testing.T) {
+	t.Parallel()
 	_, client := serve(t, 5)
 	dest := t.TempDir()
 	r := &relay{to: client, snapshot: func([]byte, uint64) error {
@@ -331,6 +337,7 @@ func TestClaimComesBeforeTheSnapshot(t *testing.T) {
 
 // A full scratch folder or a storage that fails is no member's fault.
 func TestFailingDestinationIsAskedOnce(t *testing.T) {
+	t.Parallel()
 	endpoint, _ := serve(t, 5)
 	k, err := newTaker(takeOptions(t, endpoint, "b", t.TempDir()))
 	if err != nil {

@@ -23,6 +23,7 @@ func checked(t *testing.T, dir string) *check.Report {
 // Only a backup with several keyspaces has the new format. A restore brings all of them back
 // unchanged.
 func TestKeyspacesAreRestored(t *testing.T) {
+	t.Parallel()
 	endpoint, client := serve(t, 3)
 	dest := t.TempDir()
 	if m := take(t, endpoint, "none", dest, nil); m.Format != firstFormat || len(names(t, filepath.Join(dest, "none"))) != 2 {
@@ -73,6 +74,7 @@ func TestKeyspacesAreRestored(t *testing.T) {
 
 // testdata has a backup of each format, by the first version that wrote it.
 func TestEveryFormatIsRestored(t *testing.T) {
+	t.Parallel()
 	for format, keyspaces := range map[int][]string{firstFormat: nil, keyspacesFormat: {"tenant-a 3", "tenant-b 0"}, attemptFormat: nil} {
 		o := restoreOptions(fmt.Sprintf("format%d", format), "testdata", filepath.Join(t.TempDir(), "data"))
 		done, err := Restore(t.Context(), o)

@@ -46,6 +46,7 @@ func (u *crowdedUpload) CloseAndRecv() (*metastorepb.KeyspaceImportResponse, err
 
 // A restore waits while the files of others take its room. It does not repeat a file that is refused otherwise.
 func TestLoadWaitsForRoom(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		refusal error
 		uploads int

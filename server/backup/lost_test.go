@@ -13,6 +13,7 @@ import (
 // After a member was lost while its snapshot was stored, the next snapshot is copied first. So that
 // member has to keep its own copy only for a short time.
 func TestSnapshotIsCopiedAfterLoss(t *testing.T) {
+	t.Parallel()
 	endpoint, client := serve(t, 50)
 	addKeyspace(t, endpoint, client, "a", 5)
 	parts := 0
@@ -41,6 +42,7 @@ func TestSnapshotIsCopiedAfterLoss(t *testing.T) {
 
 // A copied snapshot is uploaded only once its hash is known.
 func TestCopyWaitsForTheHash(t *testing.T) {
+	t.Parallel()
 	_, client := serve(t, 50)
 	asked, uploads := 0, 0
 	r := &relay{to: client, silent: true, beforeHash: func() {
@@ -76,6 +78,7 @@ func (f claimsOnly) put(ctx context.Context, name string, r io.Reader, most int6
 
 // The error of a destination is returned at once, even if the member sends nothing more.
 func TestRefusedWhileMemberIsSilent(t *testing.T) {
+	t.Parallel()
 	_, client := serve(t, 5)
 	done, first := make(chan struct{}), true
 	r := &relay{to: client, snapshot: func([]byte, uint64) error {

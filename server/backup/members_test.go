@@ -105,6 +105,7 @@ func behind(t *testing.T, leader uint64) (ahead string, current *clientv3.Client
 // A backup holds all writes that were acknowledged before it began. So it is not taken from a
 // follower that lags behind, although followers are preferred.
 func TestBackupHasWhatWasAcknowledged(t *testing.T) {
+	t.Parallel()
 	ahead, current, lag := behind(t, 7)
 	now, err := current.Get(t.Context(), "k0")
 	if err != nil {
@@ -119,6 +120,7 @@ func TestBackupHasWhatWasAcknowledged(t *testing.T) {
 // One name may lead to several members. If the connection to the one that has caught up is lost, the
 // next one may lead to a member that lags behind, whose snapshot does not count.
 func TestSnapshotIsFromTheMemberThatCaughtUp(t *testing.T) {
+	t.Parallel()
 	ahead, _, lag := behind(t, 7)
 	behindIt := lag.serve(t)
 	var first net.Conn
@@ -152,6 +154,7 @@ func TestSnapshotIsFromTheMemberThatCaughtUp(t *testing.T) {
 
 // A member without a leader is backed up only if the user names no other.
 func TestBackupWithoutLeader(t *testing.T) {
+	t.Parallel()
 	_, _, lag := behind(t, 0)
 	o := takeOptions(t, lag.serve(t), "b", t.TempDir())
 	o.Members.Endpoints = append(o.Members.Endpoints, lag.serve(t))

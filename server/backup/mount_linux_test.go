@@ -28,6 +28,7 @@ func small(t *testing.T, sizeKB string) string {
 
 // A full destination is reported, and nothing of the backup stays there.
 func TestFullDestination(t *testing.T) {
+	t.Parallel()
 	endpoint, _ := serve(t, 200)
 	dest := small(t, "24")
 	o := takeOptions(t, endpoint, "ns/b", dest)
@@ -41,6 +42,7 @@ func TestFullDestination(t *testing.T) {
 
 // A read-only destination is reported before a snapshot is taken.
 func TestReadOnlyDestination(t *testing.T) {
+	t.Parallel()
 	endpoint, _ := serve(t, 3)
 	dest := small(t, "4096")
 	take(t, endpoint, "b", dest, nil)
@@ -58,6 +60,7 @@ func TestReadOnlyDestination(t *testing.T) {
 
 // A full scratch folder or volume is reported with the reason NoSpace.
 func TestNoSpace(t *testing.T) {
+	t.Parallel()
 	endpoint, client := serve(t, 200)
 	o := takeOptions(t, endpoint, "b", t.TempDir())
 	o.Scratch = small(t, "24")

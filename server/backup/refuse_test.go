@@ -11,6 +11,7 @@ import (
 
 // A backup with the wrong manifest or key is refused, each case with its own reason.
 func TestRefusals(t *testing.T) {
+	t.Parallel()
 	endpoint, _ := serve(t, 3)
 	recipients, identity := newKey(t)
 	_, otherKey := newKey(t)
@@ -72,6 +73,7 @@ func TestRefusals(t *testing.T) {
 
 // Invalid arguments of Take are refused before any member is asked.
 func TestTakeRefusals(t *testing.T) {
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "file")
 	write(t, file, []byte("x"))
 	for _, c := range []struct {
@@ -108,6 +110,7 @@ func TestTakeRefusals(t *testing.T) {
 
 // A backup that is cancelled leaves nothing.
 func TestCancelledLeavesNothing(t *testing.T) {
+	t.Parallel()
 	endpoint, _ := serve(t, 3)
 	dest := t.TempDir()
 	o := takeOptions(t, endpoint, "b", dest)

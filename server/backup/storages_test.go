@@ -50,6 +50,7 @@ func (s stale) open(ctx context.Context, name string) (io.ReadCloser, int64, err
 // A process was killed. The next process cannot replace its claim, or still reads the old claim
 // after replacing it.
 func TestClaimThatCannotBeReplaced(t *testing.T) {
+	t.Parallel()
 	endpoint, _ := serve(t, 10)
 	for what, change := range map[string]func(store) store{
 		"protected": func(s store) store { return protected{s} },
@@ -77,6 +78,7 @@ func TestClaimThatCannotBeReplaced(t *testing.T) {
 
 // A process that has started after a deletion must still notice the next deletion.
 func TestDeletionsDiffer(t *testing.T) {
+	t.Parallel()
 	endpoint, _ := serve(t, 10)
 	dest := t.TempDir()
 	own := take(t, endpoint, "b", dest, nil).ClusterID
@@ -102,6 +104,7 @@ func (u unlisted) files(ctx context.Context, name string) ([]string, error) {
 // A process begins when another one completes the backup, or has just done so, and lists do not show
 // that yet. It must not remove the objects of the backup.
 func TestLaggingLists(t *testing.T) {
+	t.Parallel()
 	endpoint, _ := serve(t, 10)
 	for _, after := range []bool{false, true} {
 		dest := t.TempDir()
@@ -137,6 +140,7 @@ func TestLaggingLists(t *testing.T) {
 // A process is killed during its upload, and lists do not show its claim to the next one. The storage
 // finishes the upload later. That must not replace the snapshot of the complete backup.
 func TestUploadBehindALaggingList(t *testing.T) {
+	t.Parallel()
 	endpoint, _ := serve(t, 10)
 	dest := t.TempDir()
 	killed := kill(t, endpoint, dest, snapshotFile)
@@ -168,6 +172,7 @@ func (f full) put(ctx context.Context, name string, r io.Reader, most int64) err
 
 // A killed process has left so much that the destination has no room for a claim.
 func TestLeftoversFillTheDestination(t *testing.T) {
+	t.Parallel()
 	endpoint, _ := serve(t, 10)
 	dest := t.TempDir()
 	killed := kill(t, endpoint, dest, lastStepFile)

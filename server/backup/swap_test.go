@@ -153,6 +153,7 @@ func (k *kept) wantOnly(what string, suffixes ...string) {
 // A restore that crashes before any of its changes leaves the old data dir whole
 // where it was or beside, and is done by the next one. So are undo and finish.
 func TestRestoreSurvivesEveryCrash(t *testing.T) {
+	t.Parallel()
 	endpoint, _ := serve(t, 5)
 	dest := t.TempDir()
 	m := take(t, endpoint, "b", dest, nil)
@@ -188,7 +189,8 @@ func TestRestoreSurvivesEveryCrash(t *testing.T) {
 	}
 }
 
-func TestUndoSurvivesEveryCrash(t *testing.T) {
+func TestSoakUndoSurvivesEveryCrash(t *testing.T) {
+	t.Parallel()
 	endpoint, _ := serve(t, 5)
 	dest := t.TempDir()
 	take(t, endpoint, "b", dest, nil)
@@ -218,6 +220,7 @@ func TestUndoSurvivesEveryCrash(t *testing.T) {
 }
 
 func TestFinishSurvivesEveryCrash(t *testing.T) {
+	t.Parallel()
 	endpoint, _ := serve(t, 5)
 	dest := t.TempDir()
 	take(t, endpoint, "b", dest, nil)
@@ -249,6 +252,7 @@ func TestFinishSurvivesEveryCrash(t *testing.T) {
 // A data dir that is in use is not replaced. A restore without a word needs a new data
 // dir.
 func TestDataDirIsProtected(t *testing.T) {
+	t.Parallel()
 	endpoint, _ := serve(t, 5)
 	dest := t.TempDir()
 	take(t, endpoint, "b", dest, nil)

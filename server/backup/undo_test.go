@@ -17,6 +17,7 @@ import (
 // An undo puts the old data dir back. It deletes the restored one only if nobody has written to
 // it.
 func TestUndoKeepsWhatWasWritten(t *testing.T) {
+	t.Parallel()
 	endpoint, _ := serve(t, 5)
 	dest := t.TempDir()
 	take(t, endpoint, "b", dest, nil)
@@ -79,6 +80,7 @@ func TestUndoKeepsWhatWasWritten(t *testing.T) {
 // A restore into a new folder was undone, or its undo was interrupted. The same restore is refused:
 // a second undo could not tell the restored data apart.
 func TestUndoneRestoreWithoutDataDir(t *testing.T) {
+	t.Parallel()
 	endpoint, _ := serve(t, 5)
 	dest := t.TempDir()
 	take(t, endpoint, "b", dest, nil)
