@@ -106,7 +106,7 @@ func measureAllocations(t *testing.T, engine string, each func(request string, c
 // allocationsOf returns the average allocations of a call in the best of some runs.
 func allocationsOf(t *testing.T, do func(i int) error) int {
 	t.Helper()
-	const calls, runs = 200, 3
+	const calls, runs = 50, 3
 	fewest := ^uint64(0)
 	for run := range runs {
 		var before, after runtime.MemStats

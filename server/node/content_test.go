@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"log/slog"
 	"math/rand/v2"
 	"net/url"
 	"os"
@@ -135,13 +134,12 @@ func (d *storedDir) config(dir string) config.Config { return loneConfig(d.engin
 
 // loneConfig returns the config of a cluster of one member, whose ports are chosen at each start.
 func loneConfig(engine, dir string) config.Config {
-	c := config.Default()
+	c := baseConfig()
 	c.StorageEngine, c.DataDir = engine, dir
 	local := []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
 	c.ListenClientURLs, c.ListenPeerURLs = local, local
 	c.HeartbeatMillis, c.ElectionMillis = 10, 100
 	c.SnapshotCount, c.SnapshotCatchUp = 30, 20
-	c.Logger = slog.New(slog.DiscardHandler)
 	return c
 }
 

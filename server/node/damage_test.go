@@ -19,7 +19,7 @@ import (
 )
 
 var (
-	damageFlips = flag.Int("damage.flips", 60, "bits that TestDamage flips, one at a time")
+	damageFlips = flag.Int("damage.flips", 12, "bits that TestDamage flips, one at a time")
 	damageSeed  = flag.Uint64("damage.seed", 0, "seed of the places; 0 takes a new one")
 )
 
@@ -30,18 +30,27 @@ var (
 // first.
 func TestDamage(t *testing.T) {
 	t.Parallel()
+	testDamage(t, *damageFlips)
+}
+
+func TestSoakDamage(t *testing.T) {
+	t.Parallel()
+	testDamage(t, 60)
+}
+
+func testDamage(t *testing.T, flips int) {
 	seed := *damageSeed
 	if seed == 0 {
 		seed = rand.Uint64()
 	}
-	t.Logf("replay with -damage.seed=%d -damage.flips=%d", seed, *damageFlips)
+	t.Logf("replay with -damage.seed=%d -damage.flips=%d", seed, flips)
 	r := rand.New(rand.NewPCG(seed, 0))
 	var dirs []*storedDir
 	for _, engine := range damageEngines() {
 		dirs = append(dirs, storedDirs(t, engine)...)
 	}
 	results := damageTable{}
-	for i := range *damageFlips {
+	for i := range flips {
 		d := dirs[i%len(dirs)]
 		p := d.place(r)
 		if testing.Verbose() {

@@ -200,7 +200,7 @@ const missedID = state.KeyspaceID(engine.FirstKeyspace) + 16
 // A member that goes on alone may lack the newest entries of the first group, but have those of another one. A
 // keyspace that only the other group knows is kept, and no new one gets its ID and its data. The power fails at
 // each operation of the start.
-func TestForceKeepsAKeyspaceThatTheFirstGroupMissed(t *testing.T) {
+func TestSoakForceKeepsAKeyspaceThatTheFirstGroupMissed(t *testing.T) {
 	t.Parallel()
 	for _, level := range []state.Level{state.GroupsLevel, state.NewestLevel} {
 		base := oneThatMissedAKeyspace(t, level)

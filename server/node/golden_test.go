@@ -208,15 +208,35 @@ func (n *Node) client(t *testing.T, user, password string) *clientv3.Client {
 
 // This version reads the same answers from every golden data dir as the one that wrote it. It can
 // write to the dir, and has both after a restart.
+//
+// TestGolden opens the dirs that a kill left at the first release and at the newest level.
+// TestSoakGolden opens the rest.
 func TestGolden(t *testing.T) {
 	t.Parallel()
+	testGoldenDirs(t, isGoldenSample)
+}
+
+func TestSoakGolden(t *testing.T) {
+	t.Parallel()
+	testGoldenDirs(t, func(version, kind string) bool { return !isGoldenSample(version, kind) })
+}
+
+func isGoldenSample(version, kind string) bool {
+	return kind == "killed" && (version == "v0.1.0" || version == fmt.Sprintf("level%d", state.NewestLevel))
+}
+
+func testGoldenDirs(t *testing.T, selected func(version, kind string) bool) {
 	for _, engine := range damageEngines() {
 		for _, kind := range goldenKinds {
-			dirs, err := filepath.Glob(filepath.Join(goldenDir, "*-"+engine+"-"+kind+".tar.gz"))
+			suffix := "-" + engine + "-" + kind + ".tar.gz"
+			dirs, err := filepath.Glob(filepath.Join(goldenDir, "*"+suffix))
 			if err != nil || len(dirs) == 0 {
 				t.Errorf("no golden data dir of the %s engine that was %s: %v", engine, kind, err)
 			}
 			for _, packed := range dirs {
+				if !selected(strings.TrimSuffix(filepath.Base(packed), suffix), kind) {
+					continue
+				}
 				t.Run(strings.TrimSuffix(filepath.Base(packed), ".tar.gz"), func(t *testing.T) { testGolden(t, packed, engine, kind) })
 			}
 		}

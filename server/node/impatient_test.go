@@ -19,12 +19,13 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// besideImpatient is how long clients work beside others that give up.
-const besideImpatient = 2 * time.Second
-
 // TestImpatientClients: clients that give up their calls at any moment do not affect other clients,
 // which get every answer.
-func TestImpatientClients(t *testing.T) {
+func TestImpatientClients(t *testing.T) { testImpatientClients(t, 400*time.Millisecond) }
+
+func TestSoakImpatientClients(t *testing.T) { testImpatientClients(t, 2*time.Second) }
+
+func testImpatientClients(t *testing.T, duration time.Duration) {
 	eachEngine(t, func(t *testing.T, engine string) {
 		configs := threeConfigs(t)
 		for i := range configs {
@@ -35,7 +36,7 @@ func TestImpatientClients(t *testing.T) {
 			t.Fatal(err)
 		}
 		createKeyspaces(t, nodes[0], "a")
-		ctx, stop := context.WithTimeout(t.Context(), besideImpatient)
+		ctx, stop := context.WithTimeout(t.Context(), duration)
 		defer stop()
 		var working sync.WaitGroup
 		for i, n := range nodes {

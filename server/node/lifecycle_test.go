@@ -19,6 +19,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/goleak"
 	"go.uber.org/zap"
+	"golang.org/x/crypto/bcrypt"
 
 	"metastore.io/metastore/hack/freeport"
 	"metastore.io/metastore/server/config"
@@ -26,16 +27,22 @@ import (
 
 // TestMain also looks for goroutines that nobody ends.
 func TestMain(m *testing.M) {
-	_ = flag.Set("test.parallel", "8") // they wait more than they work; the command line may say otherwise
+	_ = flag.Set("test.parallel", "12") // they wait more than they work; the command line may say otherwise
 	goleak.VerifyTestMain(m)
+}
+
+// baseConfig returns etcd's defaults, but without logging and with the cheapest password hashes.
+func baseConfig() config.Config {
+	c := config.Default()
+	c.Logger, c.BcryptCost = slog.New(slog.DiscardHandler), uint(bcrypt.MinCost)
+	return c
 }
 
 // defaultConfig returns the config of a member that has etcd's defaults, and ports of its own.
 func defaultConfig(t *testing.T) config.Config {
 	t.Helper()
-	c := config.Default()
+	c := baseConfig()
 	c.Name, c.DataDir, c.StorageEngine = "m", filepath.Join(t.TempDir(), "m"), config.EngineMemory
-	c.Logger = slog.New(slog.DiscardHandler)
 	client, peer := []url.URL{freeURL()}, []url.URL{freeURL()}
 	c.ListenClientURLs, c.AdvertiseClientURLs, c.ListenPeerURLs, c.AdvertisePeerURLs = client, client, peer, peer
 	return c
@@ -67,8 +74,7 @@ func threeConfigs(t *testing.T) []config.Config {
 	var configs []config.Config
 	var initial []string
 	for i := range 3 {
-		c := config.Default()
-		c.Logger = slog.New(slog.DiscardHandler)
+		c := baseConfig()
 		c.Name, c.StorageEngine, c.DataDir = fmt.Sprint("m", i), config.EngineMemory, filepath.Join(t.TempDir(), "data")
 		client, peer := freeURL(), freeURL()
 		c.ListenClientURLs, c.AdvertiseClientURLs = []url.URL{client}, []url.URL{client}

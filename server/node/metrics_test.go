@@ -21,10 +21,19 @@ import (
 // name{value} selects those with the value in a label.
 func gathered(t *testing.T, r *prometheus.Registry, name string) float64 {
 	t.Helper()
+	return sumOf(gather(t, r), name)
+}
+
+func gather(t *testing.T, r *prometheus.Registry) []*dto.MetricFamily {
+	t.Helper()
 	families, err := r.Gather()
 	if err != nil {
 		t.Fatal(err)
 	}
+	return families
+}
+
+func sumOf(families []*dto.MetricFamily, name string) float64 {
 	name, label, _ := strings.Cut(strings.TrimSuffix(name, "}"), "{")
 	var sum float64
 	for _, f := range families {
@@ -49,13 +58,13 @@ func hasLabel(m *dto.Metric, value string) bool {
 // wantMoved calls do, and waits until each of the metrics is larger than before.
 func wantMoved(t *testing.T, r *prometheus.Registry, do func(), names ...string) {
 	t.Helper()
-	before := map[string]float64{}
-	for _, n := range names {
-		before[n] = gathered(t, r, n)
-	}
+	before := gather(t, r)
 	do()
+	after := gather(t, r)
 	for _, n := range names {
-		waitMetric(t, r, n, func(v float64) bool { return v > before[n] })
+		if was := sumOf(before, n); sumOf(after, n) <= was {
+			waitMetric(t, r, n, func(v float64) bool { return v > was })
+		}
 	}
 }
 
@@ -63,7 +72,7 @@ func wantMoved(t *testing.T, r *prometheus.Registry, do func(), names ...string)
 // an answer.
 func waitMetric(t *testing.T, r *prometheus.Registry, name string, wanted func(float64) bool) {
 	t.Helper()
-	wait := time.NewTicker(5 * time.Millisecond)
+	wait := time.NewTicker(50 * time.Millisecond) // gathering all metrics takes milliseconds
 	defer wait.Stop()
 	deadline := time.After(30 * time.Second)
 	for v := gathered(t, r, name); !wanted(v); v = gathered(t, r, name) {

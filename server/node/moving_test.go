@@ -225,7 +225,7 @@ func TestTokensMove(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i, n := range nodes {
-		kv := pb.NewKVClient(clientFor(t, n, "a."+keyspaceDomain).ActiveConnection())
+		kv := pb.NewKVClient(dialHost(t, n, "a."+keyspaceDomain)) // etcd's client would retry for seconds
 		if _, err := kv.Put(ctx, &pb.PutRequest{Key: []byte("k")}); status.Code(err) != codes.Unauthenticated {
 			t.Errorf("member %d takes a login from before the new password: %v", i, err)
 		}

@@ -133,6 +133,7 @@ func TestEmptyFirstMemberHearsOthers(t *testing.T) {
 // If the others do not run, such a member begins anew. Their calls stop it later, also after
 // further starts.
 func TestEmptyFirstMemberHearsOthersLater(t *testing.T) {
+	t.Parallel()
 	nodes := grown(t, "memory")
 	for _, n := range nodes[1:] {
 		if err := n.Stop(t.Context()); err != nil {
@@ -160,6 +161,7 @@ func TestEmptyFirstMemberHearsOthersLater(t *testing.T) {
 
 // The others may have moved since a member was configured. They call it from their new addresses.
 func TestEmptyMemberFindsMovedPeer(t *testing.T) {
+	t.Parallel()
 	configs := threeConfigs(t)
 	nodes := startReady(t, configs...)
 	moved := configs[2]
@@ -192,6 +194,7 @@ func TestEmptyMemberFindsMovedPeer(t *testing.T) {
 
 // Somebody has emptied the folders of a member to get a fresh copy, but has kept its marker.
 func TestMemberWithNothingButItsMarker(t *testing.T) {
+	t.Parallel()
 	configs := threeConfigs(t)
 	nodes := startReady(t, configs...)
 	if err := nodes[1].Stop(t.Context()); err != nil {
@@ -229,6 +232,7 @@ func TestMemberWithoutStateNamesNobody(t *testing.T) {
 
 // A new member's settings may still have the word by which an earlier cluster was forced.
 func TestNewMemberDoesNotForce(t *testing.T) {
+	t.Parallel()
 	configs := threeConfigs(t)
 	configs[1].ForceNewClusterOnce = "after-the-fire"
 	nodes := startReady(t, configs...)

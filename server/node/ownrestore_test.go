@@ -79,6 +79,7 @@ func value(t *testing.T, c *clientv3.Client, key string) string {
 // TestClientsRestoreTheirKeyspace: whoever may do everything in a keyspace replaces its contents, also in a
 // cluster whose administrators have passwords. Nobody else does, and no other keyspace changes.
 func TestClientsRestoreTheirKeyspace(t *testing.T) {
+	t.Parallel()
 	eachEngine(t, func(t *testing.T, engine string) {
 		c := defaultConfig(t)
 		c.KeyspaceDomain, c.StorageEngine = keyspaceDomain, engine

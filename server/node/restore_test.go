@@ -61,7 +61,7 @@ func emptySnapshot(t *testing.T) string {
 }
 
 func memoryConfig(t *testing.T) config.Config {
-	c := config.Default()
+	c := baseConfig()
 	c.StorageEngine, c.DataDir = config.EngineMemory, filepath.Join(t.TempDir(), "data")
 	local := []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
 	c.ListenClientURLs, c.ListenPeerURLs = local, local

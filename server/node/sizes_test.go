@@ -9,6 +9,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"metastore.io/metastore/server/config"
 	"metastore.io/metastore/server/engine"
 	"metastore.io/metastore/server/state"
 )
@@ -35,8 +36,22 @@ func TestSizesTogether(t *testing.T) {
 // refuses puts in all groups until the alarm is disarmed.
 func TestQuotaIsOfAllGroups(t *testing.T) {
 	t.Parallel()
+	testQuotaIsOfAllGroups(t, func(t *testing.T, engine string) []config.Config {
+		c := defaultConfig(t)
+		c.StorageEngine, c.KeyspaceDomain = engine, keyspaceDomain
+		return []config.Config{c}
+	})
+}
+
+// TestSoakQuotaIsOfAllGroups runs three members, each of which may raise the alarm.
+func TestSoakQuotaIsOfAllGroups(t *testing.T) {
+	t.Parallel()
+	testQuotaIsOfAllGroups(t, engineConfigs)
+}
+
+func testQuotaIsOfAllGroups(t *testing.T, cluster func(t *testing.T, engine string) []config.Config) {
 	eachEngine(t, func(t *testing.T, engine string) {
-		configs := engineConfigs(t, engine)
+		configs := cluster(t, engine)
 		for i := range configs {
 			configs[i].QuotaBackendBytes = 16 << 20
 		}
@@ -76,7 +91,7 @@ func TestQuotaIsOfAllGroups(t *testing.T) {
 		for id := 1; id <= 3; id++ {
 			until(t, "no group is full", func() bool { // more members may just be raising the alarm
 				_, err := c.AlarmDisarm(t.Context(), &clientv3.AlarmMember{})
-				return err == nil && !full(nodes[1], id)
+				return err == nil && !full(nodes[len(nodes)-1], id)
 			})
 		}
 	})

@@ -31,9 +31,9 @@ func smallVolume(t *testing.T) string {
 	return volume
 }
 
-// TestSmallVolumeWithGroups fills the keyspaces of three groups at the same time. The member
+// TestSoakSmallVolumeWithGroups fills the keyspaces of three groups at the same time. The member
 // refuses puts before its volume is full, and never stops.
-func TestSmallVolumeWithGroups(t *testing.T) {
+func TestSoakSmallVolumeWithGroups(t *testing.T) {
 	t.Parallel()
 	eachEngine(t, func(t *testing.T, engine string) {
 		volume := smallVolume(t)
@@ -98,9 +98,9 @@ func makeRoom(t *testing.T, n *Node) {
 	}
 }
 
-// TestStartOnFullVolume: something else has filled the volume while the member was stopped. A start
+// TestSoakStartOnFullVolume: something else has filled the volume while the member was stopped. A start
 // removes spare files of the log, and so has some room.
-func TestStartOnFullVolume(t *testing.T) {
+func TestSoakStartOnFullVolume(t *testing.T) {
 	t.Parallel()
 	eachEngine(t, func(t *testing.T, engine string) {
 		volume := smallVolume(t)
