@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"metastore.io/metastore/server/disk"
+	"metastore.io/metastore/server/engine/rocksdb"
 	"metastore.io/metastore/server/exit"
 	"metastore.io/metastore/server/goheap"
 	"metastore.io/metastore/server/node"
@@ -81,8 +82,8 @@ func newRoot() *cobra.Command {
 }
 
 func versionText() string {
-	return fmt.Sprintf("etcd Version: %s\nMetaStore Version: %s\nGit SHA: %s\nGo Version: %s\nGo OS/Arch: %s/%s\n",
-		rpc.EtcdVersion, rpc.Version, commit(), runtime.Version(), runtime.GOOS, runtime.GOARCH)
+	return fmt.Sprintf("etcd Version: %s\nMetaStore Version: %s\nGit SHA: %s\nGo Version: %s\nGo OS/Arch: %s/%s\nRocksDB Version: %s\n",
+		rpc.EtcdVersion, rpc.Version, commit(), runtime.Version(), runtime.GOOS, runtime.GOARCH, rocksdb.Version())
 }
 
 // commit is the commit that this binary was built from, if the build knew it.

@@ -11,6 +11,9 @@ import (
 // Built tells whether this program holds RocksDB.
 const Built = false
 
+// Version returns "none", since this binary does not link RocksDB.
+func Version() string { return "none" }
+
 // Open returns an error, since this program has no RocksDB.
 func (o Opener) Open(string) (engine.Engine, error) {
 	if _, err := o.withDefaults(); err != nil {

@@ -165,6 +165,10 @@ func newSettings(o Options, p pieces, cache *grocksdb.Cache) (*settings, error) 
 // indexes need four times the memory.
 const blockBytes = 16 << 10
 
+// tableFormatVersion is the newest SST format that RocksDB 7.8 reads. Later releases default to
+// newer formats, which would prevent a rollback to a binary that links an older RocksDB.
+const tableFormatVersion = 5
+
 // setTable keeps indexes and filters in the block cache, so that its size
 // bounds the memory of reads.
 func (s *settings) setTable(o Options, cache *grocksdb.Cache) {
@@ -172,7 +176,7 @@ func (s *settings) setTable(o Options, cache *grocksdb.Cache) {
 	s.table.SetCacheIndexAndFilterBlocks(true)
 	s.table.SetCacheIndexAndFilterBlocksWithHighPriority(true)
 	s.table.SetPinL0FilterAndIndexBlocksInCache(true)
-	s.table.SetFormatVersion(5)
+	s.table.SetFormatVersion(tableFormatVersion)
 	s.table.SetBlockSize(blockBytes)
 	if o.BloomBitsPerKey > 0 {
 		s.table.SetFilterPolicy(grocksdb.NewBloomFilterFull(float64(o.BloomBitsPerKey)))

@@ -5,8 +5,8 @@
 // manual compactions; there, Writers in shim.cc ensures it. Only the packages storage and check open this
 // engine.
 //
-// It needs RocksDB and cgo, and is built with the tag rocksdb. Without the tag, Open
-// returns an error that says so.
+// It needs cgo and RocksDB 7.8 or newer, and is built with the tag rocksdb and the flags of
+// hack/rocksdb.sh. Without the tag, Open returns an error that says so.
 package rocksdb
 
 import "log/slog"
@@ -51,5 +51,5 @@ type Inspector struct {
 }
 
 // HowToGet is the advice for users of a program that was built without RocksDB.
-const HowToGet = "to get RocksDB, install the package of a release, run make build, " +
-	"or install RocksDB's development files (Debian: librocksdb-dev) and go install with -tags rocksdb"
+const HowToGet = "to get RocksDB, install the package of a release, " +
+	"or install RocksDB's development files (Debian: librocksdb-dev) and run make build"

@@ -27,6 +27,7 @@
 #include "rocksdb/sst_file_manager.h"
 #include "rocksdb/sst_file_writer.h"
 #include "rocksdb/table_properties.h"
+#include "rocksdb/version.h"
 #include "rocksdb/write_batch.h"
 
 using rocksdb::ColumnFamilyHandle;
@@ -307,6 +308,8 @@ __attribute__((constructor)) void BoundAllocator() {
 
 }  // namespace
 
+char* ms_version() { return strdup(rocksdb::GetRocksVersionAsString().c_str()); }
+
 void ms_log_to(rocksdb_options_t* options, uintptr_t logger) {
   options->rep.info_log = std::make_shared<GoLogger>(logger);
 }
@@ -378,7 +381,11 @@ int ms_compact(rocksdb_t* db, void* writers, rocksdb_column_family_handle_t** cf
   // A canceled compaction leaves its files until RocksDB next looks for obsolete files, which
   // is hours later. It does so at once when deletions are turned off and on again.
   s = db->rep->DisableFileDeletions();
+#if ROCKSDB_MAJOR < 9
   if (s.ok()) s = db->rep->EnableFileDeletions(/*force=*/false);
+#else
+  if (s.ok()) s = db->rep->EnableFileDeletions();
+#endif
   SetError(s, err);
   return end;
 }

@@ -7,7 +7,7 @@ package rocksdb
 // several column families in one step, which this engine needs to be safe in a crash. It
 // also takes several calls and copies for each row, where one call can serve many rows.
 
-// #cgo CXXFLAGS: -std=c++17 -O2
+// #cgo CXXFLAGS: -std=c++20 -O2
 // #include <stdlib.h>
 // #include "shim.h"
 import "C"
@@ -26,6 +26,13 @@ import (
 
 	"metastore.io/metastore/server/engine"
 )
+
+// Version returns the version of the linked RocksDB library, such as "9.10.0".
+func Version() string {
+	text := C.ms_version()
+	defer C.free(unsafe.Pointer(text))
+	return C.GoString(text)
+}
 
 // handle has the C pointers of the database and its column families, for the shim.
 type handle struct {

@@ -17,6 +17,9 @@ extern "C" {
 // MS_LEAST_SKIPS is more than an iterator needs to get past one key, whatever versions it has.
 enum { MS_LEAST_SKIPS = 64 };
 
+// ms_version returns the version of the linked library, which the caller frees.
+char* ms_version();
+
 // ms_log_to makes RocksDB pass its warnings to msLog instead of writing a file: its own
 // logger aborts the process when the volume is full. logger is a Go handle, which
 // msLogDone frees after the database is closed.
