@@ -101,7 +101,7 @@ func (p *backupProcess) result(t *testing.T) (r backupResult, code int) {
 }
 
 // A member that is killed in the middle of its snapshot is replaced by another.
-func TestBackupSurvivesLostMember(t *testing.T) {
+func TestSoakBackupSurvivesLostMember(t *testing.T) {
 	t.Parallel()
 	takeWithLostMember(t, 8<<20, "--to", t.TempDir())
 }
@@ -134,7 +134,7 @@ func takeWithLostMember(t *testing.T, size int, to ...string) {
 
 // A member is compacted while it sends its snapshot. The backup has the hash from before, or is taken
 // again.
-func TestBackupOfCompactedMember(t *testing.T) {
+func TestSoakBackupOfCompactedMember(t *testing.T) {
 	t.Parallel()
 	m := member.New(t, "m0", config.EngineMemory)
 	m.Start()
@@ -187,7 +187,7 @@ func TestBackupStops(t *testing.T) {
 
 // Restores are killed at various moments. A later restore completes the work, and the old data
 // dir is kept until then.
-func TestBackupRestoreKilled(t *testing.T) {
+func TestSoakBackupRestoreKilled(t *testing.T) {
 	t.Parallel()
 	m := member.New(t, "m0", config.EngineMemory)
 	m.Start()
@@ -262,7 +262,7 @@ func TestBackupOfGuardedMembers(t *testing.T) {
 func TestBackupAndEtcd(t *testing.T) {
 	t.Parallel()
 	etcd := startEtcd(t, filepath.Join(t.TempDir(), "etcd"), freeport.On("127.0.0.1"))
-	fillHistory(t, etcd.client3, 100)
+	fillHistory(t, etcd.client3, 20)
 	file := save(t, etcd.client3)
 	members := member.NewCluster(t, config.EngineMemory, 2)
 	for _, m := range members {

@@ -42,7 +42,7 @@ func inKeyspace(t *testing.T, name string, m *member.Member) *clientv3.Client {
 // onKeyspaces runs a command of metastore keyspace that succeeds.
 func onKeyspaces(t *testing.T, m *member.Member, args ...string) string {
 	t.Helper()
-	out, errs, code := command(t, append([]string{"keyspace", "--endpoints=" + m.ClientURL()}, args...)...)
+	out, errs, code := subcommands{t, []string{"keyspace", "--endpoints=" + m.ClientURL()}}.run(args...)
 	if code != 0 {
 		t.Fatalf("keyspace %q ends with %d: %s", args, code, errs)
 	}
@@ -66,7 +66,7 @@ func held(t *testing.T, name string, m *member.Member) string {
 
 // A backup of a whole cluster brings all keyspaces to each member of a new one. A backup with
 // a damaged keyspace is refused.
-func TestBackupRestoresKeyspaces(t *testing.T) {
+func TestSoakBackupRestoresKeyspaces(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
 		m := member.StartCluster(t, engine, 1, keyspaceFlag)[0]
@@ -139,7 +139,7 @@ func wantKeyspacesGoOn(t *testing.T, members []*member.Member) {
 
 // A member that has lost its quorum can still be backed up, with all keyspaces. Such a backup
 // does not claim to hold all acknowledged writes.
-func TestBackupWithoutQuorum(t *testing.T) {
+func TestSoakBackupWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	members := member.StartCluster(t, member.Engines()[0], 2, keyspaceFlag)
 	onKeyspaces(t, members[0], "create", "tenant")

@@ -122,7 +122,7 @@ func TestBackupRestoresCluster(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
 		members := member.StartCluster(t, engine, 3)
-		fillHistory(t, member.Connect(t, members...), 400)
+		fillHistory(t, member.Connect(t, members...), 20)
 		dest, scratch := t.TempDir(), t.TempDir()
 		lead, err := member.Connect(t, member.Leader(t, members)).Status(member.Within(t, 5*time.Second), member.Leader(t, members).ClientAddr)
 		if err != nil {

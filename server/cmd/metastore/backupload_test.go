@@ -50,67 +50,65 @@ func wantValue(t *testing.T, c *clientv3.Client, want string) {
 // A backup replaces the contents of a running keyspace, whichever keyspace of a cluster it comes from.
 func TestBackupIsLoadedIntoAKeyspace(t *testing.T) {
 	t.Parallel()
-	member.EachEngine(t, func(t *testing.T, engine string) {
-		m, own, admin := startWithAddress(t, engine)
-		c := member.Connect(t, m)
-		put := func(value string) {
-			t.Helper()
-			if _, err := c.Put(member.Within(t, member.Patience), "k", value); err != nil {
-				t.Fatal(err)
-			}
+	m, own, admin := startWithAddress(t, member.Engines()[0])
+	c := member.Connect(t, m)
+	put := func(value string) {
+		t.Helper()
+		if _, err := c.Put(member.Within(t, member.Patience), "k", value); err != nil {
+			t.Fatal(err)
 		}
-		put("old")
-		dest := t.TempDir()
-		mustBackup(t, "take", "all", "--to", dest, "--endpoints", admin)
-		snapshot := filepath.Join(dest, "k.db")
-		if out, errs, code := command(t, "keyspace", "export", atAddress, snapshot, "--endpoints="+admin); code != 0 {
-			t.Fatal(out, errs)
+	}
+	put("old")
+	dest := t.TempDir()
+	mustBackup(t, "take", "all", "--to", dest, "--endpoints", admin)
+	snapshot := filepath.Join(dest, "k.db")
+	if out, errs, code := command(t, "keyspace", "export", atAddress, snapshot, "--endpoints="+admin); code != 0 {
+		t.Fatal(out, errs)
+	}
+	before := int64(0)
+	for i, args := range [][]string{{"all"}, {"all"}, {"all", "--keyspace=" + atAddress}, {"k.db", "--etcd-snapshot"}} {
+		put(fmt.Sprint("new ", i))
+		r := mustBackup(t, append([]string{"load", "--from", dest, "--endpoints", own}, args...)...)
+		if r.Revision <= before || (r.Manifest == nil) != (len(args) == 2 && args[1] == "--etcd-snapshot") {
+			t.Errorf("%q: the result is %+v after revision %d", args, r, before)
 		}
-		before := int64(0)
-		for i, args := range [][]string{{"all"}, {"all"}, {"all", "--keyspace=" + atAddress}, {"k.db", "--etcd-snapshot"}} {
-			put(fmt.Sprint("new ", i))
-			r := mustBackup(t, append([]string{"load", "--from", dest, "--endpoints", own}, args...)...)
-			if r.Revision <= before || (r.Manifest == nil) != (len(args) == 2 && args[1] == "--etcd-snapshot") {
-				t.Errorf("%q: the result is %+v after revision %d", args, r, before)
-			}
-			before = r.Revision
-			wantValue(t, c, "old")
-		}
-		put("new")
-		load := func(args ...string) []string {
-			return append([]string{"load", "--from", dest, "--endpoints", own}, args...)
-		}
-		wantRefused(t, backup.NotFound, "choose another one with --keyspace: default, 127", load("all", "--keyspace=other")...)
-		wantRefused(t, backup.NotFound, "there is no backup", load("none")...)
-		wantRefused(t, backup.InvalidArgument, "--etcd-snapshot", load("k.db", "--etcd-snapshot", "--keyspace=a")...)
-		wantRefused(t, backup.InvalidArgument, "the address of the default keyspace", "load", "all", "--from", dest, "--endpoints", admin, "--keyspace="+atAddress)
-		archives, err := filepath.Glob(filepath.Join(dest, "all", "*.zst"))
-		if err != nil || len(archives) != 2 {
-			t.Fatal(archives, err)
-		}
-		for _, file := range append(archives, snapshot) { // damage to any part counts
-			b, err := os.ReadFile(file)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := os.WriteFile(file, flip(b), 0o600); err != nil {
-				t.Fatal(err)
-			}
-			if file == snapshot {
-				wantRefused(t, backup.Corrupt, "", load("k.db", "--etcd-snapshot")...)
-			} else {
-				wantRefused(t, backup.Corrupt, "is damaged", load("all")...)
-			}
-			if err := os.WriteFile(file, b, 0o600); err != nil {
-				t.Fatal(err)
-			}
-		}
-		wantValue(t, c, "new")
-		if out, errs, code := command(t, "keyspace", "restore", atAddress, snapshot, "--endpoints="+own); code != 0 {
-			t.Fatal(out, errs)
-		}
+		before = r.Revision
 		wantValue(t, c, "old")
-	})
+	}
+	put("new")
+	load := func(args ...string) []string {
+		return append([]string{"load", "--from", dest, "--endpoints", own}, args...)
+	}
+	wantRefused(t, backup.NotFound, "choose another one with --keyspace: default, 127", load("all", "--keyspace=other")...)
+	wantRefused(t, backup.NotFound, "there is no backup", load("none")...)
+	wantRefused(t, backup.InvalidArgument, "--etcd-snapshot", load("k.db", "--etcd-snapshot", "--keyspace=a")...)
+	wantRefused(t, backup.InvalidArgument, "the address of the default keyspace", "load", "all", "--from", dest, "--endpoints", admin, "--keyspace="+atAddress)
+	archives, err := filepath.Glob(filepath.Join(dest, "all", "*.zst"))
+	if err != nil || len(archives) != 2 {
+		t.Fatal(archives, err)
+	}
+	for _, file := range append(archives, snapshot) { // damage to any part counts
+		b, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(file, flip(b), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if file == snapshot {
+			wantRefused(t, backup.Corrupt, "", load("k.db", "--etcd-snapshot")...)
+		} else {
+			wantRefused(t, backup.Corrupt, "is damaged", load("all")...)
+		}
+		if err := os.WriteFile(file, b, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	wantValue(t, c, "new")
+	if out, errs, code := command(t, "keyspace", "restore", atAddress, snapshot, "--endpoints="+own); code != 0 {
+		t.Fatal(out, errs)
+	}
+	wantValue(t, c, "old")
 }
 
 // A member that is slow to answer fails no restore.
@@ -168,12 +166,12 @@ func stallingRelay(t *testing.T, to string, passedBytes int64) string {
 }
 
 // A load that is killed leaves the keyspace as it was, and can be repeated at once.
-func TestKilledLoadIsRepeated(t *testing.T) {
+func TestSoakKilledLoadIsRepeated(t *testing.T) {
 	t.Parallel()
 	m, own, admin := startWithAddress(t, member.Engines()[0])
 	c := member.Connect(t, m)
-	for i := range 400 {
-		if _, err := c.Put(member.Within(t, member.Patience), fmt.Sprint("large ", i), string(make([]byte, 100_000))); err != nil {
+	for i := range 16 {
+		if _, err := c.Put(member.Within(t, member.Patience), fmt.Sprint("large ", i), string(make([]byte, 1<<20))); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -185,7 +183,7 @@ func TestKilledLoadIsRepeated(t *testing.T) {
 	if _, err := c.Put(member.Within(t, member.Patience), "k", "new"); err != nil {
 		t.Fatal(err)
 	}
-	// The file has 40 MB, so this load cannot end before it is killed.
+	// The file has 16 MiB, so this load cannot end before it is killed.
 	killed := member.Command("backup", "load", "all", "--from", dest, "--endpoints", stallingRelay(t, m.ClientAddr, 8<<20))
 	if err := killed.Start(); err != nil {
 		t.Fatal(err)

@@ -42,7 +42,7 @@ func checked(m *member.Member, args ...string) (r check.Report) {
 
 // Members that are killed under load keep intact data dirs with the same hash. They report
 // this hash when they run again. One of the members has received its state as a snapshot.
-func TestCheckAfterKill(t *testing.T) {
+func TestSoakCheckAfterKill(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
 		members := member.StartCluster(t, engine, 3, "--snapshot-count=20", "--snapshot-catchup-entries=10")

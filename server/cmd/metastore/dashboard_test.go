@@ -16,6 +16,7 @@ import (
 
 // hack/install has the test of the page in a browser.
 func TestDashboardWithTLSAndUsers(t *testing.T) {
+	t.Parallel()
 	dir := member.Certificates(t, "server")
 	file := func(name string) string { return filepath.Join(dir, name) }
 	m := member.New(t, "guarded", config.EngineMemory)
@@ -41,7 +42,8 @@ func TestDashboardWithTLSAndUsers(t *testing.T) {
 }
 
 // The dashboard logs in at another member when its own has stopped and its token has ended.
-func TestDashboardOutlivesItsMember(t *testing.T) {
+func TestSoakDashboardOutlivesItsMember(t *testing.T) {
+	t.Parallel()
 	members := member.StartCluster(t, config.EngineMemory, 3, "--bcrypt-cost=4")
 	member.EnableAuth(t, member.Connect(t, members...))
 	untilShown := startDashboard(t, "--user=root:top", "--endpoints="+members[0].ClientURL())

@@ -41,6 +41,7 @@ func asSomeone(t *testing.T, args ...string) (output string, code int) {
 // If a member may not use a file, the error names the file's owner, the member's user, and a
 // remedy.
 func TestFilesOfAnotherUser(t *testing.T) {
+	t.Parallel()
 	dir, err := os.MkdirTemp("", "denied")
 	if err != nil {
 		t.Fatal(err)

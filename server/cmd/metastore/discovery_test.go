@@ -171,7 +171,7 @@ func TestJoinerDiscoversAgain(t *testing.T) {
 
 // Members find each other although each answer of DNS takes long, as it does when the first name
 // server is dead.
-func TestSlowDNS(t *testing.T) {
+func TestSoakSlowDNS(t *testing.T) {
 	t.Parallel()
 	members := member.NewCluster(t, member.Engines()[0], 3)
 	dns := startDNS(t, "", members, 3500*time.Millisecond)

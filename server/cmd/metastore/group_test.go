@@ -80,7 +80,7 @@ func putInGroup(t *testing.T, m *member.Member, group int, name string, how ...s
 
 // etcdctl does in a keyspace of any group what it does in an etcd. The keyspace has users of its
 // own.
-func TestEtcdctlInGroups(t *testing.T) {
+func TestSoakEtcdctlInGroups(t *testing.T) {
 	t.Parallel()
 	members := member.StartCluster(t, member.Engines()[0], 3, "--keyspace-domain=test", "--bcrypt-cost=4")
 	dns := startDNS(t, "", members, 0) // it knows host0.test and so on
@@ -114,7 +114,7 @@ func TestEtcdctlInGroups(t *testing.T) {
 
 // Keyspaces of all groups are served by every member, and can be copied, moved out, deleted, and
 // restored from a backup.
-func TestKeyspacesInGroups(t *testing.T) {
+func TestSoakKeyspacesInGroups(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
 		members := member.StartCluster(t, engine, 3, keyspaceFlag)

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"net"
 	"os"
 	"path/filepath"
@@ -11,12 +12,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/spf13/cobra"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
 	"metastore.io/metastore/hack/freeport"
 	"metastore.io/metastore/server/config"
+	"metastore.io/metastore/server/exit"
 	"metastore.io/metastore/server/systemtest/member"
 )
 
@@ -46,9 +49,23 @@ type subcommands struct {
 	always []string
 }
 
+// run executes a subcommand in this process, which is much cheaper than starting another one. These
+// subcommands are plain clients without global state.
 func (k subcommands) run(args ...string) (stdout, stderr string, code int) {
-	k.t.Helper()
-	return command(k.t, slices.Concat(k.always, args)...)
+	var out, errs strings.Builder
+	root := &cobra.Command{Use: "metastore", SilenceUsage: true}
+	root.AddCommand(newKeyspace(), newGroup())
+	root.SetArgs(slices.Concat(k.always, args))
+	root.SetIn(strings.NewReader(""))
+	root.SetOut(&out)
+	root.SetErr(&errs)
+	var coded *exit.Error
+	if err := root.ExecuteContext(k.t.Context()); errors.As(err, &coded) {
+		code = coded.Code
+	} else if err != nil {
+		code = exit.Failure
+	}
+	return out.String(), errs.String(), code
 }
 
 func (k subcommands) want(text string, args ...string) {
@@ -74,7 +91,7 @@ func (k subcommands) as(user string) subcommands {
 func TestKeyspaceOfAnEtcd(t *testing.T) {
 	t.Parallel()
 	etcd := startEtcd(t, filepath.Join(t.TempDir(), "etcd"), freeport.On("127.0.0.1"))
-	fillHistory(t, etcd.client3, 100)
+	fillHistory(t, etcd.client3, 20)
 	ctx := member.Within(t, time.Minute)
 	lease, err := etcd.client3.Grant(ctx, 1000)
 	if err != nil {

@@ -40,6 +40,6 @@ func TestMain(m *testing.M) {
 		os.Exit(0)
 	}
 	member.Program, member.Env = os.Args[0], []string{asServer + "=1"}
-	_ = flag.Set("test.parallel", "4") // most tests wait for members; the command line may say otherwise
+	_ = flag.Set("test.parallel", "8") // most tests wait for members; the command line may say otherwise
 	os.Exit(m.Run())
 }

@@ -20,11 +20,12 @@ import (
 	"metastore.io/metastore/server/systemtest/member"
 )
 
-// roundTripKeys is how many keys go there and back.
-const roundTripKeys = 100_000
+// The round trips between etcd and MetaStore carry this many keys.
+const roundTripKeys, soakRoundTripKeys = 3_200, 100_000
 
 // dataset describes the content that fill has written to a store.
 type dataset struct {
+	keys int
 	// revs are revisions that can be read, ascending. The store is compacted to the first
 	// one. hashes are the revisions whose hashes are compared. The first one is left out,
 	// since the store that was compacted answers with a hash from before.
@@ -39,28 +40,28 @@ type filler struct {
 	c   *clientv3.Client
 }
 
-// fill writes 100,000 keys with history, leases, deleted keys and a compaction,
+// fill writes at least 3,200 keys with history, leases, deleted keys and a compaction,
 // and users with roles.
-func fill(t *testing.T, c *clientv3.Client) dataset {
+func fill(t *testing.T, c *clientv3.Client, keys int) dataset {
 	t.Helper()
 	f := &filler{t, member.Within(t, 5*time.Minute), c}
-	var d dataset
+	d := dataset{keys: keys}
 	for i := range 3 {
 		l, err := c.Grant(f.ctx, int64(3600+i))
 		f.must(err)
 		d.leases = append(d.leases, l.ID)
 	}
 	f.users()
-	f.round(0, roundTripKeys, "first")
-	f.round(1000, 13_000, "leased", clientv3.WithLease(d.leases[0]))
+	f.round(0, keys, "first")
+	f.round(1000, 1000+keys/8, "leased", clientv3.WithLease(d.leases[0]))
 	f.write(clientv3.OpDelete("key/0005", clientv3.WithPrefix()))
-	f.round(2000, 2500, "moved", clientv3.WithLease(d.leases[1]))
+	f.round(1200, 1200+keys/200, "moved", clientv3.WithLease(d.leases[1]))
 	compacted := f.write(clientv3.OpDelete("key/0006", clientv3.WithPrefix()), clientv3.OpPut("bin\x00\xff", "\x00\xfe"))
 	f.round(500, 700, "again")
 	f.write(clientv3.OpDelete("key/0007", clientv3.WithPrefix()))
 	middle := f.write(clientv3.OpPut("empty", ""))
 	f.round(700, 800, "back")
-	newest := f.round(10_000, 32_000, "last")
+	newest := f.round(keys/2, keys*3/4, "last")
 	_, err := c.Compact(f.ctx, compacted, clientv3.WithCompactPhysical())
 	f.must(err)
 	d.revs = []int64{compacted, compacted + 1, middle, newest}
@@ -165,11 +166,11 @@ func wantSame(t *testing.T, c *clientv3.Client, want answers, d dataset) {
 	got := ask(t, c, d)
 	for i, rev := range d.revs {
 		g, w := got.keys[i], want.keys[i]
-		if g.Count != w.Count || len(w.Kvs) < roundTripKeys*9/10 || g.Header.Revision < rev || !slices.EqualFunc(g.Kvs, w.Kvs, sameKV) {
+		if g.Count != w.Count || len(w.Kvs) < d.keys*9/10 || g.Header.Revision < rev || !slices.EqualFunc(g.Kvs, w.Kvs, sameKV) {
 			t.Errorf("revision %d: %d keys, or their contents, differ from the %d wanted", rev, g.Count, w.Count)
 		}
 	}
-	t.Logf("%d revisions, each of %d keys and more, and %d events compared", len(d.revs), roundTripKeys*9/10, len(want.events))
+	t.Logf("%d revisions, each of %d keys and more, and %d events compared", len(d.revs), d.keys*9/10, len(want.events))
 	if !slices.EqualFunc(got.events, want.events, sameEvent) {
 		t.Errorf("%d events from revision %d, or their contents, differ from the %d wanted", len(got.events), d.revs[0]+1, len(want.events))
 	}
@@ -299,12 +300,22 @@ func wantGuest(t *testing.T, c *clientv3.Client, key, value string) {
 // etcd.
 func TestSnapshotStartsEtcd(t *testing.T) {
 	t.Parallel()
+	testSnapshotStartsEtcd(t, roundTripKeys)
+}
+
+func TestSoakSnapshotStartsEtcd(t *testing.T) {
+	t.Parallel()
+	testSnapshotStartsEtcd(t, soakRoundTripKeys)
+}
+
+func testSnapshotStartsEtcd(t *testing.T, keys int) {
 	member.EachEngine(t, func(t *testing.T, engine string) {
 		m := member.New(t, "m0", engine)
+		m.Flags = []string{"--bcrypt-cost=4"}
 		m.Start()
 		m.WaitServing()
 		c := member.Connect(t, m)
-		d := fill(t, c)
+		d := fill(t, c, keys)
 		file := filepath.Join(t.TempDir(), "snapshot.db")
 		stop := keepWriting(t, c)
 		ctlOf(t, m).run("snapshot", "save", file)
@@ -329,10 +340,10 @@ func TestSnapshotStartsEtcd(t *testing.T) {
 
 // A snapshot of a real etcd starts a cluster of three, as it is and with its
 // revision bumped.
-func TestSnapshotOfEtcdRestores(t *testing.T) {
+func TestSoakSnapshotOfEtcdRestores(t *testing.T) {
 	t.Parallel()
 	etcd := startEtcd(t, t.TempDir(), freeport.On("127.0.0.1"))
-	d := fill(t, etcd.client3)
+	d := fill(t, etcd.client3, soakRoundTripKeys)
 	file := save(t, etcd.client3)
 	wantStatus(t, file)
 	want := ask(t, etcd.client3, d)

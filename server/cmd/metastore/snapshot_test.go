@@ -19,6 +19,7 @@ import (
 	"go.etcd.io/etcd/etcdutl/v3/snapshot"
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.uber.org/zap"
+	"golang.org/x/crypto/bcrypt"
 
 	"metastore.io/metastore/hack/freeport"
 	"metastore.io/metastore/server/config"
@@ -41,6 +42,8 @@ func startEtcd(t *testing.T, dir, peer string) *etcdServer {
 	e := &etcdServer{dir: dir, client: freeport.On("127.0.0.1"), peer: peer}
 	c := embed.NewConfig()
 	c.Dir, c.Name, c.UnsafeNoFsync = dir, "etcd", true
+	c.BcryptCost = uint(bcrypt.MinCost)
+	c.TickMs, c.ElectionMs = 10, 100 // the only member cannot lose an election
 	c.ZapLoggerBuilder = embed.NewZapLoggerBuilder(zap.NewNop())
 	c.ListenClientUrls = []url.URL{{Scheme: "http", Host: e.client}}
 	c.ListenPeerUrls = []url.URL{{Scheme: "http", Host: e.peer}}
