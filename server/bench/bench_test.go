@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -121,7 +122,11 @@ func testScenarios(t *testing.T, client string) {
 		t.Run(c.scenario+c.flags, func(t *testing.T) {
 			t.Parallel()
 			addr := startMember(t)
-			flags := append([]string{"--endpoints=" + addr, "--client=" + client, "--key-space=1000", fmt.Sprint("--server-pid=", os.Getpid()), "--duration=1m"}, strings.Fields(c.flags)...)
+			flags := append([]string{"--endpoints=" + addr, "--client=" + client, "--key-space=1000", "--duration=1m"}, strings.Fields(c.flags)...)
+			withServerUsage := runtime.GOOS == "linux"
+			if withServerUsage {
+				flags = append(flags, fmt.Sprint("--server-pid=", os.Getpid()))
+			}
 			p, err := runScenario(t, c.scenario, flags...)
 			if err != nil {
 				t.Fatal(err)
@@ -129,7 +134,7 @@ func testScenarios(t *testing.T, client string) {
 			if p.Total.Operations != c.operations || p.Total.P50 <= 0 || p.Total.Max < p.Total.P99 {
 				t.Errorf("%d operations expected, got %+v", c.operations, p.Total)
 			}
-			if p.ClientCPU <= 0 || p.Server.RSSBytes <= 0 {
+			if p.ClientCPU <= 0 || withServerUsage && p.Server.RSSBytes <= 0 {
 				t.Errorf("client CPU %v, server %+v", p.ClientCPU, p.Server)
 			}
 			var table, svg bytes.Buffer
