@@ -122,7 +122,8 @@ func TestRun(t *testing.T) {
 		ports = append(ports, port)
 	}
 	server := filepath.Join(t.TempDir(), "metastore")
-	if out, err := exec.Command("go", "build", "-tags", "netgo,osusergo", "-o", server, "../server/cmd/metastore").CombinedOutput(); err != nil {
+	// Unlike `go build`, `go run` caches the linked binary. With -exec, it copies the binary instead of running it.
+	if out, err := exec.Command("go", "run", "-tags", "netgo,osusergo", "-exec", "cp", "../server/cmd/metastore", server).CombinedOutput(); err != nil {
 		t.Fatalf("build the server: %v\n%s", err, out)
 	}
 	l := &local{t: t, data: filepath.Join(t.TempDir(), "a folder"), environment: []string{

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -34,9 +35,11 @@ func TestLastLinesOfAFailedStage(t *testing.T) {
 // Each failure of a real run is printed with its name, what it saw, and how to run it
 // alone.
 func TestFailuresOfARun(t *testing.T) {
+	// With the build tags of `make test`, the dependencies are in the build cache already.
+	goTest := []string{"test", "-json", "-count=1", "-vet=off", "-tags=netgo,osusergo"}
 	var events []byte
-	for _, args := range [][]string{{"./testdata/broken", "./testdata/fails", "./testdata/specs"}, {"-timeout=5s", "./testdata/hangs"}} {
-		of, err := exec.Command("go", append([]string{"test", "-json", "-count=1"}, args...)...).Output()
+	for _, args := range [][]string{{"./testdata/broken", "./testdata/fails", "./testdata/specs"}, {"-timeout=2s", "./testdata/hangs"}} {
+		of, err := exec.Command("go", slices.Concat(goTest, args)...).Output()
 		if err == nil {
 			t.Fatalf("%s pass", args)
 		}
@@ -60,7 +63,7 @@ func TestFailuresOfARun(t *testing.T) {
 		": the last one was wrong\n  to run it alone: make test-one PACKAGE=" + here + "fails TEST='TestTalks'\n",
 		"FAILED: " + here + "fails TestPanics\n    panic: no such thing",
 		"FAILED: " + here + "hangs TestFailsBefore\n    hangs_test.go",
-		"FAILED: " + here + "hangs TestHangs/here\n    panic: test timed out after 5s\n",
+		"FAILED: " + here + "hangs TestHangs/here\n    panic: test timed out after 2s\n",
 		"FAILED: " + here + "specs, a cluster grows (today's way)\n", "to equal\n    <int>: 2\n",
 		"PACKAGE=" + here + "specs TEST=TestSpecs SPEC='a cluster grows .today.s way.'\n",
 		"    \"one of many events, none of which is a warning\",\n    (", "<string>: the warning\n",
