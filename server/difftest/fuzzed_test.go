@@ -79,10 +79,8 @@ func startOdd(t testing.TB) *odd {
 
 // Requests that no client should send get the same answer, be it an error or
 // not, and leave the same state.
-func TestSameAnswersToOddRequests(t *testing.T) {
-	if testing.Short() {
-		t.Skip("-short leaves this out: it sends thousands of requests to a real etcd")
-	}
+func TestSoakSameAnswersToOddRequests(t *testing.T) {
+	t.Parallel()
 	o := startOdd(t)
 	o.play(*oddOps / 2)
 	o.checkUsers()

@@ -89,9 +89,7 @@ func (o oddHTTP) send(t *testing.T, addr string) string {
 // For JSON of the wrong type, invalid JSON, and unknown paths and methods, status and
 // text are the same as etcd's.
 func TestSameAnswersToOddJSON(t *testing.T) {
-	if testing.Short() {
-		t.Skip("-short leaves this out: it sends many requests to a real etcd")
-	}
+	t.Parallel()
 	rng := rand.New(rand.NewPCG(oddSeed(), 2))
 	var all []oddHTTP
 	for _, o := range oddBodies {

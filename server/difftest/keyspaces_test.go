@@ -26,10 +26,11 @@ const (
 
 // Several keyspaces of a member, each with a random workload of its own at the same time. Each
 // answers as an etcd that has only that workload.
-func TestSameAnswersAsEtcdInKeyspaces(t *testing.T) {
-	if testing.Short() {
-		t.Skip("plays long workloads to etcd servers")
-	}
+func TestSameAnswersAsEtcdInKeyspaces(t *testing.T) { testSameAnswersInKeyspaces(t, *wantedOps) }
+
+func TestSoakSameAnswersAsEtcdInKeyspaces(t *testing.T) { testSameAnswersInKeyspaces(t, soakOps) }
+
+func testSameAnswersInKeyspaces(t *testing.T, ops int) {
 	var members []*side
 	for _, engine := range engines() {
 		m := startMember(t, engine, limits{})
@@ -43,7 +44,7 @@ func TestSameAnswersAsEtcdInKeyspaces(t *testing.T) {
 			t.Run(name, func(t *testing.T) {
 				w := newWorkload(t, keyspaceSides(t, members, name))
 				w.inKeyspace = true
-				w.run(*wantedOps / keyspaceShare)
+				w.run(ops / keyspaceShare)
 			})
 		})
 	}

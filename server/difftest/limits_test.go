@@ -73,9 +73,7 @@ func compares(n int) *pb.TxnRequest {
 
 // Messages at each limit and just above it, as they are and compressed.
 func TestSameAnswersAtTheLimits(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts an etcd server")
-	}
+	t.Parallel()
 	sides := startSides(t, limits{})
 	var steps []step
 	add := func(method string, r proto.Message, o ...grpc.CallOption) {
@@ -131,9 +129,7 @@ func hold(ctx context.Context, s *side) error {
 // A connection takes a thousand streams, or as many as the server is told to;
 // all others wait.
 func TestSameStreams(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts etcd servers")
-	}
+	t.Parallel()
 	for _, c := range []struct {
 		limit   uint32
 		streams int

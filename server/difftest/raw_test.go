@@ -14,6 +14,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -75,9 +76,7 @@ func (r http2Request) send(t *testing.T, addr string) string {
 // Clients of HTTP/2 may send what no gRPC library would send, or only one that
 // compresses.
 func TestSameHTTP2AsEtcd(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts an etcd server")
-	}
+	t.Parallel()
 	message, err := proto.Marshal(&pb.RangeRequest{Key: []byte("a")})
 	if err != nil {
 		t.Fatal(err)
@@ -146,13 +145,38 @@ func TestSameHTTP2AsEtcd(t *testing.T) {
 // passing matches the parts that differ in every answer.
 var passing = regexp.MustCompile(`Date: [^\r]*|"raft_term":"\d+"`)
 
+// compareRawResponses sends text to every side and expects etcd's response from each. Only a timeout
+// can show that a server keeps a connection open, so the first attempt waits for just idleTimeout.
+// A slow server looks the same as a silent one, so a difference is retried with longer timeouts.
+func compareRawResponses(t *testing.T, sides []*side, text string, idleTimeout time.Duration) {
+	t.Helper()
+	responses := make([]string, len(sides))
+	for _, timeout := range []time.Duration{idleTimeout, 3 * time.Second, callTimeout} {
+		var wg sync.WaitGroup
+		for i, s := range sides {
+			wg.Go(func() { responses[i] = talk(t, s.addr, text, timeout) })
+		}
+		wg.Wait()
+		if !slices.ContainsFunc(responses, func(r string) bool { return r != responses[0] }) {
+			break
+		}
+	}
+	t.Logf("%.40q: %.200s", text, responses[0])
+	for i, s := range sides {
+		if responses[i] != responses[0] {
+			t.Errorf("%.100q:\n%s: %s\netcd: %s", text, s.name, responses[i], responses[0])
+		}
+	}
+}
+
 // talk sends bytes and returns all that comes back, until the server closes the
 // connection or says nothing for the time of patience.
 func talk(t *testing.T, addr, text string, patience time.Duration) string {
 	t.Helper()
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {
-		t.Fatal(err)
+		t.Error(err)
+		return ""
 	}
 	defer conn.Close()
 	if _, err := io.WriteString(conn, text); err != nil {
@@ -161,7 +185,8 @@ func talk(t *testing.T, addr, text string, patience time.Duration) string {
 	var got []byte
 	for b := make([]byte, 64<<10); ; {
 		if err := conn.SetReadDeadline(time.Now().Add(patience)); err != nil {
-			t.Fatal(err)
+			t.Error(err)
+			return ""
 		}
 		n, err := conn.Read(b)
 		got = append(got, b[:n]...)
@@ -187,9 +212,7 @@ func said(got []byte) string {
 // The port for clients may get other bytes than gRPC: HTTP/1 of all kinds, TLS although
 // the port has none, and bytes without a meaning.
 func TestSameAnswersToOddBytes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts an etcd server")
-	}
+	t.Parallel()
 	sides := startSides(t, limits{tcp: true})
 	post := func(path, kind, body string) string {
 		return fmt.Sprintf("POST %s HTTP/1.1\r\nHost: x\r\nContent-Type: %s\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%s", path, kind, len(body), body)
@@ -223,27 +246,13 @@ func TestSameAnswersToOddBytes(t *testing.T) {
 		"\x16\x03\x01\x00\xa5\x01\x00\x00\xa1\x03\x03" + strings.Repeat("\x00", 100), // hello of TLS
 		"\x00\x00\x00\x00", "\xff\xff\xff\xff\xff\xff\xff\xff", "\r\n\r\n", strings.Repeat("A", 100_000),
 	} {
-		const quick, slow = 100 * time.Millisecond, 3 * time.Second
-		want := talk(t, sides[0].addr, text, quick)
-		t.Logf("%.40q: %.200s", text, want)
-		for _, s := range sides[1:] {
-			if talk(t, s.addr, text, quick) == want {
-				continue
-			}
-			// One of them may have been too slow.
-			want = talk(t, sides[0].addr, text, slow)
-			if got := talk(t, s.addr, text, slow); got != want {
-				t.Errorf("%.100q:\n%s: %s\netcd: %s", text, s.name, got, want)
-			}
-		}
+		compareRawResponses(t, sides, text, 100*time.Millisecond)
 	}
 }
 
 // The gateway and all else of HTTP is there on a Unix socket, too.
 func TestSameHTTPOnSockets(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts an etcd server")
-	}
+	t.Parallel()
 	var answers []string
 	sides := startSides(t, limits{})
 	for _, s := range sides {

@@ -55,9 +55,7 @@ func TestWhatEtcdDoesNotSurvive(t *testing.T) {
 
 // Names that no method has, and the health service, which has its own errors.
 func TestSameAnswersToOddMethods(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts an etcd server")
-	}
+	t.Parallel()
 	sides := startSides(t, limits{})
 	var steps []step
 	for _, method := range []string{

@@ -110,9 +110,7 @@ func knock(t *testing.T, addr string, c *tls.Config, ask bool) string {
 
 // A port that needs certificates gets wrong ones, and connections without TLS.
 func TestSameTLSAsEtcd(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts an etcd server")
-	}
+	t.Parallel()
 	a, stranger := newAuthority(t), newAuthority(t)
 	same := func(*x509.Certificate) {}
 	cert, key := write(t, a.issue(same))
@@ -159,7 +157,7 @@ func TestSameTLSAsEtcd(t *testing.T) {
 		"GET /version HTTP/1.1\r\nHost: x\r\n\r\n", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "\x16\x03\x01\x00\x02\x01\x00", "\x16\x03\x01\xff\xff",
 		"\x15\x03\x01\x00\x02\x02\x28", "\x00\x00\x00\x00\x00\x00", strings.Repeat("\xff", 100),
 	} {
-		compare(fmt.Sprintf("%q", text), func(addr string) string { return talk(t, addr, text, time.Second) })
+		compareRawResponses(t, sides, text, time.Second)
 	}
 }
 

@@ -3,6 +3,7 @@ package difftest
 import (
 	"bytes"
 	"flag"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -18,10 +19,13 @@ import (
 )
 
 var (
-	// The default is enough for users checked and not, and for both alarms.
-	wantedOps = flag.Int("difftest.ops", 50_000, "requests of the differential workload")
+	// The default covers the NOSPACE alarm, and authentication both disabled and enabled.
+	wantedOps = flag.Int("difftest.ops", 9_000, "requests of the differential workload")
 	seed      = flag.Uint64("difftest.seed", 0, "seed of the differential workload; 0 takes a new one")
 )
+
+// soakOps is enough to also cover lease expiry, the CORRUPT alarm, and every error in checkErrorsMet.
+const soakOps = 50_000
 
 // The workload goes in rounds: batches of requests, then all watchers catch up
 // and are compared, then keys are compacted, and watchers end.
@@ -65,13 +69,16 @@ type workload struct {
 
 // The same long workload on a real etcd and on every engine: every answer,
 // every event and every error.
-func TestSameAnswersAsEtcd(t *testing.T) {
-	if testing.Short() {
-		t.Skip("plays a long workload to an etcd server")
-	}
+func TestSameAnswersAsEtcd(t *testing.T) { testSameAnswersAsEtcd(t, *wantedOps) }
+
+func TestSoakSameAnswersAsEtcd(t *testing.T) { testSameAnswersAsEtcd(t, soakOps) }
+
+func testSameAnswersAsEtcd(t *testing.T, ops int) {
 	w := newWorkload(t, startSides(t, limits{}))
-	w.run(*wantedOps)
-	w.checkErrorsMet()
+	w.run(ops)
+	if ops >= soakOps {
+		w.checkErrorsMet()
+	}
 }
 
 func newWorkload(t *testing.T, sides []*side) *workload {
@@ -145,12 +152,21 @@ func (w *workload) play(steps ...step) {
 		want := answers[0][n]
 		for i, s := range w.sides[1:] {
 			if what := difference(want, answers[i+1][n]); what != "" {
-				w.t.Fatalf("%s differs: seed %d, request %d (go test ./server/difftest -run SameAnswersAsEtcd -difftest.seed=%d -difftest.ops=%d)\n%v\n%s:\n     %v\netcd:\n     %v",
-					what, w.seed, w.ops, w.seed, w.ops, step, s.name, answers[i+1][n], want)
+				w.t.Fatalf("%s differs: seed %d, request %d (%s)\n%v\n%s:\n     %v\netcd:\n     %v",
+					what, w.seed, w.ops, w.replayCommand(), step, s.name, answers[i+1][n], want)
 			}
 		}
 		w.learn(step, want)
 	}
+}
+
+// replayCommand returns the command that repeats the run up to the current request.
+func (w *workload) replayCommand() string {
+	test, ops := "TestSameAnswersAsEtcd", w.ops
+	if w.inKeyspace {
+		test, ops = "TestSameAnswersAsEtcdInKeyspaces", w.ops*keyspaceShare
+	}
+	return fmt.Sprintf("go test ./server/difftest -run '%s$' -difftest.seed=%d -difftest.ops=%d", test, w.seed, ops)
 }
 
 // learn keeps what the next requests are made from.
@@ -391,9 +407,6 @@ func (v *watcher) wants(e *mvccpb.Event) bool {
 // checkErrorsMet checks that a long run has met the errors that it should meet.
 func (w *workload) checkErrorsMet() {
 	w.t.Helper()
-	if *wantedOps < 50_000 {
-		return
-	}
 	for _, want := range []error{
 		rpctypes.ErrGRPCCompacted, rpctypes.ErrGRPCFutureRev, rpctypes.ErrGRPCKeyNotFound, rpctypes.ErrGRPCDuplicateKey,
 		rpctypes.ErrGRPCValueProvided, rpctypes.ErrGRPCLeaseProvided, rpctypes.ErrGRPCLeaseNotFound, rpctypes.ErrGRPCLeaseExist,
