@@ -99,10 +99,11 @@ const crashDirEnv = "ENGINETEST_CRASH_DIR"
 
 // testKilledWhileWriting starts several processes one after the other in the same folder. Each
 // writes and flushes until it is killed, and then the content of the engine is checked.
-func testKilledWhileWriting(t *testing.T, o engine.Opener) {
+// killAfter has the number of progress reports after which each process is killed.
+func testKilledWhileWriting(t *testing.T, o engine.Opener, killAfter ...int) {
 	dir := t.TempDir() + "/engine"
 	name, _, _ := strings.Cut(t.Name(), "/")
-	for round, reports := range []int{2, 9, 17, 30} {
+	for round, reports := range killAfter {
 		flushed := runUntilKilled(t, name, dir, reports)
 		e := openDir(t, o, dir)
 		state, err := checkGeneration(e)
@@ -115,7 +116,8 @@ func testKilledWhileWriting(t *testing.T, o engine.Opener) {
 }
 
 // runUntilKilled starts a writing process, kills it at the given number of
-// reports, and returns the last state that it called durable.
+// reports, and returns the last state that it called durable. A process that runs long enough
+// to start a flush is not killed before one has finished, so that there is a state to check.
 func runUntilKilled(t *testing.T, name, dir string, reports int) (flushed uint64) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], "-test.run=^"+name+"$")
@@ -129,7 +131,7 @@ func runUntilKilled(t *testing.T, name, dir string, reports int) (flushed uint64
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	seen := 0
+	seen, killed := 0, false
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		var state uint64
 		if n, _ := fmt.Sscanf(lines.Text(), "flushed %d", &state); n == 1 {
@@ -137,7 +139,8 @@ func runUntilKilled(t *testing.T, name, dir string, reports int) (flushed uint64
 		} else if n, _ := fmt.Sscanf(lines.Text(), "applied %d", &state); n != 1 {
 			continue
 		}
-		if seen++; seen == reports {
+		if seen++; !killed && seen >= reports && (flushed > 0 || reports < flushEvery) {
+			killed = true
 			if err := cmd.Process.Kill(); err != nil {
 				t.Fatal(err)
 			}

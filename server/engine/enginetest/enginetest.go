@@ -62,8 +62,17 @@ var durability = []check{
 	{"FlushAndReopen", testFlushAndReopen},
 	{"ReopenWithoutFlush", testReopenWithoutFlush},
 	{"FlushUnderWrites", testFlushUnderWrites},
-	{"KilledWhileWriting", testKilledWhileWriting},
-	{"Model", testModel},
+	{"KilledWhileWriting", func(t *testing.T, o engine.Opener) { testKilledWhileWriting(t, o, 2, 7) }},
+	{"Model", func(t *testing.T, o engine.Opener) { testModel(t, o, 500) }},
+}
+
+// RunSoak runs the long variants of the crash test and the model test. Like Run, it must be called
+// from a top-level test.
+func RunSoak(t *testing.T, open func(t *testing.T) engine.Opener) {
+	run(t, open, []check{
+		{"KilledWhileWriting", func(t *testing.T, o engine.Opener) { testKilledWhileWriting(t, o, 2, 9, 17, 30) }},
+		{"Model", func(t *testing.T, o engine.Opener) { testModel(t, o, 1500) }},
+	})
 }
 
 func run(t *testing.T, open func(t *testing.T) engine.Opener, checks []check) {

@@ -60,7 +60,7 @@ func (m model) scan(s engine.Space, from, to []byte) []string {
 }
 
 // testModel compares an engine with the model through random steps.
-func testModel(t *testing.T, o engine.Opener) {
+func testModel(t *testing.T, o engine.Opener, steps int) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	r := &modelRun{
@@ -68,7 +68,7 @@ func testModel(t *testing.T, o engine.Opener) {
 		rand: rand.New(rand.NewPCG(seed, 0)),
 	}
 	r.e = openDir(t, o, r.dir)
-	for range 1500 {
+	for range steps {
 		r.step()
 		if t.Failed() {
 			return

@@ -12,6 +12,10 @@ func TestContract(t *testing.T) {
 	enginetest.Run(t, func(*testing.T) engine.Opener { return Opener{FS: disk.OS()} })
 }
 
+func TestSoakContract(t *testing.T) {
+	enginetest.RunSoak(t, func(*testing.T) engine.Opener { return Opener{FS: disk.OS()} })
+}
+
 func BenchmarkMemory(b *testing.B) {
 	enginetest.Bench(b, Opener{})
 }

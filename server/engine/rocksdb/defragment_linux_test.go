@@ -115,7 +115,7 @@ func TestDefragmentInPieces(t *testing.T) {
 
 // Writes that are faster than compactions wait for them. A compaction rewrites all files of
 // flushed rows, and needs as much room again.
-func TestFillLeavesRoom(t *testing.T) {
+func TestSoakFillLeavesRoom(t *testing.T) {
 	const volumeMiB, rowsMiB = 160, 100
 	e, dir := onSmallVolume(t, volumeMiB, 0, volumeMiB<<20)
 	lowest, filled := volumeMiB, make(chan struct{})
@@ -140,7 +140,7 @@ func TestFillLeavesRoom(t *testing.T) {
 
 // A slow reader, such as a snapshot that is sent to a member, does not keep the files that
 // a defragmentation has replaced. A small volume has no room for the data twice.
-func TestDefragmentBesideSlowScan(t *testing.T) {
+func TestSoakDefragmentBesideSlowScan(t *testing.T) {
 	const volumeMiB, rowsMiB = 160, 100
 	e, _ := onSmallVolume(t, volumeMiB, rowsMiB, volumeMiB<<20)
 	snap, err := e.Snapshot()

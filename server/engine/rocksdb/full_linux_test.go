@@ -17,7 +17,7 @@ import (
 // After a flush has failed for lack of room, no later flush may claim that rows are durable
 // if they are not: the raft log would be shortened, and a crash would lose them. Here, there
 // is room again soon.
-func TestFlushAfterOneWithoutRoom(t *testing.T) {
+func TestSoakFlushAfterOneWithoutRoom(t *testing.T) {
 	small, dir := onSmallVolume(t, 160, 0, 0)
 	e := small.(*rocks)
 	r := rand.NewChaCha8([32]byte{})

@@ -27,7 +27,7 @@ func loadLarge(e engine.Engine, rows int, end error) error {
 
 // Rows that fill several files are all there after the next opening. After an error, the
 // files of the load are removed, even if one is still being written.
-func TestLoadOfSeveralFiles(t *testing.T) {
+func TestSoakLoadOfSeveralFiles(t *testing.T) {
 	const rows = 150
 	for _, end := range []error{nil, errors.New("broken")} {
 		dir := filepath.Join(t.TempDir(), "1")

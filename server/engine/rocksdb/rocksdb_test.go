@@ -13,14 +13,22 @@ func TestContract(t *testing.T) {
 	enginetest.Run(t, func(*testing.T) engine.Opener { return Opener{} })
 }
 
+func TestSoakContract(t *testing.T) {
+	enginetest.RunSoak(t, func(*testing.T) engine.Opener { return Opener{} })
+}
+
 // TestDurabilityWithTinyBuffers makes RocksDB flush and compact all the time. Even then, a
 // crash must leave a prefix of the batches.
-func TestDurabilityWithTinyBuffers(t *testing.T) {
+func TestDurabilityWithTinyBuffers(t *testing.T) { enginetest.RunDurability(t, withTinyBuffers) }
+
+func TestSoakDurabilityWithTinyBuffers(t *testing.T) { enginetest.RunSoak(t, withTinyBuffers) }
+
+func withTinyBuffers(*testing.T) engine.Opener {
 	o := DefaultOptions()
 	o.WriteBufferBytes = 64 << 10
 	o.BlockCacheBytes = 1 << 20
 	o.Level0FileNumCompactionTrigger = 2
-	enginetest.RunDurability(t, func(*testing.T) engine.Opener { return Opener{Options: o} })
+	return Opener{Options: o}
 }
 
 func BenchmarkRocksDB(b *testing.B) {
