@@ -88,8 +88,8 @@
 //
 // A failure prints its seed, which replays the run. The simulator then makes the run
 // smaller: it leaves out operations and faults as long as the same check fails, and
-// prints what is left. TestPlanted builds in defects, and prints after how many seeds
-// each was found.
+// prints what is left. TestSoakPlanted builds in defects, and prints after how many seeds
+// each was found. TestPlanted does so for a sample of them.
 //
 // # Trials
 //

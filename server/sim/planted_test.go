@@ -207,14 +207,23 @@ func (g *groupHost) removeUnknown() {
 	}
 }
 
-// TestPlanted proves that each defect is found, and prints after how many seeds.
+// TestPlanted checks that the simulator finds a sample of the defects, which need few seeds and
+// trigger different checks. With -sim.plant, it checks that defect instead.
 func TestPlanted(t *testing.T) {
+	defects := []planted{plantNoSync, plantStaleRead, plantDropLagging, plantReorder, plantHungLeader}
+	if *flagPlant != "" {
+		defects = []planted{planted(*flagPlant)}
+	}
+	findPlanted(t, defects)
+}
+
+func TestSoakPlanted(t *testing.T) { findPlanted(t, allPlanted) }
+
+// findPlanted checks that each defect is found, and prints after how many seeds.
+func findPlanted(t *testing.T, defects []planted) {
 	const limit = 300
 	table := fmt.Sprintf("%-45s %5s  %s\n", "planted defect", "seeds", "what found it")
-	for _, fault := range allPlanted {
-		if *flagPlant != "" && fault != planted(*flagPlant) {
-			continue
-		}
+	for _, fault := range defects {
 		seed := uint64(1)
 		for ; seed <= limit; seed++ {
 			if out := simulate(t, seed, fault, nil, nil); out.failure != "" {
@@ -227,5 +236,5 @@ func TestPlanted(t *testing.T) {
 			t.Errorf("%s: %d seeds do not find it", fault, limit)
 		}
 	}
-	t.Logf("%d defects:\n%s", len(allPlanted), table)
+	t.Logf("%d defects:\n%s", len(defects), table)
 }

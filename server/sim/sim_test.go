@@ -17,7 +17,7 @@ import (
 
 var (
 	flagSeed  = flag.Uint64("sim.seed", 0, "replay this one seed, with its trace")
-	flagSeeds = flag.Int("sim.seeds", 300, "how many new seeds to run")
+	flagSeeds = flag.Int("sim.seeds", 20, "how many new seeds to run")
 	flagPlant = flag.String("sim.plant", "", "build in this defect")
 	flagTrial = flag.String("sim.trial", "", "have this trial in each run")
 
@@ -40,8 +40,14 @@ func TestSim(t *testing.T) {
 		}
 		return
 	}
+	runNewSeeds(t, *flagSeeds)
+}
+
+func TestSoakSim(t *testing.T) { runNewSeeds(t, 250) }
+
+func runNewSeeds(t *testing.T, count int) {
 	var seeds []uint64
-	for range *flagSeeds {
+	for range count {
 		seeds = append(seeds, rand.Uint64()>>16|1)
 	}
 	began, told := time.Now(), time.Now()
@@ -115,8 +121,12 @@ func simulate(t *testing.T, seed uint64, fault planted, leave map[part]bool, tra
 }
 
 // The same seed gives the same run, step by step.
-func TestSameSeedSameRun(t *testing.T) {
-	for seed := range uint64(6) {
+func TestSameSeedSameRun(t *testing.T) { testSameSeedSameRun(t, 0, 2) }
+
+func TestSoakSameSeedSameRun(t *testing.T) { testSameSeedSameRun(t, 2, 8) }
+
+func testSameSeedSameRun(t *testing.T, firstSeed, endSeed uint64) {
+	for seed := firstSeed; seed < endSeed; seed++ {
 		a, b := simulate(t, seed+100, plantNone, nil, nil), simulate(t, seed+100, plantNone, nil, nil)
 		if !reflect.DeepEqual(a, b) {
 			t.Errorf("seed %d: two runs differ:\n%+v\n%+v", seed+100, a, b)
