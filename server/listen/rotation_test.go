@@ -152,9 +152,13 @@ func TestRotateClientAuthority(t *testing.T) {
 }
 
 // TestRotateWhileClientsWrite: no write fails during the steps in docs/keyspaces.md.
-func TestRotateWhileClientsWrite(t *testing.T) {
+func TestRotateWhileClientsWrite(t *testing.T) { testRotateWhileClientsWrite(t, 1) }
+
+func TestSoakRotateWhileClientsWrite(t *testing.T) { testRotateWhileClientsWrite(t, 3) }
+
+func testRotateWhileClientsWrite(t *testing.T, changes int) {
 	r := newRotation(t)
-	const clients, putsAtOnce, changes = 3, 8, 3
+	const clients, putsAtOnce = 3, 8
 	var now atomic.Pointer[tls.Config]
 	now.Store(r.config(r.members))
 	var puts [clients]atomic.Int64

@@ -89,11 +89,11 @@ func dial(t *testing.T, addr string) *grpc.ClientConn {
 }
 
 // Several users make random calls. Every answer and every error is the same as from a real etcd.
-func TestSameAuthAsEtcd(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts an etcd server and sends it thousands of requests")
-	}
-	const seed, steps = 31, 5000
+func TestSameAuthAsEtcd(t *testing.T) { testSameAuthAsEtcd(t, 31, 2000) }
+
+func TestSoakSameAuthAsEtcd(t *testing.T) { testSameAuthAsEtcd(t, 32, 5000) }
+
+func testSameAuthAsEtcd(t *testing.T, seed int64, steps int) {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute) // the race detector takes its time
 	defer cancel()
 	s := serve(t, Options{Auth: AuthOptions{BcryptCost: bcrypt.MinCost}}, watch.Options{})

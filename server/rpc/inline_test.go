@@ -28,11 +28,15 @@ import (
 
 // Inline or on a goroutine of their own, calls get the same answers, and are counted and logged once.
 // Whether they begin inline does not depend on the log's level.
-func TestInlineCallsAsOthers(t *testing.T) {
-	rng := rand.New(rand.NewPCG(1, 2))
+func TestInlineCallsAsOthers(t *testing.T) { testInlineCallsAsOthers(t, 1, 800) }
+
+func TestSoakInlineCallsAsOthers(t *testing.T) { testInlineCallsAsOthers(t, 2, 3000) }
+
+func testInlineCallsAsOthers(t *testing.T, seed uint64, requestCount int) {
+	rng := rand.New(rand.NewPCG(seed, 2))
 	pick := func(from ...string) []byte { return []byte(from[rng.IntN(len(from))]) }
 	var requests []proto.Message
-	for range 3000 {
+	for range requestCount {
 		key := pick("", "a", "b", "c", "long "+strings.Repeat("x", 300))
 		put := &pb.PutRequest{Key: key, Value: pick("", "1", strings.Repeat("v", 9000)), Lease: int64(rng.IntN(3)), PrevKv: rng.IntN(9) == 0, IgnoreLease: rng.IntN(9) == 0, IgnoreValue: rng.IntN(9) == 0}
 		switch rng.IntN(5) {

@@ -104,9 +104,6 @@ type differ struct {
 }
 
 func TestSameAnswersAsEtcd(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts an etcd server and sends it thousands of requests")
-	}
 	const seed, steps = 20, 3500
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Second)
 	defer cancel()
