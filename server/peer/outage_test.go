@@ -35,6 +35,7 @@ func (l *lines) has(all ...string) bool {
 
 // A cluster that does not form finds the reason in its log.
 func TestLogSaysWhyAPeerIsOutOfReach(t *testing.T) {
+	t.Parallel() // The log entry appears only after reportAfter.
 	stranger, own := newSide(t, 2, 0xb), newSide(t, 1, 0xa)
 	var log lines
 	own.c.Logger = slog.New(slog.NewTextHandler(&log, nil))

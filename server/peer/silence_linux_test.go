@@ -16,6 +16,7 @@ import (
 // A receiver may need long to store a snapshot that it has read. The sender waits for that, but
 // not for a receiver whose machine has lost its power.
 func TestReceiverIsSilentAfterTheLastByte(t *testing.T) {
+	t.Parallel()
 	const silence = 2 * time.Second
 	for name, vanishes := range map[string]bool{"stores for long": false, "vanishes": true} {
 		t.Run(name, func(t *testing.T) {

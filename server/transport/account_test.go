@@ -433,7 +433,7 @@ func TestServerPings(t *testing.T) {
 			}
 		}
 	}
-	for i := range 10 {
+	for i := range 3 { // The pings are one Timeout apart, so three of them outlast it.
 		if _, err := next(); err != nil {
 			t.Fatalf("ping %d: %v", i, err)
 		}
