@@ -57,7 +57,7 @@ func checkDir(dir string) (found content, err error) {
 // was closed in order or killed, or has received a snapshot.
 func TestCheckOfWholeDirs(t *testing.T) {
 	t.Parallel()
-	for _, engine := range damageEngines() {
+	eachEngine(t, func(t *testing.T, engine string) {
 		for _, d := range storedDirs(t, engine) {
 			t.Run(d.name, func(t *testing.T) {
 				before := hashDir(t, d.dir)
@@ -94,7 +94,7 @@ func TestCheckOfWholeDirs(t *testing.T) {
 				wantCode(t, d.dir, check.Options{DataDir: d.dir, Revision: r.Revision + 1}, exit.Usage, "")
 			})
 		}
-	}
+	})
 }
 
 // wantCode expects Check to fail with an exit code and a text, and to change nothing.

@@ -48,7 +48,7 @@ func farAway(t *testing.T, host string, delay time.Duration) url.URL {
 
 // The last member of a new cluster starts late, when the others have a leader. It takes part, even
 // if a round trip between the members takes more than 200 ms.
-func TestLateFirstStartFarAway(t *testing.T) {
+func TestSoakLateFirstStartFarAway(t *testing.T) {
 	t.Parallel()
 	configs := threeConfigs(t)
 	initial := ""

@@ -78,9 +78,9 @@ func TestMembersCompareKeyspaces(t *testing.T) {
 	})
 }
 
-// TestSilentPeerHoldsUpOnce: a member that compares its data before it serves waits only once for a
+// TestSoakSilentPeerHoldsUpOnce: a member that compares its data before it serves waits only once for a
 // silent peer, not once for each keyspace.
-func TestSilentPeerHoldsUpOnce(t *testing.T) {
+func TestSoakSilentPeerHoldsUpOnce(t *testing.T) {
 	t.Parallel()
 	configs := threeConfigs(t)
 	nodes := startReady(t, configs...)

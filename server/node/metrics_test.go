@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -97,20 +98,18 @@ func clientOf(t *testing.T, address string) *clientv3.Client {
 // Each metric moves when what it measures happens.
 func TestMetricsOfOneMember(t *testing.T) {
 	t.Parallel()
-	for _, engine := range damageEngines() {
-		t.Run(engine, func(t *testing.T) {
-			config := loneConfig(engine, t.TempDir())
-			config.WarnApplyAfter = 1 // everything is slow
-			n := startReady(t, config)[0]
-			c := clientOf(t, n.servers.ClientAddress().String())
-			ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-			defer cancel()
-			for _, step := range metricSteps(ctx, t, c) {
-				t.Run(step.what, func(t *testing.T) { wantMoved(t, n.metrics.Registry, step.do, step.moves...) })
-			}
-			waitMetric(t, n.metrics.Registry, "etcd_mvcc_db_open_read_transactions", func(n float64) bool { return n == 0 })
-		})
-	}
+	eachEngine(t, func(t *testing.T, engine string) {
+		config := loneConfig(engine, t.TempDir())
+		config.WarnApplyAfter = 1 // everything is slow
+		n := startReady(t, config)[0]
+		c := clientOf(t, n.servers.ClientAddress().String())
+		ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+		defer cancel()
+		for _, step := range metricSteps(ctx, t, c) {
+			t.Run(step.what, func(t *testing.T) { wantMoved(t, n.metrics.Registry, step.do, step.moves...) })
+		}
+		waitMetric(t, n.metrics.Registry, "etcd_mvcc_db_open_read_transactions", func(n float64) bool { return n == 0 })
+	})
 }
 
 type metricStep struct {
@@ -218,10 +217,14 @@ func TestMetricsThatTell(t *testing.T) {
 	t.Parallel()
 	n := startReady(t, loneConfig(config.EngineMemory, t.TempDir()))[0]
 	self := fmt.Sprintf("%x", n.host.Status().ID)
-	for _, name := range []string{
-		"etcd_server_id{" + self + "}", "etcd_network_known_peers{" + self + "}", "etcd_server_go_version", "os_fd_used", "os_fd_limit",
+	names := []string{
+		"etcd_server_id{" + self + "}", "etcd_network_known_peers{" + self + "}", "etcd_server_go_version",
 		"etcd_server_has_leader", "etcd_server_is_leader", "process_start_time_seconds", "go_goroutines", "etcd_server_feature_enabled{TxnModeWriteWithSharedBuffer}",
-	} {
+	}
+	if runtime.GOOS == "linux" {
+		names = append(names, "os_fd_used", "os_fd_limit")
+	}
+	for _, name := range names {
 		if gathered(t, n.metrics.Registry, name) <= 0 {
 			t.Errorf("%s is not set", name)
 		}
