@@ -2,6 +2,7 @@ package peer
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -21,6 +22,9 @@ func TestReceiverIsSilentAfterTheLastByte(t *testing.T) {
 	for name, vanishes := range map[string]bool{"stores for long": false, "vanishes": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			if vanishes {
+				skipWithoutSocketFilters(t)
+			}
 			url := serveSnapshots(t, func(conn net.Conn, ended <-chan struct{}) {
 				if vanishes {
 					vanish(t, conn)
@@ -76,11 +80,27 @@ func vanish(t *testing.T, conn net.Conn) {
 		t.Error(err)
 		return
 	}
-	dropAll := unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: 0}}
-	cerr := raw.Control(func(fd uintptr) {
-		err = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &dropAll)
-	})
+	cerr := raw.Control(func(fd uintptr) { err = dropAllPackets(int(fd)) })
 	if cerr != nil || err != nil {
 		t.Errorf("drop what arrives: %v, %v", cerr, err)
 	}
+}
+
+// skipWithoutSocketFilters skips the test if the kernel does not let this user attach a filter to a
+// TCP socket.
+func skipWithoutSocketFilters(t *testing.T) {
+	t.Helper()
+	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = unix.Close(fd) }()
+	if err := dropAllPackets(fd); errors.Is(err, unix.EPERM) {
+		t.Skipf("attaching a filter to a TCP socket needs privileges on this kernel: %v", err)
+	}
+}
+
+func dropAllPackets(fd int) error {
+	filter := unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: 0}}
+	return unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &filter)
 }
