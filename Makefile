@@ -25,6 +25,7 @@ PROMTOOL       := $(TOOLS)/promtool
 GOTESTSUM      := $(TOOLS)/gotestsum
 GOLANGCI_LINT  := $(TOOLS)/golangci-lint
 S3_SERVER      := $(TOOLS)/versitygw
+ENVTEST        := $(METASTORE_CACHE)/envtest
 KREW           := $(TOOLS)/krew
 BARE_SYSTEM    := $(METASTORE_CACHE)/bare-system
 RELEASED_DIR    := $(METASTORE_CACHE)/released/$(RELEASED)/static
@@ -35,14 +36,27 @@ STAGE          := hack/stage.sh
 # This runs go test, and names the skipped tests with their reasons. `make verify` vets.
 GO_TEST        := $(GOTESTSUM) --format standard-quiet -- -vet=off
 
-# RocksDB is linked by name, so that the server can be linked statically; a static binary also
-# needs the pure Go resolver. Tests and builds share tags and flags, and so they share Go's
-# build cache.
+# hack/rocksdb.sh supplies the cgo flags in place of grocksdb's own. A static binary needs the pure Go
+# resolver. Tests and builds use the same tags and cgo flags, so that they share Go's build cache.
 GO_TAGS      := netgo,osusergo
 ROCKSDB_TAGS := rocksdb,grocksdb_no_link,$(GO_TAGS)
-ROCKSDB_LDFLAGS := -lrocksdb -lsnappy -lz -lbz2 -llz4 -lzstd -lstdc++ -lm -ldl -lpthread
-WITH_ROCKSDB := env CGO_ENABLED=1 CGO_LDFLAGS='$(ROCKSDB_LDFLAGS)'
-STATIC_FLAGS := -s -w -linkmode=external -extldflags "-static -Wl,--gc-sections"
+WITH_ROCKSDB := hack/rocksdb.sh
+STATIC_LINK  := -static -Wl,--gc-sections -lsnappy -lz -lbz2 -llz4 -lzstd
+STATIC_FLAGS := -s -w -linkmode=external -extldflags "$(STATIC_LINK)"
+export STATIC_LINK
+
+# `make run` and the tests of `make test` use RocksDB if it can be had. FIND_ROCKSDB decides that for a
+# sub-make, and ROCKSDB=none decides it by hand. All other targets require RocksDB.
+FIND_ROCKSDB = ROCKSDB=$(or $(filter none,$(ROCKSDB)),$$(hack/find-rocksdb.sh --or-none))
+ifeq ($(ROCKSDB),none)
+WITH_ENGINES := env CGO_ENABLED=0
+ENGINE_TAGS  := $(GO_TAGS)
+ENGINES      := the memory engine
+else
+WITH_ENGINES := $(WITH_ROCKSDB)
+ENGINE_TAGS  := $(ROCKSDB_TAGS)
+ENGINES      := the memory engine and RocksDB $(ROCKSDB)
+endif
 
 # `make image ARCH=arm64` makes programs and images for arm64 on amd64, and the other way round.
 # Their names then end with the architecture.
@@ -63,10 +77,15 @@ help: ## list the targets
 	@printf '\nWhat is built once is kept in %s\n' '$(METASTORE_CACHE)'
 
 .PHONY: run
-run: build-server ## one server on 127.0.0.1:2379; MEMBER=2 and MEMBER=3 join it; DATA_DIR= chooses where the data is
+run: go-is-there ## one server on 127.0.0.1:2379; MEMBER=2 and MEMBER=3 join it; DATA_DIR= chooses where the data is
+	@$(MAKE) $(FIND_ROCKSDB) build-for-run
 	@exec hack/run.sh '$(MEMBER)' '$(DATA_DIR)'
 MEMBER   ?= 1
 DATA_DIR ?= $(METASTORE_CACHE)/data
+
+.PHONY: build-for-run
+build-for-run:
+	@$(STAGE) 'build: bin/metastore, with $(strip $(ENGINES))' $(WITH_ENGINES) go build -tags $(ENGINE_TAGS) -ldflags '-s -w' -o bin/metastore ./server/cmd/metastore
 
 .PHONY: demo
 demo: image ## three members on Kubernetes lose a pod while a client writes; KEEP=1 leaves them running
@@ -89,39 +108,63 @@ tenants: control-plane-image ## TENANTS=10 control planes of Kubernetes, each on
 ##@ Check
 
 .PHONY: test
-test: ## unit, contract and multi-member server tests on both engines, operator tests with envtest
-	@hack/report.sh $(MAKE) test-stages
+test: go-is-there ## unit, contract and multi-member server tests on both engines, the simulator, operator tests with envtest
+	@hack/report.sh $(MAKE) $(FIND_ROCKSDB) test-stages
+
+# The limit is for a package that hangs. What a test waits for has a limit of its own.
+TEST_FLAGS ?= -timeout 30m
+# Many tests wait for timers or for other processes, so more packages run at once than there are CPUs.
+TEST_PARALLEL ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 2)))
+WITH_ENVTEST  := env KUBEBUILDER_ASSETS='$(ENVTEST)' SPEC_PROCESSES=4
+RUN_TESTS      = $(WITH_ENVTEST) $(WITH_ENGINES) $(GO_TEST) -tags $(ENGINE_TAGS) -p $(TEST_PARALLEL) $(TEST_FLAGS)
+SOAK_TESTS    := ^TestSoak
+QUICK_TESTS    = $(RUN_TESTS) -skip '$(SOAK_TESTS)|$(S3_TESTS)'
+# go test starts packages in the order given, so the slowest ones come first.
+PROGRAM_PACKAGES := ./operator/controller/controllertest ./server/cmd/metastore ./operator/... ./api/... ./hack
+SERVER_PACKAGES   = ./server/node ./server/difftest ./server/backup \
+  $$(go list ./server/... ./hack/... | grep -vE '/(server/systemtest|server/cmd/metastore|hack|hack/install)$$')
 
 .PHONY: test-stages
-test-stages: test-packages $(GOTESTSUM)
-	@NICENESS=0 hack/beside.sh 'nice $(MAKE) test-tools && $(MAKE) test-programs' '$(MAKE) test-server'
+test-stages: test-tools $(GOTESTSUM)
+	@$(STAGE) 'test: all packages, with $(strip $(ENGINES))' $(QUICK_TESTS) $(PROGRAM_PACKAGES) $(SERVER_PACKAGES)
+	@$(STAGE) 'test: a build without RocksDB' env CGO_ENABLED=0 $(GO_TEST) -tags $(GO_TAGS) $(TEST_FLAGS) ./server/engine/rocksdb
 
-# The limit is for a package that hangs. What a test waits for has a limit of its own. The operator's
-# specs take 24 minutes on two slow cores, and twice that beside other work.
-TEST_FLAGS ?= -timeout 2h
+.PHONY: test-server
+test-server: packages $(GOTESTSUM)
+	@$(STAGE) 'test: server and repository' $(QUICK_TESTS) $(SERVER_PACKAGES)
+
+.PHONY: test-programs
+test-programs: packages test-tools $(GOTESTSUM)
+	@$(STAGE) 'test: commands, CRDs and operator' $(QUICK_TESTS) $(PROGRAM_PACKAGES)
+
+.PHONY: test-soak
+test-soak: packages test-tools $(GOTESTSUM) ## the long variants of those tests, named TestSoak...: more seeds, more data, the operator's rarer paths
+	@hack/report.sh $(STAGE) 'test: soak' $(RUN_TESTS) -run '$(SOAK_TESTS)' \
+	  $$(grep -rl '^func TestSoak' --include='*_test.go' ./api ./hack ./operator ./server | sed 's|/[^/]*$$||' | sort -u)
 
 # For each failed test, `make test` prints a command with this target.
 .PHONY: test-one
-test-one: test-packages test-tools $(if $(findstring hack/install,$(PACKAGE)),install-test-tools) ## the tests of PACKAGE= alone; TEST= picks one by its name, SPEC= one of the operator's by its text
-	@env KUBEBUILDER_ASSETS=$(METASTORE_CACHE)/kubernetes/assets $(WITH_ROCKSDB) go test -vet=off -tags $(ROCKSDB_TAGS) $(TEST_FLAGS) -count=1 -v \
+test-one: test-tools $(if $(findstring hack/install,$(PACKAGE)),install-test-tools) $(if $(findstring systemtest,$(PACKAGE)),test-packages) ## the tests of PACKAGE= alone; TEST= picks one by its name, SPEC= one of the operator's by its text
+	@$(MAKE) $(FIND_ROCKSDB) test-one-stage
+
+.PHONY: test-one-stage
+test-one-stage:
+	@env KUBEBUILDER_ASSETS='$(ENVTEST)' $(WITH_ENGINES) go test -vet=off -tags $(ENGINE_TAGS) $(TEST_FLAGS) -count=1 -v \
 	  $(if $(TEST),-run '^$(subst /,$$/^,$(TEST))$$') $(PACKAGE) $(if $(SPEC),-args -ginkgo.focus='$(SPEC)')
 
-.PHONY: test-server
-test-server: test-packages $(GOTESTSUM)
-	@$(STAGE) 'test: server and repository, both engines' $(WITH_ROCKSDB) $(GO_TEST) -tags $(ROCKSDB_TAGS) $(TEST_FLAGS) \
-	  $$(go list -tags $(ROCKSDB_TAGS) ./hack/... ./server/... | grep -vE '/(server/systemtest|server/cmd/metastore|hack|hack/install)$$')
-
-.PHONY: test-programs
-test-programs: test-packages test-tools $(GOTESTSUM)
-	@$(STAGE) 'test: programs, kinds and operator, with envtest' env KUBEBUILDER_ASSETS=$(METASTORE_CACHE)/kubernetes/assets SPEC_PROCESSES=4 \
-	  $(WITH_ROCKSDB) $(GO_TEST) -tags $(ROCKSDB_TAGS) $(TEST_FLAGS) -skip '$(S3_TESTS)' ./operator/... ./server/cmd/metastore ./hack ./api/...
-	@$(STAGE) 'test: builds without RocksDB' go build -tags $(GO_TAGS) ./...
-	@$(STAGE) 'test: engines without RocksDB' $(GO_TEST) -tags $(GO_TAGS) $(TEST_FLAGS) ./server/engine/...
-
-# Tests start these programs. On a fresh machine their build takes minutes, beside test-server.
 .PHONY: test-tools
 test-tools: go-is-there
-	@hack/kubernetes/binaries.sh testkube etcd
+	@hack/envtest.sh '$(ENVTEST)'
+
+.PHONY: test-rocksdb-versions
+test-rocksdb-versions: packages ## the engine's tests against each of ROCKSDB_VERSIONS, and upgrades and rollbacks between them; needs micromamba
+	@ROCKSDB_TAGS=$(ROCKSDB_TAGS) hack/rocksdb-versions.sh $(ROCKSDB_VERSIONS)
+ROCKSDB_VERSIONS ?= 7.8 8.5 9.10 10.9 11.8
+
+.PHONY: test-debian
+test-debian: go-is-there ## make run on a bare system of each of DEBIAN_SUITES; needs root
+	@for suite in $(DEBIAN_SUITES); do $(STAGE) "test: make run on a bare Debian $$suite" hack/run-on-debian.sh $$suite; done
+DEBIAN_SUITES ?= bookworm trixie
 
 # This tests what users install: packages, charts, kinds and documents, with helm and kubectl. It is part
 # of test-system, since its tools take minutes to build.
@@ -158,10 +201,10 @@ test-members: test-packages kube-assets $(GOTESTSUM)
 	  -upgrade.from="$$(ls $(RELEASED_SERVER) 2>/dev/null)"
 
 .PHONY: test-emulated
-test-emulated: packages ## engines, log and stored data on a processor of the other architecture, arm64 or amd64, which is emulated
+test-emulated: static-packages ## engines, log and stored data on a processor of the other architecture, arm64 or amd64, which is emulated
 	@hack/apt.sh qemu-user-static
 	@$(STAGE) 'test: engines and log on $(EMULATED)' $(GO_TEST_EMULATED) ./server/engine/... ./server/raftlog
-	@$(STAGE) 'test: stored data on $(EMULATED)' $(GO_TEST_EMULATED) -run 'TestGolden$$' ./server/node
+	@$(STAGE) 'test: stored data on $(EMULATED)' $(GO_TEST_EMULATED) -run 'Test(Soak)?Golden$$' ./server/node
 EMULATED         := $(if $(filter arm64,$(HOST_ARCH)),amd64,arm64)
 # This leaves out a test that starts itself: the system would have to know the emulator.
 GO_TEST_EMULATED  = $(WITH_ROCKSDB) hack/for-arch.sh $(EMULATED) go test -vet=off -tags $(ROCKSDB_TAGS) -ldflags '$(STATIC_FLAGS)' $(TEST_FLAGS) \
@@ -327,24 +370,36 @@ generate: $(CONTROLLER_GEN) ## protobuf code, deep copies, CRDs, RBAC, the chart
 foreign-kinds: go-is-there ## definitions of the kinds of Prometheus' operator, Flux and Argo CD, and the fields of kubeadm, as test data
 	@go run -tags $(GO_TAGS) ./hack/foreignkinds hack/install/testdata/kinds
 
+# Systems such as Fedora and macOS lack the static libraries. Images require them, see static-packages.
 .PHONY: build-server
 build-server: packages
-	@$(STAGE) 'build: bin/metastore$(OF_ARCH)' $(WITH_ROCKSDB) $(FOR_ARCH) go build -tags $(ROCKSDB_TAGS) -ldflags '$(STATIC_FLAGS)' -o bin/metastore$(OF_ARCH) ./server/cmd/metastore
+	@flags='$(STATIC_FLAGS)'; \
+	  $(if $(OF_ARCH),,hack/find-rocksdb.sh --or-dynamic $(STATIC_LINK) >/dev/null || flags='-s -w';) \
+	  $(STAGE) 'build: bin/metastore$(OF_ARCH)' $(WITH_ROCKSDB) $(FOR_ARCH) go build -tags $(ROCKSDB_TAGS) -ldflags "$$flags" -o bin/metastore$(OF_ARCH) ./server/cmd/metastore
+
+.PHONY: build-operator
+build-operator: go-is-there
+	@$(STAGE) 'build: bin/metastore-operator$(OF_ARCH)' env CGO_ENABLED=0 GOARCH=$(ARCH) go build -tags $(GO_TAGS) -ldflags '-s -w' -o bin/metastore-operator$(OF_ARCH) ./operator/cmd/operator
 
 .PHONY: build
-build: build-server ## bin/metastore (RocksDB inside) and bin/metastore-operator, both static; ARCH=arm64 or amd64
-	@$(STAGE) 'build: bin/metastore-operator$(OF_ARCH)' env CGO_ENABLED=0 GOARCH=$(ARCH) go build -tags $(GO_TAGS) -ldflags '-s -w' -o bin/metastore-operator$(OF_ARCH) ./operator/cmd/operator
+build: build-server build-operator ## bin/metastore (RocksDB inside) and bin/metastore-operator, static where the system allows; ARCH=arm64 or amd64
+
+# The Dockerfile uses these two targets as well.
+.PHONY: server-image-files operator-image-files
+server-image-files: static-packages build-server
+	@hack/licenses.sh dist/licenses/metastore bin/metastore$(OF_ARCH)
+operator-image-files: build-operator
+	@hack/licenses.sh dist/licenses/metastore-operator bin/metastore-operator$(OF_ARCH)
 
 .PHONY: plugin
 plugin: go-is-there ## bin/kubectl-metastore, the plugin for kubectl
 	@$(STAGE) 'build: bin/kubectl-metastore' env CGO_ENABLED=0 go build -tags $(GO_TAGS) -ldflags '-s -w' -o bin/ ./operator/cmd/kubectl-metastore
 
 .PHONY: image
-image: build ## docker-archives of both images in dist/, without docker; ARCH=arm64 or amd64
-	@mkdir -p dist
+image: server-image-files operator-image-files ## docker-archives of both images in dist/, without docker; ARCH=arm64 or amd64
 	@go build -tags $(GO_TAGS) -o bin/mkimage ./hack/mkimage
-	@bin/mkimage -o dist/metastore$(OF_ARCH).tar -t $(SERVER_IMAGE) -user 65532:65532 -entrypoint /metastore -link /usr/local/bin/metastore=/metastore bin/metastore$(OF_ARCH):/metastore hack/image:/
-	@bin/mkimage -o dist/metastore-operator$(OF_ARCH).tar -t $(OPERATOR_IMAGE) -user 65532:65532 -entrypoint /metastore-operator bin/metastore-operator$(OF_ARCH):/metastore-operator hack/image:/
+	@bin/mkimage -o dist/metastore$(OF_ARCH).tar -t $(SERVER_IMAGE) -user 65532:65532 -entrypoint /metastore -link /usr/local/bin/metastore=/metastore bin/metastore$(OF_ARCH):/metastore hack/image:/ dist/licenses/metastore:/licenses
+	@bin/mkimage -o dist/metastore-operator$(OF_ARCH).tar -t $(OPERATOR_IMAGE) -user 65532:65532 -entrypoint /metastore-operator bin/metastore-operator$(OF_ARCH):/metastore-operator hack/image:/ dist/licenses/metastore-operator:/licenses
 	@for f in metastore$(OF_ARCH) metastore-operator$(OF_ARCH); do \
 	  size=$$(( ($$(stat -c %s dist/$$f.tar) + 999999) / 1000000 )); \
 	  echo "dist/$$f.tar: $$size MB (at most $(IMAGE_LIMIT_MB))"; \
@@ -357,19 +412,19 @@ manifest: kube-assets ## dist/metastore.yaml: the operator in one file, for kube
 	@hack/manifest.sh dist/metastore.yaml
 
 .PHONY: release
-release: packages kube-assets ## what a version consists of, into dist/release: programs, images, Debian packages, plugin, charts, manifests, SBOM, checksums; SIGNING_KEY= signs it
+release: static-packages kube-assets ## what a version consists of, into dist/release: programs, images, Debian packages, plugin, charts, manifests, SBOM, checksums; SIGNING_KEY= signs it
 	@$(STAGE) 'release $(VERSION)' $(RELEASE_ENV) hack/release.sh dist/release
 	@ls -l dist/release
 
 .PHONY: release-here
-release-here: packages kube-assets ## the same, quickly and for this machine alone, into dist/release-here
+release-here: static-packages kube-assets ## the same, quickly and for this machine alone, into dist/release-here
 	@$(STAGE) 'release $(VERSION) for this machine' $(RELEASE_ENV) hack/release.sh dist/release-here here
 
 .PHONY: release-check
 release-check: release ## the release once more, of sources elsewhere: the same bytes
 	@$(STAGE) 'release, once more' $(RELEASE_ENV) hack/release-check.sh dist/release
 
-RELEASE_ENV = env RELEASE_URL='$(RELEASE_URL)' GO_TAGS='$(GO_TAGS)' ROCKSDB_TAGS='$(ROCKSDB_TAGS)' ROCKSDB_LDFLAGS='$(ROCKSDB_LDFLAGS)' STATIC_FLAGS='$(STATIC_FLAGS)'
+RELEASE_ENV = env RELEASE_URL='$(RELEASE_URL)' GO_TAGS='$(GO_TAGS)' ROCKSDB_TAGS='$(ROCKSDB_TAGS)' STATIC_FLAGS='$(STATIC_FLAGS)'
 
 .PHONY: clean
 clean: ## what make left in this folder; the cache stays
@@ -379,7 +434,11 @@ clean: ## what make left in this folder; the cache stays
 
 .PHONY: packages
 packages: go-is-there
-	@hack/apt.sh g++ librocksdb-dev libsnappy-dev liblz4-dev libzstd-dev libbz2-dev zlib1g-dev
+	@hack/find-rocksdb.sh >/dev/null
+
+.PHONY: static-packages
+static-packages: go-is-there
+	@hack/find-rocksdb.sh --static $(STATIC_LINK) >/dev/null
 
 # Tests of faults make file systems and networks with these packages.
 .PHONY: test-packages
@@ -402,7 +461,7 @@ CONFORMANCE_SERVER = $(if $(filter etcd,$(SERVER)),-server $(ETCD_BIN)/etcd,-ser
 
 .PHONY: kube-assets
 kube-assets: go-is-there
-	@hack/kubernetes/binaries.sh testkube etcd helm
+	@hack/kubernetes/binaries.sh testkube testcontrollers etcd helm
 
 $(CONTROLLER_GEN): hack/tools/go.mod hack/tools/go.sum | go-is-there
 	@$(STAGE) 'tools: controller-gen' go build -C hack/tools -o $(TOOLS)/ sigs.k8s.io/controller-tools/cmd/controller-gen
@@ -416,7 +475,7 @@ $(KREW): | go-is-there
 	@$(STAGE) 'tools: krew' env CGO_ENABLED=0 GOBIN=$(TOOLS) go install sigs.k8s.io/krew/cmd/krew@v0.4.3
 
 $(BARE_SYSTEM): hack/bare-system.sh
-	@$(STAGE) 'tools: a system without a compiler' hack/bare-system.sh $@
+	@$(STAGE) 'tools: a system without a compiler' hack/bare-system.sh $@ '' systemd,systemd-sysv,passwd,sudo,git,gpgv
 
 $(KUBECONFORM): hack/tools/go.mod hack/tools/go.sum | go-is-there
 	@$(STAGE) 'tools: kubeconform' go build -C hack/tools -o $(TOOLS)/ github.com/yannh/kubeconform/cmd/kubeconform
@@ -430,7 +489,7 @@ $(GOLANGCI_LINT): hack/tools/go.mod hack/tools/go.sum | go-is-there
 	@$(STAGE) 'tools: golangci-lint (once, about 4 minutes on two cores)' go build -C hack/tools -o $(TOOLS)/ github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 	@touch $@
 
-$(RELEASED_SERVER): | packages
+$(RELEASED_SERVER): | static-packages
 	@$(STAGE) 'build: the released server, $(RELEASED)' $(BUILD_RELEASED) server
 
 $(S3_SERVER): hack/s3server/go.mod hack/s3server/go.sum | go-is-there

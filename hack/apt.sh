@@ -1,6 +1,9 @@
 #!/bin/bash
-# apt.sh PACKAGE... installs the Debian packages that are missing, and says so.
+# apt.sh PACKAGE... installs the Debian packages that are missing, and says so. On a system without
+# apt it names them and succeeds, since their contents may be installed in another way.
 set -euo pipefail
+
+command -v apt-get >/dev/null || { echo "note: assuming that these are installed (Debian's names): $*" >&2 && exit; }
 
 missing=()
 for package in "$@"; do
@@ -8,13 +11,10 @@ for package in "$@"; do
 done
 [ ${#missing[@]} -gt 0 ] || exit 0
 
-command -v apt-get >/dev/null || {
-  echo "error: please install these (Debian's names): ${missing[*]}" >&2
-  exit 1
-}
 as_root=()
 [ "$(id -u)" = 0 ] || as_root=(sudo)
-install() { DEBIAN_FRONTEND=noninteractive "${as_root[@]}" apt-get install -y -qq --no-install-recommends "${missing[@]}"; }
+[ "$(id -u)" = 0 ] || command -v sudo >/dev/null || { echo "error: apt-get needs root or sudo to install: ${missing[*]}" >&2 && exit 1; }
+install() { "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}"; }
 
 echo "installing with apt-get: ${missing[*]}"
 log=$(mktemp)

@@ -1,20 +1,18 @@
 #!/bin/bash
-# bare-system.sh FOLDER puts a small Debian into FOLDER, with systemd and git, and without any
-# compiler. Tests start it and install packages there. It takes the packages from where this
-# machine's apt takes them.
+# bare-system.sh DIRECTORY SUITE PACKAGE,... creates a minimal Debian without a compiler, from this
+# machine's mirrors. An empty SUITE stands for this machine's.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 hack/apt.sh mmdebstrap
 # shellcheck disable=SC1091
-. /etc/os-release
-sources=()
-for file in /etc/apt/sources.list /etc/apt/sources.list.d/{debian,ubuntu}.sources; do
-  [ ! -s "$file" ] || sources+=("$file")
-done
+suite=${2:-$(. /etc/os-release && echo "$VERSION_CODENAME")}
+sources=$(mktemp -d)
+trap 'rm -rf "$sources"' EXIT
+hack/apt-sources.sh "$suite" "$sources"
 rm -rf "$1.new"
 mkdir -p "$(dirname "$1")"
-mmdebstrap --quiet --variant=essential --include=systemd,systemd-sysv,passwd,sudo,git,gpgv "$VERSION_CODENAME" "$1.new" "${sources[@]}"
+mmdebstrap --quiet --variant=essential --include="$3" "$suite" "$1.new" "$sources"/*
 echo '127.0.0.1 localhost' >"$1.new/etc/hosts"
 echo localhost >"$1.new/etc/hostname"
 touch "$1.new" # for make

@@ -1,6 +1,6 @@
 #!/bin/bash
 # release.sh FOLDER puts everything that belongs to a version into FOLDER: programs, images,
-# packages, the kubectl plugin, charts, manifest, bill of materials, checksums, signatures.
+# packages, the kubectl plugin, charts, manifest, licenses, bill of materials, checksums, signatures.
 # `make release` calls it, with the version, the images' names and the flags of the builds
 # in its environment. SIGNING_KEY names a key of gpg; without it, nothing is signed.
 #
@@ -45,23 +45,29 @@ for arch in "${architectures[@]}"; do
   echo "server, operator, images and Debian package for $arch"
   server=$out/metastore-$VERSION-linux-$arch
   operator=$out/metastore-operator-$VERSION-linux-$arch
-  env CGO_ENABLED=1 CGO_LDFLAGS="$ROCKSDB_LDFLAGS" hack/for-arch.sh "$arch" go build -tags "$ROCKSDB_TAGS" -ldflags "-buildid= $STATIC_FLAGS" -o "$server" ./server/cmd/metastore
+  hack/rocksdb.sh hack/for-arch.sh "$arch" go build -tags "$ROCKSDB_TAGS" -ldflags "-buildid= $STATIC_FLAGS" -o "$server" ./server/cmd/metastore
   env CGO_ENABLED=0 GOARCH="$arch" go build -tags "$GO_TAGS" -ldflags '-buildid= -s -w' -o "$operator" ./operator/cmd/operator
-  "$work/mkimage" -o "$out/metastore-$VERSION-image-$arch.tar" -t "$SERVER_IMAGE" -user 65532:65532 -entrypoint /metastore -link /usr/local/bin/metastore=/metastore "$server:/metastore" "$work/image:/"
-  "$work/mkimage" -o "$out/metastore-operator-$VERSION-image-$arch.tar" -t "$OPERATOR_IMAGE" -user 65532:65532 -entrypoint /metastore-operator "$operator:/metastore-operator" "$work/image:/"
-  hack/deb.sh "$server" "$arch" "$out/metastore_${VERSION}_$arch.deb"
+  hack/licenses.sh "$work/licenses/server" "$server"
+  hack/licenses.sh "$work/licenses/operator" "$operator"
+  "$work/mkimage" -o "$out/metastore-$VERSION-image-$arch.tar" -t "$SERVER_IMAGE" -user 65532:65532 -entrypoint /metastore -link /usr/local/bin/metastore=/metastore "$server:/metastore" "$work/image:/" "$work/licenses/server:/licenses"
+  "$work/mkimage" -o "$out/metastore-operator-$VERSION-image-$arch.tar" -t "$OPERATOR_IMAGE" -user 65532:65532 -entrypoint /metastore-operator "$operator:/metastore-operator" "$work/image:/" "$work/licenses/operator:/licenses"
+  hack/deb.sh "$server" "$work/licenses/server" "$arch" "$out/metastore_${VERSION}_$arch.deb"
   programs+=("$server" "$operator")
 done
 
 # pack ARGUMENT... prints a compressed archive with the commit's time.
 pack() { tar --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner --mode=u=rwX,go=rX -c "$@" | gzip -n; }
 
+hack/licenses.sh "$work/licenses/all" "${programs[@]}"
+pack -C "$work/licenses/all" LICENSE THIRD_PARTY_LICENSES >"$out/metastore-$VERSION-licenses.tar.gz"
+
 for platform in "${platforms[@]}"; do
   echo "kubectl plugin for $platform"
   # It keeps its build ID: without one, it would lack the UUID that macOS asks for.
   env CGO_ENABLED=0 GOOS="${platform%-*}" GOARCH="${platform#*-}" go build -tags "$GO_TAGS" -ldflags '-s -w' -o "$work/$platform/" ./operator/cmd/kubectl-metastore
   plugin=$(ls "$work/$platform") # for Windows it ends with .exe
-  pack LICENSE -C "$work/$platform" "$plugin" >"$out/kubectl-metastore-$VERSION-$platform.tar.gz"
+  hack/licenses.sh "$work/$platform" "$work/$platform/$plugin"
+  pack -C "$work/$platform" LICENSE THIRD_PARTY_LICENSES "$plugin" >"$out/kubectl-metastore-$VERSION-$platform.tar.gz"
   programs+=("$work/$platform/$plugin")
 done
 hack/krew.sh "$out"/kubectl-metastore-*.tar.gz >"$out/krew-metastore-$VERSION.yaml"

@@ -39,8 +39,7 @@ if [ "$1" = --check ]; then
   work=$(mktemp -d)
   trap 'rm -rf "$work"' EXIT
   printf '#include "rocksdb/c.h"\nint main() { return !rocksdb_options_create(); }\n' >"$work/probe.cc"
-  "${compiler[@]}" -std=c++20 "${cppflags[@]}" -o "$work/probe" "$work/probe.cc" "${ldflags[@]}" "${@:2}" >"$work/log" 2>&1 &&
-    "$work/probe" >"$work/log" 2>&1 ||
+  "${compiler[@]}" -std=c++20 "${cppflags[@]}" -o "$work/probe" "$work/probe.cc" "${ldflags[@]}" "${@:2}" >"$work/log" 2>&1 ||
     unusable "RocksDB $version does not link with ${compiler[0]} ($(grep -v warning "$work/log" | head -n 1))"
   echo "$version"
   exit

@@ -5,7 +5,8 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 member=$1
-data=$(realpath -m "$2")
+data=${2%/}
+[[ $data == /* ]] || data=$PWD/$data
 metastore=${METASTORE:-$PWD/bin/metastore}
 read -ra ports <<<"${PORTS:-2379 2380 22379 22380 32379 32380}" # two ports for each member: one for clients, one for members
 
@@ -49,13 +50,23 @@ else
 fi
 mkdir -p "$data"
 
+# A data directory keeps its engine, also after RocksDB has been installed or removed.
+engine=$(sed -n 's/.*"engine": *"\([a-z]*\)".*/\1/p' "$data/MARKER" 2>/dev/null || true)
+if [[ $("$metastore" version) == *'RocksDB Version: none'* ]]; then
+  [ "$engine" != rocksdb ] || fail "$data holds data of the RocksDB engine, which this build lacks; install RocksDB, or choose another DATA_DIR"
+  engine=memory
+elif [ "$engine" = memory ]; then
+  echo "note: $data holds data of the memory engine; for the RocksDB engine, choose another DATA_DIR"
+fi
+engine=${ETCD_STORAGE_ENGINE:-${engine:-rocksdb}}
+
 # hints waits until the member answers, and then prints the next steps.
 hints() {
   until ctl "$client" --command-timeout=1s endpoint health >/dev/null 2>&1; do
     kill -0 $$ 2>/dev/null || return 0
     sleep 0.2
   done
-  printf '\nMember %s serves on %s; Ctrl-C ends it.\nIts data is in %s, its log in %s.log.\n' "$member" "$client" "$data" "$data"
+  printf '\nMember %s serves on %s with the %s engine; Ctrl-C stops it.\nIts data is in %s, its log in %s.log.\n' "$member" "$client" "$engine" "$data" "$data"
   if [ "$member" != 1 ]; then
     printf 'More than half of the members have to run: of two both, of three any two.\n'
     printf '\nIn another terminal:\n  %q ctl --endpoints=%s get greeting\n' "$metastore" "${client#http://}"
@@ -69,4 +80,4 @@ hints() {
   printf '  %s MEMBER=%s%s\n' "$make" 2 "$folder" "$make" 3 "$folder"
 }
 hints &
-exec "${server[@]}" --log-outputs="$data.log"
+ETCD_STORAGE_ENGINE=$engine exec "${server[@]}" --log-outputs="$data.log"

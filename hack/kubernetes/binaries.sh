@@ -2,8 +2,8 @@
 # binaries.sh [NAME...] puts the programs that the local Kubernetes and the tests need
 # into the cache. If $KUBE_BUNDLE names an archive, it unpacks them from there;
 # otherwise it builds them from Go modules. It skips programs that are there already.
-# Without names, it gets what the cluster itself needs. `testkube` is the part of `kube`
-# that tests need: it is only built if `kube` is not there.
+# Without names, it gets what the cluster itself needs. `testkube` and `testcontrollers`
+# are the parts of `kube` that tests need: they are only built if `kube` is not there.
 . "$(dirname "$0")/lib.sh"
 
 # NAME MODULE PACKAGE. Most of their packages are in the product too. With the same
@@ -11,6 +11,7 @@
 catalogue='
 kube                    hack/kubernetes/src/kube    .
 testkube                hack/kubernetes/src/kube    ./testkube
+testcontrollers         hack/kubernetes/src/kube    ./testcontrollers
 kubectl                 hack/kubernetes/src/kube    k8s.io/kubernetes/cmd/kubectl
 etcd                    .                           go.etcd.io/etcd/server/v3
 etcdctl                 .                           go.etcd.io/etcd/etcdctl/v3
@@ -35,7 +36,7 @@ version_flags() {
 stamp() {
   local files='find . -type f'
   [ "$1" != . ] || files='echo go.mod'
-  (cd "$REPO_DIR/$1" && $files | LC_ALL=C sort | xargs sha256sum) | sha256sum | cut -c1-16
+  (cd "$REPO_DIR/$1" && $files | LC_ALL=C sort | xargs cksum) | cksum | tr ' ' -
 }
 
 is_there() { [ -x "$BIN/$1" ] && grep -qx -e "$(stamp "$2")" -e bundle "$BIN/.$1.stamp" 2>/dev/null; }
@@ -67,11 +68,11 @@ build() {
   case $name in kube | testkube | kubectl) flags="$flags $(version_flags)" ;; esac
   cd "$REPO_DIR/$module"
   total=$(go list -deps -tags $tags "$package" | wc -l)
-  # Only tests run testkube: without optimization its own packages compile in two thirds
+  # Only tests run test*: without optimization their own packages compile in two thirds
   # of the time. The others are in the product too, and so they are compiled already.
   local compile=()
-  [ "$name" != testkube ] || compile=(-gcflags 'k8s.io/kubernetes/...=-N -l -dwarf=false')
-  go build -v -tags $tags "${compile[@]}" -ldflags "$flags" -o "$BIN/$name.new" "$package" 2>&1 | show_progress "$total"
+  [[ $name != test* ]] || compile=(-gcflags 'k8s.io/kubernetes/...=-N -l -dwarf=false')
+  go build -v -tags $tags ${compile[@]+"${compile[@]}"} -ldflags "$flags" -o "$BIN/$name.new" "$package" 2>&1 | show_progress "$total"
   mv "$BIN/$name.new" "$BIN/$name"
   stamp "$module" >"$BIN/.$name.stamp"
 }
@@ -81,13 +82,13 @@ wanted=("$@")
 
 mkdir -p "$BIN" "$ASSETS"
 exec 8>"$KUBE_CACHE/binaries.lock"
-flock -n 8 || { say "waiting for another build into $KUBE_CACHE"; flock 8; }
+! command -v flock >/dev/null || flock -n 8 || { say "waiting for another build into $KUBE_CACHE"; flock 8; }
 
 missing=()
 for name in "${wanted[@]}"; do
-  if [ "$name" = testkube ] && { [ -n "${KUBE_BUNDLE:-}" ] || is_there kube hack/kubernetes/src/kube; }; then name=kube; fi
+  if [[ $name == test* ]] && { [ -n "${KUBE_BUNDLE:-}" ] || is_there kube hack/kubernetes/src/kube; }; then name=kube; fi
   read -r _ module package < <(grep "^$name " <<<"$catalogue") || die "no such program: $name"
-  is_there "$name" "$module" || missing+=("$name $module $package")
+  is_there "$name" "$module" || [[ " ${missing[*]:-} " == *" $name $module "* ]] || missing+=("$name $module $package")
 done
 
 if [ ${#missing[@]} -gt 0 ]; then
@@ -111,7 +112,8 @@ fi
 
 # This is the folder for envtest's KUBEBUILDER_ASSETS. kube runs the component whose
 # name it is called by.
-kube=kube
-is_there kube hack/kubernetes/src/kube || kube=testkube
-for name in kube-apiserver kube-controller-manager kube-scheduler kubectl; do ln -sfn "../bin/$kube" "$ASSETS/$name"; done
+kube=kube controllers=kube
+is_there kube hack/kubernetes/src/kube || kube=testkube controllers=testcontrollers
+for name in kube-apiserver kube-scheduler kubectl; do ln -sfn "../bin/$kube" "$ASSETS/$name"; done
+ln -sfn "../bin/$controllers" "$ASSETS/kube-controller-manager"
 ln -sfn ../bin/etcd "$ASSETS/etcd"

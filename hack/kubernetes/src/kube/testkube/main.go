@@ -1,7 +1,5 @@
-// Command testkube holds the parts of Kubernetes for the operator's tests in a single binary:
-// the API server, kubectl, and the controllers that a StatefulSet needs. Building it takes two
-// thirds of the time for all components. Its name, or else its first argument, selects the
-// part.
+// Command testkube holds kube-apiserver and kubectl in a single binary, for tests on machines that
+// cannot download them. Its name, or else its first argument, selects the component.
 package main
 
 import (
@@ -36,10 +34,8 @@ func main() {
 		return
 	case "kube-apiserver":
 		command = apiserver.NewAPIServerCommand()
-	case "kube-controller-manager":
-		command = newControllers()
 	default:
-		fmt.Fprintln(os.Stderr, "usage: testkube kube-apiserver|kube-controller-manager|kubectl ...")
+		fmt.Fprintln(os.Stderr, "usage: testkube kube-apiserver|kubectl ...")
 		os.Exit(2)
 	}
 	os.Exit(cli.Run(command))

@@ -1,8 +1,11 @@
+// Command testcontrollers stands in for kube-controller-manager in tests. It runs only the controllers
+// that the operator depends on, and so builds in a fraction of the time.
 package main
 
 import (
 	"context"
 	"fmt"
+	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -33,6 +36,12 @@ const (
 	// resync is the time between two looks for new kinds, such as the kinds of a CRD.
 	resync = 5 * time.Second
 )
+
+func main() {
+	if newControllers().Execute() != nil {
+		os.Exit(1)
+	}
+}
 
 // newControllers takes the flags of kube-controller-manager, but only uses the
 // kubeconfig and the rate of requests.

@@ -1,0 +1,94 @@
+package hack
+
+import (
+	"bytes"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// systemWithoutApt returns a PATH with only the commands that the build scripts need, and with the
+// given shell scripts.
+func systemWithoutApt(t *testing.T, scripts map[string]string) string {
+	t.Helper()
+	bin := t.TempDir()
+	for _, name := range strings.Fields("bash cksum cut dirname env grep head mktemp rm tail tr") {
+		path, err := exec.LookPath(name)
+		if err == nil {
+			err = os.Symlink(path, filepath.Join(bin, name))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	for name, script := range scripts {
+		if err := os.WriteFile(filepath.Join(bin, name), []byte("#!/bin/sh\n"+script+"\n"), 0o755); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return bin
+}
+
+func runScript(path string, env []string, args ...string) (stdout, stderr string, err error) {
+	var out, errs bytes.Buffer
+	cmd := exec.Command(args[0], args[1:]...)
+	cmd.Env, cmd.Stdout, cmd.Stderr = append([]string{"PATH=" + path, "CXX=c++"}, env...), &out, &errs
+	err = cmd.Run()
+	return out.String(), errs.String(), err
+}
+
+// compilerWith is a compiler that finds the headers of a RocksDB version, and links with an exit code.
+func compilerWith(version, linkExit string) string {
+	return `case "$*" in *" -E "*) while read -r _; do :; done; echo ` + version + ` ;; *) echo "cannot find -lrocksdb"; exit ` + linkExit + ` ;; esac`
+}
+
+func TestUnusableRocksDB(t *testing.T) {
+	for reason, scripts := range map[string]map[string]string{
+		"no C++ compiler (c++) is installed":  nil,
+		"RocksDB's headers are not installed": {"c++": "exit 1"},
+		"RocksDB 6.11.4 is too old":           {"c++": compilerWith("6 11 4", "0")},
+		"RocksDB 9.10.0 does not link":        {"c++": compilerWith("9 10 0", "1")},
+	} {
+		path := systemWithoutApt(t, scripts)
+		stdout, stderr, err := runScript(path, nil, "./find-rocksdb.sh", "--or-none")
+		if err != nil || stdout != "none\n" || strings.Count(stderr, "\n") != 1 ||
+			!strings.Contains(stderr, "memory engine only: "+reason) || !strings.Contains(stderr, "brew install rocksdb") {
+			t.Errorf("%s: make run and make test get %q, %q, %v", reason, stdout, stderr, err)
+		}
+		for _, args := range [][]string{{"./find-rocksdb.sh"}, {"./find-rocksdb.sh", "--static", "-static"}} {
+			if stdout, stderr, err := runScript(path, nil, args...); err == nil || stdout != "" || !strings.Contains(stderr, reason) {
+				t.Errorf("%s: %v must fail, but gives %q, %q, %v", reason, args, stdout, stderr, err)
+			}
+		}
+	}
+}
+
+func TestRocksDBIsFoundWithoutApt(t *testing.T) {
+	homebrew := filepath.Join(t.TempDir(), "with space")
+	prefix := filepath.Join(homebrew, "opt", "rocksdb")
+	if err := os.MkdirAll(filepath.Join(prefix, "include", "rocksdb"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(filepath.Join(prefix, "include", "rocksdb", "version.h"), nil, 0o644); err != nil {
+		t.Fatal(err)
+	}
+	for name, c := range map[string]struct{ tool, script, env string }{
+		"ROCKSDB_PREFIX": {"brew", "echo /elsewhere", "ROCKSDB_PREFIX=" + prefix},
+		"Homebrew":       {"brew", `echo "$HOMEBREW"`, "HOMEBREW=" + homebrew},
+		"pkg-config": {"pkg-config", `case $1 in *=includedir) echo "\"$P\"/include" ;; *=libdir) echo "\"$P\"/lib" ;; *-only-*) echo -X ;; esac`,
+			"P=" + prefix},
+	} {
+		path := systemWithoutApt(t, map[string]string{"c++": compilerWith("10 2 1", "0"), c.tool: c.script})
+		if stdout, stderr, err := runScript(path, []string{c.env}, "./find-rocksdb.sh", "--or-none"); stdout != "10.2.1\n" || stderr != "" || err != nil {
+			t.Errorf("%s: got %q, %q, %v", name, stdout, stderr, err)
+		}
+		env, stderr, err := runScript(path, []string{c.env}, "./rocksdb.sh", "env")
+		for _, flag := range []string{"'-I" + prefix + "/include'", "'-L" + prefix + "/lib'", "_HEADERS=10.2.1-"} {
+			if !strings.Contains(env, flag) {
+				t.Errorf("%s: the cgo flags lack %s: %v\n%s%s", name, flag, err, env, stderr)
+			}
+		}
+	}
+}
