@@ -13,14 +13,7 @@ import (
 	"time"
 
 	. "github.com/onsi/ginkgo/v2"
-	. "github.com/onsi/gomega"
 	"k8s.io/client-go/rest"
-	"k8s.io/utils/ptr"
-	ctrl "sigs.k8s.io/controller-runtime"
-	ctrlconfig "sigs.k8s.io/controller-runtime/pkg/config"
-	metricsserver "sigs.k8s.io/controller-runtime/pkg/metrics/server"
-
-	"metastore.io/metastore/operator/controller"
 )
 
 // applyLog keeps what the operator has applied last to each object, and how often it
@@ -41,11 +34,7 @@ func (f *fixture) startLogged() *applyLog {
 	l := &applyLog{applied: map[string][]byte{}, writes: map[string]int{}, repeats: map[string]int{}, versions: map[string]string{}}
 	config := rest.CopyConfig(shipped)
 	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return l.before(next) })
-	mgr, err := ctrl.NewManager(config, ctrl.Options{
-		Scheme: scheme, Metrics: metricsserver.Options{BindAddress: "0"}, Cache: controller.CacheOptions(f.namespace),
-		Controller: ctrlconfig.Controller{SkipNameValidation: ptr.To(true)},
-	})
-	Expect(err).NotTo(HaveOccurred())
+	mgr := newManager(config, f.namespace)
 	r := f.reconciler(mgr.GetClient(), mgr.GetAPIReader(), f.fake)
 	r.Now = func() time.Time {
 		l.mu.Lock()

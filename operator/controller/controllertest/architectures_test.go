@@ -12,8 +12,7 @@ import (
 var _ = Describe("The architectures of nodes that run members", func() {
 	It("change only with the image, since the members restart for that", func(ctx SpecContext) {
 		f := newFixture(ctx)
-		f.create(1)
-		f.passUntilReady()
+		f.bootstrap(1)
 		nodes := func() []string {
 			return f.set().Spec.Template.Spec.Affinity.NodeAffinity.RequiredDuringSchedulingIgnoredDuringExecution.NodeSelectorTerms[0].MatchExpressions[0].Values
 		}

@@ -50,7 +50,7 @@ func (f *fixture) expectUsers(password string) {
 	Eventually(func(g Gomega) {
 		enabled, now := f.fake.Users()
 		g.Expect(enabled).To(Equal(password != ""))
-		g.Expect(f.settled(f.cluster())).To(BeEmpty())
+		g.Expect(f.unsettled()).To(BeEmpty())
 		if password == "" {
 			g.Expect(f.condition(v1alpha1.ConditionAuthReady)).To(BeEmpty())
 			return
@@ -119,8 +119,7 @@ var _ = Describe("Users", func() {
 var _ = DescribeTable("An operator that dies after each call about users", func(ctx SpecContext, change func(*fixture), changes []string, calls ...string) {
 	f := newFixture(ctx)
 	f.writePassword("first")
-	f.create(1)
-	f.passUntilReady()
+	f.bootstrap(1)
 	before := len(f.fake.Changes())
 	f.edit(withAuth)
 	died := f.passUntilReady()

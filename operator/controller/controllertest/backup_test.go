@@ -24,7 +24,7 @@ import (
 )
 
 var _ = Describe("A backup", func() {
-	It("is complete with what its artifact says of itself, and its claim is made", func(ctx SpecContext) {
+	It("is complete with what its artifact says of itself, and its claim is made", mainPath, func(ctx SpecContext) {
 		f := newBackups(ctx)
 		f.serves()
 		f.start()
@@ -103,7 +103,7 @@ var _ = Describe("A backup", func() {
 		}).WithTimeout(patience).Should(Succeed())
 	})
 
-	It("takes its artifact along", func(ctx SpecContext) {
+	It("takes its artifact along", mainPath, func(ctx SpecContext) {
 		f := newBackups(ctx)
 		f.serves()
 		f.keep()
@@ -349,7 +349,7 @@ func (f *backups) untilWaiting(name, reason string) {
 			return fmt.Sprintf("%+v", f.get(name).Status.Conditions)
 		}
 		return c.Reason
-	}).WithTimeout(patience).WithPolling(50 * time.Millisecond).Should(Equal(reason))
+	}).WithTimeout(patience).Should(Equal(reason))
 }
 
 var _ = DescribeTable("Bad input of a backup fails with its reason", func(ctx SpecContext, prepare func(*backups), change func(*v1alpha1.MetaStoreBackupSpec), reason, message string) {

@@ -14,10 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
-	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
-	ctrlconfig "sigs.k8s.io/controller-runtime/pkg/config"
-	metricsserver "sigs.k8s.io/controller-runtime/pkg/metrics/server"
 
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/backup"
@@ -78,23 +75,13 @@ func (f *backups) start() {
 
 func (f *backups) startThose(schedules bool) {
 	GinkgoHelper()
-	mgr, err := ctrl.NewManager(shipped, ctrl.Options{
-		Scheme: scheme, Metrics: metricsserver.Options{BindAddress: "0"}, Cache: controller.CacheOptions(f.namespace),
-		Controller: ctrlconfig.Controller{SkipNameValidation: ptr.To(true)},
-	})
-	Expect(err).NotTo(HaveOccurred())
+	mgr := newManager(shipped, f.namespace)
 	b, s := f.reconcilers(mgr.GetClient(), mgr.GetAPIReader())
 	Expect(b.SetupWithManager(mgr)).To(Succeed())
 	if schedules {
 		Expect(s.SetupWithManager(mgr)).To(Succeed())
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- mgr.Start(ctx) }()
-	DeferCleanup(func() {
-		cancel()
-		Expect(<-ended).To(Succeed())
-	})
+	startManager(mgr)
 }
 
 func toClaim(name string, create bool) v1alpha1.BackupDestination {
@@ -140,7 +127,7 @@ func (f *backups) get(name string) *v1alpha1.MetaStoreBackup {
 // untilEnd waits for the end of a backup.
 func (f *backups) untilEnd(name string, want backup.Outcome) *v1alpha1.MetaStoreBackup {
 	GinkgoHelper()
-	Eventually(func() backup.Outcome { return outcomeOf(f.get(name)) }).WithTimeout(patience).WithPolling(50*time.Millisecond).
+	Eventually(func() backup.Outcome { return outcomeOf(f.get(name)) }).WithTimeout(patience).
 		Should(Equal(want), func() string { return fmt.Sprintf("%+v\n%v", f.get(name).Status, f.events.actions()) })
 	return f.get(name)
 }
@@ -171,7 +158,7 @@ func (f *backups) untilGone(name string) {
 	GinkgoHelper()
 	Eventually(func() bool {
 		return apierrors.IsNotFound(kube.Get(f.ctx, client.ObjectKey{Namespace: f.namespace, Name: name}, &v1alpha1.MetaStoreBackup{}))
-	}).WithTimeout(patience).WithPolling(50*time.Millisecond).Should(BeTrue(), func() string { return fmt.Sprintf("%v", f.events.actions()) })
+	}).WithTimeout(patience).Should(BeTrue(), func() string { return fmt.Sprintf("%v", f.events.actions()) })
 }
 
 func (f *backups) jobs() []string {

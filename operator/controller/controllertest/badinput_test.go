@@ -1,8 +1,6 @@
 package controllertest
 
 import (
-	"time"
-
 	. "github.com/onsi/ginkgo/v2"
 	. "github.com/onsi/gomega"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -79,5 +77,5 @@ func (f *fixture) awaitStalled(reason, message string) {
 		g.Expect(is).NotTo(BeNil(), "%+v", f.cluster().Status.Conditions)
 		g.Expect(is.Reason).To(Equal(reason))
 		g.Expect(is.Message).To(HavePrefix(message))
-	}).WithTimeout(patience).WithPolling(50 * time.Millisecond).Should(Succeed())
+	}).WithTimeout(patience).Should(Succeed())
 }

@@ -34,7 +34,7 @@ func storesChanges(s *v1alpha1.MetaStoreBackupSchedule) {
 // settle makes passes with the shipped rights until one changes nothing, and returns how many did.
 func (f *archiving) settle() (passes int) {
 	GinkgoHelper()
-	operator, err := client.NewWithWatch(shipped, client.Options{Scheme: scheme})
+	operator, err := client.NewWithWatch(shipped, client.Options{Scheme: scheme, Mapper: kube.RESTMapper()})
 	Expect(err).NotTo(HaveOccurred())
 	for ; passes < 10; passes++ {
 		n := counting(operator, f.fake)
@@ -97,7 +97,7 @@ var _ = Describe("A schedule that stores changes", func() {
 		f.settle()
 	})
 
-	It("reports how far its archiver is, and makes one backup for a gap", func() {
+	It("reports how far its archiver is, and makes one backup for a gap", mainPath, func() {
 		Expect(f.current()).To(HavePrefix("False Starting"))
 		artifact := f.namespace + "/x/hourly-changes/" + string(f.schedule().UID)[:8]
 		Expect(f.schedule().Status.Changes.Location).To(Equal("pvc://backups/" + artifact))

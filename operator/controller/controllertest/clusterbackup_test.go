@@ -2,7 +2,6 @@ package controllertest
 
 import (
 	"fmt"
-	"time"
 
 	. "github.com/onsi/ginkgo/v2"
 	. "github.com/onsi/gomega"
@@ -49,7 +48,7 @@ func full(verb string) string { return map[string]string{"take": "DestinationFul
 func roomy(string) string     { return "" }
 
 var _ = Describe("A cluster that is backed up before it is deleted", func() {
-	It("stays while that fails, and goes with its volumes once it is done", func(ctx SpecContext) {
+	It("stays while that fails, and goes with its volumes once it is done", mainPath, func(ctx SpecContext) {
 		f := withStore(ctx, backedUp)
 		Expect(f.cluster().Finalizers).To(ContainElement(v1alpha1.FinalizerBackup))
 		Expect(f.claims()["data-x-0"].OwnerReferences).To(BeEmpty())
@@ -268,7 +267,7 @@ func (f *backups) untilCurrent(status metav1.ConditionStatus, reason string) {
 	Eventually(func() *metav1.Condition {
 		return meta.FindStatusCondition(f.cluster().Status.Conditions, v1alpha1.ConditionBackupCurrent)
 	}).
-		WithTimeout(patience).WithPolling(50 * time.Millisecond).Should(HaveValue(SatisfyAll(HaveField("Status", status), HaveField("Reason", reason))))
+		WithTimeout(patience).Should(HaveValue(SatisfyAll(HaveField("Status", status), HaveField("Reason", reason))))
 }
 
 var _ = Describe("A cluster whose operator dies after each call", func() {
@@ -289,7 +288,7 @@ var _ = Describe("A cluster whose operator dies after each call", func() {
 				died = append(died, after)
 			}
 			return apierrors.IsNotFound(kube.Get(ctx, f.key(), &v1alpha1.MetaStoreCluster{}))
-		}).WithTimeout(patience).WithPolling(20*time.Millisecond).Should(BeTrue(), func() string { return fmt.Sprintf("%v", died) })
+		}).WithTimeout(patience).Should(BeTrue(), func() string { return fmt.Sprintf("%v", died) })
 		Expect(died).To(ContainElements(HavePrefix("create x-final-"), Equal("patch data-x-0"), Equal("patch x")))
 		Expect(f.list()).To(HaveLen(2))
 		Expect(f.store.artifacts).To(HaveLen(2))

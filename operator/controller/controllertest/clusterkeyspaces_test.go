@@ -65,11 +65,13 @@ func (f *fixture) leadsTo(keyspaces ...string) map[string][]string {
 
 func (f *fixture) keyspacesReady() string { return f.condition(v1alpha1.ConditionKeyspacesReady) }
 
-// slices are the versions of the EndpointSlices by name.
+// slices returns the resource versions of the keyspaces' EndpointSlices by name. The slices of the
+// other Services belong to Kubernetes' EndpointSlice controller, which updates them with the pods.
 func (f *fixture) slices() map[string]string {
 	GinkgoHelper()
 	list := &discoveryv1.EndpointSliceList{}
-	Expect(kube.List(f.ctx, list, client.InNamespace(f.namespace))).To(Succeed())
+	Expect(kube.List(f.ctx, list, client.InNamespace(f.namespace),
+		client.MatchingLabels{discoveryv1.LabelServiceName: resources.KeyspacesServiceName(f.name)})).To(Succeed())
 	out := map[string]string{}
 	for _, s := range list.Items {
 		out[s.Name] = s.ResourceVersion
@@ -148,6 +150,7 @@ var _ = Describe("The keyspaces of a cluster", func() {
 
 		By("losing all members for a while")
 		before := f.slices()
+		Expect(before).NotTo(BeEmpty())
 		for _, pod := range f.pods() {
 			f.kubelet.hold(&pod, true)
 			f.unready(pod)

@@ -14,8 +14,12 @@ import (
 // without that: the same changes of the membership, once each and in the same order.
 var _ = DescribeTable("An operator that dies after each call", func(ctx SpecContext, from int32, change func(*fixture), changes []string, calls ...string) {
 	f := newFixture(ctx)
-	f.create(from)
-	f.passUntilReady()
+	if from == 1 { // these entries also cover a crash at each step of the bootstrap
+		f.create(from)
+		f.passUntilReady()
+	} else {
+		f.bootstrap(from)
+	}
 	before := len(f.fake.Changes())
 	change(f)
 	died := f.passUntilReady()

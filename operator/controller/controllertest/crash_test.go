@@ -172,7 +172,7 @@ func (f *fixture) dying(reconcile func(*counter)) (died string) {
 }
 
 // pollingPasses is the time between passes that change nothing: each of them reads about 15 objects.
-const pollingPasses = 100 * time.Millisecond
+const pollingPasses = 300 * time.Millisecond
 
 // untilQuiet makes passes until none changes anything, and returns the calls after which the
 // operator died.

@@ -22,8 +22,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/client-go/tools/clientcmd"
-	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 	"k8s.io/utils/ptr"
 	"sigs.k8s.io/cli-utils/pkg/kstatus/status"
 	"sigs.k8s.io/yaml"
@@ -206,13 +204,8 @@ type kubectl struct{ namespace, kubeconfig string }
 
 func newKubectl(namespace string) kubectl {
 	GinkgoHelper()
-	c := clientcmdapi.NewConfig()
-	c.Clusters["suite"] = &clientcmdapi.Cluster{Server: admin.Host, CertificateAuthorityData: admin.CAData}
-	c.AuthInfos["suite"] = &clientcmdapi.AuthInfo{ClientCertificateData: admin.CertData, ClientKeyData: admin.KeyData}
-	c.Contexts["suite"] = &clientcmdapi.Context{Cluster: "suite", AuthInfo: "suite"}
-	c.CurrentContext = "suite"
 	file := filepath.Join(GinkgoT().TempDir(), "kubeconfig")
-	Expect(clientcmd.WriteToFile(*c, file)).To(Succeed())
+	Expect(os.WriteFile(file, kubeconfig(admin, admin.BearerToken), 0o600)).To(Succeed())
 	return kubectl{namespace: namespace, kubeconfig: file}
 }
 

@@ -31,7 +31,8 @@ func (c countedMembers) MoveKeyspace(ctx context.Context, e []string, name strin
 var _ = Describe("The Raft groups of a cluster", func() {
 	It("get more when a leader has too much to do, and share its keyspaces", func(ctx SpecContext) {
 		f := newFixture(ctx)
-		f.create(3, withKeyspaces, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Keyspaces.MaxGroups = ptr.To(int32(2)) })
+		f.bootstrap(3, withKeyspaces)
+		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Keyspaces.MaxGroups = ptr.To(int32(2)) })
 		r := f.reconciler(kube, kube, f.fake)
 		var ahead time.Duration
 		r.Now = func() time.Time { return time.Now().Add(ahead) }

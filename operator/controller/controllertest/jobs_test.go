@@ -45,7 +45,7 @@ func (k *kubelet) runJob(ctx context.Context, pod *corev1.Pod) error {
 	switch {
 	case pod.DeletionTimestamp != nil:
 		return client.IgnoreNotFound(k.client.Delete(ctx, pod, client.GracePeriodSeconds(0)))
-	case pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed:
+	case terminated(pod):
 		return nil
 	case pod.Spec.NodeName == "":
 		if missing, err := k.missingClaim(ctx, pod); err != nil || missing == "" {
@@ -54,7 +54,7 @@ func (k *kubelet) runJob(ctx context.Context, pod *corev1.Pod) error {
 		} else {
 			pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodScheduled, Status: corev1.ConditionFalse,
 				Reason: "Unschedulable", Message: fmt.Sprintf("persistentvolumeclaim %q not found", missing)}}
-			return ignoreRaces(k.client.Status().Patch(ctx, pod, client.MergeFrom(old)))
+			return k.patchStatus(ctx, old, pod)
 		}
 	}
 	status := corev1.ContainerStatus{Name: resources.Container, Image: "test", ImageID: "test"}
@@ -70,7 +70,7 @@ func (k *kubelet) runJob(ctx context.Context, pod *corev1.Pod) error {
 		pod.Status.Phase = corev1.PodPending
 		status.State.Waiting = &corev1.ContainerStateWaiting{Reason: "ImagePullBackOff", Message: "no such image"}
 	case run == nil:
-		status.State.Running = &corev1.ContainerStateRunning{StartedAt: metav1.Now()}
+		status.State.Running = &corev1.ContainerStateRunning{StartedAt: pod.CreationTimestamp}
 	default:
 		message, exit, done := run(pod.Spec.Containers[0].Args)
 		if !done {
@@ -84,7 +84,11 @@ func (k *kubelet) runJob(ctx context.Context, pod *corev1.Pod) error {
 		}
 	}
 	pod.Status.ContainerStatuses = []corev1.ContainerStatus{status}
-	return ignoreRaces(k.client.Status().Patch(ctx, pod, client.MergeFrom(old)))
+	return k.patchStatus(ctx, old, pod)
+}
+
+func terminated(pod *corev1.Pod) bool {
+	return pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
 }
 
 var _ = Describe("The kubelet of these specs", func() {

@@ -32,7 +32,7 @@ func closed(c *v1alpha1.MetaStoreCluster) {
 func deletesData(k *v1alpha1.MetaStoreKeyspace) { k.Spec.DeletionPolicy = v1alpha1.KeyspaceDelete }
 
 // The specs have one cluster, since most of them need only a keyspace of their own.
-var _ = Describe("A keyspace", Ordered, func() {
+var _ = Describe("A keyspace", mainPath, Ordered, func() {
 	var f *stores
 	BeforeAll(func(ctx SpecContext) { f = newStores(context.WithoutCancel(ctx), closed) })
 

@@ -55,7 +55,7 @@ func ofKeyspace(name string) func(*v1alpha1.MetaStoreBackupSpec) {
 }
 
 var _ = Describe("A backup of a keyspace", func() {
-	It("needs only the Secret of the keyspace", func(ctx SpecContext) {
+	It("needs only the Secret of the keyspace", mainPath, func(ctx SpecContext) {
 		f := newBackups(ctx)
 		f.rents("blue")
 		f.start()

@@ -10,7 +10,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"time"
 
 	. "github.com/onsi/ginkgo/v2"
@@ -21,11 +20,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/utils/ptr"
-	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
-	ctrlconfig "sigs.k8s.io/controller-runtime/pkg/config"
-	metricsserver "sigs.k8s.io/controller-runtime/pkg/metrics/server"
 
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/hack/freeport"
@@ -38,31 +33,6 @@ import (
 
 // callTime is how long a call to the member may take on a busy machine.
 const callTime = patience / 3
-
-// programs is the folder of the server that program has built; empty before.
-var programs string
-
-// program builds the server once, and returns its file.
-func program() string {
-	GinkgoHelper()
-	file := filepath.Join(programs, "metastore")
-	if programs != "" {
-		return file
-	}
-	var err error
-	programs, err = os.MkdirTemp("", "metastore")
-	Expect(err).NotTo(HaveOccurred())
-	file = filepath.Join(programs, "metastore")
-	out, err := exec.Command("go", "build", "-tags", "netgo,osusergo", "-o", file, "metastore.io/metastore/server/cmd/metastore").CombinedOutput()
-	Expect(err).NotTo(HaveOccurred(), string(out))
-	return file
-}
-
-var _ = AfterSuite(func() {
-	if programs != "" {
-		Expect(os.RemoveAll(programs)).To(Succeed())
-	}
-})
 
 // stores is a cluster with keyspaces. Its objects are as in all other specs, but a real member has
 // the keyspaces, on an address of this machine.
@@ -109,7 +79,7 @@ func (f *stores) startMember() {
 		args = append(args, "--client-cert-auth")
 	}
 	url := scheme + "://" + f.address
-	cmd := exec.Command(program(), append(args, "--listen-client-urls="+url, "--advertise-client-urls="+url)...)
+	cmd := exec.Command(serverBinary, append(args, "--listen-client-urls="+url, "--advertise-client-urls="+url)...)
 	cmd.Stdout, cmd.Stderr = GinkgoWriter, GinkgoWriter
 	Expect(cmd.Start()).To(Succeed())
 	ended := make(chan error, 1)
@@ -149,24 +119,13 @@ func (f *stores) keeper(c client.Client, live client.Reader) *controller.Keyspac
 // startThat runs the controller of keyspaces with the rights of the released operator.
 func (f *stores) startThat(change ...func(*controller.KeyspaceReconciler)) {
 	GinkgoHelper()
-	mgr, err := ctrl.NewManager(shipped, ctrl.Options{
-		Scheme: scheme, Metrics: metricsserver.Options{BindAddress: "0"}, Cache: controller.CacheOptions(f.namespace),
-		Controller: ctrlconfig.Controller{SkipNameValidation: ptr.To(true)},
-	})
-	Expect(err).NotTo(HaveOccurred())
+	mgr := newManager(shipped, f.namespace)
 	r := f.keeper(mgr.GetClient(), mgr.GetAPIReader())
 	for _, fn := range change {
 		fn(r)
 	}
 	Expect(r.SetupWithManager(mgr)).To(Succeed())
-	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- mgr.Start(ctx) }()
-	f.stopThat = sync.OnceFunc(func() {
-		cancel()
-		Expect(<-ended).To(Succeed())
-	})
-	DeferCleanup(f.stopThat)
+	f.stopThat = startManager(mgr)
 }
 
 // order makes a MetaStoreKeyspace.

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	. "github.com/onsi/ginkgo/v2"
 	. "github.com/onsi/gomega"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
@@ -20,9 +19,7 @@ import (
 	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/cache"
 	"sigs.k8s.io/controller-runtime/pkg/client"
-	ctrlconfig "sigs.k8s.io/controller-runtime/pkg/config"
 	"sigs.k8s.io/controller-runtime/pkg/controller"
-	metricsserver "sigs.k8s.io/controller-runtime/pkg/metrics/server"
 	"sigs.k8s.io/yaml"
 
 	"metastore.io/metastore/operator/member/membertest"
@@ -91,22 +88,13 @@ func (k *kubelet) holds(pod *corev1.Pod) bool {
 // startKubelet starts one that ends with the spec.
 func startKubelet(namespace string) *kubelet {
 	k := &kubelet{fakes: map[string]*membertest.Fake{}, held: map[types.UID]bool{}}
-	mgr, err := ctrl.NewManager(admin, ctrl.Options{
-		Scheme: scheme, Metrics: metricsserver.Options{BindAddress: "0"},
-		Cache:      cache.Options{DefaultNamespaces: map[string]cache.Config{namespace: {}}},
-		Controller: ctrlconfig.Controller{SkipNameValidation: ptr.To(true)},
+	mgr := newManager(admin, namespace, func(o *ctrl.Options) {
+		o.Cache = cache.Options{DefaultNamespaces: map[string]cache.Config{namespace: {}}}
 	})
-	Expect(err).NotTo(HaveOccurred())
 	k.client, k.live = mgr.GetClient(), mgr.GetAPIReader()
 	Expect(ctrl.NewControllerManagedBy(mgr).Named("kubelet").For(&corev1.Pod{}).
 		WithOptions(controller.Options{MaxConcurrentReconciles: 4}).Complete(k)).To(Succeed())
-	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- mgr.Start(ctx) }()
-	DeferCleanup(func() {
-		cancel()
-		Expect(<-ended).To(Succeed())
-	})
+	startManager(mgr)
 	return k
 }
 
@@ -118,6 +106,9 @@ func (k *kubelet) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Result,
 		return ctrl.Result{}, client.IgnoreNotFound(err)
 	}
 	if pod.Labels[labelComponent] != resources.ComponentMember {
+		if pod.DeletionTimestamp == nil && terminated(pod) {
+			return ctrl.Result{}, nil
+		}
 		return again, k.runJob(ctx, pod)
 	}
 	k.steps.RLock()
@@ -281,6 +272,11 @@ func (k *kubelet) tell(ctx context.Context, pod *corev1.Pod, exit membertest.Exi
 	} else if c.Status != want {
 		c.Status, c.LastTransitionTime = want, now
 	}
+	return k.patchStatus(ctx, old, pod)
+}
+
+// patchStatus writes the pod's status if it differs from that of old.
+func (k *kubelet) patchStatus(ctx context.Context, old, pod *corev1.Pod) error {
 	if equality.Semantic.DeepEqual(old.Status, pod.Status) {
 		return nil
 	}

@@ -15,8 +15,7 @@ import (
 var _ = Describe("The only copy of the data", func() {
 	It("stays when the member has another peer URL, and the URL comes back", func(ctx SpecContext) {
 		f := newFixture(ctx)
-		f.create(1)
-		f.passUntilReady()
+		f.bootstrap(1)
 		claim := f.claims()["data-x-0"]
 		Expect(f.fake.UpdatePeerURL(ctx, nil, parseMember(f.ids()["x-0"]), "http://x-0.x-peers.old-namespace.svc:2380")).To(Succeed())
 		f.passUntilReady()

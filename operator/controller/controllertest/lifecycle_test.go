@@ -32,7 +32,7 @@ var _ = Describe("A cluster", func() {
 		f = newFixture(ctx)
 	})
 
-	It("bootstraps from one seed, one learner after the other, and then writes nothing", func(ctx SpecContext) {
+	It("bootstraps from one seed, one learner after the other, and then writes nothing", mainPath, func(ctx SpecContext) {
 		f.ctx = ctx
 		stop := f.startOperator()
 		f.create(3)
@@ -105,7 +105,7 @@ var _ = Describe("A cluster", func() {
 		Entry("the seed, which leads", "x-0"),
 	)
 
-	It("rolls a change of the settings one pod at a time, the leader last", func(ctx SpecContext) {
+	It("rolls a change of the settings one pod at a time, the leader last", mainPath, func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(3)
@@ -146,7 +146,7 @@ var _ = Describe("A cluster", func() {
 		Expect(f.fake.Changes()[before:]).To(BeEmpty())
 	})
 
-	It("grows its volumes without touching the pods", func(ctx SpecContext) {
+	It("grows its volumes without touching the pods", mainPath, func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(1)

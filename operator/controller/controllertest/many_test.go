@@ -12,14 +12,9 @@ import (
 	. "github.com/onsi/gomega"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/client-go/rest"
-	"k8s.io/utils/ptr"
-	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
-	ctrlconfig "sigs.k8s.io/controller-runtime/pkg/config"
-	metricsserver "sigs.k8s.io/controller-runtime/pkg/metrics/server"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/controller"
 	"metastore.io/metastore/operator/member"
 )
 
@@ -57,11 +52,7 @@ func (f *fixture) startCounting(calls *callCounter) (passes *counted) {
 	GinkgoHelper()
 	config := rest.CopyConfig(shipped)
 	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return calls.before(next) })
-	mgr, err := ctrl.NewManager(config, ctrl.Options{
-		Scheme: scheme, Metrics: metricsserver.Options{BindAddress: "0"}, Cache: controller.CacheOptions(f.namespace),
-		Controller: ctrlconfig.Controller{SkipNameValidation: ptr.To(true)},
-	})
-	Expect(err).NotTo(HaveOccurred())
+	mgr := newManager(config, f.namespace)
 	r := f.reconciler(mgr.GetClient(), mgr.GetAPIReader(), nil)
 	r.Concurrency, passes = 4, &counted{} // as shipped
 	r.Now = func() time.Time {

@@ -13,16 +13,13 @@ import (
 	"k8s.io/utils/ptr"
 	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
-	ctrlconfig "sigs.k8s.io/controller-runtime/pkg/config"
-	metricsserver "sigs.k8s.io/controller-runtime/pkg/metrics/server"
 
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/hack/freeport"
-	"metastore.io/metastore/operator/controller"
 )
 
 var _ = Describe("Events and metrics", func() {
-	It("report what the operator has done, and the metrics end with the cluster", func(ctx SpecContext) {
+	It("report what the operator has done, and the metrics end with the cluster", mainPath, func(ctx SpecContext) {
 		f := newFixture(ctx)
 		url := f.startObserved()
 		f.create(1)
@@ -85,11 +82,7 @@ var _ = Describe("Events and metrics", func() {
 func (f *fixture) startObserved() (url string) {
 	GinkgoHelper()
 	address := freeport.On("127.0.0.1")
-	mgr, err := ctrl.NewManager(shipped, ctrl.Options{
-		Scheme: scheme, Metrics: metricsserver.Options{BindAddress: address}, Cache: controller.CacheOptions(f.namespace),
-		Controller: ctrlconfig.Controller{SkipNameValidation: ptr.To(true)},
-	})
-	Expect(err).NotTo(HaveOccurred())
+	mgr := newManager(shipped, f.namespace, func(o *ctrl.Options) { o.Metrics.BindAddress = address })
 	r := f.reconciler(mgr.GetClient(), mgr.GetAPIReader(), f.fake)
 	r.Events = mgr.GetEventRecorder("metastore-operator")
 	f.run(mgr, r)

@@ -78,7 +78,7 @@ var _ = Describe("A cluster's policy", func() {
 		Expect(f.pods()["x-0"].Spec.Containers[0].Resources).To(Equal(before.Spec.Containers[0].Resources))
 	})
 
-	It("deletes the volumes with the cluster where the policy says so, and only then", func(ctx SpecContext) {
+	It("deletes the volumes with the cluster where the policy says so, and only then", mainPath, func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(1, deletesVolumes)
@@ -173,7 +173,7 @@ func deletesVolumes(c *v1alpha1.MetaStoreCluster) { c.Spec.DeletionPolicy = v1al
 func (f *fixture) untilClusterGone() {
 	GinkgoHelper()
 	Eventually(func() bool { return apierrors.IsNotFound(kube.Get(f.ctx, f.key(), &v1alpha1.MetaStoreCluster{})) }).
-		WithTimeout(patience).WithPolling(50*time.Millisecond).Should(BeTrue(), func() string { return fmt.Sprintf("%v", f.events.actions()) })
+		WithTimeout(patience).Should(BeTrue(), func() string { return fmt.Sprintf("%v", f.events.actions()) })
 }
 
 // volumeOwners are the owners of the volume of ordinal 0.

@@ -17,7 +17,7 @@ const (
 )
 
 // runProcesses has ginkgo's command run this binary several times at once.
-func runProcesses(t *testing.T, count string) {
+func runProcesses(t *testing.T, count, labelFilter string) {
 	here, err := os.Getwd()
 	if err != nil {
 		t.Fatal(err)
@@ -30,9 +30,11 @@ func runProcesses(t *testing.T, count string) {
 		}
 	}
 	cmd := exec.CommandContext(t.Context(), "go", "run", "github.com/onsi/ginkgo/v2/ginkgo", "--no-color",
-		"--timeout="+timeForSpecs(t, 24*time.Hour).String(), "--procs="+count, os.Args[0], "--", "-test.run=^"+t.Name()+"$")
-	// The API server spends much of its time collecting garbage, and there is enough memory.
-	cmd.Env = append(os.Environ(), folderOfSpecs+"="+here, "GOGC=300")
+		"--timeout="+timeForSpecs(t, 24*time.Hour).String(), "--procs="+count, "--label-filter="+labelFilter,
+		os.Args[0], "--", "-test.run=^Test(Soak)?Controller$")
+	// The API server spends much of its time collecting garbage, and there is enough memory. With
+	// several processes, further threads in each of them only spin while they wait for work.
+	cmd.Env = append(os.Environ(), folderOfSpecs+"="+here, "GOGC=400", "GOMAXPROCS=1")
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	if err := cmd.Run(); err != nil {
 		t.Fatalf("ginkgo: %v", err)

@@ -78,8 +78,9 @@ func (f *fixture) restored() *v1alpha1.MetaStoreRestore {
 func (f *fixture) awaitRestore(outcome string) *metav1.Condition {
 	GinkgoHelper()
 	Eventually(func() bool {
-		return meta.IsStatusConditionTrue(f.restored().Status.Conditions, outcome) && !held(f.restored())
-	}).WithTimeout(patience).WithPolling(50*time.Millisecond).Should(BeTrue(), func() string {
+		r := f.restored()
+		return meta.IsStatusConditionTrue(r.Status.Conditions, outcome) && !held(r)
+	}).WithTimeout(patience).Should(BeTrue(), func() string {
 		return fmt.Sprintf("restore %+v\ncluster %+v\nchanges %v\nevents %v", f.restored().Status, f.cluster().Status, f.fake.Changes(), f.events.actions())
 	})
 	return meta.FindStatusCondition(f.restored().Status.Conditions, outcome)
@@ -173,7 +174,7 @@ var _ = Describe("A restore", func() {
 		f.awaitReady()
 	})
 
-	It("gives a cluster what it had, in place, and replaces the others only then", func(ctx SpecContext) {
+	It("gives a cluster what it had, in place, and replaces the others only then", mainPath, func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(3)

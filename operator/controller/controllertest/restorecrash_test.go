@@ -78,15 +78,13 @@ var _ = DescribeTable("An operator that dies after each call of a restore", func
 		[]string{"restore x-0", "restore x-0"},
 		"create data-x-0"),
 	Entry("in place", func(f *fixture) {
-		f.create(3)
-		f.passUntilReady()
+		f.bootstrap(3)
 		f.restore(v1alpha1.RestoreInPlace)
 	}, "Complete", "Restored",
 		append(append([]string{}, joined...), append([]string{"restore x-0", "finish"}, joined...)...),
 		"patch r", "create r-verify", "patch data-x-0", "patch x", "create r-fill", "patch x-members", "create r-finish", "delete data-x-1", "delete data-x-2", "status r"),
 	Entry("in place, which is undone", func(f *fixture) {
-		f.create(3)
-		f.passUntilReady()
+		f.bootstrap(3)
 		f.serveTimeout = time.Second
 		f.reads(artifact{broken: true})
 		f.restore(v1alpha1.RestoreInPlace)
@@ -94,8 +92,7 @@ var _ = DescribeTable("An operator that dies after each call of a restore", func
 		append(append([]string{}, joined...), "restore x-0", "undo x-0"),
 		"create r-fill", "create r-undo", "patch data-x-0", "patch x-members", "patch x", "status r"),
 	Entry("from a survivor", func(f *fixture) {
-		f.create(3)
-		f.passUntilReady()
+		f.bootstrap(3)
 		f.lose("x-1", "x-2")
 		Eventually(func() bool {
 			f.pass()
@@ -115,7 +112,7 @@ func (f *fixture) passUntilFailed() {
 		f.pass()
 		r := f.restored()
 		return meta.FindStatusCondition(r.Status.Conditions, v1alpha1.ConditionFailed) != nil && !held(r)
-	}).WithTimeout(patience).WithPolling(50*time.Millisecond).Should(BeTrue(), func() string {
+	}).WithTimeout(patience).Should(BeTrue(), func() string {
 		return fmt.Sprintf("restore %+v\ncluster %+v", f.restored().Status, f.cluster().Status)
 	})
 }

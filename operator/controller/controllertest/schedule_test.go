@@ -97,10 +97,10 @@ func (f *scheduled) pass() (changed bool) {
 func (f *scheduled) settle() {
 	GinkgoHelper()
 	Eventually(func() string {
-		switch {
-		case f.pass():
-			return "the schedule goes on"
-		case len(f.schedule().Status.Active) > 0:
+		for passes := 0; f.pass(); passes++ {
+			Expect(passes).To(BeNumerically("<", 100), "the schedule does not settle")
+		}
+		if len(f.schedule().Status.Active) > 0 {
 			return "backups go on"
 		}
 		for _, b := range f.list() {
@@ -109,7 +109,7 @@ func (f *scheduled) settle() {
 			}
 		}
 		return ""
-	}).WithTimeout(patience).WithPolling(20*time.Millisecond).Should(BeEmpty(), func() string { return fmt.Sprintf("%+v\n%v", f.schedule().Status, f.events.actions()) })
+	}).WithTimeout(patience).Should(BeEmpty(), func() string { return fmt.Sprintf("%+v\n%v", f.schedule().Status, f.events.actions()) })
 }
 
 func (f *scheduled) list() []v1alpha1.MetaStoreBackup {
@@ -141,7 +141,7 @@ var keepTwo = func(s *v1alpha1.MetaStoreBackupSchedule) {
 }
 
 var _ = Describe("A schedule of backups", func() {
-	It("makes them by the clock, and keeps what its retention says, with their artifacts", func(ctx SpecContext) {
+	It("makes them by the clock, and keeps what its retention says, with their artifacts", mainPath, func(ctx SpecContext) {
 		f := newScheduled(ctx)
 		f.make(keepTwo)
 		By("forgetting a backup from the future")
@@ -333,7 +333,7 @@ func (f *backups) passBackup(name string, done func() bool) (died []string) {
 		r, _ := f.reconcilers(n, kube)
 		_, _ = r.Reconcile(f.ctx, ctrl.Request{NamespacedName: client.ObjectKey{Namespace: f.namespace, Name: name}}) // a failed pass is retried, as always
 	}
-	Eventually(func() bool { pass(); return done() }).WithTimeout(patience).WithPolling(20*time.Millisecond).
+	Eventually(func() bool { pass(); return done() }).WithTimeout(patience).
 		Should(BeTrue(), func() string { return fmt.Sprintf("%v\n%v", died, f.events.actions()) })
 	return died
 }

@@ -2,6 +2,7 @@ package controllertest
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -20,6 +21,7 @@ import (
 	clientgoscheme "k8s.io/client-go/kubernetes/scheme"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
+	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/envtest"
@@ -38,6 +40,8 @@ var (
 	kube client.WithWatch
 	// nodeName is the one node of this process.
 	nodeName string
+	// serverBinary is the path of the MetaStore server, which the specs of keyspaces run.
+	serverBinary string
 )
 
 // Files of the repository that the API server gets.
@@ -46,30 +50,68 @@ const (
 	roleFile    = "../../../config/rbac/role.yaml"
 )
 
-// users are the kubeconfigs that the first process hands to all.
-type users struct{ Admin, Shipped []byte }
+// shared is what the first process passes to all processes: two kubeconfigs and the server's path.
+type shared struct {
+	Admin, Shipped []byte
+	ServerBinary   string
+}
 
-// TestController runs all specs.
-//
-// With SPEC_PROCESSES=4, four processes share the specs out among them, as in
-// `make test`. They have one API server; each has a node of its own, and each
-// spec a namespace. Ginkgo's own flags are for runs without it.
+// mainPath labels the specs that `make test` runs. All other specs are soak specs. Before adding
+// either kind, consider a planner test: a spec costs about a CPU second per member.
+var mainPath = Label("main")
+
+// selected records which of the two tests go test has started. Ginkgo allows one RunSpecs per
+// process, so TestController runs all specs if both are selected. t.Parallel pauses each test until
+// the other one has been started.
+var selected struct{ mainPath, soak bool }
+
+// TestController runs the main path of each controller: the specs labeled mainPath.
 func TestController(t *testing.T) {
+	selected.mainPath = true
+	t.Parallel()
+	if selected.soak {
+		runSpecs(t, "")
+	} else {
+		runSpecs(t, "main")
+	}
+}
+
+// TestSoakController runs the specs that are not labeled mainPath.
+func TestSoakController(t *testing.T) {
+	selected.soak = true
+	t.Parallel()
+	if selected.mainPath {
+		t.Skip("TestController runs the soak specs too")
+	}
+	runSpecs(t, "!main")
+}
+
+// runSpecs runs the specs that match a label filter.
+//
+// With SPEC_PROCESSES=4, as in `make test`, the specs are distributed over four processes. They
+// share one API server; each process has its own node, and each spec its own namespace. Ginkgo's
+// flags apply only to runs without SPEC_PROCESSES; -ginkgo.focus searches all specs.
+func runSpecs(t *testing.T, labelFilter string) {
 	if os.Getenv("KUBEBUILDER_ASSETS") == "" {
 		t.Fatal("KUBEBUILDER_ASSETS is not set: it names the folder with etcd, kube-apiserver and kube-controller-manager (make test sets it)")
 	}
 	if folder := os.Getenv(folderOfSpecs); folder != "" {
-		t.Chdir(folder)
+		if err := os.Chdir(folder); err != nil { // t.Chdir refuses parallel tests
+			t.Fatal(err)
+		}
 	} else if count := os.Getenv(processesWanted); count != "" {
-		runProcesses(t, count)
+		runProcesses(t, count, labelFilter)
 		return
 	}
 	RegisterFailHandler(Fail)
 	ctrl.SetLogger(GinkgoLogr)
 	// Each poll is a call to the API server, which is busy enough.
-	SetDefaultEventuallyPollingInterval(50 * time.Millisecond)
+	SetDefaultEventuallyPollingInterval(100 * time.Millisecond)
 	suite, reporter := GinkgoConfiguration()
 	suite.Timeout = timeForSpecs(t, suite.Timeout)
+	if suite.LabelFilter == "" && len(suite.FocusStrings) == 0 {
+		suite.LabelFilter = labelFilter
+	}
 	RunSpecs(t, "operator/controller", suite, reporter)
 }
 
@@ -82,7 +124,12 @@ var _ = SynchronizedBeforeSuite(func(ctx SpecContext) []byte {
 		ControlPlaneStartTimeout: 2 * time.Minute,
 		ControlPlaneStopTimeout:  time.Minute,
 	}
+	// Users have bearer tokens, because the API server verifies a client certificate on every request.
+	adminToken, shippedToken := rand.Text(), rand.Text()
+	tokens := filepath.Join(GinkgoT().TempDir(), "tokens.csv")
+	Expect(os.WriteFile(tokens, fmt.Appendf(nil, "%s,admin,admin,system:masters\n%s,operator,operator\n", adminToken, shippedToken), 0o600)).To(Succeed())
 	env.ControlPlane.GetAPIServer().Configure().
+		Set("token-auth-file", tokens).
 		Append("disable-admission-plugins", "ServiceAccount").
 		Append("enable-admission-plugins", "OwnerReferencesPermissionEnforcement").
 		Set("enable-priority-and-fairness", "false") // only slows a few clients down
@@ -90,7 +137,7 @@ var _ = SynchronizedBeforeSuite(func(ctx SpecContext) []byte {
 	_, err := env.Start()
 	Expect(err).NotTo(HaveOccurred())
 
-	u := users{Admin: kubeconfig(env, "admin", "system:masters"), Shipped: kubeconfig(env, "operator")}
+	u := shared{Admin: kubeconfig(env.Config, adminToken), Shipped: kubeconfig(env.Config, shippedToken), ServerBinary: buildServer()}
 	startControllers(u.Admin)
 	connect(u)
 	makeClasses(ctx)
@@ -99,24 +146,39 @@ var _ = SynchronizedBeforeSuite(func(ctx SpecContext) []byte {
 	Expect(err).NotTo(HaveOccurred())
 	return text
 }, func(ctx SpecContext, text []byte) {
-	var u users
+	var u shared
 	Expect(json.Unmarshal(text, &u)).To(Succeed())
 	connect(u)
+	serverBinary = u.ServerBinary
 	nodeName = fmt.Sprintf("node-%d", GinkgoParallelProcess())
 	Expect(kube.Create(ctx, newNode())).To(Succeed())
 })
 
-// kubeconfig makes a user.
-func kubeconfig(env *envtest.Environment, name string, groups ...string) []byte {
-	user, err := env.AddUser(envtest.User{Name: name, Groups: groups}, nil)
-	Expect(err).NotTo(HaveOccurred())
-	text, err := user.KubeConfig()
+// buildServer builds the server without RocksDB and returns its path. Omitting the debug
+// information shortens the link time.
+func buildServer() string {
+	file := filepath.Join(GinkgoT().TempDir(), "metastore")
+	cmd := exec.Command("go", "build", "-tags", "netgo,osusergo", "-ldflags=-s -w", "-o", file, "metastore.io/metastore/server/cmd/metastore")
+	cmd.Env = append(os.Environ(), "GOMAXPROCS=") // undoes the limit of runProcesses
+	out, err := cmd.CombinedOutput()
+	Expect(err).NotTo(HaveOccurred(), string(out))
+	return file
+}
+
+// kubeconfig returns a kubeconfig for the API server of config, with a bearer token.
+func kubeconfig(config *rest.Config, token string) []byte {
+	c := clientcmdapi.NewConfig()
+	c.Clusters["suite"] = &clientcmdapi.Cluster{Server: config.Host, CertificateAuthorityData: config.CAData}
+	c.AuthInfos["suite"] = &clientcmdapi.AuthInfo{Token: token}
+	c.Contexts["suite"] = &clientcmdapi.Context{Cluster: "suite", AuthInfo: "suite"}
+	c.CurrentContext = "suite"
+	text, err := clientcmd.Write(*c)
 	Expect(err).NotTo(HaveOccurred())
 	return text
 }
 
 // connect sets up a process's clients for the API server.
-func connect(u users) {
+func connect(u shared) {
 	Expect(clientgoscheme.AddToScheme(scheme)).To(Succeed())
 	Expect(v1alpha1.AddToScheme(scheme)).To(Succeed())
 	admin, shipped = restConfig(u.Admin), restConfig(u.Shipped)
@@ -129,6 +191,7 @@ func restConfig(kubeconfig []byte) *rest.Config {
 	config, err := clientcmd.RESTConfigFromKubeConfig(kubeconfig)
 	Expect(err).NotTo(HaveOccurred())
 	config.QPS, config.Burst = 1000, 2000
+	config.NextProtos = []string{"http/1.1"} // needs less CPU per request than HTTP/2
 	return config
 }
 
@@ -142,7 +205,7 @@ func startControllers(kubeconfig []byte) {
 		"--kubeconfig="+file, "--authentication-kubeconfig="+file, "--authorization-kubeconfig="+file,
 		"--leader-elect=false", "--cert-dir="+dir, "--secure-port=0",
 		"--kube-api-qps=500", "--kube-api-burst=1000",
-		"--controllers=statefulset-controller,persistentvolumeclaim-protection-controller,disruption-controller,"+
+		"--controllers=statefulset-controller,persistentvolumeclaim-protection-controller,"+
 			"garbage-collector-controller,namespace-controller,job-controller")
 	cmd.Stdout, cmd.Stderr = GinkgoWriter, GinkgoWriter
 	Expect(cmd.Start()).To(Succeed())

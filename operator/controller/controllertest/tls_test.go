@@ -85,11 +85,11 @@ func (f *fixture) expectModes(client, peer v1alpha1.TLSMode) {
 	GinkgoHelper()
 	modes := v1alpha1.TLSModes{Client: client, Peer: peer}
 	Eventually(func(g Gomega) {
-		g.Expect(f.settled(f.cluster())).To(BeEmpty())
+		g.Expect(f.unsettled()).To(BeEmpty())
 		for name, p := range f.pods() {
 			g.Expect(resources.Modes(p.Annotations)).To(Equal(modes), name)
 		}
-	}).WithTimeout(patience).WithPolling(50*time.Millisecond).Should(Succeed(), func() string {
+	}).WithTimeout(patience).Should(Succeed(), func() string {
 		return f.condition("Ready") + "\n" + f.condition("TLSReady")
 	})
 	Expect(f.fake.CutOff()).To(BeEmpty())

@@ -15,8 +15,7 @@ import (
 var _ = Describe("A cluster that names no version", func() {
 	It("keeps the image that it began with when a later operator has another default", func(ctx SpecContext) {
 		f := newFixture(ctx)
-		f.create(1)
-		f.passUntilReady()
+		f.bootstrap(1)
 		Expect(f.cluster().Status.Version).To(Equal(membertest.Version))
 		image := func() string { return f.set().Spec.Template.Spec.Containers[0].Image }
 		Expect(image()).To(Equal("registry.test/metastore:1"))

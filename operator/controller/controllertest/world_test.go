@@ -21,8 +21,6 @@ import (
 	"k8s.io/utils/ptr"
 	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
-	ctrlconfig "sigs.k8s.io/controller-runtime/pkg/config"
-	metricsserver "sigs.k8s.io/controller-runtime/pkg/metrics/server"
 
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/controller"
@@ -176,10 +174,33 @@ func (f *fixture) settled(c *v1alpha1.MetaStoreCluster) string {
 	return ""
 }
 
+// unsettled is settled for the current cluster object. It is meant for polling: it sends no request
+// to the API server while the kubelet's cache shows that the cluster is not Ready.
+func (f *fixture) unsettled() string {
+	c := &v1alpha1.MetaStoreCluster{}
+	if err := f.kubelet.client.Get(f.ctx, f.key(), c); err != nil {
+		return err.Error()
+	}
+	ready := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionReady)
+	if ready == nil || ready.Status != metav1.ConditionTrue || ready.ObservedGeneration != c.Generation {
+		return fmt.Sprintf("Ready is %+v at generation %d", ready, c.Generation)
+	}
+	return f.settled(f.cluster())
+}
+
+// bootstrap creates a Ready cluster and leaves no operator running. An operator with caches needs
+// far fewer requests for this than passUntilReady.
+func (f *fixture) bootstrap(replicas int32, change ...func(*v1alpha1.MetaStoreCluster)) {
+	GinkgoHelper()
+	stop := f.startOperator()
+	f.create(replicas, change...)
+	f.awaitReady()
+	stop()
+}
+
 func (f *fixture) awaitReady() {
 	GinkgoHelper()
-	Eventually(func() string { return f.settled(f.cluster()) }).
-		WithTimeout(patience).WithPolling(100*time.Millisecond).Should(BeEmpty(), func() string {
+	Eventually(f.unsettled).WithTimeout(patience).Should(BeEmpty(), func() string {
 		return fmt.Sprintf("status %+v\nchanges %v\nevents %v", f.cluster().Status, f.fake.Changes(), f.events.actions())
 	})
 }
@@ -201,7 +222,8 @@ func (f *fixture) reconciler(c client.Client, live client.Reader, access member.
 		Domain:       "kube.test",
 		Certificates: pki.Lifetimes{Authority: 1000 * time.Hour, Certificate: 90 * time.Hour, Spread: 300 * time.Millisecond},
 		Pace: controller.Pace{
-			Step: 10 * time.Millisecond, Busy: 100 * time.Millisecond, Steady: time.Second,
+			// Watch events trigger most passes. Shorter intervals add passes that find nothing to do.
+			Step: 50 * time.Millisecond, Busy: 400 * time.Millisecond, Steady: time.Second,
 			Retry: 20 * time.Millisecond, MaxRetry: 200 * time.Millisecond,
 		},
 	}
@@ -213,29 +235,14 @@ func (f *fixture) startOperator() (stop func()) { return f.startOperatorAs(shipp
 
 // startOperatorAs runs one with the rights of another user.
 func (f *fixture) startOperatorAs(config *rest.Config) (stop func()) {
-	mgr, err := ctrl.NewManager(config, ctrl.Options{
-		Scheme: scheme, Metrics: metricsserver.Options{BindAddress: "0"}, Cache: controller.CacheOptions(f.namespace),
-		Controller: ctrlconfig.Controller{SkipNameValidation: ptr.To(true)},
-	})
-	Expect(err).NotTo(HaveOccurred())
+	mgr := newManager(config, f.namespace)
 	Expect(f.restorer(mgr.GetClient(), mgr.GetAPIReader()).SetupWithManager(mgr)).To(Succeed())
 	return f.run(mgr, f.reconciler(mgr.GetClient(), mgr.GetAPIReader(), f.fake))
 }
 
 func (f *fixture) run(mgr ctrl.Manager, r *controller.Reconciler) (stop func()) {
 	Expect(r.SetupWithManager(mgr)).To(Succeed())
-	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- mgr.Start(ctx) }()
-	var once sync.Once
-	stop = func() {
-		once.Do(func() {
-			cancel()
-			Expect(<-ended).To(Succeed())
-		})
-	}
-	DeferCleanup(stop)
-	return stop
+	return startManager(mgr)
 }
 
 // eventLog keeps the events, in order.
