@@ -116,23 +116,23 @@ var _ = Describe("Users", func() {
 	})
 })
 
-var _ = DescribeTable("An operator that dies after each call about users", func(ctx SpecContext, change func(*fixture), changes []string, calls ...string) {
-	f := newFixture(ctx)
-	f.writePassword("first")
-	f.bootstrap(1)
-	before := len(f.fake.Changes())
-	f.edit(withAuth)
-	died := f.passUntilReady()
-	change(f)
-	died = append(died, f.passUntilReady()...)
-	Expect(f.fake.Changes()[before:]).To(Equal(changes))
-	for _, call := range calls {
-		Expect(died).To(ContainElement(HavePrefix(call)), "the table promises a crash there")
-	}
-},
-	Entry("turning them on and changing the password", func(f *fixture) { f.writePassword("second") },
-		[]string{"enable auth", "change password"}, "patch x-auth", "enable", "change", "status"),
-	Entry("turning them off", func(f *fixture) {
+var _ = Describe("An operator that dies after each call about users", func() {
+	It("enables authentication, changes the password and disables authentication, once each", func(ctx SpecContext) {
+		f := newFixture(ctx)
+		f.writePassword("first")
+		f.bootstrap(1)
+		before := len(f.fake.Changes())
+
+		f.edit(withAuth)
+		died := f.passUntilReady()
+		f.writePassword("second")
+		died = append(died, f.passUntilReady()...)
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Auth = nil })
-	}, []string{"enable auth", "disable auth"}, "disable"),
-)
+		died = append(died, f.passUntilReady()...)
+
+		Expect(f.fake.Changes()[before:]).To(Equal([]string{"enable auth", "change password", "disable auth"}))
+		for _, call := range []string{"patch x-auth", "enable", "change", "disable", "status"} {
+			Expect(died).To(ContainElement(HavePrefix(call)))
+		}
+	})
+})

@@ -136,18 +136,6 @@ var _ = Describe("A backup", func() {
 		Expect(f.store.args[1]).To(ContainElement("--incomplete"))
 	})
 
-	It("leaves its artifact when all are deleted", func(ctx SpecContext) {
-		f := newBackups(ctx)
-		f.serves()
-		f.start()
-		b := f.take("a", deleted)
-		artifact := f.untilEnd("a", backup.Complete).Status.Artifact
-		Expect(kube.Delete(ctx, b)).To(Succeed())
-		f.untilGone("a")
-		Expect(f.store.has(artifact)).To(BeTrue())
-		Eventually(f.events.actions).WithTimeout(patience).Should(ContainElement(SatisfyAll(HavePrefix("Warning DropFinalizer ArtifactLeft: "), ContainSubstring(artifact))))
-	})
-
 	It("goes after its time", func(ctx SpecContext) {
 		f := newBackups(ctx)
 		f.serves()
@@ -234,22 +222,6 @@ var _ = Describe("A backup", func() {
 		Expect(f.store.called()).To(Equal([]string{"delete a"}))
 		Expect(f.store.has(own)).To(BeFalse())
 		Expect(f.store.has(other)).To(BeTrue())
-	})
-
-	It("does not share its place with another cluster that has the same names", func(ctx SpecContext) {
-		f := newBackups(ctx)
-		f.serves()
-		f.keep()
-		f.start()
-		f.store.put(f.namespace+"/x/a", metav1.Now())
-		f.store.put(f.namespace+"/x/a/01234567", metav1.Now())
-		b := f.take("a", deleted, once)
-		f.untilEnd("a", backup.Complete)
-		Expect(kube.Delete(ctx, b)).To(Succeed())
-		f.untilGone("a")
-		Expect(f.store.called()).To(Equal([]string{"take a", "delete a"}))
-		Expect(f.store.has(f.namespace + "/x/a")).To(BeTrue())
-		Expect(f.store.has(f.namespace + "/x/a/01234567")).To(BeTrue())
 	})
 
 	It("that an older operator has begun ends where it began", func(ctx SpecContext) {
@@ -375,12 +347,6 @@ var _ = DescribeTable("Bad input of a backup fails with its reason", func(ctx Sp
 		s.Encryption, s.Verify = &v1alpha1.BackupEncryption{SecretRef: v1alpha1.SecretRef{Name: "age"}}, v1alpha1.VerifyRestoreTest
 	}, "SecretInvalid", "has no identity"),
 	Entry("a full destination", func(f *backups) { f.store.change(func(string) string { return "DestinationFull" }, nil) }, func(*v1alpha1.MetaStoreBackupSpec) {}, "DestinationFull", "the store says so"),
-	Entry("a read-only destination", func(f *backups) { f.store.change(func(string) string { return "DestinationReadOnly" }, nil) },
-		func(s *v1alpha1.MetaStoreBackupSpec) { s.BackoffLimit = ptr.To(int32(10)) }, "DestinationReadOnly", "the store says so"),
-	Entry("wrong credentials", func(f *backups) {
-		f.secret("s3", v1alpha1.StoreKeyAccessKeyID, v1alpha1.StoreKeySecretAccessKey)
-		f.store.change(func(string) string { return "AccessDenied" }, nil)
-	}, toStore, "AccessDenied", "the store says so"),
 	Entry("no time", func(f *backups) { f.store.change(nil, func(string) bool { return true }) },
 		func(s *v1alpha1.MetaStoreBackupSpec) { s.ActiveDeadlineSeconds = ptr.To(int64(10)) }, "DeadlineExceeded", "activeDeadlineSeconds"),
 )

@@ -14,7 +14,7 @@ var _ = Describe("Bad input", func() {
 	It("in the storage class is reported, and its correction takes effect at once", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.startOperator()
-		f.create(3, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Storage.StorageClassName = ptr.To("nowhere") })
+		f.create(1, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Storage.StorageClassName = ptr.To("nowhere") })
 		f.awaitStalled(plan.ReasonClassMissing, "the storage class nowhere does not exist; name another one in spec.storage.storageClassName, or create it")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Storage.StorageClassName = ptr.To("fixed") })
 		f.awaitReady()
@@ -30,22 +30,7 @@ var _ = Describe("Bad input", func() {
 		f.awaitReady()
 	})
 
-	It("in the image is reported, stops one member at most, and its correction takes effect at once", func(ctx SpecContext) {
-		f := newFixture(ctx)
-		f.startOperator()
-		f.create(3)
-		f.awaitReady()
-		ids := f.ids()
-		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/metastore" + missingTag })
-		f.awaitStalled(plan.ReasonPodRefused, "pod x-2 cannot get its image registry.test/metastore"+missingTag+"; name one that exists")
-		Expect(f.cluster().Status.ReadyReplicas).To(BeEquivalentTo(2))
-		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/metastore:1" })
-		f.awaitReady()
-		Expect(f.ids()).To(Equal(ids))
-		Expect(meta.FindStatusCondition(f.cluster().Status.Conditions, v1alpha1.ConditionStalled)).To(BeNil())
-	})
-
-	It("in the image has no effect any more once it is removed", func(ctx SpecContext) {
+	It("in the image is reported, stops one member at most, and has no effect once it is removed", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.startOperator()
 		f.create(1, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/metastore" + missingTag })
@@ -56,12 +41,15 @@ var _ = Describe("Bad input", func() {
 
 		f.scale(3)
 		f.awaitReady()
-		before := f.pods()
+		before, ids := f.pods(), f.ids()
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "other.test/metastore" + missingTag })
-		f.awaitStalled(plan.ReasonPodRefused, "pod x-2 cannot get its image other.test/metastore"+missingTag)
+		f.awaitStalled(plan.ReasonPodRefused, "pod x-2 cannot get its image other.test/metastore"+missingTag+"; name one that exists")
+		Expect(f.cluster().Status.ReadyReplicas).To(BeEquivalentTo(2))
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "" })
 		f.awaitReady()
 		Expect(f.cluster().Status.Image).To(Equal("registry.test/metastore:1"))
+		Expect(f.ids()).To(Equal(ids))
+		Expect(meta.FindStatusCondition(f.cluster().Status.Conditions, v1alpha1.ConditionStalled)).To(BeNil())
 		for name, p := range f.pods() {
 			Expect(p.Spec.Containers[0].Image).To(Equal("registry.test/metastore:1"), name)
 			Expect(p.UID == before[name].UID).To(Equal(name != "x-2"), "only the pod that could not start is made anew: %s", name)

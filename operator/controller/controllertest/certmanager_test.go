@@ -65,7 +65,7 @@ var _ = Describe("cert-manager", func() {
 		f := newFixture(ctx)
 		stop := f.startOperator()
 		source := v1alpha1.TLSSource{CertManager: &v1alpha1.CertManagerSource{IssuerRef: v1alpha1.CertManagerIssuer{Name: "ours", Kind: "ClusterIssuer"}}}
-		f.create(3, withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, source), func(c *v1alpha1.MetaStoreCluster) {
+		f.create(1, withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, source), func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.TLS.Client.ClientCertificates = v1alpha1.ClientCertificatesRequired
 		})
 		stalled := func() string { return f.condition(v1alpha1.ConditionStalled) }

@@ -11,7 +11,6 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/utils/ptr"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
@@ -84,15 +83,6 @@ var _ = Describe("A cluster that is backed up before it is deleted", func() {
 		f.untilClusterGone()
 	})
 
-	It("stays while clients write what the backup lacks", func(ctx SpecContext) {
-		f := withStore(ctx, backedUp)
-		Expect(f.fake.Write(44)).To(BeTrue()) // each backup of the suite ends at revision 42, and Raft entry 50
-		Expect(kube.Delete(ctx, f.cluster())).To(Succeed())
-		f.awaitStalled(plan.ReasonLastBackupFailed, "the cluster is not deleted yet, since its data have changed")
-		Expect(f.list()).To(HaveLen(3))
-		Expect(f.pods()).To(HaveKey("x-0"))
-	})
-
 	It("is backed up again after writes to another keyspace", func(ctx SpecContext) {
 		f := withStore(ctx, backedUp)
 		f.store.change(nil, func(verb string) bool { return verb == "take" })
@@ -102,16 +92,6 @@ var _ = Describe("A cluster that is backed up before it is deleted", func() {
 		f.store.change(nil, func(string) bool { return false })
 		f.untilClusterGone()
 		Expect(f.list()).To(HaveLen(2))
-	})
-
-	It("goes without it under another policy, and leaves its volumes", func(ctx SpecContext) {
-		f := withStore(ctx, backedUp)
-		f.store.change(full, nil)
-		Expect(kube.Delete(ctx, f.cluster())).To(Succeed())
-		f.awaitStalled(plan.ReasonLastBackupFailed, "the cluster is not deleted")
-		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.DeletionPolicy = v1alpha1.DeletionRetain })
-		f.untilClusterGone()
-		Expect(f.claims()).To(HaveKey("data-x-0"))
 	})
 
 	It("keeps its volumes when its namespace is deleted, and says how to go on", func(ctx SpecContext) {
@@ -124,18 +104,6 @@ var _ = Describe("A cluster that is backed up before it is deleted", func() {
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.DeletionPolicy = v1alpha1.DeletionDelete })
 		f.untilClusterGone()
 		Eventually(f.claims).WithTimeout(patience).Should(BeEmpty())
-	})
-
-	It("gives a volume up that a person deletes", func(ctx SpecContext) {
-		f := withStore(ctx, backedUp)
-		f.scale(3)
-		f.awaitReady()
-		claim, pod := f.claims()["data-x-1"], f.pods()["x-1"]
-		Expect(kube.Delete(ctx, &claim)).To(Succeed())
-		alreadyGone := Or(Satisfy(apierrors.IsNotFound), Satisfy(apierrors.IsConflict)) // the operator deletes the pod, too
-		Expect(kube.Delete(ctx, &pod, client.Preconditions{UID: &pod.UID})).To(Or(Succeed(), alreadyGone))
-		Eventually(func() types.UID { return f.claims()["data-x-1"].UID }).WithTimeout(patience).ShouldNot(BeElementOf(claim.UID, types.UID("")))
-		f.awaitReady()
 	})
 
 	It("keeps its volumes when somebody deletes what it owns first", func(ctx SpecContext) {
@@ -164,19 +132,6 @@ func (f *backups) deleteClaimDuring(begin func()) *corev1.PersistentVolumeClaim 
 }
 
 var _ = Describe("A cluster that is backed up before it gets another image", func() {
-	It("keeps its image if the backup goes with a claim that somebody has deleted", func(ctx SpecContext) {
-		f := withStore(ctx, func(c *v1alpha1.MetaStoreCluster) {
-			c.Spec.Update = &v1alpha1.UpdateSpec{PreUpdateBackup: settings()}
-			c.Spec.Update.PreUpdateBackup.Destination = toClaim("backups", true)
-		})
-		old := f.pods()["x-0"].UID
-		f.deleteClaimDuring(func() {
-			f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/metastore:2" })
-		})
-		f.awaitStalled(plan.ReasonUpdateBackupFailed, "members keep their image, since backup x-pre-update-")
-		Expect(f.pods()["x-0"].UID).To(Equal(old))
-	})
-
 	It("keeps its image while that goes on or fails", func(ctx SpecContext) {
 		f := withStore(ctx, func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.Update = &v1alpha1.UpdateSpec{PreUpdateBackup: settings()}

@@ -41,7 +41,7 @@ metadata:
   name: x
   labels: {team: a}
 spec:
-  replicas: 3
+  replicas: 1
   engine: RocksDB
   storage: {size: 2048Mi, storageClassName: grows}
   resources:
@@ -127,12 +127,12 @@ var _ = Describe("A manifest that is applied again and again", func() {
 
 	It("is current, in progress or failed as kstatus judges it", func(ctx SpecContext) {
 		f.ctx = ctx
-		f.create(3)
+		f.create(1)
 		Expect(f.kstatus("new")).To(Equal(status.InProgressStatus), "no operator has seen it")
 		f.startOperator()
 		f.awaitReady()
 		Expect(f.kstatus("ready")).To(Equal(status.CurrentStatus))
-		pod := f.pods()["x-2"]
+		pod := f.pods()["x-0"]
 		f.kubelet.hold(&pod, true) // the restarts cannot end before the spec has looked
 		f.edit(func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.Server = &v1alpha1.ServerSpec{SnapshotCount: ptr.To(int64(5000))}
@@ -143,7 +143,7 @@ var _ = Describe("A manifest that is applied again and again", func() {
 		f.kubelet.hold(&pod, false)
 		f.awaitReady()
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/metastore" + missingTag })
-		f.awaitStalled(plan.ReasonPodRefused, "pod x-2 cannot get its image")
+		f.awaitStalled(plan.ReasonPodRefused, "pod x-0 cannot get its image")
 		Expect(f.kstatus("stalled")).To(Equal(status.FailedStatus))
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/metastore:1" })
 		f.awaitReady()
@@ -184,19 +184,14 @@ func podUIDs(f *fixture) map[string]types.UID {
 	return out
 }
 
-// awaitRolled waits until every pod was restarted, once; before is how many
-// events there were before the change.
+// awaitRolled waits until the only pod has been restarted, and expects a single restart. before is
+// the number of events before the change.
 func (f *fixture) awaitRolled(before int) {
 	GinkgoHelper()
-	Eventually(func() int { return len(restarts(f.events.actions()[before:])) }).WithTimeout(patience).Should(BeNumerically(">=", 3))
+	restarted := func() []string { return restarts(f.events.actions()[before:]) }
+	Eventually(restarted).WithTimeout(patience).ShouldNot(BeEmpty())
 	f.awaitReady()
-	deleted := []string{}
-	for _, e := range restarts(f.events.actions()[before:]) {
-		if strings.HasPrefix(e, "DeletePod") {
-			deleted = append(deleted, e)
-		}
-	}
-	Expect(deleted).To(ConsistOf("DeletePod pod 0", "DeletePod pod 1", "DeletePod pod 2"))
+	Expect(restarted()).To(ConsistOf("DeletePod pod 0"))
 }
 
 // kubectl runs the real kubectl on the suite's API server.

@@ -2,6 +2,8 @@ package controllertest
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"slices"
 	"strings"
 	"time"
@@ -9,6 +11,8 @@ import (
 	. "github.com/onsi/ginkgo/v2"
 	. "github.com/onsi/gomega"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
+	grpcstatus "google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -65,6 +69,30 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 		Expect(status.SecretName).To(Equal("blue-keyspace"))
 		Expect(status.QuotaBytes).To(BeNumerically(">", 0))
 		Expect(f.says("blue", v1alpha1.ConditionIsolated)()).To(HavePrefix("True"))
+	})
+
+	It("cannot be managed with the cluster's client certificate, which opens the default keyspace", func(ctx SpecContext) {
+		f.order("guarded")
+		f.awaitKeyspace("guarded")
+		Expect(f.cluster().Status.TLS.Administrators).To(BeTrue())
+		_, endpoints := f.asOperator()
+
+		shown := f.secret(resources.ClientSecretName(f.name)).Data
+		pair, err := tls.X509KeyPair(shown["tls.crt"], shown["tls.key"])
+		Expect(err).NotTo(HaveOccurred())
+		config := &tls.Config{RootCAs: x509.NewCertPool(), Certificates: []tls.Certificate{pair}}
+		Expect(config.RootCAs.AppendCertsFromPEM(shown["ca.crt"])).To(BeTrue())
+		asClient := member.NewEtcd(member.Options{}).With(member.Credentials{TLS: config, Cluster: "as a client"})
+
+		Expect(asClient.Look(ctx, endpoints).ListErr).NotTo(HaveOccurred())
+		name := resources.KeyspaceName(f.namespace, "guarded")
+		for _, err := range []error{
+			asClient.DeleteKeyspace(ctx, endpoints, name),
+			asClient.CreateKeyspace(ctx, endpoints, "mine", member.KeyspaceSettings{}),
+		} {
+			Expect(grpcstatus.Code(err)).To(Equal(codes.PermissionDenied), "%v", err)
+		}
+		Expect(f.says("guarded", v1alpha1.ConditionIsolated)()).To(HavePrefix("True"))
 	})
 
 	It("has the limits of the spec, and gets the defaults back", func(ctx SpecContext) {
@@ -292,19 +320,6 @@ var _ = Describe("A keyspace that is written to", func() {
 		Expect(pass()).To(BeEquivalentTo(2), "reported a moment ago")
 		r.Now = func() time.Time { return time.Now().Add(5 * time.Minute) }
 		Expect(pass()).To(BeEquivalentTo(3))
-	})
-})
-
-var _ = Describe("A keyspace of a cluster without TLS", func() {
-	It("has a Secret with its address only, and says that it is open", func(ctx SpecContext) {
-		f := newStores(ctx)
-		f.order("blue")
-		f.awaitKeyspace("blue")
-		s := f.secret("blue-keyspace")
-		Expect(s.Data).To(HaveLen(1))
-		Expect(string(s.Data["endpoint"])).To(HavePrefix("http://"))
-		Expect(f.opens(s, s)()).To(Succeed())
-		Expect(f.says("blue", v1alpha1.ConditionIsolated)()).To(HavePrefix("False NoTLS: whoever reaches the members can use the keyspace"))
 	})
 })
 

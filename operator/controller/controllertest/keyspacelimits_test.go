@@ -18,6 +18,15 @@ var _ = Describe("The limits of a cluster for its keyspaces", func() {
 			k.Spec.Quota, k.Spec.Watchers = ptr.To(resource.MustParse("5Gi")), ptr.To(int64(50))
 		})
 		f.awaitKeyspace("blue")
+
+		By("serving without TLS: the Secret has only the endpoint")
+		s := f.secret("blue-keyspace")
+		Expect(s.Data).To(HaveLen(1))
+		Expect(string(s.Data["endpoint"])).To(HavePrefix("http://"))
+		Expect(f.opens(s, s)()).To(Succeed())
+		Expect(f.says("blue", v1alpha1.ConditionIsolated)()).To(HavePrefix("False NoTLS: whoever reaches the members can use the keyspace"))
+
+		By("setting and removing limits")
 		settings := func() member.KeyspaceSettings {
 			k, err := f.kept("blue")
 			Expect(err).NotTo(HaveOccurred())

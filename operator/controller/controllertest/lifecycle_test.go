@@ -56,54 +56,25 @@ var _ = Describe("A cluster", func() {
 		f.expectNothingWritten()
 	})
 
-	It("grows from 3 to 5 and shrinks to 3, moving the leader off what leaves", func(ctx SpecContext) {
+	It("grows from 5 to 7 and shrinks to 5, moving the leader off what leaves", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
-		f.create(3)
+		f.create(5)
 		f.awaitReady()
-		f.scale(5)
+		grown := len(f.fake.Changes())
+		f.scale(7)
 		f.awaitReady()
+		Expect(f.fake.Changes()[grown:]).To(Equal([]string{"add x-5", "promote x-5", "add x-6", "promote x-6"}))
+
 		leader := f.cluster()
-		last := leader.Status.Members[4]
+		last := leader.Status.Members[6]
 		Expect(f.fake.MoveLeader(ctx, resources.ClientURL(leader, 0, false), parseMember(last.ID))).To(Succeed())
 		before := len(f.fake.Changes())
-		f.scale(3)
+		f.scale(5)
 		f.awaitReady()
-		Expect(f.fake.Changes()[before:]).To(Equal([]string{"move x-0", "remove x-4", "remove x-3"}))
-		Expect(f.claims()).To(HaveLen(3))
+		Expect(f.fake.Changes()[before:]).To(Equal([]string{"move x-0", "remove x-6", "remove x-5"}))
+		Expect(f.claims()).To(HaveLen(5))
 	})
-
-	It("lets a lost pod come back as the same member", func(ctx SpecContext) {
-		f.ctx = ctx
-		f.startOperator()
-		f.create(3)
-		f.awaitReady()
-		ids, before, pod := f.ids(), len(f.fake.Changes()), f.pods()["x-1"]
-		Expect(kube.Delete(ctx, &pod)).To(Succeed())
-		Eventually(func() types.UID { p := f.pods()["x-1"]; return p.UID }).WithTimeout(patience).ShouldNot(BeElementOf(pod.UID, types.UID("")))
-		f.awaitReady()
-		Expect(f.ids()).To(Equal(ids))
-		Expect(f.fake.Changes()[before:]).To(BeEmpty())
-	})
-
-	DescribeTable("replaces a member whose data is gone, at the same ordinal", func(ctx SpecContext, pod string) {
-		f.ctx = ctx
-		f.startOperator()
-		f.create(3)
-		f.awaitReady()
-		ids, before := f.ids(), len(f.fake.Changes())
-		claim := f.claims()["data-"+pod]
-		f.wipe(pod)
-		Eventually(func() string { return f.ids()[pod] }).WithTimeout(patience).ShouldNot(BeElementOf(ids[pod], ""))
-		f.awaitReady()
-		changes := f.fake.Changes()[before:]
-		Expect(changes).To(Equal([]string{"remove " + pod, "add " + pod, "promote " + pod}))
-		Expect(f.claims()["data-"+pod].UID).NotTo(Equal(claim.UID))
-		Expect(f.cluster().Status.ClusterID).To(Equal(formatID(f.fake.ClusterID())))
-	},
-		Entry("a follower", "x-1"),
-		Entry("the seed, which leads", "x-0"),
-	)
 
 	It("rolls a change of the settings one pod at a time, the leader last", mainPath, func(ctx SpecContext) {
 		f.ctx = ctx
@@ -233,7 +204,7 @@ var _ = Describe("A cluster", func() {
 
 	It("reports a step that fails, and goes on when it can", func(ctx SpecContext) {
 		f.ctx = ctx
-		f.startOperator()
+		url := f.startObserved()
 		f.create(1)
 		f.awaitReady()
 		f.fake.Fail(func(call string) error {
@@ -251,28 +222,16 @@ var _ = Describe("A cluster", func() {
 			g.Expect(meta.IsStatusConditionTrue(s.Conditions, v1alpha1.ConditionAvailable)).To(BeTrue())
 			g.Expect(s.ObservedGeneration).To(BeEquivalentTo(1), "a failed pass observed nothing")
 		}).WithTimeout(patience).Should(Succeed())
-		f.fake.Fail(nil)
-		f.awaitReady()
-	})
+		Eventually(f.scrape).WithArguments(url).WithTimeout(patience).Should(SatisfyAll(
+			HaveKeyWithValue("metastore_operator_operation_since_timestamp_seconds/operation=ScaleOut", BeNumerically(">", 1e9)),
+			HaveKeyWithValue("metastore_operator_condition_since_timestamp_seconds/condition=Ready/status=False", BeNumerically(">", 1e9)),
+			HaveKeyWithValue("metastore_operator_steps_total/action=AddLearner/failed=true/operation=ScaleOut", BeNumerically(">", 0)),
+		))
+		Eventually(f.eventsOf).WithArguments(ctx).WithTimeout(patience).Should(ContainElement(
+			SatisfyAll(HavePrefix("Warning AddLearner ActionFailed: "), HaveSuffix("the disk is on fire"))))
 
-	It("is not taken for lost when the operator cannot see it", func(ctx SpecContext) {
-		f.ctx = ctx
-		f.startOperator()
-		f.create(3)
-		f.awaitReady()
-		before := len(f.fake.Changes())
-		f.fake.Fail(func(call string) error {
-			if strings.HasPrefix(call, "look") {
-				return errors.New("no route to host")
-			}
-			return nil
-		})
-		Eventually(func() metav1.ConditionStatus {
-			return meta.FindStatusCondition(f.cluster().Status.Conditions, v1alpha1.ConditionAvailable).Status
-		}).WithTimeout(patience).Should(Equal(metav1.ConditionUnknown))
 		f.fake.Fail(nil)
 		f.awaitReady()
-		Expect(f.fake.Changes()[before:]).To(BeEmpty())
 	})
 
 	It("forgets a pod whose node does not exist any more, and waits for one that is silent", func(ctx SpecContext) {

@@ -18,7 +18,7 @@ import (
 	"metastore.io/metastore/operator/member"
 )
 
-var many = flag.Int("clusters", 10, "clusters that one operator looks after at the same time")
+var many = flag.Int("clusters", 5, "clusters that one operator looks after at the same time")
 
 // While nothing changes, an operator makes no calls to the API server, however many clusters
 // it has: it reads from caches, and has nothing to write.

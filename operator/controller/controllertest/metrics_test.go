@@ -56,25 +56,6 @@ var _ = Describe("Events and metrics", func() {
 		Expect(kube.Delete(ctx, c)).To(Succeed())
 		Eventually(f.scrape).WithArguments(url).WithTimeout(patience).Should(BeEmpty())
 	})
-
-	It("report an operation that still runs", func(ctx SpecContext) {
-		f := newFixture(ctx)
-		url := f.startObserved()
-		f.fake.Fail(func(call string) error {
-			if call == "add" {
-				return fmt.Errorf("not now")
-			}
-			return nil
-		})
-		f.create(3)
-		Eventually(f.scrape).WithArguments(url).WithTimeout(patience).Should(SatisfyAll(
-			HaveKeyWithValue("metastore_operator_operation_since_timestamp_seconds/operation=ScaleOut", BeNumerically(">", 1e9)),
-			HaveKeyWithValue("metastore_operator_condition_since_timestamp_seconds/condition=Ready/status=False", BeNumerically(">", 1e9)),
-			HaveKeyWithValue("metastore_operator_steps_total/action=AddLearner/failed=true/operation=ScaleOut", BeNumerically(">", 0)),
-		))
-		Eventually(f.eventsOf).WithArguments(ctx).WithTimeout(patience).Should(ContainElement(
-			SatisfyAll(HavePrefix("Warning AddLearner ActionFailed: "), HaveSuffix("not now"))))
-	})
 })
 
 // startObserved starts an operator as it is shipped: its events go to the API server, and its

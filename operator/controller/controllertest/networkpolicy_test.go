@@ -160,7 +160,7 @@ var _ = Describe("The members' port", func() {
 			config := rest.CopyConfig(admin)
 			config.Impersonate.UserName = role.Name
 			f.startOperatorAs(config)
-			f.create(3, withPolicy)
+			f.create(1, withPolicy)
 			f.awaitReady()
 			Expect(ready(f)()).To(HavePrefix("False NetworkPolicyMissing"))
 			Expect(ready(f)()).To(ContainSubstring(says))

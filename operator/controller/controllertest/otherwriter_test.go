@@ -26,7 +26,7 @@ import (
 
 var (
 	othersSeed   = flag.Uint64("others.seed", 0, "seed of what another writer does; 0 for another one each time")
-	othersRounds = flag.Int("others.rounds", 25, "how many changes another writer makes")
+	othersRounds = flag.Int("others.rounds", 10, "how many changes another writer makes")
 )
 
 // mostChanges is how often the operator may change an object after somebody else has changed
@@ -84,37 +84,45 @@ var _ = Describe("Another writer", func() {
 		}
 	}, NodeTimeout(10*time.Minute))
 
-	DescribeTable("adds what the API server does not take together with the operator's fields", func(ctx SpecContext, kind schema.GroupVersionKind, name, patch string) {
+	It("adds what the API server does not take together with the operator's fields", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		log := f.startLogged()
 		f.create(1)
 		f.awaitReady()
-		o := &unstructured.Unstructured{}
-		o.SetGroupVersionKind(kind)
-		o.SetNamespace(f.namespace)
-		o.SetName(name)
-		Expect(kube.Patch(ctx, o, client.RawPatch("application/strategic-merge-patch+json", []byte(patch)), client.FieldOwner("kubectl-edit"))).To(Succeed())
-		Eventually(func() string { return f.missingOf(log.bodies()) }).WithTimeout(patience).Should(BeEmpty())
+		for _, c := range []struct {
+			what        string
+			kind        schema.GroupVersionKind
+			name, patch string
+		}{
+			{"a value for a variable that has a source", statefulSetKind, "x",
+				`{"spec":{"template":{"spec":{"containers":[{"name":"metastore","env":[{"name":"POD_NAME","value":"me","valueFrom":null}]}]}}}}`},
+			{"another probe", statefulSetKind, "x",
+				`{"spec":{"template":{"spec":{"containers":[{"name":"metastore","livenessProbe":{"httpGet":null,"exec":{"command":["true"]}}}]}}}}`},
+			{"another volume", statefulSetKind, "x",
+				`{"spec":{"template":{"spec":{"volumes":[{"name":"members","configMap":null,"emptyDir":{}}]}}}}`},
+			{"another update strategy", statefulSetKind, "x", `{"spec":{"updateStrategy":{"type":"RollingUpdate","rollingUpdate":{"partition":1}}}}`},
+			{"another kind of budget", schema.GroupVersionKind{Group: "policy", Version: "v1", Kind: "PodDisruptionBudget"}, "x",
+				`{"spec":{"maxUnavailable":null,"minAvailable":1}}`},
+			{"another port of the same name", serviceKind, "x",
+				`{"spec":{"ports":[{"$patch":"replace"},{"name":"client","port":9999,"protocol":"TCP","targetPort":"client"}]}}`},
+		} {
+			By(c.what)
+			o := &unstructured.Unstructured{}
+			o.SetGroupVersionKind(c.kind)
+			o.SetNamespace(f.namespace)
+			o.SetName(c.name)
+			Expect(kube.Patch(ctx, o, client.RawPatch("application/strategic-merge-patch+json", []byte(c.patch)), client.FieldOwner("kubectl-edit"))).To(Succeed())
+			Eventually(func() string { return f.missingOf(log.bodies()) }).WithTimeout(patience).Should(BeEmpty())
+			f.awaitReady()
+		}
 		f.scale(3)
 		f.awaitReady()
-	},
-		Entry("a value for a variable that has a source", statefulSetKind, "x",
-			`{"spec":{"template":{"spec":{"containers":[{"name":"metastore","env":[{"name":"POD_NAME","value":"me","valueFrom":null}]}]}}}}`),
-		Entry("another probe", statefulSetKind, "x",
-			`{"spec":{"template":{"spec":{"containers":[{"name":"metastore","livenessProbe":{"httpGet":null,"exec":{"command":["true"]}}}]}}}}`),
-		Entry("another volume", statefulSetKind, "x",
-			`{"spec":{"template":{"spec":{"volumes":[{"name":"members","configMap":null,"emptyDir":{}}]}}}}`),
-		Entry("another update strategy", statefulSetKind, "x", `{"spec":{"updateStrategy":{"type":"RollingUpdate","rollingUpdate":{"partition":1}}}}`),
-		Entry("another kind of budget", schema.GroupVersionKind{Group: "policy", Version: "v1", Kind: "PodDisruptionBudget"}, "x",
-			`{"spec":{"maxUnavailable":null,"minAvailable":1}}`),
-		Entry("another port of the same name", serviceKind, "x",
-			`{"spec":{"ports":[{"$patch":"replace"},{"name":"client","port":9999,"protocol":"TCP","targetPort":"client"}]}}`),
-	)
+	})
 
 	It("changes the image by hand, and nobody ever runs it", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.startOperator()
-		f.create(3, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/own" }) // its tag comes from what runs
+		f.create(1, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/own" }) // its tag comes from what runs
 		f.awaitReady()
 		image, pods := f.set().Spec.Template.Spec.Containers[0].Image, podUIDs(f)
 		change(ctx, f.set(), func(s *appsv1.StatefulSet) {

@@ -2,6 +2,7 @@ package controllertest
 
 import (
 	"context"
+	"maps"
 	"time"
 
 	. "github.com/onsi/ginkgo/v2"
@@ -39,31 +40,23 @@ var _ = Describe("A claim that a person makes before the cluster", func() {
 	// Helm charts and Argo CD label objects like this.
 	chart := map[string]string{"app.kubernetes.io/name": "storage", "app.kubernetes.io/instance": "team-a"}
 
-	It("is a member's like any other if it has no labels", func(ctx SpecContext) {
-		f := newFixture(ctx)
-		made := f.makeClaims(nil, "data-x-0", "data-x-1")
-		f.startOperator()
-		f.create(3)
-		f.awaitReady()
-		for name, uid := range made {
-			Expect(f.claims()[name].UID).To(Equal(uid))
-		}
-	})
-
 	It("is a member's also while it has no pod, whatever its labels are", func(ctx SpecContext) {
 		f := newFixture(ctx)
-		made := f.makeClaims(chart, "data-x-0", "data-x-1", "data-x-2")
+		made := f.makeClaims(chart, "data-x-0", "data-x-2")
+		maps.Copy(made, f.makeClaims(nil, "data-x-1"))
 		f.reads(artifact{})
 		f.startOperator()
 		f.create(3)
 		f.awaitReady()
-		before := len(f.fake.Changes())
+		ids, before := f.ids(), len(f.fake.Changes())
 
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Hibernated = true })
 		f.awaitReason(plan.ReasonHibernated)
-		Eventually(f.pods).WithTimeout(patience).Should(BeEmpty())
+		Expect(f.pods()).To(BeEmpty())
+		Expect(f.claims()).To(HaveLen(3))
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Hibernated = false })
 		f.awaitReady()
+		Expect(f.ids()).To(Equal(ids))
 		Expect(f.fake.Changes()[before:]).To(BeEmpty())
 		for name, uid := range made {
 			Expect(f.claims()[name].UID).To(Equal(uid))
@@ -93,7 +86,7 @@ var _ = Describe("A claim that a person makes before the cluster", func() {
 	It("is not looked for again and again while a cluster sleeps that has all its claims", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		stop := f.startOperator()
-		f.create(3)
+		f.create(1)
 		f.awaitReady()
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Hibernated = true })
 		f.awaitReason(plan.ReasonHibernated)

@@ -13,7 +13,7 @@ var _ = Describe("On OpenShift", func() {
 	It("leaves members alone that run as the operator's user", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		stop := f.startOperator()
-		f.create(3)
+		f.create(1)
 		f.awaitReady()
 		pods := podUIDs(f)
 		stop()

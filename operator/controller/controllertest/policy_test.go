@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -42,22 +41,6 @@ var _ = Describe("A cluster's policy", func() {
 		Consistently(f.fake.Changes).WithTimeout(time.Second).Should(HaveLen(before))
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Paused = false })
 		f.awaitReady()
-	})
-
-	It("hibernates a cluster and wakes it with the same members", func(ctx SpecContext) {
-		f.ctx = ctx
-		f.startOperator()
-		f.create(3)
-		f.awaitReady()
-		ids, claims, before := f.ids(), f.claims(), len(f.fake.Changes())
-		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Hibernated = true })
-		f.awaitReason(plan.ReasonHibernated)
-		Expect(f.pods()).To(BeEmpty())
-		Expect(slices.Sorted(maps.Keys(f.claims()))).To(Equal(slices.Sorted(maps.Keys(claims))))
-		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Hibernated = false })
-		f.awaitReady()
-		Expect(f.ids()).To(Equal(ids))
-		Expect(f.fake.Changes()[before:]).To(BeEmpty())
 	})
 
 	It("wakes a cluster with the pods that it had, while its new spec cannot be carried out", func(ctx SpecContext) {

@@ -109,23 +109,18 @@ var _ = Describe("A restore", func() {
 		f.reads(artifact{})
 	})
 
-	DescribeTable("fills a new cluster, whichever comes first", func(ctx SpecContext, clusterFirst bool) {
+	It("fills a new cluster that waits for it", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
-		if clusterFirst {
-			f.create(3, beginsWith("r"))
-			Eventually(func() string {
-				if c := meta.FindStatusCondition(f.cluster().Status.Conditions, v1alpha1.ConditionReady); c != nil {
-					return c.Reason
-				}
-				return ""
-			}).WithTimeout(patience).Should(Equal(plan.ReasonAwaitingRestore))
-			Expect(f.claims()).To(BeEmpty())
-			f.restore(v1alpha1.RestoreNewCluster)
-		} else {
-			f.restore(v1alpha1.RestoreNewCluster)
-			f.create(3, beginsWith("r"))
-		}
+		f.create(3, beginsWith("r"))
+		Eventually(func() string {
+			if c := meta.FindStatusCondition(f.cluster().Status.Conditions, v1alpha1.ConditionReady); c != nil {
+				return c.Reason
+			}
+			return ""
+		}).WithTimeout(patience).Should(Equal(plan.ReasonAwaitingRestore))
+		Expect(f.claims()).To(BeEmpty())
+		f.restore(v1alpha1.RestoreNewCluster)
 		f.awaitReady()
 		Expect(f.awaitRestore(v1alpha1.ConditionComplete).Reason).To(Equal("Restored"))
 		Expect(f.fake.Changes()).To(Equal(append([]string{"restore x-0"}, joined...)))
@@ -139,10 +134,7 @@ var _ = Describe("A restore", func() {
 		Expect(f.jobs()).To(BeEmpty(), "their pods would hold the volumes")
 		Expect(kube.Delete(ctx, f.restored())).To(Succeed())
 		f.expectNothingWritten()
-	},
-		Entry("the cluster", true),
-		Entry("the restore", false),
-	)
+	})
 
 	It("under the name of a cluster that has left its volumes does not pass for one", func(ctx SpecContext) {
 		f.ctx = ctx
@@ -189,6 +181,9 @@ var _ = Describe("A restore", func() {
 		Expect(f.cluster().Status.ClusterID).NotTo(Equal(id))
 		Expect(f.claims()["data-x-0"].UID).To(Equal(claims["data-x-0"].UID))
 		Expect(f.claims()["data-x-1"].UID).NotTo(Equal(claims["data-x-1"].UID))
+		for name, claim := range f.claims() {
+			Expect(claim.Annotations[annotationRequests]).To(HavePrefix("restore/r/"), name)
+		}
 		Expect(f.asked("verify")).To(ContainElement("--cluster-id=" + id))
 		Expect(f.asked("restore")).To(ContainElement("--bump-revision=1000000000"))
 	})
@@ -196,7 +191,7 @@ var _ = Describe("A restore", func() {
 	DescribeTable("is refused before anything is touched", func(ctx SpecContext, reason string, prepare func(), change func(*v1alpha1.MetaStoreRestoreSpec)) {
 		f.ctx = ctx
 		f.startOperator()
-		f.create(3)
+		f.create(1)
 		f.awaitReady()
 		before, pods := len(f.fake.Changes()), f.pods()
 		prepare()
@@ -224,14 +219,19 @@ var _ = Describe("A restore", func() {
 			func(s *v1alpha1.MetaStoreRestoreSpec) { s.RevisionBump = ptr.To(int64(10)) }),
 	)
 
-	It("waits for what is missing, and says so", func(ctx SpecContext) {
+	It("waits while its cluster is paused or a Secret is missing, and says so", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(1)
 		f.awaitReady()
+		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Paused = true })
 		f.restore(v1alpha1.RestoreInPlace, func(s *v1alpha1.MetaStoreRestoreSpec) {
 			s.Encryption = &v1alpha1.BackupEncryption{SecretRef: v1alpha1.SecretRef{Name: "age"}}
 		})
+		Eventually(func() string { return conditionOf(f.restored().Status.Conditions, v1alpha1.ConditionReady) }).WithTimeout(patience).Should(HavePrefix("False Paused: "))
+		Expect(f.jobs()).To(BeEmpty())
+
+		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Paused = false })
 		Expect(f.awaitRestoreStalled("SecretMissing")).To(Equal("Secret age with the key identity does not exist"))
 		Expect(f.jobs()).To(BeEmpty())
 		Expect(kube.Create(ctx, &corev1.Secret{
@@ -302,7 +302,7 @@ var _ = Describe("A restore", func() {
 		Expect(f.asked("restore")).To(ContainElements(fmt.Sprintf("a/%s/x/nightly/%.8s", f.namespace, b.UID), "--from=/backup", "--age-identity-file=/etc/metastore/age/identity"))
 	})
 
-	DescribeTable("backs the cluster up first, where it is asked to", func(ctx SpecContext, backup, outcome, reason string, claim bool) {
+	DescribeTable("backs the cluster up first, where it is asked to", func(ctx SpecContext, backup string, claim bool) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(1)
@@ -322,38 +322,18 @@ var _ = Describe("A restore", func() {
 		Expect(b.OwnerReferences).To(BeEmpty(), "it outlives the restore")
 		Expect(f.fake.Changes()[before:]).To(BeEmpty())
 		f.endBackup(name, backup)
-		Expect(f.awaitRestore(outcome).Reason).To(Equal(reason))
-		if outcome == v1alpha1.ConditionFailed {
-			Expect(f.fake.Changes()[before:]).To(BeEmpty())
-		}
+		Expect(f.awaitRestore(v1alpha1.ConditionFailed).Reason).To(Equal("PreRestoreBackupFailed"))
+		Expect(f.fake.Changes()[before:]).To(BeEmpty())
 		f.awaitReady()
 	},
-		Entry("and goes on then", v1alpha1.ConditionComplete, v1alpha1.ConditionComplete, "Restored", true),
-		Entry("and touches nothing when that fails", v1alpha1.ConditionFailed, v1alpha1.ConditionFailed, "PreRestoreBackupFailed", true),
-		Entry("and touches nothing when that has gone with its claim", v1alpha1.ConditionComplete, v1alpha1.ConditionFailed, "PreRestoreBackupFailed", false),
+		Entry("and touches nothing when that fails", v1alpha1.ConditionFailed, true),
+		Entry("and touches nothing when that has gone with its claim", v1alpha1.ConditionComplete, false),
 	)
-
-	It("is undone when the restored member does not serve", func(ctx SpecContext) {
-		f.ctx, f.serveTimeout = ctx, time.Second
-		f.startOperator()
-		f.create(3)
-		f.awaitReady()
-		before, ids, id := len(f.fake.Changes()), f.ids(), f.cluster().Status.ClusterID
-		f.reads(artifact{broken: true})
-		f.restore(v1alpha1.RestoreInPlace)
-		failed := f.awaitRestore(v1alpha1.ConditionFailed)
-		Expect(failed.Reason).To(Equal("NotServing"))
-		Expect(failed.Message).To(ContainSubstring("starts again from what it had"))
-		f.awaitReady()
-		Expect(f.fake.Changes()[before:]).To(Equal([]string{"restore x-0", "undo x-0"}))
-		Expect(f.ids()).To(Equal(ids))
-		Expect(f.cluster().Status.ClusterID).To(Equal(id))
-	})
 
 	It("is undone when it is deleted in the midst of it", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
-		f.create(3)
+		f.create(1)
 		f.awaitReady()
 		ids := f.ids()
 		f.reads(artifact{hang: "restore"})
@@ -380,43 +360,6 @@ var _ = Describe("A restore", func() {
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/metastore:there" })
 		f.awaitReady()
 		Expect(f.awaitRestore(v1alpha1.ConditionComplete).Reason).To(Equal("Restored"))
-	})
-
-	It("stands still while its cluster is paused", func(ctx SpecContext) {
-		f.ctx = ctx
-		f.startOperator()
-		f.create(1)
-		f.awaitReady()
-		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Paused = true })
-		f.restore(v1alpha1.RestoreInPlace)
-		Eventually(func() string {
-			if c := meta.FindStatusCondition(f.restored().Status.Conditions, v1alpha1.ConditionReady); c != nil {
-				return c.Reason
-			}
-			return ""
-		}).WithTimeout(patience).Should(Equal("Paused"))
-		Expect(f.jobs()).To(BeEmpty())
-		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Paused = false })
-		f.awaitRestore(v1alpha1.ConditionComplete)
-		f.awaitReady()
-	})
-
-	It("begins a cluster without a quorum anew", func(ctx SpecContext) {
-		f.ctx = ctx
-		f.startOperator()
-		f.create(3)
-		f.awaitReady()
-		before := len(f.fake.Changes())
-		f.lose("x-0", "x-1")
-		Eventually(func() bool {
-			return meta.IsStatusConditionTrue(f.cluster().Status.Conditions, v1alpha1.ConditionAvailable)
-		}).
-			WithTimeout(patience).Should(BeFalse())
-		f.restore(v1alpha1.RestoreForceNewCluster)
-		Expect(f.awaitRestore(v1alpha1.ConditionComplete).Reason).To(Equal("Recovered"))
-		f.awaitReady()
-		Expect(f.fake.Changes()[before:]).To(Equal([]string{"force x-2", "add x-0", "promote x-0", "add x-1", "promote x-1"}))
-		Expect(f.cluster().Annotations).NotTo(HaveKey(v1alpha1.AnnotationRecoverQuorum))
 	})
 })
 

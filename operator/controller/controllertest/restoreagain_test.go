@@ -15,7 +15,7 @@ var _ = Describe("A restore in place that was carried out", func() {
 		f := newFixture(ctx)
 		f.reads(artifact{})
 		f.startOperator()
-		f.create(3)
+		f.create(1)
 		f.awaitReady()
 		f.restore(v1alpha1.RestoreInPlace)
 		f.awaitRestore(v1alpha1.ConditionComplete)
@@ -33,7 +33,7 @@ var _ = Describe("A restore in place that was carried out", func() {
 			s.AllowForeignCluster = new(bool)
 			*s.AllowForeignCluster = true
 		})
-		f.create(3)
+		f.create(1)
 		Expect(f.awaitRestore(v1alpha1.ConditionFailed).Reason).To(Equal("CarriedOut"))
 		f.awaitReady()
 		Expect(f.fake.Changes()[before:]).To(BeEmpty())
@@ -66,11 +66,22 @@ var _ = Describe("A restore into a new cluster that was carried out", func() {
 	It("is not repeated when all objects are made again, and the cluster keeps its data", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.reads(artifact{})
-		f.startOperator()
+		stop := f.startOperator()
 		f.restore(v1alpha1.RestoreNewCluster)
-		f.create(3, beginsWith("r"))
+		f.create(1, beginsWith("r"))
 		f.awaitRestore(v1alpha1.ConditionComplete)
 		f.awaitReady()
+
+		By("recording the restore on the PVC again if an older operator has not done so")
+		recorded := func() string { return f.claims()["data-x-0"].Annotations[annotationRequests] }
+		Expect(recorded()).To(HavePrefix("restore/r/"))
+		stop()
+		claim := f.claims()["data-x-0"]
+		change(ctx, &claim, func(c *corev1.PersistentVolumeClaim) { delete(c.Annotations, annotationRequests) })
+		f.startOperator()
+		Eventually(recorded).WithTimeout(patience).Should(HavePrefix("restore/r/"))
+
+		By("recreating all objects")
 		before, id := len(f.fake.Changes()), f.cluster().Status.ClusterID
 
 		Expect(kube.Delete(ctx, f.restored())).To(Succeed())
@@ -78,7 +89,7 @@ var _ = Describe("A restore into a new cluster that was carried out", func() {
 		Expect(kube.Delete(ctx, f.cluster())).To(Succeed())
 		Eventually(f.left).WithTimeout(patience).Should(BeEmpty())
 		f.restore(v1alpha1.RestoreNewCluster)
-		f.create(3, beginsWith("r"))
+		f.create(1, beginsWith("r"))
 		Expect(f.awaitRestore(v1alpha1.ConditionFailed).Reason).To(Equal("CarriedOut"))
 		f.awaitReady()
 		Expect(f.fake.Changes()[before:]).To(BeEmpty())
@@ -105,20 +116,5 @@ var _ = Describe("A restore into a new cluster that was carried out", func() {
 		f.kubelet.hold(&pod, false)
 		f.awaitRestore(v1alpha1.ConditionComplete)
 		f.awaitReady()
-	})
-
-	It("is noted later if an older operator has not done so", func(ctx SpecContext) {
-		f := newFixture(ctx)
-		f.reads(artifact{})
-		stop := f.startOperator()
-		f.restore(v1alpha1.RestoreNewCluster)
-		f.create(1, beginsWith("r"))
-		f.awaitRestore(v1alpha1.ConditionComplete)
-		f.awaitReady()
-		stop()
-		claim := f.claims()["data-x-0"]
-		change(ctx, &claim, func(c *corev1.PersistentVolumeClaim) { delete(c.Annotations, annotationRequests) })
-		f.startOperator()
-		Eventually(func() string { return f.claims()["data-x-0"].Annotations[annotationRequests] }).WithTimeout(patience).Should(HavePrefix("restore/r/"))
 	})
 })

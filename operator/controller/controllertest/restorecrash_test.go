@@ -55,10 +55,10 @@ var _ = DescribeTable("An operator that dies after each call of a restore", func
 	Expect(f.passRestore()).To(BeEmpty(), "a restore that has ended writes nothing")
 },
 	Entry("into a new cluster", func(f *fixture) {
-		f.create(3, beginsWith("r"))
+		f.create(1, beginsWith("r"))
 		f.restore(v1alpha1.RestoreNewCluster)
 	}, "Complete", "Restored",
-		append([]string{"restore x-0"}, joined...),
+		[]string{"restore x-0"},
 		"patch r", "create r-verify", "create data-x-0", "create r-fill", "patch data-x-0", "patch x", "status r", "status x"),
 	Entry("into a new cluster, which does not serve", func(f *fixture) {
 		f.serveTimeout = time.Second

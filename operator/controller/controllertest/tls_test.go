@@ -102,7 +102,7 @@ var _ = Describe("TLS", func() {
 	var f *fixture
 	BeforeEach(func(ctx SpecContext) { f = newFixture(ctx) })
 
-	It("is there from the start with the operator's own authority, and then nothing is written", func(ctx SpecContext) {
+	It("starts with the operator's own CA, then needs no writes, and can be disabled", func(ctx SpecContext) {
 		f.ctx = ctx
 		stop := f.startOperator()
 		f.create(3, withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, selfSigned))
@@ -121,6 +121,15 @@ var _ = Describe("TLS", func() {
 		Expect(forClients.Data).NotTo(HaveKey("ca.key"))
 		stop()
 		f.expectNothingWritten()
+
+		By("disabling TLS without cutting a member off")
+		f.startOperator()
+		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.TLS = nil })
+		f.expectModes(v1alpha1.TLSDisabled, v1alpha1.TLSDisabled)
+		Eventually(func() *v1alpha1.TLSStatus { return f.cluster().Status.TLS }).WithTimeout(patience).Should(BeNil())
+		settings := &corev1.ConfigMap{}
+		Expect(kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: "x-members"}, settings)).To(Succeed())
+		Expect(settings.Data).To(HaveLen(3), "the settings of other modes go when no pod needs them")
 	})
 
 	It("lets ctl in a member's container show the member's certificate, where clients have to show one", func(ctx SpecContext) {
@@ -138,22 +147,6 @@ var _ = Describe("TLS", func() {
 			c.Spec.TLS.Client.ClientCertificates = v1alpha1.ClientCertificatesRequired
 		})
 		Eventually(forClients).WithTimeout(patience).Should(Succeed())
-	})
-
-	It("comes to a live cluster and leaves it again, without a member that is cut off", func(ctx SpecContext) {
-		f.ctx = ctx
-		f.startOperator()
-		f.create(3)
-		f.awaitReady()
-		f.edit(withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, selfSigned))
-		f.expectModes(v1alpha1.TLSRequired, v1alpha1.TLSRequired)
-		Expect(f.fake.Changes()).To(ContainElements("update x-0 https", "update x-1 https", "update x-2 https"))
-		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.TLS = nil })
-		f.expectModes(v1alpha1.TLSDisabled, v1alpha1.TLSDisabled)
-		Eventually(func() *v1alpha1.TLSStatus { return f.cluster().Status.TLS }).WithTimeout(patience).Should(BeNil())
-		settings := &corev1.ConfigMap{}
-		Expect(kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: "x-members"}, settings)).To(Succeed())
-		Expect(settings.Data).To(HaveLen(3), "the settings of other modes go when no pod needs them")
 	})
 
 	It("waits for a Secret that is missing or wrong, says what to do, and takes the fix at once", func(ctx SpecContext) {

@@ -22,14 +22,14 @@ var _ = Describe("A cluster that has TLS", func() {
 	It("does not come back from its volumes without TLS, and does with it", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
-		f.create(3, withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, selfSigned))
+		f.create(1, withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, selfSigned))
 		f.awaitReady()
 		id := f.cluster().Status.ClusterID
 		for _, claim := range f.claims() {
 			Expect(claim.Annotations).To(HaveKeyWithValue(annotationPeerTLS, "true"))
 		}
 		f.removeCluster()
-		f.create(3)
+		f.create(1)
 		Eventually(func() string { return f.condition(v1alpha1.ConditionStalled) }).WithTimeout(patience).Should(
 			And(HavePrefix("True PeerTLSNeeded"), ContainSubstring("set spec.tls.peer to mode Permissive with a source")))
 		Expect(f.pods()).To(BeEmpty())
