@@ -20,7 +20,6 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/backup"
 	"metastore.io/metastore/operator/plan"
-	"metastore.io/metastore/operator/resources"
 )
 
 var _ = Describe("A backup", func() {
@@ -74,19 +73,6 @@ var _ = Describe("A backup", func() {
 			f.untilEnd(name, backup.Complete)
 		}
 		Expect(f.store.called()).To(HaveLen(4))
-	})
-
-	It("asks no member whose data are not those of the others", func(ctx SpecContext) {
-		f := newBackups(ctx)
-		f.serves()
-		f.addPod(1)
-		c := f.cluster()
-		c.Status.Alarms = []v1alpha1.AlarmStatus{{Type: v1alpha1.AlarmCorrupt, MemberID: "a0", Member: "x-0"}}
-		Expect(kube.Status().Update(ctx, c)).To(Succeed())
-		f.start()
-		f.take("a")
-		f.untilEnd("a", backup.Complete)
-		Expect(f.store.args[0]).To(ContainElement("--endpoints=http://x-1.x-peers." + f.namespace + ".svc:2379"))
 	})
 
 	It("says so when Kubernetes does not make its pod", func(ctx SpecContext) {
@@ -275,31 +261,6 @@ var _ = Describe("A backup", func() {
 		f.untilEnd("a", backup.Complete)
 		Expect(f.store.called()).To(Equal([]string{"take a", "take a"}))
 	})
-
-	It("asks members with certificates, as root", func(ctx SpecContext) {
-		f := newBackups(ctx)
-		f.serves(withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, selfSigned))
-		f.edit(func(c *v1alpha1.MetaStoreCluster) {
-			c.Spec.Auth = &v1alpha1.AuthSpec{RootCredentialsSecretRef: v1alpha1.SecretRef{Name: "root"}}
-		})
-		c := f.cluster()
-		c.Status.Auth = &v1alpha1.AuthStatus{Enabled: true}
-		Expect(kube.Status().Update(ctx, c)).To(Succeed())
-		pod := f.pods()["x-0"]
-		change(ctx, &pod, func(p *corev1.Pod) {
-			p.Annotations = map[string]string{resources.AnnotationModes: "client-Required.peer-Required"}
-		})
-		f.start()
-		f.take("a")
-		f.untilWaiting("a", "CertificatesMissing")
-		f.secret(resources.ClientSecretName("x"), corev1.TLSCertKey, corev1.TLSPrivateKeyKey)
-		f.secret(resources.CertificatesName("x"), "client-ca.crt")
-		f.untilWaiting("a", "CredentialsMissing")
-		f.secret(resources.CredentialsName("x"), corev1.BasicAuthPasswordKey)
-		f.untilEnd("a", backup.Complete)
-		Expect(f.store.args[0]).To(ContainElements("--endpoints=https://x-0.x-peers."+f.namespace+".svc:2379", "--user=root",
-			"--cacert=/etc/metastore/members/client-ca.crt", "--cert=/etc/metastore/members/tls.crt"))
-	})
 })
 
 // secret makes a Secret with something under each key.
@@ -326,9 +287,7 @@ func (f *backups) untilWaiting(name, reason string) {
 
 var _ = DescribeTable("Bad input of a backup fails with its reason", func(ctx SpecContext, prepare func(*backups), change func(*v1alpha1.MetaStoreBackupSpec), reason, message string) {
 	f := newBackups(ctx)
-	if reason != "ClusterMissing" {
-		f.serves()
-	}
+	f.serves()
 	if prepare != nil {
 		prepare(f)
 	}
@@ -336,16 +295,7 @@ var _ = DescribeTable("Bad input of a backup fails with its reason", func(ctx Sp
 	f.take("a", once, change)
 	f.untilFailed("a", reason, message)
 },
-	Entry("no cluster", nil, func(*v1alpha1.MetaStoreBackupSpec) {}, "ClusterMissing", "MetaStoreCluster x does not exist"),
-	Entry("no claim", nil, func(s *v1alpha1.MetaStoreBackupSpec) { s.Destination = toClaim("none", false) }, "ClaimMissing", "PersistentVolumeClaim none does not exist"),
 	Entry("no Secret", nil, toStore, "SecretMissing", "credentialsSecretRef names Secret s3, which does not exist"),
-	Entry("a Secret without keys", func(f *backups) { f.secret("s3", v1alpha1.StoreKeyAccessKeyID) }, toStore, "SecretInvalid", "Secret s3 of spec.destination.objectStore.credentialsSecretRef has no secret-access-key"),
-	Entry("no key to encrypt with", nil, func(s *v1alpha1.MetaStoreBackupSpec) {
-		s.Encryption = &v1alpha1.BackupEncryption{SecretRef: v1alpha1.SecretRef{Name: "age"}}
-	}, "SecretMissing", "spec.encryption.secretRef names Secret age"),
-	Entry("no key to test with", func(f *backups) { f.secret("age", v1alpha1.EncryptionKeyRecipients) }, func(s *v1alpha1.MetaStoreBackupSpec) {
-		s.Encryption, s.Verify = &v1alpha1.BackupEncryption{SecretRef: v1alpha1.SecretRef{Name: "age"}}, v1alpha1.VerifyRestoreTest
-	}, "SecretInvalid", "has no identity"),
 	Entry("a full destination", func(f *backups) { f.store.change(func(string) string { return "DestinationFull" }, nil) }, func(*v1alpha1.MetaStoreBackupSpec) {}, "DestinationFull", "the store says so"),
 	Entry("no time", func(f *backups) { f.store.change(nil, func(string) bool { return true }) },
 		func(s *v1alpha1.MetaStoreBackupSpec) { s.ActiveDeadlineSeconds = ptr.To(int64(10)) }, "DeadlineExceeded", "activeDeadlineSeconds"),

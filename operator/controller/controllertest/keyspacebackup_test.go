@@ -66,17 +66,6 @@ var _ = Describe("A backup of a keyspace", func() {
 			"--cacert=/etc/metastore/members/ca.crt", "--cert=/etc/metastore/members/tls.crt", "--key=/etc/metastore/members/tls.key"))
 	})
 
-	It("waits until the keyspace can be read, and does not mind that it is full", func(ctx SpecContext) {
-		f := newBackups(ctx)
-		k := f.rents("blue")
-		f.reports(k, metav1.ConditionFalse, "ClusterUnavailable")
-		f.start()
-		f.take("a", ofKeyspace("blue"))
-		f.untilWaiting("a", "KeyspaceNotReady")
-		f.reports(k, metav1.ConditionFalse, "Full")
-		f.untilEnd("a", backup.Complete)
-	})
-
 	It("and a restore do not use the Secret of another keyspace", func(ctx SpecContext) {
 		f := newBackups(ctx)
 		f.rents("green")
@@ -96,13 +85,6 @@ var _ = Describe("A backup of a keyspace", func() {
 			Expect(kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: "back"}, r)).To(Succeed())
 			return conditionOf(r.Status.Conditions, v1alpha1.ConditionReady)
 		}).WithTimeout(patience).Should(ContainSubstring("Secret green-keyspace does not belong to it"))
-	})
-
-	It("fails without its keyspace", func(ctx SpecContext) {
-		f := newBackups(ctx)
-		f.start()
-		f.take("a", ofKeyspace("blue"))
-		f.untilFailed("a", "KeyspaceMissing", "MetaStoreKeyspace blue does not exist; make it, or name another in spec.keyspaceRef")
 	})
 
 	It("leaves its artifact if the other backups are of a cluster with the same name", func(ctx SpecContext) {

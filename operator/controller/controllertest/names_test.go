@@ -7,10 +7,8 @@ import (
 	. "github.com/onsi/gomega"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/plan"
@@ -75,34 +73,5 @@ var _ = Describe("Somebody else's object with the name of a cluster", func() {
 		f.awaitStalled(plan.ReasonNameTaken, "StatefulSet/x exists and is not the operator's")
 		Expect(f.set().Generation).To(Equal(set.Generation))
 		Expect(f.set().OwnerReferences).To(BeEmpty())
-	})
-})
-
-// The Secret for the clients of x and that for the members of x-client both want to be x-client-tls.
-var _ = Describe("Two clusters that want the same name for a Secret", func() {
-	It("both serve, and keep their names when the other goes", func(ctx SpecContext) {
-		f := newFixture(ctx)
-		passes := f.startCounting(&callCounter{})
-		for i, name := range []string{"x-client", "x", "y", "y-client"} {
-			f.name = name
-			f.create(1, withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, selfSigned))
-			f.awaitAll(i + 1)
-		}
-		for secret, owner := range map[string]string{"x-client-tls": "x-client", "x.client-tls": "x", "y-client-tls": "y", "y-client.tls": "y-client"} {
-			Expect(metav1.GetControllerOf(f.secret(secret)).Name).To(Equal(owner), secret)
-		}
-		mounted := func() string { return f.set().Spec.Template.Spec.Volumes[1].Secret.SecretName }
-		Expect(mounted()).To(Equal("y-client.tls"))
-		f.name = "x"
-		Expect(f.condition(v1alpha1.ConditionTLSReady)).To(ContainSubstring("in Secret x.client-tls, since x-client-tls belongs to another cluster"))
-		f.name = "y"
-		Expect(kube.Delete(ctx, f.cluster())).To(Succeed())
-		Eventually(func() bool {
-			return apierrors.IsNotFound(kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: "y-client-tls"}, &corev1.Secret{}))
-		}).WithTimeout(patience).Should(BeTrue())
-		before := passes.get()
-		Eventually(passes.get).WithTimeout(patience).Should(BeNumerically(">=", before+8))
-		f.name = "y-client"
-		Expect(mounted()).To(Equal("y-client.tls"))
 	})
 })

@@ -132,23 +132,6 @@ var _ = Describe("TLS", func() {
 		Expect(settings.Data).To(HaveLen(3), "the settings of other modes go when no pod needs them")
 	})
 
-	It("lets ctl in a member's container show the member's certificate, where clients have to show one", func(ctx SpecContext) {
-		f.ctx = ctx
-		f.startOperator()
-		f.create(1, withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, selfSigned))
-		f.awaitReady()
-		forClients := func() error {
-			s := f.secret("x-tls")
-			p := pki.Pair{CA: s.Data["client-ca.crt"], Cert: s.Data["client.crt"], Key: s.Data["client.key"]}
-			return pki.Judge(p, []string{"localhost"}, []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, time.Now())
-		}
-		Expect(forClients()).NotTo(Succeed())
-		f.edit(func(c *v1alpha1.MetaStoreCluster) {
-			c.Spec.TLS.Client.ClientCertificates = v1alpha1.ClientCertificatesRequired
-		})
-		Eventually(forClients).WithTimeout(patience).Should(Succeed())
-	})
-
 	It("waits for a Secret that is missing or wrong, says what to do, and takes the fix at once", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()

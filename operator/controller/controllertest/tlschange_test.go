@@ -5,7 +5,6 @@ import (
 
 	. "github.com/onsi/ginkgo/v2"
 	. "github.com/onsi/gomega"
-	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -57,20 +56,6 @@ var _ = Describe("A cluster that has TLS", func() {
 		Eventually(func() map[string][]byte { return f.secret("x-tls").Data }).WithTimeout(patience).Should(BeEmpty(), "keys that nobody needs any more")
 	})
 
-	It("goes from the operator's own authority to a Secret of the user", func(ctx SpecContext) {
-		f.ctx = ctx
-		f.startOperator()
-		f.create(1, withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, selfSigned))
-		f.awaitReady()
-		old, ca := f.secret("x-tls").Data["client-ca.crt"], authority()
-		f.writeSecret("mine", ca, f.memberNames()...)
-		f.edit(withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, mine))
-		Eventually(func() []byte { return f.secret("x-tls").Data["client-ca.crt"] }).WithTimeout(patience).Should(Equal(ca.Cert), "the old authority is forgotten")
-		Expect(old).NotTo(Equal(ca.Cert))
-		f.awaitReady()
-		Consistently(tlsReady).WithTimeout(time.Second).Should(HavePrefix("True"))
-	})
-
 	It("drops the certificate of an end whose TLS is turned off", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
@@ -119,35 +104,6 @@ var _ = Describe("A cluster that has TLS", func() {
 		Eventually(f.events.actions).WithTimeout(patience).Should(ContainElements(
 			HavePrefix(`Warning Certificates CertificateExpiring: the certificate "peer"`),
 			HavePrefix(`Warning Certificates CertificateExpiring: the certificate "client"`)))
-	})
-
-	It("takes over no Secret of somebody else", func(ctx SpecContext) {
-		f.ctx = ctx
-		f.startOperator()
-		theirs := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "x-ca"}, Data: map[string][]byte{"a": []byte("b")}}
-		Expect(kube.Create(ctx, theirs)).To(Succeed())
-		f.create(1, withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, selfSigned))
-		Eventually(func() string { return f.condition(v1alpha1.ConditionStalled) }).WithTimeout(patience).Should(
-			HavePrefix("True CertificatesMissing: Secret x-ca exists and is not the operator's"))
-		Expect(f.secret("x-ca").Data).To(HaveLen(1))
-		Expect(kube.Delete(ctx, theirs)).To(Succeed())
-		f.awaitReady()
-	})
-
-	It("replaces a damaged key", func(ctx SpecContext) {
-		f.ctx = ctx
-		f.startOperator()
-		f.create(1, withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, selfSigned))
-		f.awaitReady()
-		change(ctx, f.secret("x-tls"), func(s *corev1.Secret) {
-			s.Data["peer.key"], s.Data["client-ca.crt"] = []byte("damaged"), []byte("damaged")
-		})
-		Eventually(func(g Gomega) {
-			d := f.secret("x-tls").Data
-			g.Expect(pki.Pair{Cert: d["peer.crt"], Key: d["peer.key"]}.Matches()).To(BeTrue())
-			g.Expect(pki.SignedBy(d["client.crt"], d["client-ca.crt"])).To(BeTrue())
-		}).WithTimeout(patience).Should(Succeed())
-		f.awaitReady()
 	})
 })
 

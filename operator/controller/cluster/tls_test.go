@@ -1,0 +1,208 @@
+package cluster
+
+import (
+	"bytes"
+	"crypto/x509"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/client/fake"
+
+	"metastore.io/metastore/api/v1alpha1"
+	"metastore.io/metastore/operator/controller/kube"
+	"metastore.io/metastore/operator/pki"
+	"metastore.io/metastore/operator/resources"
+)
+
+// tlsFixture is a cluster without pods that requires TLS with self-signed certificates. Its Secrets
+// are stored in a fake client.
+type tlsFixture struct {
+	t       *testing.T
+	client  client.Client
+	cluster *v1alpha1.MetaStoreCluster
+	now     time.Time
+}
+
+func newTLSFixture(t *testing.T) *tlsFixture {
+	f := &tlsFixture{t: t, client: fake.NewClientBuilder().WithReturnManagedFields().Build(), cluster: testCluster(), now: time.Now()}
+	f.setSource(v1alpha1.TLSSource{SelfSigned: &v1alpha1.SelfSigned{}})
+	return f
+}
+
+func (f *tlsFixture) setSource(source v1alpha1.TLSSource) {
+	f.cluster.Spec.TLS = &v1alpha1.TLSSpec{
+		Client: &v1alpha1.ClientTLS{Mode: v1alpha1.TLSRequired, Source: &source},
+		Peer:   &v1alpha1.PeerTLS{Mode: v1alpha1.TLSRequired, Source: &source},
+	}
+}
+
+// settle applies the Secrets that observeTLS asks for, one per pass, until it asks for none.
+func (f *tlsFixture) settle() *observation {
+	f.t.Helper()
+	r := &Reconciler{
+		Client: f.client, Live: f.client, Now: func() time.Time { return f.now },
+		Certificates: pki.Lifetimes{Authority: 1000 * time.Hour, Certificate: 90 * time.Hour, Spread: time.Second},
+	}
+	for range 20 {
+		f.now = f.now.Add(r.Certificates.Spread + time.Second) // annotations have whole seconds
+		o := r.newObservation(f.client, f.cluster)
+		o.grown = f.cluster
+		if err := r.observeTLS(f.t.Context(), o); err != nil {
+			f.t.Fatal(err)
+		}
+		if len(o.order) == 0 {
+			return o
+		}
+		if err := kube.Apply(f.t.Context(), f.client, f.client, o.wanted[o.order[0]], ""); err != nil {
+			f.t.Fatal(err)
+		}
+	}
+	f.t.Fatal("the Secrets do not settle")
+	return nil
+}
+
+func (f *tlsFixture) create(s *corev1.Secret) {
+	f.t.Helper()
+	if err := f.client.Create(f.t.Context(), s); err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+func TestDamagedKeysAreReplaced(t *testing.T) {
+	f := newTLSFixture(t)
+	s := f.settle().tls.published
+	patch := client.MergeFrom(s.DeepCopy())
+	s.Data["peer.key"], s.Data["client-ca.crt"] = []byte("damaged"), []byte("damaged")
+	if err := f.client.Patch(t.Context(), s, patch); err != nil {
+		t.Fatal(err)
+	}
+	data := f.settle().tls.published.Data
+	if !(pki.Pair{Cert: data["peer.crt"], Key: data["peer.key"]}).Matches() {
+		t.Error("the peer key does not match its certificate")
+	}
+	if !pki.SignedBy(data["client.crt"], data["client-ca.crt"]) {
+		t.Error("the client CA has not signed the serving certificate")
+	}
+}
+
+// `metastore ctl` in a member's container presents the member's serving certificate.
+func TestServingCertificateAllowsClientAuthOnlyIfRequired(t *testing.T) {
+	f := newTLSFixture(t)
+	asClient := func() error {
+		pair := f.settle().tls.ends[resources.EndClient].Pair
+		return pki.Judge(pair, []string{"localhost"}, []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, f.now)
+	}
+	if asClient() == nil {
+		t.Error("the certificate allows client authentication although clients need no certificate")
+	}
+	f.cluster.Spec.TLS.Client.ClientCertificates = v1alpha1.ClientCertificatesRequired
+	if err := asClient(); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestUserSecretReplacesOwnCA(t *testing.T) {
+	f := newTLSFixture(t)
+	f.settle()
+	ca, err := pki.NewAuthority("test", 1000*time.Hour, f.now)
+	if err != nil {
+		t.Fatal(err)
+	}
+	request := pki.Request{Names: resources.ServerNames(f.cluster, resources.EndClient, "kube.test"), Usages: usages(resources.EndPeer)}
+	pair, err := pki.Issue(ca, request, 90*time.Hour, f.now)
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.create(&corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "mine"}, Data: secretData(pair)})
+	f.setSource(v1alpha1.TLSSource{SecretRef: &v1alpha1.SecretRef{Name: "mine"}})
+	o := f.settle()
+	if !bytes.Equal(o.tls.published.Data["client-ca.crt"], ca.Cert) {
+		t.Error("members do not trust the user's CA alone")
+	}
+	if o.tls.trouble != "" {
+		t.Errorf("TLSReady would be false: %s", o.tls.trouble)
+	}
+}
+
+func TestDisablingClientTLSDropsItsCertificates(t *testing.T) {
+	f := newTLSFixture(t)
+	reported := func() (names []string) {
+		for _, c := range f.settle().tlsStatus().Certificates {
+			names = append(names, c.Name)
+		}
+		return names
+	}
+	if got := reported(); !slices.Contains(got, "client") || !slices.Contains(got, "operator") {
+		t.Fatalf("with client TLS, the status lists %q", got)
+	}
+	f.cluster.Spec.TLS.Client.Mode = v1alpha1.TLSDisabled
+	if got := reported(); slices.Contains(got, "client") || slices.Contains(got, "operator") || !slices.Contains(got, "peer") {
+		t.Errorf("without client TLS, the status lists %q", got)
+	}
+}
+
+func TestForeignCASecretIsNotAdopted(t *testing.T) {
+	f := newTLSFixture(t)
+	foreign := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "x-ca"}, Data: map[string][]byte{"a": []byte("b")}}
+	f.create(foreign)
+	if got := f.settle().planTLS().Trouble; !strings.HasPrefix(got, "Secret x-ca exists and is not the operator's") {
+		t.Errorf("got the problem %q", got)
+	}
+	if err := f.client.Delete(t.Context(), foreign, client.Preconditions{ResourceVersion: &foreign.ResourceVersion}); err != nil {
+		t.Fatalf("delete the unmodified Secret: %v", err)
+	}
+	if got := f.settle().planTLS(); got.Trouble != "" || !got.Client || !got.Peer {
+		t.Errorf("after the Secret was deleted: %+v", got)
+	}
+}
+
+// The client Secret of cluster x and the members' Secret of cluster x-client both want the name
+// x-client-tls.
+func TestClustersThatWantTheSameSecretName(t *testing.T) {
+	f := newTLSFixture(t)
+	settle := func(name string) *observation {
+		f.cluster.Name, f.cluster.UID = name, types.UID(name)
+		return f.settle()
+	}
+	for _, name := range []string{"x-client", "x", "y", "y-client"} {
+		if got := settle(name).planTLS(); got.Trouble != "" || !got.Client || !got.Peer {
+			t.Fatalf("cluster %s cannot start: %+v", name, got)
+		}
+	}
+	for name, want := range map[string]string{"x-client-tls": "x-client", "x.client-tls": "x", "y-client-tls": "y", "y-client.tls": "y-client"} {
+		s := &corev1.Secret{}
+		if err := f.client.Get(t.Context(), client.ObjectKey{Namespace: "ns", Name: name}, s); err != nil {
+			t.Fatal(err)
+		}
+		if got := metav1.GetControllerOf(s).Name; got != want {
+			t.Errorf("Secret %s belongs to %s, want %s", name, got, want)
+		}
+	}
+
+	withSet := func(name string) *observation {
+		o := settle(name)
+		o.modes = wantedModes(o.cluster)
+		o.set = (&Reconciler{}).builder(o).StatefulSet(1)
+		return o
+	}
+	const hint = "in Secret x.client-tls, since x-client-tls belongs to another cluster"
+	if ready, _ := withSet("x").tlsReady(); !strings.Contains(ready.Message, hint) {
+		t.Errorf("TLSReady says %q, want %q", ready.Message, hint)
+	}
+	mounted := func() string { return withSet("y-client").set.Spec.Template.Spec.Volumes[1].Secret.SecretName }
+	if got := mounted(); got != "y-client.tls" {
+		t.Errorf("y-client mounts %s", got)
+	}
+	if err := f.client.Delete(t.Context(), &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "y-client-tls"}}); err != nil {
+		t.Fatal(err)
+	}
+	if got := mounted(); got != "y-client.tls" {
+		t.Errorf("after the preferred name became free, y-client mounts %s", got)
+	}
+}
