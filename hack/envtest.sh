@@ -75,7 +75,7 @@ if [ -n "${KUBEBUILDER_ASSETS:-}" ]; then
   [ -d "$KUBEBUILDER_ASSETS" ] || die "KUBEBUILDER_ASSETS=$KUBEBUILDER_ASSETS is not a directory; unset it to download the binaries"
   link_all "$(cd "$KUBEBUILDER_ASSETS" && pwd)"
 fi
-if [ -n "${KUBE_BUNDLE:-}" ] || [ -x "$BIN/kube" ]; then from_modules kube kube-apiserver kube-controller-manager kubectl; fi
+if [ -n "${KUBE_BUNDLE:-}" ] || is_there kube hack/kubernetes/src/kube; then from_modules kube kube-apiserver kube-controller-manager kubectl; fi
 if lacks kube-apiserver || lacks kube-controller-manager; then from_conda; fi
 if lacks kube-apiserver; then from_setup_envtest; fi
 from_modules testkube kube-apiserver kubectl

@@ -7,15 +7,20 @@ set -euo pipefail
 arch=$1
 shift
 case $arch in
-  amd64) machine=x86_64 compiler=x86-64-linux-gnu ;;
-  arm64) machine=aarch64 compiler=aarch64-linux-gnu ;;
+  amd64) compiler=x86-64-linux-gnu ;;
+  arm64) compiler=aarch64-linux-gnu ;;
   *) echo "error: ARCH is '$arch'; amd64 and arm64 are possible" >&2 && exit 1 ;;
 esac
 export GOARCH=$arch
-[ "$(uname -m)" != "$machine" ] || exec "$@"
+[ "$(go env GOHOSTARCH)" != "$arch" ] || exec "$@"
+
+[[ ${CGO_LDFLAGS:-} != *-rpath* ]] || # set by rocksdb.sh for a RocksDB outside the default paths
+  { echo "error: a build for $arch links Debian's RocksDB, but ROCKSDB_PREFIX or pkg-config selects another one" >&2 && exit 1; }
 
 "$(dirname "$0")/apt.sh" "g++-$compiler"
-root=${METASTORE_CACHE:-$HOME/.cache/metastore}/libraries/$arch
+# shellcheck disable=SC1091
+root=${METASTORE_CACHE:-$HOME/.cache/metastore}/libraries/$(. /etc/os-release && echo "$VERSION_CODENAME")/$arch
+export CROSS_LIBRARIES=$root
 [ -e "$root" ] || "$(dirname "$0")/debs.sh" "$root" '' "$arch" librocksdb-dev libsnappy-dev liblz4-dev libzstd-dev libbz2-dev zlib1g-dev
 
 triplet=${compiler/x86-64/x86_64}

@@ -83,7 +83,7 @@ linked() {
     file=$("${CXX:-g++}" -print-file-name="lib$library.a")
     [ ! -e "$file" ] || dpkg-query -S "$(realpath "$file")" | cut -d: -f1
   done
-  ls "$METASTORE_CACHE/libraries/$GOARCH"/packages/*.deb 2>/dev/null || true # for the other architecture
+  [ -z "${CROSS_LIBRARIES:-}" ] || ls "$CROSS_LIBRARIES"/packages/*.deb # for the other architecture
 }
 export -f linked
 packages=$(for arch in "${architectures[@]}"; do hack/for-arch.sh "$arch" bash -c linked; done | sort -u | paste -sd,)

@@ -1,7 +1,7 @@
 #!/bin/bash
 # rocksdb.sh COMMAND... runs a command with the cgo flags that compile and link against RocksDB.
 # It looks for RocksDB in $ROCKSDB_PREFIX, then asks pkg-config and Homebrew, and otherwise relies
-# on the compiler's default paths.
+# on the compiler's default paths. $ROCKSDB_LDFLAGS adds linker flags.
 #
 #   rocksdb.sh --check [LDFLAG...]   print the version, or fail and print why RocksDB is not usable
 #
@@ -20,11 +20,13 @@ elif [ -z "$prefix" ] && command -v brew >/dev/null && [ -d "$(brew --prefix)/op
   prefix=$(brew --prefix)/opt/rocksdb
 fi
 if [ -n "$prefix" ]; then
+  [[ $prefix == /* ]] || prefix=$PWD/$prefix # cgo compiles in the directory of each package
   include=$prefix/include lib=$prefix/lib
-  [ ! -e "$prefix/lib64/pkgconfig/rocksdb.pc" ] || lib=$prefix/lib64
+  for file in "$prefix"/{lib64,"lib/$(uname -m)-linux-gnu"}/librocksdb.*; do
+    [ ! -e "$file" ] || lib=${file%/*}
+  done
 fi
 cppflags=("-I$shim" ${include:+"-I$include"})
-ldflags=(${lib:+"-L$lib" "-Wl,-rpath,$lib"} -lrocksdb -lstdc++ -lm -ldl -lpthread)
 
 unusable() { echo "$*" >&2 && exit 1; }
 command -v "${compiler[0]}" >/dev/null || unusable "no C++ compiler (${compiler[0]}) is installed"
@@ -35,12 +37,25 @@ read -r major minor patch <<<"$version"
 version=$major.$minor.$patch
 ((major * 100 + minor >= 708)) || unusable "RocksDB $version is too old (7.8 or newer is required)"
 
+has_library() { [ -e "$([ -n "$lib" ] && echo "$lib/$1" || "${compiler[@]}" "-print-file-name=$1")" ]; }
+ldflags=(${lib:+"-L$lib" "-Wl,-rpath,$lib"} -lrocksdb)
+if has_library librocksdb.so || has_library librocksdb.dylib; then
+  : # a shared library names its own dependencies
+elif has_library librocksdb.a; then
+  ldflags+=(-lsnappy -lz -lbz2 -llz4 -lzstd)
+elif [ -n "$lib" ]; then
+  # The linker would take the system's library, which need not match these headers.
+  unusable "RocksDB's library is not in $lib"
+fi
+read -ra extra <<<"$ROCKSDB_LDFLAGS"
+ldflags+=("${extra[@]}" -lstdc++ -lm -ldl -lpthread)
+
 if [ "$1" = --check ]; then
   work=$(mktemp -d)
   trap 'rm -rf "$work"' EXIT
   printf '#include "rocksdb/c.h"\nint main() { return !rocksdb_options_create(); }\n' >"$work/probe.cc"
   "${compiler[@]}" -std=c++20 "${cppflags[@]}" -o "$work/probe" "$work/probe.cc" "${ldflags[@]}" "${@:2}" >"$work/log" 2>&1 ||
-    unusable "RocksDB $version does not link with ${compiler[0]} ($(grep -v warning "$work/log" | head -n 1))"
+    unusable "RocksDB $version does not link with ${compiler[0]} ($(grep -E 'undefined|cannot find|not found|error' "$work/log" | head -n 1))"
   echo "$version"
   exit
 fi
@@ -48,4 +63,4 @@ fi
 # Go's build cache does not notice changed headers, but it does notice changed flags.
 cppflags+=("-DMETASTORE_ROCKSDB_HEADERS=$version-$(cksum <"$shim/rocksdb/c.h" | cut -d' ' -f1)")
 export CGO_ENABLED=1
-CGO_CPPFLAGS="$(printf "'%s' " "${cppflags[@]}")$CGO_CPPFLAGS" CGO_LDFLAGS="$(printf "'%s' " "${ldflags[@]}")$CGO_LDFLAGS" exec "$@"
+CGO_CPPFLAGS="$(printf "'%s' " "${cppflags[@]}")$CGO_CPPFLAGS" CGO_LDFLAGS="$(printf "'%s' " "${ldflags[@]}")$CGO_LDFLAGS" exec env "$@"

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/fstest"
 )
 
 // systemWithoutApt returns a PATH with only the commands that the build scripts need, and with the
@@ -14,7 +15,7 @@ import (
 func systemWithoutApt(t *testing.T, scripts map[string]string) string {
 	t.Helper()
 	bin := t.TempDir()
-	for _, name := range strings.Fields("bash cksum cut dirname env grep head mktemp rm tail tr") {
+	for _, name := range strings.Fields("bash cksum cut dirname env grep head mktemp rm tail tr uname") {
 		path, err := exec.LookPath(name)
 		if err == nil {
 			err = os.Symlink(path, filepath.Join(bin, name))
@@ -65,15 +66,40 @@ func TestUnusableRocksDB(t *testing.T) {
 	}
 }
 
+// writePrefix creates a RocksDB installation with an empty header and library.
+func writePrefix(t *testing.T, prefix, library string) {
+	t.Helper()
+	if err := os.CopyFS(prefix, fstest.MapFS{"include/rocksdb/version.h": {}, library: {}}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestLayoutsOfAPrefix(t *testing.T) {
+	path := systemWithoutApt(t, map[string]string{"c++": compilerWith("10 2 1", "0")})
+	here, err := os.Getwd()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for library, want := range map[string]string{
+		"lib64/librocksdb.so":  "/lib64' '-lrocksdb' '-luring'",
+		"lib/librocksdb.a":     "'-lrocksdb' '-lsnappy'",
+		"lib/librocksdb.dylib": "'-L" + here + "/",
+		"other/librocksdb.so":  "RocksDB's library is not in",
+	} {
+		prefix := t.TempDir()
+		writePrefix(t, prefix, library)
+		relative := strings.Repeat("../", 32) + prefix
+		stdout, stderr, _ := runScript(path, []string{"PWD=" + here, "ROCKSDB_PREFIX=" + relative, "ROCKSDB_LDFLAGS=-luring"}, "./rocksdb.sh", "env")
+		if !strings.Contains(stdout+stderr, want) {
+			t.Errorf("%s: want %q in\n%s%s", library, want, stdout, stderr)
+		}
+	}
+}
+
 func TestRocksDBIsFoundWithoutApt(t *testing.T) {
 	homebrew := filepath.Join(t.TempDir(), "with space")
 	prefix := filepath.Join(homebrew, "opt", "rocksdb")
-	if err := os.MkdirAll(filepath.Join(prefix, "include", "rocksdb"), 0o755); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(prefix, "include", "rocksdb", "version.h"), nil, 0o644); err != nil {
-		t.Fatal(err)
-	}
+	writePrefix(t, prefix, "lib/librocksdb.so")
 	for name, c := range map[string]struct{ tool, script, env string }{
 		"ROCKSDB_PREFIX": {"brew", "echo /elsewhere", "ROCKSDB_PREFIX=" + prefix},
 		"Homebrew":       {"brew", `echo "$HOMEBREW"`, "HOMEBREW=" + homebrew},

@@ -5,8 +5,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 member=$1
-data=${2%/}
-[[ $data == /* ]] || data=$PWD/$data
+data=$(mkdir -p "$2" && cd "$2" && pwd -P)
 metastore=${METASTORE:-$PWD/bin/metastore}
 read -ra ports <<<"${PORTS:-2379 2380 22379 22380 32379 32380}" # two ports for each member: one for clients, one for members
 
@@ -74,7 +73,7 @@ hints() {
   fi
   local make folder=''
   printf -v make 'make -C %q run' "$PWD"
-  [ "$data" = "${METASTORE_CACHE:-$HOME/.cache/metastore}/data" ] || printf -v folder ' DATA_DIR=%q' "$data"
+  [ "$data" -ef "${METASTORE_CACHE:-$HOME/.cache/metastore}/data" ] || printf -v folder ' DATA_DIR=%q' "$data"
   printf '\nIn another terminal:\n'
   printf '  %q ctl %s\n' "$metastore" 'put greeting hello' "$metastore" 'get greeting' "$metastore" 'watch greeting'
   printf '  %s MEMBER=%s%s\n' "$make" 2 "$folder" "$make" 3 "$folder"

@@ -32,6 +32,18 @@ die() {
   exit 1
 }
 
+# stamp MODULE prints a hash of the module's sources and of the versions that it names.
+# For this repository's own module only the versions count: the programs' sources are in
+# other modules.
+stamp() {
+  local files='find . -type f'
+  [ "$1" != . ] || files='echo go.mod'
+  (cd "$REPO_DIR/$1" && $files | LC_ALL=C sort | xargs cksum) | cksum | tr ' ' -
+}
+
+# is_there NAME MODULE tells whether a binary is in the cache and up to date.
+is_there() { [ -x "$BIN/$1" ] && grep -qx -e "$(stamp "$2")" -e bundle "$BIN/.$1.stamp" 2>/dev/null; }
+
 # in_control runs a command where pods, services and nodes are reachable.
 in_control() { nsenter --net="/run/netns/$NET_PREFIX" "$@"; }
 

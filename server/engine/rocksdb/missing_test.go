@@ -11,7 +11,7 @@ import (
 func TestOpenWithoutRocksDBSaysHowToBuildIt(t *testing.T) {
 	dir := t.TempDir()
 	_, err := Opener{}.Open(dir)
-	if err == nil || !strings.Contains(err.Error(), "built without RocksDB") || !strings.Contains(err.Error(), "-tags rocksdb") {
+	if err == nil || !strings.Contains(err.Error(), "built without RocksDB") || !strings.Contains(err.Error(), "make build") {
 		t.Errorf("got %v, want an error that says how to build with RocksDB", err)
 	}
 	if names, err := os.ReadDir(dir); err != nil || len(names) != 0 {
