@@ -241,7 +241,7 @@ var _ = Describe("The keyspaces of a cluster", func() {
 				From: v1alpha1.NamespacesSelector, Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"color": "green"}},
 			}
 		})
-		Consistently(names).Should(ConsistOf(saved), "its namespace is not allowed any more")
+		Consistently(names, "1s").Should(ConsistOf(saved), "its namespace is not allowed any more")
 		change(ctx, objects["saved"], func(k *v1alpha1.MetaStoreKeyspace) { k.Finalizers = nil })
 		Eventually(names).WithTimeout(patience).Should(BeEmpty())
 	})

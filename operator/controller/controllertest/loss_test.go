@@ -73,7 +73,7 @@ var _ = Describe("After a loss, the operator", func() {
 		f.edit(func(c *v1alpha1.MetaStoreCluster) {
 			c.Annotations = map[string]string{v1alpha1.AnnotationRecoverQuorum: "another"}
 		})
-		Consistently(func() []string { return f.fake.Changes()[before:] }).Should(BeEmpty())
+		Consistently(func() []string { return f.fake.Changes()[before:] }, "1s").Should(BeEmpty())
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Annotations[v1alpha1.AnnotationRecoverQuorum] = f.name })
 		Eventually(f.fake.Changes).WithTimeout(patience).Should(ContainElement("force x-3"))
 		f.fake.Lag("x-1", false)

@@ -77,9 +77,14 @@ func (f *fixture) restored() *v1alpha1.MetaStoreRestore {
 // awaitRestore waits for the end of the restore and returns its reason.
 func (f *fixture) awaitRestore(outcome string) *metav1.Condition {
 	GinkgoHelper()
-	Eventually(func() bool {
-		r := f.restored()
+	ended := func(r *v1alpha1.MetaStoreRestore) bool {
 		return meta.IsStatusConditionTrue(r.Status.Conditions, outcome) && !held(r)
+	}
+	Eventually(func() bool {
+		r := &v1alpha1.MetaStoreRestore{}
+		// The cache saves requests while the restore runs. The API server confirms the outcome.
+		err := f.kubelet.client.Get(f.ctx, client.ObjectKey{Namespace: f.namespace, Name: "r"}, r)
+		return err == nil && ended(r) && ended(f.restored())
 	}).WithTimeout(patience).Should(BeTrue(), func() string {
 		return fmt.Sprintf("restore %+v\ncluster %+v\nchanges %v\nevents %v", f.restored().Status, f.cluster().Status, f.fake.Changes(), f.events.actions())
 	})
@@ -109,7 +114,7 @@ var _ = Describe("A restore", func() {
 		f.reads(artifact{})
 	})
 
-	It("fills a new cluster that waits for it", func(ctx SpecContext) {
+	It("fills a new cluster that waits for it", mainPath, func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(3, beginsWith("r"))

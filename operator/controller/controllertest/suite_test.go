@@ -106,7 +106,8 @@ func runSpecs(t *testing.T, labelFilter string) {
 	RegisterFailHandler(Fail)
 	ctrl.SetLogger(GinkgoLogr)
 	// Each poll is a call to the API server, which is busy enough.
-	SetDefaultEventuallyPollingInterval(100 * time.Millisecond)
+	SetDefaultEventuallyPollingInterval(150 * time.Millisecond)
+	SetDefaultConsistentlyPollingInterval(150 * time.Millisecond)
 	suite, reporter := GinkgoConfiguration()
 	suite.Timeout = timeForSpecs(t, suite.Timeout)
 	if suite.LabelFilter == "" && len(suite.FocusStrings) == 0 {

@@ -102,7 +102,7 @@ var _ = Describe("TLS", func() {
 	var f *fixture
 	BeforeEach(func(ctx SpecContext) { f = newFixture(ctx) })
 
-	It("starts with the operator's own CA, then needs no writes, and can be disabled", func(ctx SpecContext) {
+	It("starts with the operator's own CA, then needs no writes, and can be disabled", mainPath, func(ctx SpecContext) {
 		f.ctx = ctx
 		stop := f.startOperator()
 		f.create(3, withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, selfSigned))
