@@ -185,8 +185,10 @@ func (s *Store) restore(sortedBytes int) (last keyindex.Revision, err error) {
 // takeSorted gives an empty store the index of sorted rows.
 func (s *Store) takeSorted(rows *keyindex.Sorter) (err error) {
 	rows.End()
-	s.index, err = rows.Index()
-	return err
+	if s.index, err = rows.Index(); err != nil { // for example, two rows of a key have the same revision
+		return fmt.Errorf("%w: %w", engine.ErrCorrupt, err)
+	}
+	return nil
 }
 
 // readRow decodes a row as an engine has it. The pair shares the row's memory.
