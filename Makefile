@@ -346,8 +346,7 @@ WITHOUT_ROCKSDB = $(sort $(dir $(shell grep -rlE '^//go:build .*!rocksdb' --incl
 verify: packages $(GOLANGCI_LINT) $(CONTROLLER_GEN) ## format, vet, lint, tidy modules, generated files up to date
 	@$(STAGE) 'verify: format' hack/check.sh format
 	@$(STAGE) 'verify: scripts' hack/check.sh scripts
-	@$(STAGE) 'verify: vet' $(WITH_ROCKSDB) go vet -tags $(ROCKSDB_TAGS) ./...
-	@$(STAGE) 'verify: lint' $(WITH_ROCKSDB) $(LINT) --build-tags $(ROCKSDB_TAGS) ./...
+	@$(STAGE) 'verify: vet and lint' $(WITH_ROCKSDB) $(LINT) --build-tags $(ROCKSDB_TAGS) ./...
 	@$(STAGE) 'verify: lint what differs without RocksDB' $(LINT) --build-tags $(GO_TAGS) $(WITHOUT_ROCKSDB)
 	@$(STAGE) 'verify: modules are tidy' hack/check.sh tidy $(MODULES)
 	@$(STAGE) 'verify: generated files' hack/check.sh generated $(GENERATED)
