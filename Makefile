@@ -45,6 +45,14 @@ STATIC_LINK  := -static -Wl,--gc-sections -lsnappy -lz -lbz2 -llz4 -lzstd
 STATIC_FLAGS := -s -w -linkmode=external -extldflags "$(STATIC_LINK)"
 export STATIC_LINK
 
+# Binaries and tests are linked without debug information. Not generating it saves an eighth of the
+# compile time.
+NO_DWARF := -gcflags=all=-dwarf=false
+override GOFLAGS := $(NO_DWARF) $(filter-out $(NO_DWARF),$(or $(GOFLAGS),$(shell go env GOFLAGS 2>/dev/null)))
+CGO_CFLAGS   ?= -O2
+CGO_CXXFLAGS ?= -O2
+export GOFLAGS CGO_CFLAGS CGO_CXXFLAGS
+
 # `make run` and the tests of `make test` use RocksDB if it can be had. FIND_ROCKSDB decides that for a
 # sub-make, and ROCKSDB=none decides it by hand. All other targets require RocksDB.
 FIND_ROCKSDB = ROCKSDB=$(or $(filter none,$(ROCKSDB)),$$(hack/find-rocksdb.sh --or-none))
@@ -361,7 +369,7 @@ generate: $(CONTROLLER_GEN) ## protobuf code, deep copies, CRDs, RBAC, the chart
 	@rm -rf charts/metastore/files && mkdir -p charts/metastore/files/crds
 	@cp config/crd/bases/*.yaml charts/metastore/files/crds/
 	@cp config/rbac/role.yaml config/monitoring/pod_monitor.yaml config/monitoring/prometheus_rule.yaml config/monitoring/dashboard.json charts/metastore/files/
-	@go run -C hack/protobuf . $(CURDIR)/server/rpc metastorepb/upgrades.proto metastorepb/keyspaces.proto metastorepb/groups.proto metastorepb/changes.proto
+	@go run -C hack/protobuf -tags $(GO_TAGS) . $(CURDIR)/server/rpc metastorepb/upgrades.proto metastorepb/keyspaces.proto metastorepb/groups.proto metastorepb/changes.proto
 	@go run -tags $(GO_TAGS) ./hack/apireference docs/reference.md config/crd/bases/*.yaml
 	@go run -tags $(GO_TAGS) ./hack/authorities hack/image/etc/ssl/certs/ca-certificates.crt
 
@@ -452,7 +460,7 @@ go-is-there:
 conformance-tools: go-is-there
 	@hack/apt.sh curl
 	@hack/kubernetes/binaries.sh etcd etcdctl etcdutl
-	@go build -o bin/conformance ./hack/conformance
+	@go build -tags $(GO_TAGS) -o bin/conformance ./hack/conformance
 ETCD_BIN    := $(METASTORE_CACHE)/kubernetes/bin
 CONFORMANCE := bin/conformance -scratch $(METASTORE_CACHE)/conformance -etcdctl $(ETCD_BIN)/etcdctl -etcdutl $(ETCD_BIN)/etcdutl
 # SERVER=etcd runs the suites on real etcd, which has no choice of engines.
@@ -463,7 +471,7 @@ kube-assets: go-is-there
 	@hack/kubernetes/binaries.sh testkube testcontrollers etcd helm
 
 $(CONTROLLER_GEN): hack/tools/go.mod hack/tools/go.sum | go-is-there
-	@$(STAGE) 'tools: controller-gen' go build -C hack/tools -o $(TOOLS)/ sigs.k8s.io/controller-tools/cmd/controller-gen
+	@$(STAGE) 'tools: controller-gen' go build -C hack/tools -tags $(GO_TAGS) -ldflags '-s -w' -o $(TOOLS)/ sigs.k8s.io/controller-tools/cmd/controller-gen
 	@touch $@
 
 $(PROMTOOL):
@@ -471,26 +479,26 @@ $(PROMTOOL):
 
 # krew needs a version of client-go that the other tools cannot share.
 $(KREW): | go-is-there
-	@$(STAGE) 'tools: krew' env CGO_ENABLED=0 GOBIN=$(TOOLS) go install sigs.k8s.io/krew/cmd/krew@v0.4.3
+	@$(STAGE) 'tools: krew' env CGO_ENABLED=0 GOBIN=$(TOOLS) go install -tags $(GO_TAGS) sigs.k8s.io/krew/cmd/krew@v0.4.3
 
 $(BARE_SYSTEM): hack/bare-system.sh
 	@$(STAGE) 'tools: a system without a compiler' hack/bare-system.sh $@ '' systemd,systemd-sysv,passwd,sudo,git,gpgv
 
 $(KUBECONFORM): hack/tools/go.mod hack/tools/go.sum | go-is-there
-	@$(STAGE) 'tools: kubeconform' go build -C hack/tools -o $(TOOLS)/ github.com/yannh/kubeconform/cmd/kubeconform
+	@$(STAGE) 'tools: kubeconform' go build -C hack/tools -tags $(GO_TAGS) -ldflags '-s -w' -o $(TOOLS)/ github.com/yannh/kubeconform/cmd/kubeconform
 	@touch $@
 
 $(GOTESTSUM): hack/tools/go.mod hack/tools/go.sum | go-is-there
-	@$(STAGE) 'tools: gotestsum' go build -C hack/tools -o $(TOOLS)/ gotest.tools/gotestsum
+	@$(STAGE) 'tools: gotestsum' go build -C hack/tools -tags $(GO_TAGS) -ldflags '-s -w' -o $(TOOLS)/ gotest.tools/gotestsum
 	@touch $@
 
 $(GOLANGCI_LINT): hack/tools/go.mod hack/tools/go.sum | go-is-there
-	@$(STAGE) 'tools: golangci-lint (once, about 4 minutes on two cores)' go build -C hack/tools -o $(TOOLS)/ github.com/golangci/golangci-lint/v2/cmd/golangci-lint
+	@$(STAGE) 'tools: golangci-lint (once, about 4 minutes on two cores)' go build -C hack/tools -tags $(GO_TAGS) -ldflags '-s -w' -o $(TOOLS)/ github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 	@touch $@
 
 $(RELEASED_SERVER): | static-packages
 	@$(STAGE) 'build: the released server, $(RELEASED)' $(BUILD_RELEASED) server
 
 $(S3_SERVER): hack/s3server/go.mod hack/s3server/go.sum | go-is-there
-	@$(STAGE) 'tools: an S3 server for tests (once, about 3 minutes on two cores)' go build -C hack/s3server -ldflags '-s -w' -o $(TOOLS)/ github.com/versity/versitygw/cmd/versitygw
+	@$(STAGE) 'tools: an S3 server for tests (once, about 3 minutes on two cores)' go build -C hack/s3server -tags $(GO_TAGS) -ldflags '-s -w' -o $(TOOLS)/ github.com/versity/versitygw/cmd/versitygw
 	@touch $@

@@ -48,7 +48,7 @@ from_setup_envtest() {
   PATH=$PATH:$KUBE_CACHE/tools
   if ! tool=$(command -v setup-envtest); then
     say "building setup-envtest"
-    GOBIN=$KUBE_CACHE/tools CGO_ENABLED=0 GOFLAGS='' go install -tags netgo,osusergo $SETUP_ENVTEST || return 0
+    GOBIN=$KUBE_CACHE/tools CGO_ENABLED=0 go install -tags netgo,osusergo $SETUP_ENVTEST || return 0
     tool=$KUBE_CACHE/tools/setup-envtest
   fi
   if ! directory=$("$tool" "${use[@]}" --installed-only 2>/dev/null); then

@@ -8,5 +8,5 @@ packages=
 if [[ $(go version -m "${@:2}") == *CGO_ENABLED=1* ]]; then packages=$(hack/static-libraries.sh); fi
 install -d -m 755 "$1"
 install -m 644 LICENSE "$1"
-go run ./hack/licenses -o "$1/THIRD_PARTY_LICENSES" -debian "$packages" "${@:2}"
+go run -tags netgo,osusergo ./hack/licenses -o "$1/THIRD_PARTY_LICENSES" -debian "$packages" "${@:2}"
 chmod 644 "$1/THIRD_PARTY_LICENSES"

@@ -13,12 +13,13 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 out=$1
-export LC_ALL=C TZ=UTC GOFLAGS='-buildvcs=false -mod=readonly'
+export LC_ALL=C TZ=UTC
 if [ "${2:-}" = here ]; then
+  export GOFLAGS="${GOFLAGS:-} -buildvcs=false -mod=readonly"
   architectures=("$(go env GOHOSTARCH)")
   platforms=("linux-${architectures[0]}")
 else
-  GOFLAGS+=' -trimpath'
+  export GOFLAGS='-buildvcs=false -mod=readonly -trimpath'
   architectures=(amd64 arm64)
   platforms=({linux,darwin}-{amd64,arm64} windows-amd64)
 fi
@@ -38,7 +39,7 @@ programs=()
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-go build -o "$work/" ./hack/mkimage ./hack/sbom
+go build -tags "$GO_TAGS" -o "$work/" ./hack/mkimage ./hack/sbom
 cp -r hack/image "$work/image"
 chmod -R u=rwX,go=rX "$work/image"
 for arch in "${architectures[@]}"; do

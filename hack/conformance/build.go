@@ -82,7 +82,7 @@ func (b builder) compile(ctx context.Context, s suite, dir string) error {
 	if err := os.MkdirAll(filepath.Dir(b.binary(s)), 0o755); err != nil {
 		return err
 	}
-	if _, err := goCommand(ctx, dir, "test", "-c", "-vet=off", "-tags="+s.tags, "-o", b.binary(s), "./"+s.dir); err != nil {
+	if _, err := goCommand(ctx, dir, "test", "-c", "-vet=off", "-tags=netgo,osusergo,"+s.tags, "-o", b.binary(s), "./"+s.dir); err != nil {
 		return err
 	}
 	return os.WriteFile(b.binary(s)+".stamp", []byte(s.from.stamp()), 0o644)

@@ -205,9 +205,9 @@ func installFromClone(t *testing.T) (bin string) {
 		t.Skipf("these sources are in no git repository: %v", err)
 	}
 	bin = t.TempDir()
-	// With the tags of make, the libraries are compiled already.
-	r := &terminal{t: t, folder: t.TempDir(), environment: append(os.Environ(), "GOBIN="+bin, "CGO_ENABLED=0", "GOFLAGS=-tags=netgo,osusergo -ldflags=-w",
-		"URL=file://"+strings.TrimSpace(string(repository)))}
+	// With the flags of make, the libraries are compiled already.
+	r := &terminal{t: t, folder: t.TempDir(), environment: append(os.Environ(), "GOBIN="+bin, "CGO_ENABLED=0",
+		"GOFLAGS="+os.Getenv("GOFLAGS")+" -tags=netgo,osusergo -ldflags=-w", "URL=file://"+strings.TrimSpace(string(repository)))}
 	r.run(`git clone --quiet --depth=1 "$URL" clone && cd clone && ` + onThisMachine(t, "From the sources")[0])
 	r.run("rm -rf clone")
 	return bin

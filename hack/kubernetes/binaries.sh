@@ -87,7 +87,7 @@ if [ ${#missing[@]} -gt 0 ]; then
     unpack "${missing[@]%% *}"
   else
     command -v go >/dev/null || die "Go is not installed, or not on PATH"
-    export CGO_ENABLED=0 GOFLAGS=
+    export CGO_ENABLED=0
     say "building from Go modules, once: ${missing[*]%% *}"
     i=0
     for entry in "${missing[@]}"; do

@@ -18,7 +18,7 @@ packages='containerd runc containernetworking-plugins iptables nftables conntrac
 system_images() {
   mkdir -p "$IMAGES"
   local tools=$KUBE_CACHE/tools
-  (cd "$REPO_DIR" && CGO_ENABLED=0 go build -o "$tools/" ./hack/mkimage ./hack/kubernetes/pause)
+  (cd "$REPO_DIR" && CGO_ENABLED=0 go build -tags netgo,osusergo -o "$tools/" ./hack/mkimage ./hack/kubernetes/pause)
   image() { # NAME FLAGS...; the last argument is SOURCE:DESTINATION
     local name=$1 source=${*: -1}
     shift
