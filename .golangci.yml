@@ -1,7 +1,5 @@
 # Linters that find mistakes; style is gofmt's and the reader's.
 version: "2"
-run:
-  timeout: 15m
 linters:
   default: none
   enable:

@@ -123,8 +123,9 @@ test: go-is-there ## unit, contract and multi-member server tests on both engine
 TEST_FLAGS ?= -timeout 30m
 # Many tests wait for timers or for other processes, so more packages run at once than there are CPUs.
 TEST_PARALLEL ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 2)))
-WITH_ENVTEST  := env KUBEBUILDER_ASSETS='$(ENVTEST)' SPEC_PROCESSES=4
-RUN_TESTS      = $(WITH_ENVTEST) $(WITH_ENGINES) $(GO_TEST) -tags $(ENGINE_TAGS) -p $(TEST_PARALLEL) $(TEST_FLAGS)
+WITH_ENVTEST  := env KUBEBUILDER_ASSETS='$(ENVTEST)'
+RUN_TESTS      = $(WITH_ENVTEST) SPEC_PROCESSES=$(SPEC_PROCESSES) $(WITH_ENGINES) $(GO_TEST) -tags $(ENGINE_TAGS) -p $(TEST_PARALLEL) $(TEST_FLAGS)
+SPEC_PROCESSES = 4
 SOAK_TESTS    := ^TestSoak
 QUICK_TESTS    = $(RUN_TESTS) -skip '$(SOAK_TESTS)|$(S3_TESTS)'
 # go test starts packages in the order given, so the slowest ones come first.
@@ -134,7 +135,7 @@ SERVER_PACKAGES   = ./server/node ./server/difftest ./server/backup \
 
 .PHONY: test-stages
 test-stages: test-tools $(GOTESTSUM)
-	@$(STAGE) 'test: all packages, with $(strip $(ENGINES))' $(QUICK_TESTS) $(PROGRAM_PACKAGES) $(SERVER_PACKAGES)
+	@$(STAGE) 'test: all packages, with $(strip $(ENGINES)) (the first run compiles for a few minutes)' $(QUICK_TESTS) $(PROGRAM_PACKAGES) $(SERVER_PACKAGES)
 	@$(STAGE) 'test: a build without RocksDB' env CGO_ENABLED=0 $(GO_TEST) -tags $(GO_TAGS) $(TEST_FLAGS) ./server/engine/rocksdb
 
 .PHONY: test-server
@@ -146,6 +147,7 @@ test-programs: packages test-tools $(GOTESTSUM)
 	@$(STAGE) 'test: commands, CRDs and operator' $(QUICK_TESTS) $(PROGRAM_PACKAGES)
 
 .PHONY: test-soak
+test-soak: SPEC_PROCESSES = 6
 test-soak: packages test-tools $(GOTESTSUM) ## the long variants of those tests, named TestSoak...: more seeds, more data, the operator's rarer paths
 	@hack/report.sh $(STAGE) 'test: soak' $(RUN_TESTS) -run '$(SOAK_TESTS)' \
 	  $$(grep -rl '^func TestSoak' --include='*_test.go' ./api ./hack ./operator ./server | sed 's|/[^/]*$$||' | sort -u)
@@ -157,7 +159,7 @@ test-one: test-tools $(if $(findstring hack/install,$(PACKAGE)),install-test-too
 
 .PHONY: test-one-stage
 test-one-stage:
-	@env KUBEBUILDER_ASSETS='$(ENVTEST)' $(WITH_ENGINES) go test -vet=off -tags $(ENGINE_TAGS) $(TEST_FLAGS) -count=1 -v \
+	@$(WITH_ENVTEST) $(WITH_ENGINES) go test -vet=off -tags $(ENGINE_TAGS) $(TEST_FLAGS) -count=1 -v \
 	  $(if $(TEST),-run '^$(subst /,$$/^,$(TEST))$$') $(PACKAGE) $(if $(SPEC),-args -ginkgo.focus='$(SPEC)')
 
 .PHONY: test-tools
@@ -350,12 +352,15 @@ backup-bench: build ## a backup of KEYS keys, puts beside it, and the way back, 
 # These folders have files that are only built without RocksDB.
 WITHOUT_ROCKSDB = $(sort $(dir $(shell grep -rlE '^//go:build .*!rocksdb' --include=*.go .)))
 
-.PHONY: verify
-verify: packages $(GOLANGCI_LINT) $(CONTROLLER_GEN) ## format, vet, lint, tidy modules, generated files up to date
+.PHONY: lint
+lint: packages $(GOLANGCI_LINT) ## format, vet and lint; unlike verify, it changes no file
 	@$(STAGE) 'verify: format' hack/check.sh format
 	@$(STAGE) 'verify: scripts' hack/check.sh scripts
 	@$(STAGE) 'verify: vet and lint' $(WITH_ROCKSDB) $(LINT) --build-tags $(ROCKSDB_TAGS) ./...
 	@$(STAGE) 'verify: lint what differs without RocksDB' $(LINT) --build-tags $(GO_TAGS) $(WITHOUT_ROCKSDB)
+
+.PHONY: verify
+verify: lint $(CONTROLLER_GEN) ## format, vet, lint, tidy modules, generated files up to date
 	@$(STAGE) 'verify: modules are tidy' hack/check.sh tidy $(MODULES)
 	@$(STAGE) 'verify: generated files' hack/check.sh generated $(GENERATED)
 

@@ -25,7 +25,7 @@ func TestThePagesAboutKubernetesWorkAsWritten(t *testing.T) {
 	for page := range documents(t) {
 		name, isPage := strings.CutPrefix(page, "docs/")
 		// These have their own tests, or only name targets of make.
-		if !isPage || slices.Contains([]string{"install.md", "server.md", "keyspaces.md", "packages.md", "on-call.md", "development.md"}, name) {
+		if !isPage || slices.Contains([]string{"install.md", "server.md", "keyspaces.md", "packages.md", "on-call.md", "development.md", "building.md"}, name) {
 			continue
 		}
 		t.Run(name, func(t *testing.T) {
