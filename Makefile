@@ -124,8 +124,7 @@ TEST_FLAGS ?= -timeout 30m
 # Many tests wait for timers or for other processes, so more packages run at once than there are CPUs.
 TEST_PARALLEL ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 2)))
 WITH_ENVTEST  := env KUBEBUILDER_ASSETS='$(ENVTEST)'
-RUN_TESTS      = $(WITH_ENVTEST) SPEC_PROCESSES=$(SPEC_PROCESSES) $(WITH_ENGINES) $(GO_TEST) -tags $(ENGINE_TAGS) -p $(TEST_PARALLEL) $(TEST_FLAGS)
-SPEC_PROCESSES = 4
+RUN_TESTS      = $(WITH_ENVTEST) SPEC_PROCESSES=4 $(WITH_ENGINES) $(GO_TEST) -tags $(ENGINE_TAGS) -p $(TEST_PARALLEL) $(TEST_FLAGS)
 SOAK_TESTS    := ^TestSoak
 QUICK_TESTS    = $(RUN_TESTS) -skip '$(SOAK_TESTS)|$(S3_TESTS)'
 # go test starts packages in the order given, so the slowest ones come first.
@@ -135,7 +134,8 @@ SERVER_PACKAGES   = ./server/node ./server/difftest ./server/backup \
 
 .PHONY: test-stages
 test-stages: test-tools $(GOTESTSUM)
-	@$(STAGE) 'test: all packages, with $(strip $(ENGINES)) (the first run compiles for a few minutes)' $(QUICK_TESTS) $(PROGRAM_PACKAGES) $(SERVER_PACKAGES)
+	@echo 'With an empty build cache, the first results appear after a few minutes of compiling.'
+	@$(STAGE) 'test: all packages, with $(strip $(ENGINES))' $(QUICK_TESTS) $(PROGRAM_PACKAGES) $(SERVER_PACKAGES)
 	@$(STAGE) 'test: a build without RocksDB' env CGO_ENABLED=0 $(GO_TEST) -tags $(GO_TAGS) $(TEST_FLAGS) ./server/engine/rocksdb
 
 .PHONY: test-server
@@ -147,7 +147,6 @@ test-programs: packages test-tools $(GOTESTSUM)
 	@$(STAGE) 'test: commands, CRDs and operator' $(QUICK_TESTS) $(PROGRAM_PACKAGES)
 
 .PHONY: test-soak
-test-soak: SPEC_PROCESSES = 6
 test-soak: packages test-tools $(GOTESTSUM) ## the long variants of those tests, named TestSoak...: more seeds, more data, the operator's rarer paths
 	@hack/report.sh $(STAGE) 'test: soak' $(RUN_TESTS) -run '$(SOAK_TESTS)' \
 	  $$(grep -rl '^func TestSoak' --include='*_test.go' ./api ./hack ./operator ./server | sed 's|/[^/]*$$||' | sort -u)
