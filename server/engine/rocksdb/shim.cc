@@ -170,6 +170,8 @@ class GoLogger : public rocksdb::Logger {
   using Logger::Logv;
   void Logv(const rocksdb::InfoLogLevel level, const char* format, va_list ap) override {
     if (level < rocksdb::WARN_LEVEL || level > rocksdb::FATAL_LEVEL) return;
+    // Newer releases warn about this read-ahead estimate for every ingested file, so in each restore.
+    if (strstr(format, "Tail prefetch size") != nullptr) return;
     char text[1024];
     const int n = vsnprintf(text, sizeof(text), format, ap);
     if (n < 0) return;
