@@ -258,17 +258,26 @@ func (b *bucket) drop(ctx context.Context, name string) error {
 	return err
 }
 
-func (b *bucket) files(ctx context.Context, name string) (files []string, err error) {
-	folder := b.key(name) + "/"
-	for o := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: folder}) {
-		if o.Err != nil {
-			return nil, b.failure("list", o.Err)
+func (b *bucket) files(ctx context.Context, name string) ([]string, error) {
+	return listFiles(ctx, b, name)
+}
+
+func (b *bucket) list(ctx context.Context, dir, after string, found func(name string, isDir bool) error) error {
+	o := minio.ListObjectsOptions{Prefix: b.key(dir) + "/"}
+	if after != "" {
+		o.StartAfter = o.Prefix + after
+	}
+	for object := range b.client.ListObjectsIter(ctx, b.name, o) {
+		if object.Err != nil {
+			return b.failure("list", object.Err)
 		}
-		if file := strings.TrimPrefix(o.Key, folder); file != "" && !strings.Contains(file, "/") { // else it is a folder
-			files = append(files, file)
+		if name, isDir := strings.CutSuffix(strings.TrimPrefix(object.Key, o.Prefix), "/"); name > after {
+			if err := found(name, isDir); err != nil {
+				return err
+			}
 		}
 	}
-	return files, nil
+	return withReason(Failed, ctx.Err()) // the iterator ends without an error when it is canceled
 }
 
 // abort removes what interrupted uploads of a backup have left. Many policies do not allow

@@ -164,17 +164,39 @@ func (f *folder) drop(_ context.Context, name string) error {
 	return nil
 }
 
-func (f *folder) files(_ context.Context, name string) (files []string, err error) {
-	entries, err := os.ReadDir(f.path(name))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, folderError("list", err)
+func (f *folder) files(ctx context.Context, name string) ([]string, error) {
+	return listFiles(ctx, f, name)
+}
+
+// listBatch is the number of directory entries that are read at a time.
+const listBatch = 1024
+
+func (f *folder) list(ctx context.Context, dir, after string, found func(name string, isDir bool) error) error {
+	d, err := os.Open(f.path(dir))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
 	}
-	for _, e := range entries {
-		if !e.IsDir() {
-			files = append(files, e.Name())
+	if err != nil {
+		return folderError("list", err)
+	}
+	defer func() { _ = d.Close() }() // only read from
+	for {
+		entries, err := d.ReadDir(listBatch)
+		if errors.Is(err, io.EOF) || errors.Is(err, fs.ErrNotExist) { // the directory was removed meanwhile
+			return nil
+		}
+		if err = errors.Join(err, ctx.Err()); err != nil {
+			return folderError("list", err)
+		}
+		for _, e := range entries {
+			if e.Name() <= after {
+				continue
+			}
+			if err := found(e.Name(), e.IsDir()); err != nil {
+				return err
+			}
 		}
 	}
-	return files, nil
 }
 
 // abort has nothing to do: files returns incomplete ones, too.

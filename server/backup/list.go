@@ -6,10 +6,8 @@ import (
 	"crypto/rand"
 	"errors"
 	"log/slog"
-	"math"
 	"path"
 	"strings"
-	"time"
 )
 
 // List returns the manifests of all backups, sorted by name. Those that cannot be read
@@ -84,7 +82,7 @@ func Delete(ctx context.Context, name string, from Location, clusterID string) e
 		if err := s.check(ctx, true); err != nil {
 			return err
 		}
-		if err := dropSegments(ctx, s, name, time.UnixMilli(math.MaxInt64)); err != nil {
+		if err := deleteArchive(ctx, s, name); err != nil {
 			return err
 		}
 	}

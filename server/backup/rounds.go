@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 	"path"
 	"slices"
 	"strings"
@@ -111,6 +112,11 @@ func dropSegments(ctx context.Context, s store, name string, before time.Time) e
 		}
 	}
 	return err
+}
+
+// deleteArchive deletes the change archive with a name, which need not exist.
+func deleteArchive(ctx context.Context, s store, name string) error {
+	return dropSegments(ctx, s, name, time.UnixMilli(math.MaxInt64))
 }
 
 // stored are the changes with a name at a destination.

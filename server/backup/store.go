@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/url"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
@@ -24,6 +25,9 @@ type store interface {
 	open(ctx context.Context, name string) (r io.ReadCloser, size int64, err error)
 	// files returns the names of the objects in the folder of a backup, which need not exist.
 	files(ctx context.Context, name string) ([]string, error)
+	// list calls found for each object and subdirectory of dir, which need not exist, whose name sorts
+	// after the given one. The order is unspecified, and memory does not grow with the directory.
+	list(ctx context.Context, dir, after string, found func(name string, isDir bool) error) error
 	// drop deletes one object, which need not exist.
 	drop(ctx context.Context, name string) error
 	// abort removes what interrupted uploads of the chosen objects of a backup have left, as
@@ -35,6 +39,21 @@ type store interface {
 	// local returns the path of an object if it is in this machine's file system.
 	local(name string) (path string, ok bool)
 	String() string
+}
+
+// listFiles returns the sorted names of the objects in a directory.
+func listFiles(ctx context.Context, s store, dir string) (files []string, err error) {
+	err = s.list(ctx, dir, "", func(name string, isDir bool) error {
+		if !isDir {
+			files = append(files, name)
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	slices.Sort(files)
+	return files, nil
 }
 
 // Location is the place where backups are stored.
