@@ -222,20 +222,18 @@ func (b *bucket) sumsOf(size int64) bool {
 	return size >= 0 || !b.isGoogles()
 }
 
+// open sends one GET request. Closing the reader abandons the rest of the response, so a caller that
+// only needs the size does not download the object.
 func (b *bucket) open(ctx context.Context, name string) (io.ReadCloser, int64, error) {
-	o, err := b.client.GetObject(ctx, b.name, b.key(name), minio.GetObjectOptions{})
-	if err != nil {
-		return nil, 0, b.failure("download "+b.key(name), err)
-	}
-	info, err := o.Stat()
+	d, err := startDownload(ctx, minio.Core{Client: b.client}, b.name, b.key(name))
 	if err != nil {
 		err = b.failure("download "+b.key(name), err)
 		if ReasonOf(err) == AccessDenied && b.isMissing(ctx, name) {
 			err = failf(NotFound, "%s is not in %s", b.key(name), b)
 		}
-		return nil, 0, errors.Join(err, o.Close())
+		return nil, 0, err
 	}
-	return &download{ctx: ctx, bucket: b, key: b.key(name), info: info, object: o}, info.Size, nil
+	return d, d.info.Size, nil
 }
 
 // isMissing looks for an object in a list. If a policy allows lists only below a prefix, Amazon
