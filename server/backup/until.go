@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"time"
@@ -59,17 +60,16 @@ type replayed struct {
 	manifest *Manifest
 }
 
-// replay finds a moment and reads its contents. Without a folder for temporary files, it only finds their sizes.
-// The caller closes the result.
-func (a stored) replay(ctx context.Context, g goal, clusterID, dir string, logger *slog.Logger) (*replayed, error) {
+// replay finds a moment and reads its contents. The goal determines o.Wanted. The caller closes the result.
+func (a stored) replay(ctx context.Context, g goal, clusterID string, o changes.ContentsOptions, logger *slog.Logger) (*replayed, error) {
 	m, err := a.find(ctx, g)
 	if err != nil {
 		return nil, err
 	}
 	logger.Info("reading the changes up to a moment", "moment", m.Moment.String())
-	wanted := func(origin uint32) bool { return !g.alone || origin == m.origin }
+	o.Wanted = func(origin uint32) bool { return !g.alone || origin == m.origin }
 	r := &replayed{
-		Contents: changes.NewContents(changes.ContentsOptions{Wanted: wanted, Dir: dir, SizesOnly: dir == ""}),
+		Contents: changes.NewContents(o),
 		Moment:   m.Moment, manifest: &Manifest{Format: firstFormat, Name: a.name, CreatedAt: m.Time},
 	}
 	err = r.read(ctx, a, m)
@@ -79,8 +79,10 @@ func (a stored) replay(ctx context.Context, g goal, clusterID, dir string, logge
 	if err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
-	r.keyspaces = slices.DeleteFunc(r.Keyspaces(), func(k *changes.Keyspace) bool { return !wanted(k.Position.Origin) })
-	r.describe()
+	r.keyspaces = slices.DeleteFunc(r.Keyspaces(), func(k *changes.Keyspace) bool { return !o.Wanted(k.Position.Origin) })
+	if err := r.describe(); err != nil {
+		return nil, errors.Join(err, r.Close())
+	}
 	return r, nil
 }
 
@@ -97,7 +99,7 @@ func (r *replayed) read(ctx context.Context, a stored, m *found) error {
 			}
 			switch {
 			case err != nil && !errors.Is(err, changes.ErrDamaged):
-				return scratchError("keep the keys", err)
+				return sortError(err)
 			case err == nil && reached:
 				return errStop
 			}
@@ -114,10 +116,13 @@ func (r *replayed) read(ctx context.Context, a stored, m *found) error {
 const rowBytes = 48
 
 // describe fills the manifest.
-func (r *replayed) describe() {
+func (r *replayed) describe() error {
 	m := r.manifest
 	for i, k := range r.keyspaces {
-		keys, bytes := r.Size(k.Position.Origin)
+		keys, bytes, err := r.Size(k.Position.Origin)
+		if err != nil {
+			return sortError(err)
+		}
 		if bytes += keys * rowBytes; i > 0 {
 			m.Keyspaces.Count++
 			m.Keyspaces.ArchiveBytes += bytes
@@ -126,6 +131,15 @@ func (r *replayed) describe() {
 		m.Revision, m.Keys, m.SnapshotBytes = k.Position.Revision, keys, bytes
 		m.CompactRevision = (&etcdfile.Parts{Revision: m.Revision}).CompactRevision()
 	}
+	return nil
+}
+
+// sortError adds the reason to an error of changes.Contents.
+func sortError(err error) error {
+	if errors.Is(err, changes.ErrDamaged) {
+		return withReason(Corrupt, err)
+	}
+	return scratchError("sort the keys", err)
 }
 
 // write writes the first keyspace to a file, and the others into a folder.
@@ -136,7 +150,7 @@ func (r *replayed) write(ctx context.Context, file, dir string) (others []keyspa
 	for i, k := range r.keyspaces {
 		parts, err := r.Parts(k.Position.Origin)
 		if err != nil {
-			return nil, withReason(Corrupt, err)
+			return nil, sortError(err)
 		}
 		if i > 0 {
 			name := k.Description.GetName()
@@ -159,10 +173,12 @@ func (r *replayed) write(ctx context.Context, file, dir string) (others []keyspa
 
 // unpack writes the snapshots of a moment, as a backup would have them.
 func (a stored) unpack(ctx context.Context, g goal, clusterID, file, dir string, logger *slog.Logger) (done *Restored, others []keyspace, err error) {
-	r, err := a.replay(ctx, g, clusterID, filepath.Dir(file), logger)
+	// The caller goes on to build a data directory, partly outside the Go heap. The two peaks must not add up.
+	defer debug.FreeOSMemory()
+	r, err := a.replay(ctx, g, clusterID, changes.ContentsOptions{Dir: filepath.Dir(file)}, logger)
 	if err != nil {
 		return nil, nil, err
 	}
 	others, err = r.write(ctx, file, dir)
-	return &Restored{Manifest: r.manifest, Until: &r.Moment}, others, errors.Join(err, r.Close())
+	return &Restored{Manifest: r.manifest, Until: new(r.Moment)}, others, errors.Join(err, r.Close())
 }

@@ -44,7 +44,7 @@ func VerifyChanges(ctx context.Context, o VerifyOptions) (*Restored, error) {
 		}
 		return a.restoreTest(ctx, o)
 	case o.Until.isSet():
-		r, err := a.replay(ctx, goalOf(o.Until, o.Keyspace, o.OnlyKeyspace), o.ClusterID, "", o.Logger)
+		r, err := a.replay(ctx, goalOf(o.Until, o.Keyspace, o.OnlyKeyspace), o.ClusterID, changes.ContentsOptions{Dir: o.Scratch, SizesOnly: true}, o.Logger)
 		if err != nil {
 			return nil, err
 		}

@@ -117,7 +117,7 @@ func TestContentsFollowAChangingStore(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	r, m, c := rand.New(rand.NewPCG(seed, 1)), newMember(t), newContents(t)
-	c.spool.memoryBytes = 300
+	c.byKey.bufferBytes, c.byRevision.bufferBytes = 2000, 2000
 	key := func() string { return fmt.Sprintf("k%03d", r.IntN(200)) }
 	for range 200 {
 		m.put(key(), "first")
@@ -145,8 +145,8 @@ func TestContentsFollowAChangingStore(t *testing.T) {
 			m.wantSame(c)
 		}
 	}
-	if c.spool.fileBytes > 100<<10 {
-		t.Errorf("the file has %d bytes for at most 200 small keys", c.spool.fileBytes)
+	if c.byKey.runBytes() > 100<<10 {
+		t.Errorf("the files have %d bytes for at most 200 small keys", c.byKey.runBytes())
 	}
 }
 

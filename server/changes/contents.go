@@ -2,10 +2,11 @@ package changes
 
 import (
 	"cmp"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"math"
-	"slices"
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -19,68 +20,72 @@ import (
 // unknownTTLSeconds is the time to live of a lease that had ended when its keys were read.
 const unknownTTLSeconds = 60
 
-// Contents follows the answers of Read, and keeps the newest row of each key. Its memory grows with the number
-// of keys. Rows beyond a few megabytes lie in a temporary file.
+// Contents replays the responses of Read and keeps the newest row of each key. Its memory does not grow with the
+// number of keys: rows are sorted externally, first by key to drop the superseded ones, and then by revision for a
+// snapshot. Its temporary files take up to about three times the largest size that the live rows had during the
+// replay, regardless of the volume of changes. After an error, only Close may be called.
 type Contents struct {
 	Cursor
-	o     ContentsOptions
-	keys  map[uint32]map[string]kept // by origin
-	spool spool
+	o ContentsOptions
+	// generations holds the current generation of each wanted keyspace, by origin.
+	generations    map[uint32]*generation
+	lastGeneration uint32
+	// byKey holds the rows of all keyspaces, in the format described in record.go.
+	byKey sorter
+	// compacted is the result of the last compaction of byKey. dirty is set if byKey has changed since.
+	compacted *spool
+	dirty     bool
+	// byRevision holds the rows of the last call of Parts.
+	byRevision sorter
 }
 
 // ContentsOptions say what Contents keeps.
 type ContentsOptions struct {
 	// Wanted tells whether the keys of a keyspace are kept; nil keeps all keyspaces.
 	Wanted func(origin uint32) bool
-	// Dir is a folder for the temporary file.
+	// Dir is the directory for temporary files; the system's if empty. Small contents need no files.
 	Dir string
-	// SizesOnly keeps no rows, so that only Size can be called.
+	// SizesOnly keeps only a hash of each key and the size of its row. Parts must not be called.
 	SizesOnly bool
 }
 
-// kept is the newest row of a key.
-type kept struct {
-	rev, offset, lease, ttlSeconds int64
-	length                         int
+// generation is a keyspace from the point where its changes last began. Dropping a generation discards its rows
+// without touching them: the next compaction skips the IDs that it does not know.
+type generation struct {
+	id uint32
+	// start is the offset of the generation's records in Contents.compacted. keys and rowBytes measure them.
+	start, keys, rowBytes int64
 }
 
-// keptKey is a row in the order of a snapshot.
-type keptKey struct {
-	key         string
-	rev, offset int64
-	length      int
-}
-
-// NewContents makes empty contents. Close them.
+// NewContents returns empty contents. The caller must close them.
 func NewContents(o ContentsOptions) *Contents {
-	return &Contents{o: o, keys: map[uint32]map[string]kept{}, spool: spool{dir: o.Dir, memoryBytes: spoolMemoryBytes}}
+	empty := sorter{dir: o.Dir, bufferBytes: sortBufferBytes}
+	return &Contents{o: o, generations: map[uint32]*generation{}, byKey: empty, compacted: &spool{}, byRevision: empty}
 }
 
-// Close removes the temporary file.
-func (c *Contents) Close() error { return c.spool.close() }
+// Close releases the buffers and temporary files.
+func (c *Contents) Close() error { return errors.Join(c.byKey.close(), c.byRevision.close()) }
 
 // Add takes the next answer.
 func (c *Contents) Add(r *metastorepb.ChangesResponse) error {
 	if r.ClusterId != c.ClusterID {
-		for origin := range c.keys {
-			c.forget(origin)
-		}
+		clear(c.generations)
 	}
 	if err := c.Cursor.Add(r); err != nil {
 		return err
 	}
 	for _, origin := range r.Deleted {
-		c.forget(origin)
+		delete(c.generations, origin)
 	}
 	for _, changed := range r.Keyspaces {
 		if Begins(changed) {
-			c.forget(changed.Position.Origin)
+			delete(c.generations, changed.Position.Origin)
 		}
 		if err := c.addRows(changed, math.MaxInt64); err != nil {
 			return err
 		}
 	}
-	return c.shrink()
+	return nil
 }
 
 // AddUpTo takes from the next answer only the keys of one keyspace, up to a revision. It tells whether that
@@ -96,84 +101,19 @@ func (c *Contents) AddUpTo(r *metastorepb.ChangesResponse, origin uint32, rev in
 		}
 		k.Position = proto.CloneOf(k.Position)
 		k.Position.Revision = min(changed.GetPosition().GetRevision(), rev)
-		err = errors.Join(c.addRows(changed, rev), c.shrink())
+		err = c.addRows(changed, rev)
 	}
 	return k.Position.Revision == rev, err
 }
 
-func (c *Contents) forget(origin uint32) {
-	for _, row := range c.keys[origin] {
-		c.spool.free(row.length)
-	}
-	delete(c.keys, origin)
-}
-
-func (c *Contents) addRows(changed *metastorepb.KeyspaceChanges, upTo int64) error {
-	origin := changed.GetPosition().GetOrigin()
-	if c.o.Wanted != nil && !c.o.Wanted(origin) {
-		return nil
-	}
-	keys := c.keys[origin]
-	if keys == nil {
-		keys = map[string]kept{}
-		c.keys[origin] = keys
-	}
-	var kv mvccpb.KeyValue
-	return eachRow(changed.Rows, func(rev int64, deleted bool, row []byte) (err error) {
-		if err := decodeRow(row, &kv); err != nil {
-			return err
-		}
-		was, known := keys[string(kv.Key)]
-		if rev > upTo || !deleted && known && was.rev == rev { // a copy brings rows again
-			return nil
-		}
-		c.spool.free(was.length)
-		if deleted {
-			delete(keys, string(kv.Key))
-			return nil
-		}
-		now := kept{rev: rev, lease: kv.Lease, ttlSeconds: changed.Leases[kv.Lease], length: len(row)}
-		if !c.o.SizesOnly {
-			now.offset, err = c.spool.add(row)
-		}
-		keys[string(kv.Key)] = now
-		return err
-	})
-}
-
-// shrink copies the rows to a new file if most of the old one is unused.
-func (c *Contents) shrink() error {
-	if c.o.SizesOnly || !c.spool.isSparse() {
-		return nil
-	}
-	old := c.spool
-	c.spool = spool{dir: old.dir, memoryBytes: old.memoryBytes}
-	var b []byte
-	var err error
-	for _, keys := range c.keys {
-		for key, row := range keys {
-			if b, err = old.read(b, row.offset, row.length); err == nil {
-				row.offset, err = c.spool.add(b)
-			}
-			if err != nil {
-				return errors.Join(err, old.close())
-			}
-			keys[key] = row
-		}
-	}
-	return old.close()
-}
-
 // Size returns the number of keys of a keyspace, and the length of their rows.
-func (c *Contents) Size(origin uint32) (keys, bytes int64) {
-	for _, row := range c.keys[origin] {
-		bytes += int64(row.length)
-	}
-	return int64(len(c.keys[origin])), bytes
+func (c *Contents) Size(origin uint32) (keys, rowBytes int64, err error) {
+	g, err := c.compactedGeneration(origin)
+	return g.keys, g.rowBytes, err
 }
 
 // Parts returns a keyspace that is Whole, as etcdfile writes it. It has no history, and only the leases that have
-// keys.
+// keys. Its Rows can be called repeatedly, until the next call of Parts or Close.
 func (c *Contents) Parts(origin uint32) (p etcdfile.Parts, err error) {
 	k := c.Get(origin)
 	d := k.Description
@@ -184,36 +124,111 @@ func (c *Contents) Parts(origin uint32) (p etcdfile.Parts, err error) {
 	if p.Roles, err = decodeAll[authpb.Role](d.GetRoles()); err != nil {
 		return p, err
 	}
-	rows, ttls := make([]keptKey, 0, len(c.keys[origin])), map[int64]int64{}
-	for key, row := range c.keys[origin] {
-		rows = append(rows, keptKey{key, row.rev, row.offset, row.length})
-		if row.lease != 0 {
-			ttls[row.lease] = max(ttls[row.lease], row.ttlSeconds)
-		}
+	ttls, err := c.sortByRevision(origin)
+	if err != nil {
+		return p, err
 	}
-	// Each member restores by itself, and all have to get the same rows.
-	slices.SortFunc(rows, func(a, b keptKey) int {
-		if a.rev != b.rev {
-			return cmp.Compare(a.rev, b.rev)
-		}
-		return cmp.Compare(a.key, b.key)
-	})
 	for id, ttl := range ttls {
 		p.Leases = append(p.Leases, lease.Lease{ID: lease.ID(id), TTLSeconds: cmp.Or(ttl, unknownTTLSeconds)})
 	}
-	p.Rows = func(put func(rev int64, row []byte) error) (err error) {
-		var b []byte
-		for _, row := range rows {
-			if b, err = c.spool.read(b, row.offset, row.length); err != nil {
-				return err
-			}
-			if err := put(row.rev, b); err != nil {
-				return err
-			}
-		}
-		return nil
+	p.Rows = func(put func(rev int64, row []byte) error) error {
+		return c.byRevision.each(func(key, row []byte) error { return put(int64(binary.BigEndian.Uint64(key)), row) })
 	}
 	return p, nil
+}
+
+// compactionSlack is by how many sort buffers byKey may exceed twice its compacted size.
+const compactionSlack = 4
+
+func (c *Contents) addRows(changed *metastorepb.KeyspaceChanges, upTo int64) error {
+	origin := changed.GetPosition().GetOrigin()
+	if c.o.Wanted != nil && !c.o.Wanted(origin) {
+		return nil
+	}
+	g := c.generations[origin]
+	if g == nil {
+		c.lastGeneration++
+		g = &generation{id: c.lastGeneration}
+		c.generations[origin] = g
+	}
+	var kv mvccpb.KeyValue
+	var key, value []byte
+	err := eachRow(changed.Rows, func(rev int64, deleted bool, row []byte) error {
+		if err := decodeRow(row, &kv); err != nil || rev > upTo {
+			return err
+		}
+		key, value = appendRecordKey(key[:0], g.id, kv.Key, c.o.SizesOnly), value[:0]
+		if !deleted {
+			value = appendRecordValue(value, rev, changed.Leases[kv.Lease], row, kv.Key, c.o.SizesOnly)
+		}
+		c.dirty = true
+		return c.byKey.add(key, value)
+	})
+	if err != nil || c.byKey.runBytes() <= 2*c.compacted.sizeBytes+compactionSlack*int64(c.byKey.bufferBytes) {
+		return err
+	}
+	return c.compact()
+}
+
+// compact drops the superseded rows, the tombstones and the old generations, and measures the current generations.
+func (c *Contents) compact() (err error) {
+	current := make(map[uint32]*generation, len(c.generations))
+	for _, g := range c.generations {
+		*g = generation{id: g.id}
+		current[g.id] = g
+	}
+	c.dirty = false
+	c.compacted, err = c.byKey.compact(func(key, value []byte, offset int64) bool {
+		g := current[recordGeneration(key)]
+		if g == nil || len(value) == 0 {
+			return false
+		}
+		if g.keys++; g.keys == 1 {
+			g.start = offset
+		}
+		g.rowBytes += recordRowBytes(value)
+		return true
+	})
+	return err
+}
+
+// compactedGeneration returns the generation of a keyspace with up-to-date counts; an empty one if there is none.
+func (c *Contents) compactedGeneration(origin uint32) (g *generation, err error) {
+	if c.dirty {
+		err = c.compact()
+	}
+	return cmp.Or(c.generations[origin], &generation{}), err
+}
+
+// sortByRevision fills byRevision with the rows of a keyspace, and returns the TTLs of their leases. Rows of one
+// revision stay in key order: each member restores by itself, and all must get the same rows.
+func (c *Contents) sortByRevision(origin uint32) (ttls map[int64]int64, err error) {
+	g, err := c.compactedGeneration(origin)
+	if err = errors.Join(err, c.byRevision.close()); err != nil {
+		return nil, err
+	}
+	ttls = map[int64]int64{}
+	var kv mvccpb.KeyValue
+	var key, row []byte
+	records := c.compacted.read(g.start)
+	for i := range uint64(g.keys) {
+		if !records.next() {
+			return nil, cmp.Or(records.err, io.ErrUnexpectedEOF)
+		}
+		var rev, ttlSeconds int64
+		rev, ttlSeconds, row = decodeRecord(row[:0], records.key, records.value)
+		if err := decodeRow(row, &kv); err != nil {
+			return nil, err
+		}
+		if kv.Lease != 0 {
+			ttls[kv.Lease] = max(ttls[kv.Lease], ttlSeconds)
+		}
+		key = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(key[:0], uint64(rev)), i)
+		if err := c.byRevision.add(key, row); err != nil {
+			return nil, err
+		}
+	}
+	return ttls, nil
 }
 
 func decodeAll[M any, P interface {

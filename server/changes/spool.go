@@ -1,77 +1,115 @@
 package changes
 
 import (
+	"bufio"
+	"bytes"
+	"encoding/binary"
+	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 )
 
-// spoolMemoryBytes is how many bytes of rows stay in memory before they go to the file.
-const spoolMemoryBytes = 16 << 20
+// readBufferBytes is the largest buffer of a spoolReader. A merge has one reader for each run.
+const readBufferBytes = 32 << 10
 
-// spool stores rows one after the other. The first ones are in a file without a name, the last ones in memory.
+// spool is a sequence of records that is written once and then read any number of times. It stays in memory while it
+// is small, and otherwise moves to an unlinked temporary file, which vanishes with the process. A record is:
+//
+//	| key length (uvarint) | value length (uvarint) | key | value |
 type spool struct {
 	dir         string
-	memoryBytes int
-	// file is nil as long as all rows fit into memory.
-	file      *os.File
-	fileBytes int64
-	last      []byte
-	// freeBytes is the length of the rows that nobody needs any more.
-	freeBytes int64
+	bufferBytes int
+	sizeBytes   int64
+	// buffer holds the records that are not in file. file is nil until buffer first exceeds bufferBytes.
+	buffer []byte
+	file   *os.File
+	// linked is set if the operating system cannot unlink an open file.
+	linked bool
 }
 
-// add stores a row, and returns its offset.
-func (s *spool) add(row []byte) (offset int64, err error) {
-	if len(s.last) > 0 && len(s.last)+len(row) > s.memoryBytes {
-		if err := s.write(); err != nil {
-			return 0, fmt.Errorf("write rows to a temporary file: %w", err)
-		}
+// add appends a record.
+func (s *spool) add(key, value []byte) error {
+	before := len(s.buffer)
+	s.buffer = binary.AppendUvarint(binary.AppendUvarint(s.buffer, uint64(len(key))), uint64(len(value)))
+	s.buffer = append(append(s.buffer, key...), value...)
+	if s.sizeBytes += int64(len(s.buffer) - before); len(s.buffer) <= s.bufferBytes {
+		return nil
 	}
-	offset = s.fileBytes + int64(len(s.last))
-	s.last = append(s.last, row...)
-	return offset, nil
+	return s.flush()
 }
 
-func (s *spool) write() (err error) {
+func (s *spool) flush() (err error) {
 	if s.file == nil {
 		if s.file, err = os.CreateTemp(s.dir, "changes-*"); err != nil {
-			return err
+			return fmt.Errorf("create a temporary file: %w", err)
 		}
-		if err := os.Remove(s.file.Name()); err != nil {
-			return err
-		}
+		s.linked = os.Remove(s.file.Name()) != nil
 	}
-	if _, err := s.file.Write(s.last); err != nil {
-		return err
+	if _, err := s.file.Write(s.buffer); err != nil {
+		return fmt.Errorf("write a temporary file: %w", err)
 	}
-	s.fileBytes, s.last = s.fileBytes+int64(len(s.last)), s.last[:0]
+	s.buffer = s.buffer[:0]
 	return nil
 }
 
-// read returns a row in the memory of b.
-func (s *spool) read(b []byte, offset int64, length int) ([]byte, error) {
-	b = slices.Grow(b[:0], length)[:length]
-	if offset >= s.fileBytes {
-		copy(b, s.last[offset-s.fileBytes:])
-		return b, nil
+// finish must be called after the last add and before the first read.
+func (s *spool) finish() error {
+	if s.file == nil {
+		return nil
 	}
-	if _, err := s.file.ReadAt(b, offset); err != nil {
-		return nil, fmt.Errorf("read a row from a temporary file: %w", err)
-	}
-	return b, nil
+	err := s.flush()
+	s.buffer = nil
+	return err
 }
 
-func (s *spool) free(length int) { s.freeBytes += int64(length) }
-
-// isSparse tells whether a copy of the needed rows would save much room.
-func (s *spool) isSparse() bool {
-	return s.freeBytes > 4*int64(s.memoryBytes) && 2*s.freeBytes > s.fileBytes+int64(len(s.last))
+// read returns a reader of the records from an offset on, which is an earlier value of sizeBytes.
+func (s *spool) read(offset int64) *spoolReader {
+	var from io.ReaderAt = s.file
+	if s.file == nil {
+		from = bytes.NewReader(s.buffer)
+	}
+	left := s.sizeBytes - offset
+	return &spoolReader{from: bufio.NewReaderSize(io.NewSectionReader(from, offset, left), int(min(left, readBufferBytes)))}
 }
 
 func (s *spool) close() error {
 	if s.file == nil {
 		return nil
 	}
-	return s.file.Close()
+	err := s.file.Close()
+	if s.linked {
+		err = errors.Join(err, os.Remove(s.file.Name()))
+	}
+	return err
+}
+
+// spoolReader iterates over records. key and value are valid until the next call of next.
+type spoolReader struct {
+	from       *bufio.Reader
+	key, value []byte
+	// err is set if next returned false because of a failure.
+	err error
+}
+
+// next advances to the next record and reports whether there is one.
+func (r *spoolReader) next() bool {
+	keyBytes, err := binary.ReadUvarint(r.from)
+	if errors.Is(err, io.EOF) {
+		return false
+	}
+	var valueBytes uint64
+	if err == nil {
+		valueBytes, err = binary.ReadUvarint(r.from)
+	}
+	if err == nil {
+		record := slices.Grow(r.key[:0], int(keyBytes+valueBytes))[:keyBytes+valueBytes]
+		r.key, r.value = record[:keyBytes], record[keyBytes:]
+		_, err = io.ReadFull(r.from, record)
+	}
+	if err != nil {
+		r.err = fmt.Errorf("read a temporary file: %w", err)
+	}
+	return err == nil
 }
