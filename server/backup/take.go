@@ -24,9 +24,9 @@ type TakeOptions struct {
 	Codec   Codec
 	// Verify is VerifiedChecksum, VerifiedRestoreTest or empty.
 	Verify string
-	// Scratch is a folder for temporary files. A restore test needs room for twice the size of the
-	// store there. A backup needs room for its size, unless the members' volumes have much room. If
-	// it is empty, the system's folder is used.
+	// Scratch is the directory for temporary files; empty means the system's. A restore test needs
+	// twice the size of the snapshot there. A backup needs its size only if the member does not send
+	// headerSnapshot, as etcd does not.
 	Scratch string
 	// ClusterID, if it is not empty, is the cluster that must be backed up, in
 	// hexadecimal.
@@ -258,8 +258,8 @@ func (t *taker) takeFrom(ctx context.Context, s *source, needsHash bool) (err er
 	return err
 }
 
-// copyIfWanted copies a snapshot to a file with copyFirst. So the member has to keep its own copy only
-// for a short time. Without room for the file, it does nothing.
+// copyIfWanted copies a snapshot to a file if copyFirst is set, so that the member can close its view
+// sooner. It does nothing if there is not enough free space for the file.
 func (t *taker) copyIfWanted(in *incoming, file string) error {
 	if !t.copyFirst || in.file != nil || checkFree(t.scratch.dir, in.sizeBytes) != nil {
 		return nil

@@ -1,14 +1,14 @@
 package etcdfile
 
 import (
-	"bufio"
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"os"
-	"path/filepath"
 	"slices"
 
 	"go.etcd.io/etcd/api/v3/authpb"
@@ -36,8 +36,9 @@ func (p *Parts) CompactRevision() int64 {
 	return p.Revision
 }
 
-// Compose writes a snapshot file with its SHA-256. It needs room for a second one beside it meanwhile.
-func Compose(ctx context.Context, path string, p Parts) (err error) {
+// Compose writes a snapshot file with its SHA-256. It calls p.Rows once. After an error, the
+// file is incomplete.
+func Compose(ctx context.Context, path string, p Parts) error {
 	small, err := usersRows(p.AuthEnabled, p.AuthRevision, p.Users, p.Roles)
 	if err != nil {
 		return err
@@ -46,24 +47,55 @@ func Compose(ctx context.Context, path string, p Parts) (err error) {
 	if rev := p.CompactRevision(); rev > 0 {
 		small = append(small, rowPut{bucketMeta, metaScheduled, appendRevision(nil, rev)}, rowPut{bucketMeta, metaFinished, appendRevision(nil, rev)})
 	}
-	t, err := newTemp(filepath.Dir(path))
-	if err != nil {
-		return fmt.Errorf("write snapshot: %w", err)
-	}
-	defer func() { err = errors.Join(err, t.Close()) }()
-	if err := t.fill(ctx, source{small: small, leases: p.eachLease, keys: p.eachKey}); err != nil {
-		return fmt.Errorf("write snapshot: %w", err)
-	}
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600)
 	if err != nil {
 		return err
 	}
-	w := bufio.NewWriterSize(f, pieceBytes)
-	err = t.Stream(ctx, func(chunk []byte, _ int64) error {
-		_, err := w.Write(chunk)
+	if err := errors.Join(p.write(ctx, f, small), f.Close()); err != nil {
+		return fmt.Errorf("write snapshot: %w", err)
+	}
+	return nil
+}
+
+// write writes the pages in one pass, fills in the meta pages, and reads the file back for its SHA-256.
+func (p *Parts) write(ctx context.Context, f *os.File, small []rowPut) error {
+	w := newTreeWriter(pageBytes, false)
+	w.out = make([]byte, metaPages*pageBytes)
+	flush := func() error {
+		_, err := f.Write(w.out)
+		w.out = w.out[:0]
+		return cmp.Or(err, ctx.Err())
+	}
+	flushIfFull := func(err error) error {
+		if err != nil || len(w.out) < stepBytes {
+			return err
+		}
+		return flush()
+	}
+	l, err := source{
+		small: small,
+		leases: func(fn func(lease.Lease) error) error {
+			return p.eachLease(func(l lease.Lease) error { return flushIfFull(fn(l)) })
+		},
+		keys: func(fn func(key, row []byte) error) error {
+			return p.eachKey(func(key, row []byte) error { return flushIfFull(fn(key, row)) })
+		},
+	}.write(w)
+	if err != nil {
 		return err
-	})
-	return errors.Join(err, w.Flush(), f.Close())
+	}
+	if err := flush(); err != nil {
+		return err
+	}
+	if _, err := f.WriteAt(l.encodeMeta(pageBytes), 0); err != nil {
+		return err
+	}
+	sum, database := sha256.New(), io.NewSectionReader(f, 0, int64(l.pages)*pageBytes)
+	if _, err := io.Copy(sum, database); err != nil {
+		return err
+	}
+	_, err = f.Write(sum.Sum(nil))
+	return err
 }
 
 func (p *Parts) eachLease(fn func(lease.Lease) error) error {

@@ -1,9 +1,9 @@
 // Package etcdfile reads and writes snapshots in etcd's own format, a bbolt database, which
 // the Snapshot call of etcd v3.7 sends and etcdutl restores. So users can move from etcd to
-// MetaStore and back. Write makes such a file from a snapshot of the state, and Compose from
-// the parts of a keyspace. Open and CopyTo
-// fill an engine from a file of etcd v3.5 to v3.7, or of Write. Both keep only a batch of
-// rows in memory, besides the keys that CopyTo sorts.
+// MetaStore and back. Prepare and Stream generate such a file from a frozen view of the state,
+// and Compose writes one from the parts of a keyspace. Open and CopyTo fill an engine from a
+// file of etcd v3.5 to v3.7, or of this package. Both directions keep only a batch of rows in
+// memory, besides the keys that CopyTo sorts.
 //
 // Packages rpc and backup write these files, storage and backup read them, and cmd/metastore shows their
 // status. CopyTo starts goroutines and waits for them. The buckets are:
@@ -31,7 +31,7 @@ package etcdfile
 
 import "crypto/sha256"
 
-// StorageVersion is the version of the buckets that Write makes.
+// StorageVersion is the version of the buckets that this package writes.
 const StorageVersion = "3.7.0"
 
 var (
@@ -71,9 +71,6 @@ const (
 
 	// batchBytes bounds the rows that one batch of CopyTo holds.
 	batchBytes = 4 << 20
-	// commitBytes is about how much Write stores at a time, and so bounds the time between two
-	// of its pauses.
-	commitBytes = 256 << 10
 	// rowOverheadBytes estimates the memory of a row in a batch, without its key and value.
 	rowOverheadBytes = 96
 

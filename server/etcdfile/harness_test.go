@@ -138,7 +138,7 @@ func (s *store) snapshot() *state.Snapshot {
 // file has the contents that its writer reports.
 func (s *store) file() string {
 	s.t.Helper()
-	tmp, err := Write(s.t.Context(), s.t.TempDir(), s.snapshot(), nil)
+	tmp, err := Prepare(s.t.Context(), s.snapshot(), nil)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -147,7 +147,7 @@ func (s *store) file() string {
 		all.Write(chunk)
 		return nil
 	})
-	if err := errors.Join(err, tmp.Close()); err != nil {
+	if err != nil {
 		s.t.Fatal(err)
 	}
 	name := writeFile(s.t, all.Bytes())

@@ -17,7 +17,7 @@ import (
 // Writing and streaming a snapshot of 100,000 keys with history takes no more memory than a
 // batch.
 func TestWriteHoldsOneBatch(t *testing.T) {
-	const keys, rounds, valueBytes, limitBytes = 100_000, 2, 512, 32 << 20
+	const keys, rounds, valueBytes, limitBytes = 100_000, 2, 512, 16 << 20
 	s := newStore(t)
 	if err := s.Bootstrap(77, []state.Member{{ID: 0xa, PeerURLs: []string{"http://a:2380"}}}); err != nil {
 		t.Fatal(err)
@@ -46,11 +46,10 @@ func TestWriteHoldsOneBatch(t *testing.T) {
 	var peak uint64
 	look := func() { peak = max(peak, heapBytes()) }
 	snap.Snapshot = looking{snap.Snapshot, look}
-	tmp, err := Write(t.Context(), t.TempDir(), snap, nil)
+	tmp, err := Prepare(t.Context(), snap, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer tmp.Close()
 	n := 0
 	err = tmp.Stream(t.Context(), func(chunk []byte, _ int64) error {
 		if n++; n%64 == 0 {

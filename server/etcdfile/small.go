@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 
-	"go.etcd.io/bbolt"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
@@ -20,28 +19,6 @@ import (
 
 // rowPut is a row for one of the small buckets.
 type rowPut struct{ bucket, key, value []byte }
-
-// placeholder is the key of a large row, with which a bucket gets a page of its own. fillKeys
-// replaces that page.
-var placeholder = []byte{0}
-
-// fillSmall creates all buckets, and fills those that have few rows.
-func fillSmall(tx *bbolt.Tx, puts []rowPut) error {
-	for _, b := range buckets {
-		if _, err := tx.CreateBucket(b); err != nil {
-			return fmt.Errorf("bucket %s: %w", b, err)
-		}
-	}
-	if err := tx.Bucket(bucketKey).Put(placeholder, make([]byte, tx.DB().Info().PageSize/2)); err != nil {
-		return fmt.Errorf("bucket %s: %w", bucketKey, err)
-	}
-	for _, p := range puts {
-		if err := tx.Bucket(p.bucket).Put(p.key, p.value); err != nil {
-			return fmt.Errorf("bucket %s: %w", p.bucket, err)
-		}
-	}
-	return nil
-}
 
 func metaRows(s *state.Snapshot) ([]rowPut, error) {
 	joint := false

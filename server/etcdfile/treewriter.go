@@ -3,124 +3,151 @@ package etcdfile
 import (
 	"bytes"
 	"encoding/binary"
-	"errors"
-	"hash/fnv"
-	"os"
+	"fmt"
+
+	"go.etcd.io/bbolt"
 )
 
-// The first two pages of a bbolt database each begin with a meta:
-//
-//	meta  magic 4 | version 4 | page size 4 | flags 4 | root bucket 16 | freelist 8 | pages 8 | transaction 8 | FNV-1a of these 8
-const (
-	metaPages       = pageHeaderBytes + 40
-	metaTransaction = pageHeaderBytes + 48
-	metaSum         = pageHeaderBytes + 56
-	metaEnd         = metaSum + 8
+// minElements is how many rows or children a page gets before the next page starts. A page with
+// large elements overflows into the following pages.
+const minElements = 2
 
-	// minRows is how many rows or children a page has before the next one is begun. Large rows
-	// take several pages.
-	minRows = 2
-)
-
-// treeWriter makes the pages of a bucket from its rows, which come in ascending order. bbolt
-// itself would look for the place of each row, and write the branches many times.
+// treeWriter builds bbolt B+trees bottom-up from rows in ascending order, one tree at a time. It
+// emits each page once, in the order of the page IDs, and holds only one open page per level.
+// pages.go describes the page format.
 type treeWriter struct {
 	pageSize int
+	// layoutOnly makes the writer assign page IDs without copying values or emitting pages.
+	layoutOnly bool
 	// next is the ID of the next page.
 	next uint64
-	// levels have the page of each level that is being filled. The leaves are level 0.
+	// levels holds the open page of each level of the current tree. The leaves are level 0.
 	levels []*openPage
-	// out has the complete pages that are not written yet. They end before next.
+	// lastKey is the key of the last row of the current tree.
+	lastKey []byte
+	// out holds the complete pages that the caller has not taken yet. They end before next.
 	out []byte
 }
 
-// openPage is a page that gets elements.
+// openPage is a page that still accepts elements.
 type openPage struct {
-	// elements are as in the page, except for the positions, which begin at the page's bytes.
+	// elements are encoded as in the page, except that their positions are relative to bytes.
 	elements, bytes []byte
+	// omittedBytes is the length of the values that layoutOnly has left out of bytes.
+	omittedBytes int
 }
 
-func newTreeWriter(pageSize int, next uint64) *treeWriter {
-	return &treeWriter{pageSize: pageSize, next: next, levels: []*openPage{{}}}
+func newTreeWriter(pageSize int, layoutOnly bool) *treeWriter {
+	return &treeWriter{pageSize: pageSize, layoutOnly: layoutOnly, next: metaPages, levels: []*openPage{{}}}
 }
 
-// row adds a row.
-func (w *treeWriter) row(key, value []byte) {
-	p := w.room(0, len(key)+len(value))
-	e := binary.LittleEndian.AppendUint32(p.elements, 0)
+// put adds a row to the current tree. flags is bucketLeaf if the value is a bucket, and otherwise 0.
+func (w *treeWriter) put(flags uint32, key, value []byte) error {
+	if len(key) == 0 || len(key) > bbolt.MaxKeySize {
+		return fmt.Errorf("a key has %d bytes, but bbolt allows 1 to %d", len(key), bbolt.MaxKeySize)
+	}
+	if bytes.Compare(key, w.lastKey) <= 0 {
+		return fmt.Errorf("key %x does not sort after key %x", key, w.lastKey)
+	}
+	w.lastKey = append(w.lastKey[:0], key...)
+	p := w.pageFor(0, len(key)+len(value))
+	e := binary.LittleEndian.AppendUint32(p.elements, flags)
 	e = binary.LittleEndian.AppendUint32(e, uint32(len(p.bytes)))
 	e = binary.LittleEndian.AppendUint32(e, uint32(len(key)))
 	p.elements = binary.LittleEndian.AppendUint32(e, uint32(len(value)))
-	p.bytes = append(append(p.bytes, key...), value...)
+	p.bytes = append(p.bytes, key...)
+	if w.layoutOnly {
+		p.omittedBytes += len(value)
+	} else {
+		p.bytes = append(p.bytes, value...)
+	}
+	return nil
 }
 
-// child adds a page to the level above it.
-func (w *treeWriter) child(level int, key []byte, id uint64) {
-	p := w.room(level, len(key))
+// finishBucket completes the current tree and returns the value that stands for it in the parent
+// bucket. Like bbolt, it inlines a tree that takes at most a quarter of a page.
+func (w *treeWriter) finishBucket() []byte {
+	value := make([]byte, bucketBytes)
+	if p := w.levels[0]; len(w.levels) == 1 && p.size() <= w.pageSize/4 {
+		value = p.encode(value, 0, 0, 1, p.size())
+		w.reset()
+		return value
+	}
+	binary.LittleEndian.PutUint64(value, w.finish())
+	return value
+}
+
+// finish completes the current tree and returns the ID of its root page.
+func (w *treeWriter) finish() (root uint64) {
+	for level := 0; level+1 < len(w.levels); level++ {
+		w.closePage(level)
+	}
+	root = w.emit(len(w.levels) - 1)
+	w.reset()
+	return root
+}
+
+func (w *treeWriter) reset() {
+	w.levels, w.lastKey = w.levels[:1], w.lastKey[:0]
+	w.levels[0].reset()
+}
+
+// addChild adds a page to the open branch of a level.
+func (w *treeWriter) addChild(level int, key []byte, id uint64) {
+	p := w.pageFor(level, len(key))
 	e := binary.LittleEndian.AppendUint32(p.elements, uint32(len(p.bytes)))
 	e = binary.LittleEndian.AppendUint32(e, uint32(len(key)))
 	p.elements = binary.LittleEndian.AppendUint64(e, id)
 	p.bytes = append(p.bytes, key...)
 }
 
-// room returns the open page of a level once it has room for an element, whose key comes next.
-func (w *treeWriter) room(level, size int) *openPage {
+// pageFor returns the open page of a level, after closing the previous one if an element with size
+// bytes does not fit into it.
+func (w *treeWriter) pageFor(level, size int) *openPage {
 	p := w.levels[level]
-	if p.count() < minRows || p.size()+elementBytes+size <= w.pageSize {
-		return p
+	switch {
+	case p.count() < minElements || p.size()+elementBytes+size <= w.pageSize:
+	case level == 0:
+		w.closePage(level)
+	case p.count() > minElements:
+		// bbolt needs two children in every branch, including the last one. So the next branch
+		// starts with the last child of this one.
+		key, id := p.takeLast()
+		w.closePage(level)
+		w.addChild(level, key, id)
 	}
-	if level == 0 {
-		w.end(level)
-		return p
-	}
-	// bbolt needs two children in each branch, also in the last one. So the next page begins
-	// with the last child of this one.
-	key, id := p.takeLast()
-	w.end(level)
-	w.child(level, key, id)
 	return p
 }
 
-// end ends the open page of a level. The next one uses the same memory.
-func (w *treeWriter) end(level int) {
-	p, id := w.levels[level], w.next
-	before := len(w.out)
-	w.out = p.encode(w.out, level, id, w.pageSize)
-	w.next += uint64((len(w.out) - before) / w.pageSize)
+// closePage emits the open page of a level and adds it to its parent. The next page of the level
+// reuses its memory.
+func (w *treeWriter) closePage(level int) {
+	p, id := w.levels[level], w.emit(level)
 	if level+1 == len(w.levels) {
 		w.levels = append(w.levels, &openPage{})
 	}
-	w.child(level+1, p.firstKey(level), id)
-	p.elements, p.bytes = p.elements[:0], p.bytes[:0]
+	w.addChild(level+1, p.firstKey(level), id)
+	p.reset()
 }
 
-// onePage tells whether all rows are in one page. bbolt itself has to store them then, since a
-// branch needs two children.
-func (w *treeWriter) onePage() bool { return len(w.levels) == 1 }
-
-// root ends all pages, and returns the root page, which gets this ID.
-func (w *treeWriter) root(id uint64) []byte {
-	for level := 0; level+1 < len(w.levels); level++ {
-		w.end(level)
+// emit assigns the next ID to the open page of a level and appends the page to out.
+func (w *treeWriter) emit(level int) (id uint64) {
+	p, id := w.levels[level], w.next
+	pages := (p.size() + w.pageSize - 1) / w.pageSize
+	w.next += uint64(pages)
+	if !w.layoutOnly {
+		w.out = p.encode(w.out, level, id, pages, pages*w.pageSize)
 	}
-	top := len(w.levels) - 1
-	return w.levels[top].encode(nil, top, id, w.pageSize)
+	return id
 }
 
 func (p *openPage) count() int { return len(p.elements) / elementBytes }
-func (p *openPage) size() int  { return pageHeaderBytes + len(p.elements) + len(p.bytes) }
 
-// rows calls fn for the rows of a leaf.
-func (p *openPage) rows(fn func(key, value []byte) error) error {
-	for at := 0; at < len(p.elements); at += elementBytes {
-		e := p.elements[at:]
-		from, key, value := binary.LittleEndian.Uint32(e[4:]), binary.LittleEndian.Uint32(e[8:]), binary.LittleEndian.Uint32(e[12:])
-		if err := fn(p.bytes[from:from+key], p.bytes[from+key:from+key+value]); err != nil {
-			return err
-		}
-	}
-	return nil
+func (p *openPage) size() int {
+	return pageHeaderBytes + len(p.elements) + len(p.bytes) + p.omittedBytes
 }
+
+func (p *openPage) reset() { *p = openPage{elements: p.elements[:0], bytes: p.bytes[:0]} }
 
 // takeLast removes the last child of a branch.
 func (p *openPage) takeLast() (key []byte, id uint64) {
@@ -139,51 +166,26 @@ func (p *openPage) firstKey(level int) []byte {
 	return p.bytes[:binary.LittleEndian.Uint32(p.elements[length:])]
 }
 
-// encode appends the page, and fills the rest of its last page of pageSize with zeros.
-func (p *openPage) encode(b []byte, level int, id uint64, pageSize int) []byte {
+// encode appends the page to b, padded with zeros to sizeBytes.
+func (p *openPage) encode(b []byte, level int, id uint64, pages, sizeBytes int) []byte {
 	flags, position := uint16(branchPage), 0
 	if level == 0 {
 		flags, position = leafPage, 4
 	}
-	pages := (p.size() + pageSize - 1) / pageSize
-	b = binary.LittleEndian.AppendUint64(b, id)
-	b = binary.LittleEndian.AppendUint16(b, flags)
-	b = binary.LittleEndian.AppendUint16(b, uint16(p.count()))
-	b = binary.LittleEndian.AppendUint32(b, uint32(pages-1))
+	end := len(b) + sizeBytes
+	b = appendPageHeader(b, id, flags, p.count(), pages)
 	for at := 0; at < len(p.elements); at += elementBytes {
 		e := p.elements[at:]
 		from := binary.LittleEndian.Uint32(e[position:]) + uint32(len(p.elements)-at)
 		binary.LittleEndian.PutUint32(e[position:], from)
 	}
 	b = append(append(b, p.elements...), p.bytes...)
-	return append(b, make([]byte, pages*pageSize-p.size())...)
+	return append(b, make([]byte, end-len(b))...)
 }
 
-// setPages tells a database how many pages it has.
-func setPages(f *os.File, pageSize int, pages uint64) error {
-	var newest [metaEnd]byte
-	at := int64(-1)
-	for i := range int64(2) {
-		var b [metaEnd]byte
-		if _, err := f.ReadAt(b[:], i*int64(pageSize)); err != nil {
-			return err
-		}
-		valid := binary.LittleEndian.Uint64(b[metaSum:]) == metaSumOf(b[:])
-		if valid && (at < 0 || binary.LittleEndian.Uint64(b[metaTransaction:]) > binary.LittleEndian.Uint64(newest[metaTransaction:])) {
-			newest, at = b, i*int64(pageSize)
-		}
-	}
-	if at < 0 {
-		return errors.New("the database has no valid meta page")
-	}
-	binary.LittleEndian.PutUint64(newest[metaPages:], pages)
-	binary.LittleEndian.PutUint64(newest[metaSum:], metaSumOf(newest[:]))
-	_, err := f.WriteAt(newest[:], at)
-	return err
-}
-
-func metaSumOf(b []byte) uint64 {
-	h := fnv.New64a()
-	_, _ = h.Write(b[pageHeaderBytes:metaSum]) // never fails
-	return h.Sum64()
+func appendPageHeader(b []byte, id uint64, flags uint16, count, pages int) []byte {
+	b = binary.LittleEndian.AppendUint64(b, id)
+	b = binary.LittleEndian.AppendUint16(b, flags)
+	b = binary.LittleEndian.AppendUint16(b, uint16(count))
+	return binary.LittleEndian.AppendUint32(b, uint32(pages-1))
 }

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"go.etcd.io/bbolt"
+
+	"metastore.io/metastore/server/lease"
 )
 
 // bbolt itself reads and checks what treeWriter makes, and writes to it.
@@ -66,21 +68,35 @@ func TestTreeWriter(t *testing.T) {
 
 // bbolt panics later if a branch has fewer than two children.
 func TestTreeWriterBranches(t *testing.T) {
-	// A page holds 9 rows or 10 children, so the largest trees have three levels of branches.
+	// With short keys, a page holds 9 rows or 10 children, so the largest trees have three levels of
+	// branches. With long keys, every page overflows.
 	const pageSize = 256
-	for rows := range 1000 {
-		w := newTreeWriter(pageSize, 0)
-		for i := range rows {
-			w.row(testKey(i), []byte{1})
-		}
-		if w.onePage() {
-			continue
-		}
-		pages := append(w.root(0), w.out...)
-		for at := 0; at < len(pages); at += pageSize {
-			if p := page(pages[at:]); p.flags() == branchPage && p.count() < 2 {
-				t.Fatalf("with %d rows, a branch has %d children", rows, p.count())
+	for padding, most := range map[int]int{0: 1000, pageSize: 100} {
+		for rows := range most {
+			w := newTreeWriter(pageSize, false)
+			for i := range rows {
+				if err := w.put(0, append(testKey(i), make([]byte, padding)...), []byte{1}); err != nil {
+					t.Fatal(err)
+				}
 			}
+			w.finish()
+			for p := page(w.out); len(p) > 0; p = p[(1+p.u32(12))*pageSize:] {
+				if p.flags() == branchPage && p.count() < 2 {
+					t.Fatalf("with %d rows, a branch has %d children", rows, p.count())
+				}
+			}
+		}
+	}
+}
+
+func TestTreeWriterRejectsInvalidKeys(t *testing.T) {
+	for _, key := range []string{"", "a", "b", strings.Repeat("c", bbolt.MaxKeySize+1)} {
+		w := newTreeWriter(pageBytes, false)
+		if err := w.put(0, []byte("b"), nil); err != nil {
+			t.Fatal(err)
+		}
+		if err := w.put(0, []byte(key), nil); err == nil {
+			t.Errorf("key %.10q was accepted after key b", key)
 		}
 	}
 }
@@ -91,48 +107,26 @@ func testKey(i int) []byte { return binary.BigEndian.AppendUint64(nil, uint64(i)
 func writeTree(t *testing.T, path string, rows int, value func(i int) []byte) {
 	t.Helper()
 	const pageSize = 1024
-	db, err := bbolt.Open(path, 0o600, &bbolt.Options{PageSize: pageSize, NoFreelistSync: true})
+	from := source{
+		leases: func(func(lease.Lease) error) error { return nil },
+		keys: func(fn func(key, value []byte) error) error {
+			for i := range rows {
+				if err := fn(testKey(i), value(i)); err != nil {
+					return err
+				}
+			}
+			return nil
+		},
+	}
+	planned, err := from.write(newTreeWriter(pageSize, true))
 	if err != nil {
 		t.Fatal(err)
 	}
-	var root, pages uint64
-	err = db.Update(func(tx *bbolt.Tx) error {
-		b, err := tx.CreateBucket(bucketKey)
-		if err != nil {
-			return err
-		}
-		return b.Put(placeholder, make([]byte, pageSize/2))
-	})
-	if err != nil {
-		t.Fatal(err)
+	w := newTreeWriter(pageSize, false)
+	if written, err := from.write(w); err != nil || written != planned {
+		t.Fatalf("wrote %+v, planned %+v: %v", written, planned, err)
 	}
-	err = db.View(func(tx *bbolt.Tx) error {
-		root, pages = uint64(tx.Bucket(bucketKey).Root()), uint64(tx.Size())/pageSize
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := db.Close(); err != nil {
-		t.Fatal(err)
-	}
-	w := newTreeWriter(pageSize, pages)
-	for i := range rows {
-		w.row(testKey(i), value(i))
-	}
-	first := w.root(root)
-	f, err := os.OpenFile(path, os.O_RDWR, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	if _, err := f.WriteAt(w.out, int64(pages*pageSize)); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := f.WriteAt(first, int64(root*pageSize)); err != nil {
-		t.Fatal(err)
-	}
-	if err := setPages(f, pageSize, w.next); err != nil {
+	if err := os.WriteFile(path, append(planned.encodeMeta(pageSize), w.out...), 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -150,7 +144,7 @@ func check(t *testing.T, db *bbolt.DB) {
 	}
 }
 
-// All rows of a small store may be in one page, which bbolt itself has to write.
+// All rows of a small store may be inline, or in a single leaf.
 func TestWriteFewRows(t *testing.T) {
 	for _, sizes := range [][]int{{}, {0}, {100_000}, {100_000, 1}, {1000, 1000, 1000, 1000, 1000}} {
 		s := newStore(t)

@@ -5,10 +5,13 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 
+	"go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/client/pkg/v3/types"
@@ -20,6 +23,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"metastore.io/metastore/server/engine"
+	"metastore.io/metastore/server/state"
 )
 
 // etcd's own code reads every bucket.
@@ -111,17 +115,12 @@ func wantKeys(t *testing.T, be backend.Backend, s *store) {
 
 func TestStreamChunks(t *testing.T) {
 	s := newFullStore(t)
-	for range 40 {
+	for range 200 {
 		s.put("big", string(make([]byte, 10_000)), 0)
 	}
-	dir := t.TempDir()
-	tmp, err := Write(t.Context(), dir, s.snapshot(), nil)
+	tmp, err := Prepare(t.Context(), s.snapshot(), nil)
 	if err != nil {
 		t.Fatal(err)
-	}
-	defer tmp.Close()
-	if names, err := os.ReadDir(dir); err != nil || len(names) != 0 {
-		t.Errorf("the folder holds %v while the snapshot is sent: %v", names, err)
 	}
 	var all, last []byte
 	err = tmp.Stream(t.Context(), func(chunk []byte, remaining int64) error {
@@ -147,39 +146,153 @@ func TestStreamChunks(t *testing.T) {
 	}
 }
 
-// cancelling ends the context in the middle of the rows.
-type cancelling struct {
+// hookedView calls onRow for each row of a key, and tracks whether a scan is open.
+type hookedView struct {
 	engine.Snapshot
-	cancel context.CancelFunc
+	onRow    func(value []byte) []byte
+	scanning bool
 }
 
-func (c cancelling) Scan(s engine.Space, from, to []byte, fn func(k, v []byte) (bool, error)) error {
-	n := 0
-	return c.Snapshot.Scan(s, from, to, func(k, v []byte) (bool, error) {
-		if n++; n == 5 && s == engine.Revisions {
-			c.cancel()
+func (h *hookedView) Scan(s engine.Space, from, to []byte, fn func(k, v []byte) (bool, error)) error {
+	h.scanning = true
+	defer func() { h.scanning = false }()
+	return h.Snapshot.Scan(s, from, to, func(k, v []byte) (bool, error) {
+		if h.onRow != nil && s == engine.Revisions {
+			v = h.onRow(v)
 		}
 		return fn(k, v)
 	})
 }
 
-func TestWriteCancelled(t *testing.T) {
+// newHookedView returns a view of a store that takes several steps to scan.
+func newHookedView(t *testing.T) (*state.Snapshot, *hookedView) {
 	s := newFullStore(t)
-	for range 6 {
-		s.put("big", string(make([]byte, 1<<20)), 0)
+	for range 20 {
+		s.put("big", string(make([]byte, stepBytes/5)), 0)
 	}
+	view := *s.snapshot()
+	hooked := &hookedView{Snapshot: view.Snapshot}
+	view.Snapshot = hooked
+	return &view, hooked
+}
+
+func TestPrepareCanceled(t *testing.T) {
+	view, hooked := newHookedView(t)
 	ctx, cancel := context.WithCancel(t.Context())
-	snap := *s.snapshot()
-	snap.Snapshot = cancelling{snap.Snapshot, cancel}
-	dir := t.TempDir()
-	if _, err := Write(ctx, dir, &snap, nil); !errors.Is(err, context.Canceled) {
-		t.Errorf("a cancelled snapshot ends with %v", err)
+	defer cancel()
+	hooked.onRow = func(v []byte) []byte { cancel(); return v }
+	if _, err := Prepare(ctx, view, nil); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v", err)
 	}
-	if names, err := os.ReadDir(dir); err != nil || len(names) != 0 {
-		t.Errorf("a cancelled snapshot leaves %v: %v", names, err)
+}
+
+// A send can block for minutes, and an open scan would block closing the engine for as long.
+func TestStreamSendsBetweenScans(t *testing.T) {
+	view, hooked := newHookedView(t)
+	snapshot, err := Prepare(t.Context(), view, nil)
+	if err != nil {
+		t.Fatal(err)
 	}
-	blocked := writeFile(t, []byte("a file, not a folder"))
-	if _, err := Write(t.Context(), blocked, s.snapshot(), nil); err == nil {
-		t.Error("a snapshot was made in a folder that is a file")
+	err = snapshot.Stream(t.Context(), func([]byte, int64) error {
+		if hooked.scanning {
+			return errors.New("send was called during a scan")
+		}
+		return nil
+	})
+	if err != nil {
+		t.Error(err)
+	}
+}
+
+// Pages that do not match the meta pages must not get a valid SHA-256.
+func TestStreamDetectsChangedView(t *testing.T) {
+	for name, change := range map[string]func([]byte) []byte{
+		"shorter": func(v []byte) []byte { return v[:len(v)/2] },
+		"longer":  func(v []byte) []byte { return slices.Concat(v, v) },
+	} {
+		view, hooked := newHookedView(t)
+		snapshot, err := Prepare(t.Context(), view, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		hooked.onRow = change
+		err = snapshot.Stream(t.Context(), func(chunk []byte, remaining int64) error {
+			if len(chunk) == sumBytes || remaining < 0 {
+				t.Errorf("%s rows: sent %d bytes with %d remaining", name, len(chunk), remaining)
+			}
+			return nil
+		})
+		if !errors.Is(err, errViewChanged) {
+			t.Errorf("%s rows: got %v", name, err)
+		}
+	}
+}
+
+// Leases and users that span many pages and scan steps arrive complete, in a valid database.
+func TestStreamLargeBuckets(t *testing.T) {
+	const leases, users = 30_000, 300
+	s := newStore(t)
+	var commands []state.Command
+	add := func(kind state.Kind, m proto.Message) {
+		body, err := proto.Marshal(m)
+		if err != nil {
+			t.Fatal(err)
+		}
+		commands = append(commands, state.Command{Kind: kind, Body: body})
+	}
+	for i := range int64(leases) {
+		add(state.KindLeaseGrant, &pb.LeaseGrantRequest{ID: 2*i + 1 - leases, TTL: 60})
+	}
+	for i := range users {
+		add(state.KindUserAdd, &pb.AuthUserAddRequest{Name: fmt.Sprint("user", i), HashedPassword: "aGFzaA=="})
+	}
+	s.apply(state.Entry{Commands: commands})
+	wantRows(t, s.file(), map[string]int{"lease": leases, "authUsers": users, "key": 0})
+}
+
+// Compose writes nothing but its file, and reads the rows once.
+func TestComposeWritesOneFile(t *testing.T) {
+	const keys = 3000
+	dir, passes := t.TempDir(), 0
+	path := filepath.Join(dir, "snapshot.db")
+	err := Compose(t.Context(), path, Parts{Revision: keys, Rows: func(put func(int64, []byte) error) error {
+		passes++
+		for i := range int64(keys) {
+			if err := put(2+i/2, make([]byte, 500)); err != nil {
+				return err
+			}
+		}
+		if info, err := os.Stat(path); err != nil || info.Size() < stepBytes {
+			t.Errorf("the rows are not written to the file as they arrive: %v", err)
+		}
+		return nil
+	}})
+	if err != nil || passes != 1 {
+		t.Fatalf("%d passes: %v", passes, err)
+	}
+	open(t, path, HashRequired)
+	wantRows(t, path, map[string]int{"key": keys, "lease": 0})
+}
+
+// wantRows checks a database with bbolt and with checkPages, and counts the rows of buckets.
+func wantRows(t *testing.T, path string, want map[string]int) {
+	t.Helper()
+	open(t, path, HashSkipped)
+	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	check(t, db)
+	err = db.View(func(tx *bbolt.Tx) error {
+		for name, rows := range want {
+			if got := tx.Bucket([]byte(name)).Stats().KeyN; got != rows {
+				t.Errorf("bucket %s has %d rows, want %d", name, got, rows)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 }

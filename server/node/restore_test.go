@@ -44,11 +44,10 @@ func emptySnapshot(t *testing.T) string {
 		t.Fatal(err)
 	}
 	defer snap.Close()
-	tmp, err := etcdfile.Write(t.Context(), t.TempDir(), snap, nil)
+	tmp, err := etcdfile.Prepare(t.Context(), snap, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer tmp.Close()
 	var b bytes.Buffer
 	if err := tmp.Stream(t.Context(), func(chunk []byte, _ int64) error { b.Write(chunk); return nil }); err != nil {
 		t.Fatal(err)

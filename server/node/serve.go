@@ -52,7 +52,6 @@ func (n *Node) rpcOptions(t listen.TLS) (rpc.Options, error) {
 		MinLeaseSeconds:      n.c.MinLeaseSeconds(),
 		LeaderLossTimeout:    3 * time.Duration(n.c.ElectionMillis) * time.Millisecond,
 		SnapshotDir:          n.dir.TmpPath(),
-		HasRoomBeside:        n.shares.HasRoomBeside,
 		Settings:             n.c.Settings(),
 		Registry:             n.metrics.Registry,
 		Logger:               n.c.Logger,

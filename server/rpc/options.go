@@ -50,13 +50,9 @@ type Options struct {
 	// LeaderLossTimeout is how long a stream that requires a leader goes on without one. 3 s, which
 	// are three election timeouts.
 	LeaderLossTimeout time.Duration
-	// SnapshotDir is where snapshots are written before they are sent. It has to have room for the
-	// whole store. The system's folder for temporary files.
+	// SnapshotDir is where uploaded snapshots are stored while they are imported. The system's
+	// temporary directory.
 	SnapshotDir string
-	// HasRoomBeside tells whether the volume has room for the member's data beside the snapshot of a
-	// backup, whose upload may take hours. It is called before the first part is sent, and then again
-	// and again with begun. Nil: there is always room.
-	HasRoomBeside func(begun bool) bool
 	// Settings are the settings of this member, as text for clients that ask for its status.
 	Settings string
 	// Auth is how callers prove who they are.

@@ -6,26 +6,26 @@ import (
 	"crypto/sha256"
 	"io"
 	"os"
+	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"metastore.io/metastore/server/engine"
 	"metastore.io/metastore/server/etcdfile"
 	"metastore.io/metastore/server/rpc/metastorepb"
 	"metastore.io/metastore/server/state"
 	"metastore.io/metastore/server/watch"
 )
 
-// A snapshot ends with its sha256. When a client goes away in the middle, its file is removed and its
-// place is free again.
+// A snapshot ends with its SHA-256, and needs no directory to write to. A client that disconnects
+// midway frees its slot.
 func TestSnapshot(t *testing.T) {
-	dir := t.TempDir()
-	s := serve(t, Options{SnapshotDir: dir}, watch.Options{})
+	s := serve(t, Options{SnapshotDir: filepath.Join(os.DevNull, "unwritable")}, watch.Options{})
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	for range 6 { // more than fits into the windows of a connection
@@ -57,74 +57,64 @@ func TestSnapshot(t *testing.T) {
 	if sum := sha256.Sum256(all[:at]); at < 6<<20 || !bytes.Equal(sum[:], all[at:]) {
 		t.Errorf("%d bytes end with %x, want %x", len(all), all[at:], sum)
 	}
-	if names, err := os.ReadDir(dir); err != nil || len(names) != 0 {
-		t.Errorf("the folder holds %v: %v", names, err)
-	}
 }
 
-// If a client reads nothing, its snapshot ends after a while, and the file is removed.
+// A snapshot is canceled if its client reads nothing for snapshotIdleTimeout.
 func TestSnapshotThatNobodyReads(t *testing.T) {
-	t.Run("much room", func(t *testing.T) { readNothing(t, true, uploadPatience) })
-	t.Run("little room", func(t *testing.T) { readNothing(t, false, snapshotPatience) })
-}
-
-func readNothing(t *testing.T, hasRoom bool, patience time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
-		dir := t.TempDir()
-		s, err := New(newMember(t, watch.Options{}), Options{SnapshotDir: dir, HasRoomBeside: func(bool) bool { return hasRoom }})
+		s, err := New(newMember(t, watch.Options{}), Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		ctx, end := context.WithCancel(t.Context())
-		room, began, sent := make(chan struct{}, 1), time.Now(), 0
-		err = s.sendSnapshot(ctx, room, always, func([]byte, int64) error {
+		slots, began, sent := make(chan struct{}, 1), time.Now(), 0
+		err = s.sendSnapshot(ctx, slots, always, func([]byte, int64) error {
 			if sent++; sent == 1 { // it is only slow
-				time.Sleep(patience - time.Second)
+				time.Sleep(snapshotIdleTimeout - time.Second)
 				return nil
 			}
 			<-ctx.Done()
 			return ctx.Err()
 		})
 		end() // as the transport does when a handler returns
-		if took := time.Since(began); status.Code(err) != codes.DeadlineExceeded || took < 2*patience-time.Second || took > 2*patience {
+		if took := time.Since(began); status.Code(err) != codes.DeadlineExceeded || took != 2*snapshotIdleTimeout-time.Second {
 			t.Errorf("ended after %v: %v", took, err)
 		}
-		if names, err := os.ReadDir(dir); err != nil || len(names) != 0 || len(room) != 0 {
-			t.Errorf("the folder holds %v: %v; %d snapshots are under way", names, err, len(room))
+		if len(slots) != 0 {
+			t.Error("the slot is still taken")
 		}
 	})
 }
 
-// told is a stream that notes the header that is sent.
-type told struct {
-	grpc.ServerTransportStream
-	header metadata.MD
-}
-
-func (s *told) SetHeader(md metadata.MD) error {
-	s.header = md
-	return nil
-}
-
-// A backup may upload a snapshot slowly only if the member's data have room beside it. If they need that
-// room later, the snapshot ends.
-func TestSlowSnapshotNeedsRoomBeside(t *testing.T) {
-	for _, atFirst := range []bool{false, true} {
-		s, err := New(newMember(t, watch.Options{}), Options{SnapshotDir: t.TempDir(), HasRoomBeside: func(begun bool) bool { return atFirst && !begun }})
-		if err != nil {
-			t.Fatal(err)
+func TestRetentionLimit(t *testing.T) {
+	// Sizes are in MiB: total, used and spare.
+	for name, c := range map[string]struct {
+		quota    int64
+		sizes    [][3]int64
+		canceled bool
+	}{
+		"idle store above its quota":        {1000, [][3]int64{{1200, 1100, 0}, {1200, 1100, 0}}, false},
+		"small variation at the quota":      {1000, [][3]int64{{1000, 1000, 0}, {1030, 1000, 0}}, false},
+		"data grows":                        {1000, [][3]int64{{100, 100, 0}, {1000, 1000, 0}}, false},
+		"volume has spare space":            {1000, [][3]int64{{900, 900, 5000}, {1800, 900, 4000}}, false},
+		"half of the free quota":            {1000, [][3]int64{{600, 600, 50}, {850, 600, 50}}, false},
+		"more than half of the free quota":  {1000, [][3]int64{{600, 600, 50}, {851, 600, 50}}, true},
+		"compaction under NOSPACE":          {1000, [][3]int64{{1000, 1000, 0}, {1000, 100, 0}}, true},
+		"older snapshot retains most":       {1000, [][3]int64{{780, 600, 0}, {850, 600, 0}}, false},
+		"older snapshot has ended":          {1000, [][3]int64{{800, 600, 0}, {600, 600, 0}, {810, 600, 0}}, true},
+		"no quota, within the spare space":  {-1, [][3]int64{{600, 600, 150}, {750, 600, 150}}, false},
+		"no quota, exceeds the spare space": {-1, [][3]int64{{600, 600, 150}, {800, 600, 150}}, true},
+	} {
+		size := func(i int) engine.Size {
+			return engine.Size{TotalBytes: c.sizes[i][0] << 20, UsedBytes: c.sizes[i][1] << 20, SpareBytes: c.sizes[i][2] << 20}
 		}
-		ctx, end := context.WithTimeout(t.Context(), 20*time.Second)
-		defer end()
-		stream := &told{}
-		err = s.sendSnapshot(grpc.NewContextWithServerTransportStream(ctx, stream), make(chan struct{}, 1), always, func([]byte, int64) error {
-			if atFirst {
-				<-ctx.Done()
-			}
-			return ctx.Err()
-		})
-		if told := len(stream.header.Get(headerSnapshot)) > 0; told != atFirst || (status.Code(err) == codes.ResourceExhausted) != atFirst {
-			t.Errorf("room at first %v: the header is %v, and it ends with %v", atFirst, stream.header, err)
+		limit := newRetentionLimit(c.quota<<20, size(0))
+		var err error
+		for i := 1; i < len(c.sizes) && err == nil; i++ {
+			err = limit.check(size(i))
+		}
+		if (status.Code(err) == codes.ResourceExhausted) != c.canceled {
+			t.Errorf("%s: got %v", name, err)
 		}
 	}
 }
@@ -160,7 +150,7 @@ func (e *exported) Send(r *metastorepb.KeyspaceExportResponse) error {
 // each other.
 func TestExportBesideSnapshots(t *testing.T) {
 	b := newMember(t, watch.Options{})
-	s, err := New(b, Options{Keyspaces: oneKeyspace{b: b}, SnapshotDir: t.TempDir()})
+	s, err := New(b, Options{Keyspaces: oneKeyspace{b: b}})
 	if err != nil {
 		t.Fatal(err)
 	}

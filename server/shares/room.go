@@ -25,13 +25,6 @@ func (s *Shares) spareBytes() int64 {
 	return v.FreeBytes - volumeBytes(v.SizeBytes).reserveFor(s.c.StorageEngine, s.QuotaBytes())
 }
 
-// HasRoomBeside tells whether a backup may upload a snapshot from the volume, or go on with it if
-// the upload has begun. A volume of unknown size has no room.
-func (s *Shares) HasRoomBeside(begun bool) bool {
-	v, err := disk.VolumeOf(s.c.DataDir)
-	return err == nil && v.SizeBytes > 0 && v.FreeBytes >= volumeBytes(v.SizeBytes).snapshotReserve(s.c.StorageEngine, s.QuotaBytes(), begun)
-}
-
 // CheckRoom fails if the volume has no room for so many more bytes of another member's snapshot.
 // The data in use stay beside it.
 func (s *Shares) CheckRoom(bytes int64) error {

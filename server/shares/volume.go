@@ -100,14 +100,3 @@ func (v volumeBytes) reserveFor(engine string, quota int64) int64 {
 	}
 	return reserve
 }
-
-// snapshotReserve is how much has to stay free beside a snapshot that a backup uploads. Before the
-// upload begins, that is enough for a longer log, and with the memory engine for another dump.
-// During the upload, log and dump may take half of it. The other half is far more than a member
-// writes between two checks.
-func (v volumeBytes) snapshotReserve(engine string, quota int64, begun bool) int64 {
-	if begun {
-		return min(int64(keepingShare*float64(v)), maxKeepingReserveBytes) / 2
-	}
-	return v.reserveFor(engine, quota)
-}

@@ -90,20 +90,3 @@ func TestQuotaIsLoweredToTheVolume(t *testing.T) {
 		}
 	}
 }
-
-// A backup may upload a snapshot slowly only if the next dump has room beside it. The upload is
-// ended while there is still more room than checkRoom wants to leave.
-func TestRoomBesideSnapshot(t *testing.T) {
-	for _, size := range []volumeBytes{200 * mib, gib, 20 * gib, 1 << 40} {
-		for _, engine := range []string{config.EngineMemory, config.EngineRocksDB} {
-			quota := size.maxQuota(engine)
-			before, begun := size.snapshotReserve(engine, quota, false), size.snapshotReserve(engine, quota, true)
-			if engine == config.EngineMemory {
-				before -= quota
-			}
-			if usual := min(int64(size)/reserveShare, maxReserveBytes); begun <= usual || before < 2*begun {
-				t.Errorf("%s on a volume of %d MiB: %d MiB are free before, and %d later", engine, size/mib, before/mib, begun/mib)
-			}
-		}
-	}
-}

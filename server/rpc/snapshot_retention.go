@@ -1,0 +1,51 @@
+package rpc
+
+import (
+	"github.com/dustin/go-humanize"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"metastore.io/metastore/server/engine"
+)
+
+// A snapshot may always retain 1/retentionShare of the data in use, and at least minRetentionBytes. The
+// unused space of an engine varies by that much without any snapshot, and a store at its quota must
+// still be able to send one.
+const (
+	retentionShare    = 32
+	minRetentionBytes = 4 << 20
+)
+
+// retentionLimit bounds the space that one snapshot keeps from being reclaimed.
+//
+// While a view is open, its engine retains the rows that are compacted or purged, in every keyspace of
+// the Raft group. Engines report them as unused space, which counts toward the quota once it exceeds
+// their spare space. So without a limit, one slow client could raise the NOSPACE alarm for all tenants.
+//
+// Engines do not report which view retains a row. The growth of the unused space during a snapshot
+// stands in for that.
+type retentionLimit struct {
+	// quotaBytes is negative if there is no quota. Only the spare space is available then.
+	quotaBytes int64
+	// lowestUnusedBytes is the minimum of the unused space since the view was opened.
+	lowestUnusedBytes int64
+}
+
+func newRetentionLimit(quotaBytes int64, size engine.Size) *retentionLimit {
+	return &retentionLimit{quotaBytes: quotaBytes, lowestUnusedBytes: size.TotalBytes - size.UsedBytes}
+}
+
+// check returns an error if the snapshot's part of the counted size is larger than what is left of the
+// quota. So a single snapshot gets half of the free quota, and of several the oldest is canceled first.
+func (l *retentionLimit) check(size engine.Size) error {
+	unused := size.TotalBytes - size.UsedBytes
+	l.lowestUnusedBytes = min(l.lowestUnusedBytes, unused)
+	retained := unused - l.lowestUnusedBytes
+	counted := min(retained, size.CountedBytes()-size.UsedBytes)
+	if counted <= max(l.quotaBytes-size.CountedBytes(), size.UsedBytes/retentionShare, minRetentionBytes) {
+		return nil
+	}
+	return status.Errorf(codes.ResourceExhausted,
+		"snapshot canceled: it retains about %s of compacted data, and the member needs that space; retry, and read the snapshot faster",
+		humanize.IBytes(uint64(retained)))
+}
