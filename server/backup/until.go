@@ -171,8 +171,15 @@ func (r *replayed) write(ctx context.Context, file, dir string) (others []keyspa
 	return others, nil
 }
 
+// replayGCPercent keeps the peak memory of a PITR restore close to that of a plain one. The heap of a replay consists
+// of a few large buffers without pointers, so garbage collections are cheap.
+const replayGCPercent = 50
+
 // unpack writes the snapshots of a moment, as a backup would have them.
 func (a stored) unpack(ctx context.Context, g goal, clusterID, file, dir string, logger *slog.Logger) (done *Restored, others []keyspace, err error) {
+	if old := debug.SetGCPercent(replayGCPercent); old != replayGCPercent { // of overlapping calls, the first resets it
+		defer debug.SetGCPercent(old)
+	}
 	// The caller goes on to build a data directory, partly outside the Go heap. The two peaks must not add up.
 	defer debug.FreeOSMemory()
 	r, err := a.replay(ctx, g, clusterID, changes.ContentsOptions{Dir: filepath.Dir(file)}, logger)
