@@ -19,7 +19,8 @@ import (
 // copyBytes is the size of the buffers for copies.
 const copyBytes = 256 << 10
 
-// partMark is part of the names of incomplete files.
+// partMark is part of the names of incomplete files. If a process is killed during put, its file stays
+// until the owner of the object removes it.
 const partMark = ".part-"
 
 // folder is a destination in a file system.
@@ -51,15 +52,9 @@ func (f *folder) check(_ context.Context, write bool) error {
 
 func (f *folder) put(ctx context.Context, name string, r io.Reader, _ int64) (err error) {
 	to := f.path(name)
-	if err := os.MkdirAll(filepath.Dir(to), 0o750); err != nil {
-		return folderError("make a folder", err)
-	}
-	if err := removeParts(filepath.Dir(to), filepath.Base(to)); err != nil {
-		return err
-	}
-	part, err := os.CreateTemp(filepath.Dir(to), filepath.Base(to)+partMark+"*")
+	part, err := createPart(to)
 	if err != nil {
-		return folderError("make a file", err)
+		return folderError("create a file", err)
 	}
 	err = errors.Join(f.fill(ctx, part, r), part.Close())
 	if err == nil {
@@ -103,24 +98,28 @@ func (s *sourceReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// removeParts removes incomplete files of earlier attempts to write the same file.
-func removeParts(dir, base string) error {
-	names, err := filepath.Glob(filepath.Join(dir, base+partMark+"*"))
-	if err != nil {
-		return withReason(Failed, err)
-	}
-	for _, n := range names {
-		if err := os.Remove(n); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return folderError("remove what an earlier try left", err)
+// maxCreateAttempts limits how often createPart recreates a directory.
+const maxCreateAttempts = 100
+
+// createPart creates the temporary file for an object, and its directory. A concurrent drop can remove
+// that directory or a parent for as long as it is empty.
+func createPart(to string) (part *os.File, err error) {
+	for range maxCreateAttempts {
+		if err = os.MkdirAll(filepath.Dir(to), 0o750); err == nil {
+			part, err = os.CreateTemp(filepath.Dir(to), filepath.Base(to)+partMark+"*")
+		}
+		// MkdirAll returns ErrExist if a directory is created and removed again while it runs.
+		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrExist) {
+			break
 		}
 	}
-	return nil
+	return part, err
 }
 
 // syncTo syncs dir and the folders above it, up to the destination.
 func (f *folder) syncTo(dir string) error {
 	for {
-		if err := syncDir(dir); err != nil {
+		if err := syncDir(dir); err != nil && !errors.Is(err, fs.ErrNotExist) { // the object may be deleted already
 			return folderError("sync "+dir, err)
 		}
 		if dir == f.dir || len(dir) <= len(f.dir) {
@@ -153,12 +152,13 @@ func (f *folder) open(_ context.Context, name string) (io.ReadCloser, int64, err
 	return file, info.Size(), nil
 }
 
-// drop also removes the folders that are empty afterwards.
+// drop also removes the directories that are empty afterwards. It uses rmdir, because os.Remove would
+// also delete a symbolic link to a directory that is not empty.
 func (f *folder) drop(_ context.Context, name string) error {
 	if err := os.Remove(f.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return folderError("remove", err)
 	}
-	for dir := filepath.Dir(f.path(name)); dir != f.dir && os.Remove(dir) == nil; {
+	for dir := filepath.Dir(f.path(name)); dir != f.dir && unix.Rmdir(dir) == nil; {
 		dir = filepath.Dir(dir)
 	}
 	return nil
