@@ -71,7 +71,7 @@ func find(ctx context.Context, s store, name, clusterID string) (*Manifest, erro
 // Delete removes stored changes, or a backup, complete or not. It need not exist. If clusterID is not empty, only a
 // backup of that cluster is removed. It may be repeated after an interruption.
 func Delete(ctx context.Context, name string, from Location, clusterID string) error {
-	if err := errors.Join(checkName(name), checkClusterID(clusterID)); err != nil {
+	if err := errors.Join(checkSourceName(name), checkClusterID(clusterID)); err != nil {
 		return err
 	}
 	s, err := from.store()
@@ -92,7 +92,7 @@ func Delete(ctx context.Context, name string, from Location, clusterID string) e
 // DeleteIncomplete removes what an incomplete backup has left. If the backup is complete, it stays, and
 // the reason of the error is AlreadyExists.
 func DeleteIncomplete(ctx context.Context, name string, from Location, clusterID string) error {
-	if err := errors.Join(checkName(name), checkClusterID(clusterID)); err != nil {
+	if err := errors.Join(checkSourceName(name), checkClusterID(clusterID)); err != nil {
 		return err
 	}
 	s, err := from.store()

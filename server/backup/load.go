@@ -50,7 +50,7 @@ const defaultKeyspace = changes.DefaultName
 // Load verifies a backup, and then replaces the contents of a running keyspace. It can be repeated at
 // any time. The keyspace is as it was until all new contents are there.
 func Load(ctx context.Context, o LoadOptions) (*Restored, error) {
-	err := errors.Join(checkClusterID(o.ClusterID), checkRestoreName(RestoreOptions{Name: o.Name, EtcdSnapshot: o.EtcdSnapshot}), o.Members.validate(), checkUntil(o.Until, o.EtcdSnapshot))
+	err := errors.Join(checkClusterID(o.ClusterID), checkSourceName(o.Name), o.Members.validate(), checkUntil(o.Until, o.EtcdSnapshot))
 	if err == nil && o.EtcdSnapshot && (o.ClusterID != "" || o.Keyspace != "") {
 		err = failf(InvalidArgument, "--cluster-id and --keyspace do not go with --etcd-snapshot: a bare snapshot has one keyspace, and does not say of which cluster it is")
 	}

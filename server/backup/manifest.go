@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"path"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"time"
@@ -75,7 +76,7 @@ type Manifest struct {
 	// Attempt is part of the objects' names if an earlier process had begun the same backup.
 	// So a late request of the earlier process cannot change the objects of this one.
 	Attempt string `json:"attempt,omitempty"`
-	// Sum is the SHA-256 of the manifest with an empty Sum.
+	// Sum is the SHA-256 of the stored manifest with an empty Sum.
 	Sum string `json:"sum"`
 }
 
@@ -185,7 +186,8 @@ func decodeManifest(b []byte) (*Manifest, error) {
 }
 
 // readManifest reads the manifest of a backup. If clusterID is not empty, the backup must
-// be of that cluster.
+// be of that cluster. The directory may have been copied or renamed, so Name is set to where the
+// backup is now.
 func readManifest(ctx context.Context, s store, name, clusterID string) (*Manifest, error) {
 	r, _, err := s.open(ctx, path.Join(name, manifestFile))
 	if err != nil {
@@ -202,9 +204,7 @@ func readManifest(ctx context.Context, s store, name, clusterID string) (*Manife
 	if err != nil {
 		return nil, fmt.Errorf("backup %q: %w", name, err)
 	}
-	if m.Name != name {
-		return nil, failf(Corrupt, "the manifest of backup %q names %q", name, m.Name)
-	}
+	m.Name = name
 	return m, checkCluster(m.ClusterID, clusterID)
 }
 
@@ -226,9 +226,19 @@ var (
 
 const maxNameBytes = 512
 
+// checkName validates the name of a new backup or change archive.
 func checkName(name string) error {
 	if len(name) > maxNameBytes || !namePattern.MatchString(name) || path.Base(name) == manifestFile {
 		return failf(InvalidArgument, "the name %q is not valid: parts of letters, digits, '.', '_' and '-' with '/' between them are allowed, %d bytes at most", name, maxNameBytes)
+	}
+	return nil
+}
+
+// checkSourceName validates the name of an existing backup or snapshot file. Users copy and rename
+// these, so any path inside the destination is valid.
+func checkSourceName(name string) error {
+	if !filepath.IsLocal(name) || path.Clean(name) == "." {
+		return failf(InvalidArgument, "the name %q is not valid: a relative path inside --from is allowed", name)
 	}
 	return nil
 }

@@ -28,15 +28,11 @@ func TestRefusals(t *testing.T) {
 		t.Fatal(err)
 	}
 	write(t, filepath.Join(dest, "newer", manifestFile), b)
-	if err := os.Rename(filepath.Join(dest, "plain"), filepath.Join(dest, "moved")); err != nil {
-		t.Fatal(err)
-	}
 	for _, c := range []struct {
 		name, cluster, key string
 		reason             Reason
 	}{
 		{"newer", "", "", NewerFormat},
-		{"moved", "", "", Corrupt},
 		{"none", "", "", NotFound},
 		{"secret", "abc", identity, WrongCluster},
 		{"secret", "xyz", identity, InvalidArgument},
@@ -66,7 +62,7 @@ func TestRefusals(t *testing.T) {
 	if err := Delete(t.Context(), "secret", Location{URL: dest}, ""); err != nil {
 		t.Errorf("delete again: %v", err)
 	}
-	if left := names(t, dest); !slices.Equal(left, []string{"moved", "newer"}) {
+	if left := names(t, dest); !slices.Equal(left, []string{"newer", "plain"}) {
 		t.Errorf("the destination holds %v", left)
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"io"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"strings"
 
 	"metastore.io/metastore/server/config"
@@ -76,7 +75,7 @@ type restorer struct {
 }
 
 func newRestorer(o RestoreOptions) (*restorer, error) {
-	if err := errors.Join(checkClusterID(o.ClusterID), checkRestoreName(o), checkUntil(o.Until, o.EtcdSnapshot), checkKeyspaceOf(o.Until, o.Keyspace)); err != nil {
+	if err := errors.Join(checkClusterID(o.ClusterID), checkSourceName(o.Name), checkUntil(o.Until, o.EtcdSnapshot), checkKeyspaceOf(o.Until, o.Keyspace)); err != nil {
 		return nil, err
 	}
 	if o.EtcdSnapshot && o.ClusterID != "" {
@@ -115,18 +114,6 @@ func (r *restorer) restore(ctx context.Context) (*Restored, error) {
 		}
 	}
 	return r.swap.replace()
-}
-
-// checkRestoreName checks the name of the backup. A file without a manifest may have any
-// path below the destination.
-func checkRestoreName(o RestoreOptions) error {
-	if !o.EtcdSnapshot {
-		return checkName(o.Name)
-	}
-	if o.Name == "" || !filepath.IsLocal(o.Name) {
-		return failf(InvalidArgument, "the name %q is not valid: the path of a file below --from is allowed", o.Name)
-	}
-	return nil
 }
 
 // build makes the new data dir beside the old one.

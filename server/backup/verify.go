@@ -41,7 +41,7 @@ type VerifyOptions struct {
 // Verify reads a whole backup. The field Verified of the manifest that it returns says
 // how it was verified.
 func Verify(ctx context.Context, o VerifyOptions) (*Manifest, error) {
-	if err := errors.Join(checkName(o.Name), checkClusterID(o.ClusterID)); err != nil {
+	if err := errors.Join(checkSourceName(o.Name), checkClusterID(o.ClusterID)); err != nil {
 		return nil, err
 	}
 	v := verifier{logger: o.Logger}
