@@ -5,9 +5,9 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"io"
 	"path"
+	"slices"
 	"strings"
 )
 
@@ -26,7 +26,8 @@ const claimPrefix = "taking-"
 // pod whose node does not answer. The later process writes itself into the claim. The earlier one
 // reads the claim before each object becomes visible, and gives way. But one of its requests may
 // still arrive much later. So the later process gives its objects names of their own. It removes
-// the earlier one's objects, since they may fill the destination.
+// the earlier one's objects, since they may fill the destination. The claim proves which files these
+// are, see ownership.
 //
 // If a retention policy protects the claim of an earlier process, the later one goes on with that
 // claim and removes nothing. Both may then finish, and one of them has made the backup.
@@ -36,17 +37,23 @@ func (t *taker) claim(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	t.claimed, t.process = path.Join(t.o.Name, claimPrefix+t.m.ClusterID), t.m.ClusterID+" "+id
+	t.claimed = path.Join(t.o.Name, claimPrefix+t.m.ClusterID)
 	if t.replaced, err = t.claimedBy(ctx); err != nil { // the list may not show it yet
 		return err
 	}
 	t.late = t.replaced != ""
+	var own ownership
+	own.addMarker(t.replaced)
+	next := own // leftovers stay ours if this process is killed before it has removed them
 	if t.late || len(earlier) > 0 {
 		t.m.Attempt = id
+	} else {
+		next.reserve(t.m.snapshot().name, t.m.keyspaces().name, t.m.lastStep())
 	}
+	t.process = next.marker(t.m.ClusterID, id)
 	refused := t.storeClaim(ctx)
 	if ReasonOf(refused) == DestinationFull {
-		if err := t.makeRoom(ctx, earlier); err != nil {
+		if err := t.makeRoom(ctx, earlier, own); err != nil {
 			return err
 		}
 		refused = t.storeClaim(ctx)
@@ -62,7 +69,7 @@ func (t *taker) claim(ctx context.Context) error {
 		return err
 	}
 	if err = refused; err == nil {
-		err = t.removeEarlier(ctx, earlier)
+		err = t.removeEarlier(ctx, earlier, own)
 	}
 	if err != nil {
 		t.o.Logger.Warn("what an earlier process has stored stays until the backup is deleted", "error", err)
@@ -76,15 +83,15 @@ func (t *taker) storeClaim(ctx context.Context) error {
 
 // makeRoom removes what earlier processes have left if the destination is too full for a claim. It
 // removes their claim first. If such a process still runs, it notices this and gives way.
-func (t *taker) makeRoom(ctx context.Context, earlier []string) error {
+func (t *taker) makeRoom(ctx context.Context, earlier []string, own ownership) error {
 	if err := t.checkAlone(earlier); err != nil {
 		return err
 	}
-	if err := t.unclaim(ctx); err != nil {
+	if err := t.to.drop(ctx, t.claimed); err != nil {
 		return err
 	}
 	t.replaced = ""
-	return t.removeEarlier(ctx, earlier)
+	return t.removeEarlier(ctx, earlier, own)
 }
 
 // checkAlone returns an error if there is a backup, or a claim of another cluster.
@@ -93,7 +100,7 @@ func (t *taker) checkAlone(files []string) error {
 		if file == manifestFile {
 			return failf(AlreadyExists, "there is a backup %q in %s meanwhile", t.o.Name, t.to)
 		}
-		if other, ok := strings.CutPrefix(file, claimPrefix); ok && other != t.m.ClusterID && !strings.Contains(file, partMark) {
+		if other, ok := strings.CutPrefix(file, claimPrefix); ok && other != t.m.ClusterID && claimPattern.MatchString(file) {
 			return failf(AlreadyExists, "cluster %s has begun a backup %q in %s: take this one with another name or prefix, or delete that one if nobody makes it any more",
 				other, t.o.Name, t.to)
 		}
@@ -103,18 +110,7 @@ func (t *taker) checkAlone(files []string) error {
 
 // claimedBy returns the content of the claim, empty if there is none.
 func (t *taker) claimedBy(ctx context.Context) (string, error) {
-	r, _, err := t.to.open(ctx, t.claimed)
-	if ReasonOf(err) == NotFound {
-		return "", nil
-	}
-	if err != nil {
-		return "", err
-	}
-	b, err := io.ReadAll(io.LimitReader(r, maxManifestBytes))
-	if err := errors.Join(err, r.Close()); err != nil {
-		return "", withReason(Failed, fmt.Errorf("read the claim: %w", err))
-	}
-	return string(b), nil
+	return readMarker(ctx, t.to, t.claimed)
 }
 
 // mayGoOn tells whether this process may continue with this content of the claim. It may continue
@@ -166,45 +162,31 @@ func (g *guardedReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// unclaim removes the claim.
+// unclaim removes the claim, unless it is the proof for files that an earlier process has left.
 func (t *taker) unclaim(ctx context.Context) error {
 	if t.claimed == "" {
 		return nil
 	}
+	if own := new(ownership); own.addMarker(t.replaced) {
+		files, err := t.to.files(ctx, t.o.Name)
+		if err != nil || slices.ContainsFunc(files, func(file string) bool {
+			attempt, ok := own.attemptOf(file)
+			return ok && attempt == ""
+		}) {
+			return err
+		}
+	}
 	return t.to.drop(ctx, t.claimed)
 }
 
-// checkClaims returns an error unless the files of an incomplete backup have the claim of the cluster
-// and no other one.
-func checkClaims(files []string, clusterID string) error {
-	found := false
-	for _, file := range files {
-		of, ok := strings.CutPrefix(file, claimPrefix)
-		if !ok || strings.Contains(file, partMark) {
-			continue
-		}
-		if err := checkCluster(of, clusterID); err != nil {
-			return err
-		}
-		found = true
-	}
-	if !found {
+// checkClaims returns an error unless an incomplete backup has the claim of the cluster and no other one.
+func checkClaims(claims []string, clusterID string) error {
+	if len(claims) == 0 {
 		return failf(WrongCluster, "nobody knows which cluster made what is stored: it has neither a manifest nor a claim")
 	}
-	return nil
-}
-
-// dropClaims removes the claims of all clusters to a name.
-func dropClaims(ctx context.Context, s store, name string) error {
-	files, err := s.files(ctx, name)
-	if err != nil {
-		return err
-	}
-	for _, file := range files {
-		if strings.HasPrefix(file, claimPrefix) {
-			if err := s.drop(ctx, path.Join(name, file)); err != nil {
-				return err
-			}
+	for _, file := range claims {
+		if err := checkCluster(strings.TrimPrefix(file, claimPrefix), clusterID); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path"
-	"regexp"
+	"slices"
 )
 
 // lastStepFile begins the name of a file that a process stores before its last step. The process may
@@ -13,32 +13,20 @@ const lastStepFile = "completing"
 
 func (m *Manifest) lastStep() string { return path.Join(m.Name, m.attemptName(lastStepFile)) }
 
-// ownPattern matches all files that a process stores, complete or not, except its claim and the
-// manifest.
-var ownPattern = regexp.MustCompile(`^(?:snapshot\.db|keyspaces\.tar|completing)(?:-([A-Z2-7]+))?(?:\.|$)`)
-
-// attemptOf returns the Attempt of the process that has stored a file. ok is false if the file is a
-// claim or a manifest.
-func attemptOf(file string) (attempt string, ok bool) {
-	if m := ownPattern.FindStringSubmatch(file); m != nil {
-		return m[1], true
-	}
-	return "", false
-}
-
 // removeEarlier removes what earlier processes have left. before lists the files that were there
-// before the claim. It keeps the objects of a process that has begun its last step. A process that
-// begins it later finds the claim of this one, and gives way.
+// before the claim, and own is what the earlier claim proves about them. It keeps the objects of a
+// process that has begun its last step. A process that begins it later finds the claim of this one,
+// and gives way.
 //
 // Some storages return old lists, so it asks for the files by name. It asks for the manifest last,
 // since a process stores that before it removes the file of its last step.
-func (t *taker) removeEarlier(ctx context.Context, before []string) error {
-	if len(before) == 0 {
+func (t *taker) removeEarlier(ctx context.Context, before []string, own ownership) error {
+	if len(before) == 0 || !own.marked {
 		return nil
 	}
 	kept := map[string]bool{t.m.Attempt: true}
 	for _, file := range before {
-		attempt, ok := attemptOf(file)
+		attempt, ok := own.attemptOf(file)
 		if _, known := kept[attempt]; !ok || known {
 			continue
 		}
@@ -55,7 +43,7 @@ func (t *taker) removeEarlier(ctx context.Context, before []string) error {
 		return err
 	}
 	return removeObjects(ctx, t.to, t.o.Name, before, func(file string) bool {
-		attempt, ok := attemptOf(file)
+		attempt, ok := own.attemptOf(file)
 		return ok && !kept[attempt]
 	})
 }
@@ -96,15 +84,18 @@ func (t *taker) removeOwn(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	var own ownership
+	own.addMarker(t.process)
 	return removeObjects(ctx, t.to, t.o.Name, files, func(file string) bool {
-		attempt, ok := attemptOf(file)
+		attempt, ok := own.attemptOf(file)
 		return ok && attempt == t.m.Attempt
 	})
 }
 
 // removeObjects deletes the chosen ones of a backup's files, and interrupted uploads of such files.
+// files is sorted. The order is reversed so that a last-step file outlives the objects that it lists.
 func removeObjects(ctx context.Context, s store, name string, files []string, chosen func(file string) bool) error {
-	for _, file := range files {
+	for _, file := range slices.Backward(files) {
 		if chosen(file) {
 			if err := s.drop(ctx, path.Join(name, file)); err != nil {
 				return err

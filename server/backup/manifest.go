@@ -179,6 +179,9 @@ func decodeManifest(b []byte) (*Manifest, error) {
 	if m.Attempt != "" && !attemptPattern.MatchString(m.Attempt) {
 		return nil, failf(Corrupt, "%s has the attempt %q, which no version writes", manifestFile, m.Attempt)
 	}
+	if !idPattern.MatchString(m.ClusterID) { // it becomes part of a file name
+		return nil, failf(Corrupt, "%s has the cluster ID %q, which no version writes", manifestFile, m.ClusterID)
+	}
 	if m.Format != m.format() || m.Compression != CompressionZstd && m.Compression != CompressionNone || m.Encryption != "" && m.Encryption != EncryptionAge {
 		return nil, failf(Corrupt, "%s has format %d, compression %q and encryption %q, which no version writes", manifestFile, m.Format, m.Compression, m.Encryption)
 	}

@@ -1,0 +1,153 @@
+package backup
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+)
+
+// userFiles resemble the files of a backup.
+var userFiles = []string{
+	"completing", "keyspaces.tar", "keyspaces.tar.gz", "manifest.json.bak", "snapshot.db", "snapshot.db-OLD", "snapshot.db.2025-12-01",
+	"snapshot.db.gz", "snapshot.db.part", "snapshot.db.part-00", "snapshot.db.zst", "taking-notes.txt",
+}
+
+func wantFiles(t *testing.T, after, dir string, want ...string) {
+	t.Helper()
+	if got := names(t, dir); !slices.Equal(got, want) {
+		t.Errorf("after %s, the directory holds %v, want %v", after, got, want)
+	}
+}
+
+func TestTakeAndDeleteKeepUserFiles(t *testing.T) {
+	t.Parallel()
+	endpoint, _ := serve(t, 5)
+	for _, compression := range []string{CompressionNone, CompressionZstd} {
+		dest := t.TempDir()
+		from, dir := Location{URL: dest}, filepath.Join(dest, "b")
+		intact := plant(t, dir, userFiles...)
+		withCodec := func(o *TakeOptions) { o.Codec.Compression = compression }
+		deleted := func(what string, err error) {
+			t.Helper()
+			if err != nil {
+				t.Errorf("%s: %v", what, err)
+			}
+			intact(what)
+			wantFiles(t, what, dir, userFiles...)
+		}
+		deleted("delete without a backup", Delete(t.Context(), "b", from, ""))
+		deleted("delete --incomplete without a backup", DeleteIncomplete(t.Context(), "b", from, ""))
+		wantReason(t, "delete --cluster-id without a backup", Delete(t.Context(), "b", from, "abc"), WrongCluster)
+
+		o := takeOptions(t, endpoint, "b", dest)
+		withCodec(&o)
+		failed, err := newTaker(o)
+		if err != nil {
+			t.Fatal(err)
+		}
+		failed.to = refusing{failed.to, manifestFile}
+		_, err = failed.run(t.Context())
+		wantReason(t, "a failed backup", err, AccessDenied)
+		intact("a failed backup")
+		id := kill(t, endpoint, dest, manifestFile).m.ClusterID
+		deleted("delete --incomplete", DeleteIncomplete(t.Context(), "b", from, id))
+
+		for _, clusterID := range []string{"", id} {
+			kill(t, endpoint, dest, lastStepFile)
+			take(t, endpoint, "b", dest, withCodec)
+			verifies(t, "beside the user's files", dest)
+			deleted("delete", Delete(t.Context(), "b", from, clusterID))
+		}
+	}
+}
+
+// A claim or a manifest does not cover files that a user adds later.
+func TestUserFilesAddedLater(t *testing.T) {
+	t.Parallel()
+	endpoint, _ := serve(t, 5)
+	dest := t.TempDir()
+	dir := filepath.Join(dest, "b")
+	kill(t, endpoint, dest, lastStepFile)
+	plant(t, dir, "snapshot.db")
+	take(t, endpoint, "b", dest, nil)
+	plant(t, dir, "snapshot.db.zst", "taking-2025")
+	if err := Delete(t.Context(), "b", Location{URL: dest}, ""); err != nil {
+		t.Error(err)
+	}
+	wantFiles(t, "delete", dir, "snapshot.db", "snapshot.db.zst", "taking-2025")
+}
+
+func TestUserManifestIsKept(t *testing.T) {
+	t.Parallel()
+	endpoint, _ := serve(t, 5)
+	dest := t.TempDir()
+	from, intact := Location{URL: dest}, plant(t, dest, "b/manifest.json", "b/snapshot.db")
+	_, err := Take(t.Context(), takeOptions(t, endpoint, "b", dest))
+	wantReason(t, "take", err, AlreadyExists)
+	wantReason(t, "delete", Delete(t.Context(), "b", from, ""), Corrupt)
+	wantReason(t, "delete --cluster-id", Delete(t.Context(), "b", from, "abc"), WrongCluster)
+	wantReason(t, "delete --incomplete", DeleteIncomplete(t.Context(), "b", from, ""), AlreadyExists)
+	intact("the refusals")
+}
+
+// Claims of earlier versions list no names.
+func TestLeftoversOfEarlierVersion(t *testing.T) {
+	t.Parallel()
+	endpoint, _ := serve(t, 5)
+	id := take(t, endpoint, "b", t.TempDir(), nil).ClusterID
+	const attempt = "KB4JBTA5TBGMY4KI65B7SRZOVB"
+	for _, retry := range []bool{false, true} {
+		dest := t.TempDir()
+		dir := filepath.Join(dest, "b")
+		plant(t, dir, "snapshot.db", "snapshot.db.gz", "snapshot.db.zst", "snapshot.db.part-3735928559", "keyspaces.tar-"+attempt+".zst.part-3735928559")
+		write(t, filepath.Join(dir, claimPrefix+id), []byte(id+" "+attempt))
+		if retry {
+			m := take(t, endpoint, "b", dest, nil)
+			wantFiles(t, "take", dir, manifestFile, "snapshot.db", filepath.Base(m.snapshot().name), "snapshot.db.gz")
+		}
+		if err := Delete(t.Context(), "b", Location{URL: dest}, id); err != nil {
+			t.Error(err)
+		}
+		wantFiles(t, "delete", dir, "snapshot.db", "snapshot.db.gz")
+	}
+}
+
+// The proof of ownership outlives the files: in an interrupted deletion, with or without permission to
+// write a claim, and in a backup that did not remove the files of an earlier attempt.
+func TestProofIsDeletedLast(t *testing.T) {
+	t.Parallel()
+	endpoint, _ := serve(t, 5)
+	dest := t.TempDir()
+	s := &folder{dir: dest}
+	wantDeletable := func(what string) {
+		t.Helper()
+		if err := Delete(t.Context(), "b", Location{URL: dest}, ""); err != nil {
+			t.Error(err)
+		}
+		if _, err := os.Stat(s.path("b")); !errors.Is(err, os.ErrNotExist) {
+			t.Fatalf("%s: %v is left", what, names(t, s.path("b")))
+		}
+	}
+	for _, from := range []store{s, refusing{s, claimPrefix}} {
+		take(t, endpoint, "b", dest, nil)
+		wantReason(t, "interrupted", remove(t.Context(), &failing{from, 1}, "b", ""), Unreachable)
+		wantDeletable("an interrupted deletion")
+	}
+	kill(t, endpoint, dest, lastStepFile)
+	next, err := newTaker(takeOptions(t, endpoint, "b", dest))
+	if err != nil {
+		t.Fatal(err)
+	}
+	unreliable := &failing{s, 0}
+	next.to = meanwhile{store: unreliable, before: func(name string) {
+		if filepath.Base(name) == manifestFile {
+			unreliable.drops = 10
+		}
+	}}
+	if _, err := next.run(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	wantDeletable("a failed cleanup")
+}
