@@ -37,7 +37,8 @@ type RestoreOptions struct {
 	// is marked as compacted.
 	BumpRevision uint64
 	// Once is the name that the caller gives this restore. With it the data dir may exist
-	// already, and a restore with the name of a completed one does nothing.
+	// already. A restore with the name of a completed one does nothing, and fails if it asks for
+	// something else.
 	Once   string
 	Logger *slog.Logger
 }
@@ -66,11 +67,11 @@ func Restore(ctx context.Context, o RestoreOptions) (*Restored, error) {
 
 // restorer makes one data dir.
 type restorer struct {
-	o    RestoreOptions
-	from store
-	swap *swap
-	// keyspaces are the keyspaces beside the default one. Their files are beside the data
-	// dir.
+	o       RestoreOptions
+	from    store
+	swap    *swap
+	request request
+	// keyspaces are the keyspaces beside the default one. Their files are in the work directory.
 	keyspaces []keyspace
 }
 
@@ -89,7 +90,7 @@ func newRestorer(o RestoreOptions) (*restorer, error) {
 	if r.swap, err = newSwap(disk.OS(), o.Member.DataDir, o.Once); err != nil {
 		return nil, err
 	}
-	r.o.Member.DataDir = r.swap.fresh
+	r.request, r.o.Member.DataDir = newRequest(o, r.from), r.swap.fresh
 	if err := r.o.Member.Validate(); err != nil {
 		return nil, withReason(InvalidArgument, err)
 	}
@@ -97,38 +98,35 @@ func newRestorer(o RestoreOptions) (*restorer, error) {
 }
 
 func (r *restorer) restore(ctx context.Context) (*Restored, error) {
-	done, err := r.swap.done()
-	if err != nil || done != nil {
-		return done, err
+	found, err := r.swap.done()
+	if err != nil {
+		return nil, err
+	}
+	if found != nil {
+		if all := found.differences(r.o, r.request); len(all) > 0 {
+			return nil, failf(AlreadyExists, "--once=%s has already restored %s with other arguments: %s; repeat those arguments, undo that restore, or use another word",
+				r.o.Once, r.swap.dir, strings.Join(all, ", "))
+		}
+		return &found.Restored, r.swap.removeWork()
 	}
 	if err := r.from.check(ctx, false); err != nil {
 		return nil, err
 	}
-	whole, err := r.swap.whole()
+	lock, err := r.swap.prepare()
 	if err != nil {
 		return nil, err
 	}
-	if !whole {
-		if err := r.build(ctx); err != nil {
-			return nil, err
-		}
-	}
-	return r.swap.replace()
-}
-
-// build makes the new data dir beside the old one.
-func (r *restorer) build(ctx context.Context) error {
-	if err := r.swap.prepare(); err != nil {
-		return err
-	}
 	file, done, check, err := r.snapshot(ctx)
-	if err != nil {
-		return errors.Join(err, r.swap.discard())
+	if err == nil {
+		err = r.buildFrom(ctx, file, check, done)
 	}
-	if err := r.buildFrom(ctx, file, check, done); err != nil {
-		return errors.Join(err, r.swap.discard())
+	if err == nil {
+		err = r.swap.replace()
 	}
-	return nil
+	if err := errors.Join(err, lock.Close(), r.swap.removeWork()); err != nil {
+		return nil, err
+	}
+	return done, nil
 }
 
 func (r *restorer) buildFrom(ctx context.Context, file string, check etcdfile.HashCheck, done *Restored) error {
@@ -143,7 +141,7 @@ func (r *restorer) buildFrom(ctx context.Context, file string, check etcdfile.Ha
 	if err != nil {
 		return r.failure(err)
 	}
-	return r.swap.seal(done)
+	return r.swap.seal(r.request, done)
 }
 
 func (r *restorer) failure(err error) error {

@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -13,46 +12,35 @@ import (
 	"metastore.io/metastore/server/disk"
 )
 
-// swap replaces a data dir by a restored one and back. Each step is one rename. So after a crash,
-// the folders show how far it came:
+// swap replaces a data directory by a restored one and back. The new one is built in a work directory,
+// DIR.metastore-restore-WORD. Each step is one rename, so the directories show how far it came:
 //
-//	DIR    .before-WORD  .new-WORD
-//	old    -             -, or not sealed    nothing was done, or the new one is being built
-//	old    -             sealed              the new one is whole
-//	-      old           sealed              the old one is out of the way
-//	new    old           -                   done; finish or undo follow
-//	new    -             -                   done where there was no old one, or finished
+//	DIR    .before-WORD
+//	old    -              nothing was done, or the new one is being built
+//	-      old            the old one is out of the way
+//	new    old            done; finish or undo follow
+//	new    -              done where there was no old one, or finished
+//
+// An attempt that finds one of the first two states goes back to the first and builds its own data
+// directory. It never installs that of an earlier attempt, whose arguments or source may have differed.
 //
 // An undo renames DIR to .written-WORD, and .before-WORD back to DIR. If nobody has written to
 // .written-WORD, it becomes .undone-WORD and is deleted. Otherwise it stays until finish deletes
 // it. Before finish deletes .before-WORD, it renames it to .old-WORD, so that an undo never brings
 // back half a data dir.
 type swap struct {
-	fs disk.FS
-	// dir is the data dir. fresh is the folder in which the new one is built. Its snapshot is
-	// unpacked to spool, and the snapshots of other keyspaces to the folder keyspaces.
-	dir, fresh, spool   string
-	keyspaces           string
-	before, old, undone string
-	written             string
-	once                string
+	fs        disk.FS
+	dir, once string
+	// work contains fresh, the new data directory; spool, its unpacked snapshot; and keyspaces, a
+	// directory with the snapshots of the other keyspaces.
+	work, fresh, spool, keyspaces string
+	before, old, written, undone  string
+	// legacyFresh is where earlier versions built the new data directory.
+	legacyFresh string
 }
 
-const (
-	// sealFile lies in a data dir that a restore made, as its last file.
-	sealFile     = "RESTORED"
-	maxSealBytes = 64 << 10
-	// lockFile is the lock file of package node.
-	lockFile = "LOCK"
-)
-
-// seal identifies the restore that has made a data dir.
-type seal struct {
-	Once string `json:"once"`
-	// Replaced: there was another data dir before.
-	Replaced bool     `json:"replaced"`
-	Restored Restored `json:"restored"`
-}
+// lockFile is the lock file of package datadir.
+const lockFile = "LOCK"
 
 var oncePattern = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,62}[A-Za-z0-9])?$`)
 
@@ -72,7 +60,8 @@ func newSwap(f disk.FS, dir, once string) (*swap, error) {
 	if once != "" {
 		suffix = "-" + once
 	}
-	s.fresh, s.spool, s.keyspaces = dir+".new"+suffix, dir+".snapshot"+suffix, dir+".keyspaces"+suffix
+	s.work, s.legacyFresh = dir+".metastore-restore"+suffix, dir+".new"+suffix
+	s.fresh, s.spool, s.keyspaces = filepath.Join(s.work, "data"), filepath.Join(s.work, snapshotFile), filepath.Join(s.work, "keyspaces")
 	s.before, s.old, s.undone = dir+".before"+suffix, dir+".old"+suffix, dir+".undone"+suffix
 	s.written = dir + ".written" + suffix
 	return s, nil
@@ -91,46 +80,40 @@ func (s *swap) exists(dir string) (bool, error) {
 	return true, nil
 }
 
-// readSeal returns nil unless a restore with this word has completed the dir.
-func (s *swap) readSeal(dir string) (*seal, error) {
-	b, err := disk.ReadFile(s.fs, filepath.Join(dir, sealFile), maxSealBytes)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
+func (s *swap) requireAbsent(dirs ...string) error {
+	for _, dir := range dirs {
+		there, err := s.exists(dir)
+		if err != nil {
+			return err
+		}
+		if there {
+			return foreignError(dir)
+		}
 	}
-	if err != nil {
-		return nil, scratchError("read the seal of "+dir, err)
-	}
-	var found seal
-	if err := json.Unmarshal(b, &found); err != nil {
-		return nil, failf(Failed, "%s is not readable: %w", filepath.Join(dir, sealFile), err)
-	}
-	if found.Once != s.once {
-		return nil, nil
-	}
-	return &found, nil
+	return nil
 }
 
-// done returns the result of a restore with this word if it is done. Without a word, it returns an
+func (s *swap) existsError() error {
+	return failf(AlreadyExists, "the data dir %s exists; without --once a restore makes a new one", s.dir)
+}
+
+// done returns the seal of a restore with this word if it is done. Without a word, it returns an
 // error if the data dir exists.
-func (s *swap) done() (*Restored, error) {
+func (s *swap) done() (*seal, error) {
 	there, err := s.exists(s.dir)
 	if err != nil {
 		return nil, err
 	}
 	if s.once == "" {
 		if there {
-			return nil, failf(AlreadyExists, "the data dir %s exists; without --once a restore makes a new one", s.dir)
+			return nil, s.existsError()
 		}
 		return nil, nil
 	}
-	found, err := s.readSeal(s.dir)
-	if err != nil {
-		return nil, err
+	if found, err := s.readSeal(s.dir); err != nil || found != nil {
+		return found, err
 	}
-	if found != nil {
-		return &found.Restored, nil
-	}
-	if kept, err := s.exists(s.written); err != nil || !kept {
+	if kept, err := s.readSeal(s.written); err != nil || kept == nil {
 		return nil, err
 	}
 	// Neither undo nor finish could tell the two restores apart.
@@ -149,83 +132,73 @@ func (s *swap) done() (*Restored, error) {
 		s.once, s.written, next, s.dir, s.once)
 }
 
-// whole says whether an earlier run with this word has built the new data dir.
-func (s *swap) whole() (bool, error) {
-	if s.once == "" {
-		return false, nil
+// prepare rolls an interrupted attempt back, and returns the lock of an empty work directory.
+func (s *swap) prepare() (io.Closer, error) {
+	if err := s.removeWork(); err != nil {
+		return nil, err
 	}
-	found, err := s.readSeal(s.fresh)
-	return found != nil, err
+	if s.once != "" {
+		if err := s.rollBack(); err != nil {
+			return nil, err
+		}
+		if err := s.requireAbsent(s.old, s.written, s.undone); err != nil { // undo and finish need these names
+			return nil, err
+		}
+	}
+	return s.createWork()
 }
 
-// prepare removes what an earlier run has left half built.
-func (s *swap) prepare() error {
-	if err := s.fs.MkdirAll(s.parent()); err != nil {
-		return scratchError("make the folder of the data dir", err)
+// rollBack puts the replaced data directory back, if there is one. Then it deletes the restored ones that
+// no client has written to.
+func (s *swap) rollBack() error {
+	before, err := s.hasBefore()
+	if err == nil && before {
+		err = s.rename(s.before, s.dir)
 	}
-	return s.discard()
+	if err != nil {
+		return err
+	}
+	if err := s.unmarkReplaced(); err != nil {
+		return err
+	}
+	if found, err := s.readSeal(s.legacyFresh); err != nil {
+		return err
+	} else if found != nil {
+		if err := s.removeMarked(s.legacyFresh, sealFile); err != nil {
+			return err
+		}
+	}
+	return s.removeSealed(s.undone)
 }
 
-// discard removes the new data dir and its snapshots.
-func (s *swap) discard() error {
-	if err := s.fs.RemoveAll(s.fresh); err != nil {
-		return scratchError("remove "+s.fresh, err)
-	}
-	return s.dropSpool()
-}
-
-func (s *swap) dropSpool() error {
-	for _, unpacked := range []string{s.spool, s.keyspaces} {
+// replace puts the new data directory, which is sealed, in its place.
+func (s *swap) replace() error {
+	for _, unpacked := range []string{s.spool, s.keyspaces} { // a crash after the renames must not leave them
 		if err := s.fs.RemoveAll(unpacked); err != nil {
 			return scratchError("remove "+unpacked, err)
 		}
 	}
-	return nil
-}
-
-// seal marks the new data dir as whole.
-func (s *swap) seal(r *Restored) error {
 	there, err := s.exists(s.dir)
 	if err != nil {
 		return err
 	}
-	b, err := json.Marshal(seal{Once: s.once, Replaced: there, Restored: *r})
-	if err != nil {
-		return withReason(Failed, err)
-	}
-	if err := disk.WriteFile(s.fs, s.fresh, sealFile, b); err != nil {
-		return scratchError("seal "+s.fresh, err)
-	}
-	return nil
-}
-
-// replace puts the new data dir, which is whole, in its place.
-func (s *swap) replace() (*Restored, error) {
-	found, err := s.readSeal(s.fresh)
-	if err != nil {
-		return nil, err
-	}
-	if found == nil {
-		return nil, failf(Failed, "%s is not whole", s.fresh)
-	}
-	if err := s.dropSpool(); err != nil {
-		return nil, err
-	}
-	there, err := s.exists(s.dir)
-	if err != nil {
-		return nil, err
-	}
 	if there {
+		if s.once == "" {
+			return s.existsError()
+		}
 		lock, err := s.lock()
 		if err != nil {
-			return nil, err
+			return err
 		}
 		defer func() { _ = lock.Close() }() // ends with the process at the latest
+		if err := s.mark(s.dir, s.replacedMarker()); err != nil {
+			return err
+		}
 		if err := s.rename(s.dir, s.before); err != nil {
-			return nil, err
+			return errors.Join(err, s.unmarkReplaced())
 		}
 	}
-	return &found.Restored, s.rename(s.fresh, s.dir)
+	return s.rename(s.fresh, s.dir)
 }
 
 // lock makes sure that no member runs on the data dir.
@@ -240,7 +213,11 @@ func (s *swap) lock() (io.Closer, error) {
 	return lock, nil
 }
 
+// rename never replaces anything.
 func (s *swap) rename(from, to string) error {
+	if err := s.requireAbsent(to); err != nil {
+		return err
+	}
 	err := s.fs.Rename(from, to)
 	if err == nil {
 		err = s.fs.SyncDir(s.parent())
@@ -250,17 +227,6 @@ func (s *swap) rename(from, to string) error {
 	}
 	if err != nil {
 		return scratchError(fmt.Sprintf("rename %s to %s", from, to), err)
-	}
-	return nil
-}
-
-func (s *swap) removeAll(dir string) error {
-	err := s.fs.RemoveAll(dir)
-	if err == nil {
-		err = s.fs.SyncDir(s.parent())
-	}
-	if err != nil {
-		return scratchError("remove "+dir, err)
 	}
 	return nil
 }

@@ -166,7 +166,7 @@ func TestRestoreSurvivesEveryCrash(t *testing.T) {
 			if there && !k.isOld(k.dir) && !k.isOld(k.dir+".before-w1") {
 				t.Fatalf("%s: the old data dir is gone", what)
 			}
-			if there && !k.isOld(k.dir) && !k.isNew(k.dir) && !k.isNew(k.dir+".new-w1") {
+			if there && !k.isOld(k.dir) && !k.isNew(k.dir) && !k.isNew(k.swap(-1).fresh) {
 				t.Fatalf("%s: nothing is in place, and nothing whole waits for it", what)
 			}
 			for range 2 {

@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"errors"
 	"fmt"
 	"io/fs"
 	"path/filepath"
@@ -50,7 +49,7 @@ func (s *swap) undo() error {
 	if err != nil {
 		return err
 	}
-	before, err := s.exists(s.before)
+	before, err := s.hasBefore()
 	if err != nil {
 		return err
 	}
@@ -62,12 +61,10 @@ func (s *swap) undo() error {
 			return err
 		}
 	}
-	if before {
-		if err := s.rename(s.before, s.dir); err != nil {
-			return err
-		}
+	if err := s.rollBack(); err != nil {
+		return err
 	}
-	if err := s.discard(); err != nil {
+	if err := s.removeWork(); err != nil {
 		return err
 	}
 	return s.removeUnwritten()
@@ -95,13 +92,13 @@ func (s *swap) removeUnwritten() error {
 			return err
 		}
 	}
-	return s.removeAll(s.undone)
+	return s.removeSealed(s.undone)
 }
 
 // describeKept tells of the restored data dir that an undo has kept; empty if it has not.
 func (s *swap) describeKept() (string, error) {
-	there, err := s.exists(s.written)
-	if err != nil || !there {
+	kept, err := s.readSeal(s.written)
+	if err != nil || kept == nil {
 		return "", err
 	}
 	var bytes int64
@@ -135,19 +132,26 @@ func (s *swap) finishUndone() error {
 	if err != nil {
 		return err
 	}
-	kept, err := s.exists(s.written)
+	kept, err := s.readSeal(s.written)
 	if err != nil {
 		return err
 	}
-	if there && kept {
+	if there && kept != nil {
 		if err := s.rename(s.written, s.undone); err != nil {
 			return err
 		}
 	}
-	if begun, err := s.exists(s.undone); err != nil || begun && there {
-		return errors.Join(err, s.removeAll(s.undone))
+	begun, err := s.exists(s.undone)
+	if err != nil {
+		return err
 	}
-	return failf(Failed, "the data dir %s is not of the restore %s: nothing is deleted", s.dir, s.once)
+	if !begun || !there {
+		return failf(Failed, "the data dir %s is not of the restore %s: nothing is deleted", s.dir, s.once)
+	}
+	if err := s.removeSealed(s.undone); err != nil {
+		return err
+	}
+	return s.requireAbsent(s.undone)
 }
 
 func (s *swap) finish() error {
@@ -158,7 +162,7 @@ func (s *swap) finish() error {
 	if made == nil {
 		return s.finishUndone()
 	}
-	before, err := s.exists(s.before)
+	before, err := s.hasBefore()
 	if err != nil {
 		return err
 	}
@@ -167,7 +171,30 @@ func (s *swap) finish() error {
 			return err
 		}
 	}
-	return s.removeAll(s.old)
+	if made.Replaced && made.Request == nil { // an earlier version did not mark the directory, see hasBefore
+		err = s.removeAll(s.old)
+	} else {
+		err = s.removeMarked(s.old, s.replacedMarker())
+	}
+	if err != nil {
+		return err
+	}
+	return s.removeWork()
+}
+
+// removeAll deletes a directory without looking for a marker. A file of that name stays.
+func (s *swap) removeAll(dir string) error {
+	_, isDir, err := s.list(dir)
+	if err != nil || !isDir {
+		return err
+	}
+	if err = s.fs.RemoveAll(dir); err == nil {
+		err = s.fs.SyncDir(s.parent())
+	}
+	if err != nil {
+		return scratchError("remove "+dir, err)
+	}
+	return nil
 }
 
 // writtenSince says that clients may have written to a restored data dir: it has newer

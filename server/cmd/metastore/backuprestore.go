@@ -29,7 +29,7 @@ func (f *backupFlags) restore() *cobra.Command {
 	fs.StringVar(&peerURLs, "initial-advertise-peer-urls", "http://localhost:2380", "This member's peer URLs.")
 	fs.Uint64Var(&o.BumpRevision, "bump-revision", 0, "Revisions to add to the newest one; goes with --mark-compacted.")
 	fs.BoolVar(&markCompacted, "mark-compacted", false, "Mark the newest revision as compacted; goes with --bump-revision.")
-	fs.StringVar(&o.Once, "once", "", "Word of this restore: the data dir may exist and is kept beside; repeating it is safe.")
+	fs.StringVar(&o.Once, "once", "", "Word of this restore: the data dir may exist and is kept beside; repeating it with the same arguments is safe.")
 	fs.BoolVar(&o.EtcdSnapshot, "etcd-snapshot", false, "NAME is a bare snapshot file of etcd or MetaStore.")
 	untilFlags(fs, &o.Until)
 	fs.StringVar(&o.Keyspace, "keyspace", "", "Keyspace of --until-revision; default when not given.")

@@ -1,0 +1,161 @@
+package backup
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"metastore.io/metastore/server/disk"
+)
+
+const (
+	// sealFile is the last file that a restore writes to a data directory.
+	sealFile     = "RESTORED"
+	maxSealBytes = 64 << 10
+)
+
+// seal identifies the restore that created a data directory.
+type seal struct {
+	Once string `json:"once"`
+	// Replaced reports that there was another data directory before.
+	Replaced bool     `json:"replaced"`
+	Restored Restored `json:"restored"`
+	// Request is nil in the seals of earlier versions.
+	Request request `json:"request,omitempty"`
+}
+
+// request holds the arguments that determine the result of a restore, by their names on the command
+// line. A missing argument equals an empty one, so an argument that is added later must be empty by
+// default. Credentials are not part of it, since they may be rotated between two attempts.
+type request map[string]string
+
+func newRequest(o RestoreOptions, from store) request {
+	var peerURLs []string
+	for _, u := range o.Member.AdvertisePeerURLs {
+		peerURLs = append(peerURLs, u.String())
+	}
+	slices.Sort(peerURLs)
+	r := request{
+		"NAME":                          path.Clean(o.Name),
+		"--from":                        from.String(),
+		"--etcd-snapshot":               strconv.FormatBool(o.EtcdSnapshot),
+		"--bump-revision":               strconv.FormatUint(o.BumpRevision, 10),
+		"--name":                        o.Member.Name,
+		"--storage-engine":              o.Member.StorageEngine,
+		"--initial-cluster":             o.Member.InitialCluster,
+		"--initial-cluster-token":       o.Member.InitialClusterToken,
+		"--initial-advertise-peer-urls": strings.Join(peerURLs, ","),
+	}
+	if _, local := from.local(o.Name); !local {
+		r["--s3-endpoint"] = o.From.S3.Endpoint
+	}
+	switch {
+	case o.Until.Revision != 0:
+		r["--until-revision"] = strconv.FormatInt(o.Until.Revision, 10)
+	case o.Until.Latest:
+		r["--until"] = "latest"
+	case !o.Until.Time.IsZero():
+		r["--until"] = formatUntil(o.Until.Time)
+	}
+	if o.Until.isSet() {
+		r["--keyspace"] = cmp.Or(o.Keyspace, defaultKeyspace)
+	}
+	return r
+}
+
+func formatUntil(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
+
+// differences describes how a repeated restore differs from the one that wrote the seal.
+func (s *seal) differences(o RestoreOptions, asked request) (all []string) {
+	first := maps.Clone(s.Request)
+	if first == nil {
+		first = s.inferRequest(o, asked)
+	}
+	// The operator replaces "latest" by the time that it resolved to.
+	if m := s.Restored.Until; m != nil && first["--until"] != "" && m.Time.Equal(o.Until.Time) {
+		first["--until"] = asked["--until"]
+	}
+	both := maps.Clone(first)
+	maps.Copy(both, asked)
+	for _, arg := range slices.Sorted(maps.Keys(both)) {
+		if first[arg] != asked[arg] {
+			all = append(all, fmt.Sprintf("%s was %q and is now %q", arg, first[arg], asked[arg]))
+		}
+	}
+	if m := s.Restored.Manifest; m != nil && checkCluster(m.ClusterID, o.ClusterID) != nil {
+		all = append(all, fmt.Sprintf("the backup was of cluster %s and --cluster-id is now %s", m.ClusterID, o.ClusterID))
+	}
+	return all
+}
+
+// inferRequest reconstructs the request of an earlier version from its result. An argument that the
+// result does not contradict is taken from asked, so that a restore can be retried after an upgrade.
+func (s *seal) inferRequest(o RestoreOptions, asked request) request {
+	first, m, until := maps.Clone(asked), s.Restored.Manifest, s.Restored.Until
+	first["--etcd-snapshot"] = strconv.FormatBool(m == nil)
+	if m == nil {
+		return first
+	}
+	if path.Dir(m.Name) != asked["NAME"] { // see find
+		first["NAME"] = m.Name
+	}
+	first["--bump-revision"] = strconv.FormatInt(s.Restored.Revision-max(m.Revision, 1), 10)
+	switch {
+	case until == nil:
+		first["--until"], first["--until-revision"], first["--keyspace"] = "", "", ""
+		return first
+	case o.Until.Revision != 0:
+		first["--until-revision"] = strconv.FormatInt(until.Revision, 10)
+	case !o.Until.Latest && (o.Until.Time.Before(until.Time) || o.Until.Time.Sub(until.Time) > maxDistance):
+		first["--until"] = formatUntil(until.Time)
+	}
+	if o.Keyspace != "" {
+		first["--keyspace"] = until.Keyspace
+	}
+	return first
+}
+
+// readSeal returns nil unless a restore with this word has completed dir.
+func (s *swap) readSeal(dir string) (*seal, error) {
+	b, err := disk.ReadFile(s.fs, filepath.Join(dir, sealFile), maxSealBytes)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, scratchError("read the seal of "+dir, err)
+	}
+	var found seal
+	if err := json.Unmarshal(b, &found); err != nil {
+		return nil, failf(Failed, "%s is not readable: %w", filepath.Join(dir, sealFile), err)
+	}
+	if found.Once != s.once {
+		return nil, nil
+	}
+	return &found, nil
+}
+
+// seal marks the new data directory as complete.
+func (s *swap) seal(asked request, r *Restored) error {
+	there, err := s.exists(s.dir)
+	if err != nil {
+		return err
+	}
+	b, err := json.Marshal(seal{Once: s.once, Replaced: there, Restored: *r, Request: asked})
+	if err != nil {
+		return withReason(Failed, err)
+	}
+	if err := disk.WriteFile(s.fs, s.fresh, sealFile, b); err != nil {
+		return scratchError("seal "+s.fresh, err)
+	}
+	return nil
+}

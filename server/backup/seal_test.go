@@ -1,0 +1,95 @@
+package backup
+
+import (
+	"encoding/json"
+	"net/url"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"metastore.io/metastore/server/config"
+)
+
+// An attempt is interrupted at every step, and the next one asks for another backup with the same word.
+// It restores that backup, or fails if the first one is in place already.
+func TestOnceWithAnotherBackup(t *testing.T) {
+	t.Parallel()
+	endpoint, client := serve(t, 5)
+	dest := t.TempDir()
+	take(t, endpoint, "b", dest, nil)
+	if _, err := client.Put(t.Context(), "later", "x"); err != nil {
+		t.Fatal(err)
+	}
+	second := take(t, endpoint, "c", dest, nil)
+	for crash, first := 0, errCrash; first != nil; crash++ {
+		k := newKept(t, dest, true)
+		_, first = k.restore(crash)
+		installed := k.isNew(k.dir)
+		k.options.Name = "c"
+		done, err := k.restore(-1)
+		switch {
+		case !installed && (err != nil || done.Revision != second.Revision):
+			t.Errorf("after a crash at step %d: %+v, %v", crash, done, err)
+		case installed && (ReasonOf(err) != AlreadyExists || !strings.Contains(err.Error(), `NAME was "b" and is now "c"`)):
+			t.Errorf("after a crash at step %d, with the first backup in place: %+v, %v", crash, done, err)
+		}
+		if !k.isOld(k.dir + ".before-w1") {
+			t.Errorf("after a crash at step %d, the old data directory is lost", crash)
+		}
+	}
+}
+
+func TestSealDifferences(t *testing.T) {
+	t.Parallel()
+	var current seal
+	if err := json.Unmarshal(read(t, filepath.Join("testdata", "seal.json")), &current); err != nil {
+		t.Fatal(err)
+	}
+	legacy := current
+	legacy.Request = nil
+	at := current.Restored.Until.Time
+	for _, c := range []struct {
+		change func(*RestoreOptions)
+		// differs is the argument that is reported; legacy says that an earlier version's seal shows it, too.
+		differs string
+		legacy  bool
+	}{
+		{func(*RestoreOptions) {}, "", true},
+		{func(o *RestoreOptions) { o.Until = Until{Time: at.In(time.FixedZone("", 3600))} }, "", true},
+		{func(o *RestoreOptions) { o.From.S3.SecretAccessKey, o.Codec.IdentityFile = "rotated", "moved" }, "", true},
+		{func(o *RestoreOptions) { o.From.URL, o.ClusterID, o.Keyspace = "s3://bucket/prefix/", "0C1", "default" }, "", true},
+		{func(o *RestoreOptions) { o.Name = "other" }, "NAME", true},
+		{func(o *RestoreOptions) { o.ClusterID = "c2" }, "--cluster-id", true},
+		{func(o *RestoreOptions) { o.EtcdSnapshot = true }, "--etcd-snapshot", true},
+		{func(o *RestoreOptions) { o.Until = Until{} }, "--until", true},
+		{func(o *RestoreOptions) { o.Until = Until{Time: at.Add(-time.Second)} }, "--until", true},
+		{func(o *RestoreOptions) { o.Until = Until{Time: at.Add(time.Hour)} }, "--until", true},
+		{func(o *RestoreOptions) { o.Until = Until{Revision: 5} }, "--until-revision", true},
+		{func(o *RestoreOptions) { o.Keyspace = "tenant" }, "--keyspace", true},
+		{func(o *RestoreOptions) { o.BumpRevision = 0 }, "--bump-revision", true},
+		{func(o *RestoreOptions) { o.From.URL = "s3://bucket/other" }, "--from", false},
+		{func(o *RestoreOptions) { o.From.S3.Endpoint = "http://127.0.0.1:2" }, "--s3-endpoint", false},
+		{func(o *RestoreOptions) { o.Member.Name = "m1" }, "--name", false},
+		{func(o *RestoreOptions) { o.Member.StorageEngine = config.EngineRocksDB }, "--storage-engine", false},
+		{func(o *RestoreOptions) { o.Member.InitialCluster = "m0=http://m1:2380" }, "--initial-cluster", false},
+		{func(o *RestoreOptions) { o.Member.InitialClusterToken = "other" }, "--initial-cluster-token", false},
+		{func(o *RestoreOptions) { o.Member.AdvertisePeerURLs[0].Scheme = "https" }, "--initial-advertise-peer-urls", false},
+	} {
+		o := restoreOptions("all", "s3://bucket/prefix", "data")
+		o.From.S3.Endpoint, o.Until, o.BumpRevision = "http://127.0.0.1:1", Until{Latest: true}, 1000
+		o.Member.Name, o.Member.InitialCluster, o.Member.InitialClusterToken = "m0", "m0=http://m0:2380", "token"
+		o.Member.AdvertisePeerURLs = []url.URL{{Scheme: "http", Host: "m0:2380"}}
+		c.change(&o)
+		from, err := o.From.store()
+		if err != nil {
+			t.Fatal(err)
+		}
+		for s, want := range map[*seal]bool{&current: c.differs != "", &legacy: c.differs != "" && c.legacy} {
+			got := strings.Join(s.differences(o, newRequest(o, from)), ", ")
+			if (got != "") != want || want && !strings.Contains(got, c.differs+" ") {
+				t.Errorf("changed %q, legacy seal %t: the differences are %q", c.differs, s == &legacy, got)
+			}
+		}
+	}
+}

@@ -1,0 +1,175 @@
+package backup
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+func mustRename(t *testing.T, from, to string) {
+	t.Helper()
+	if err := os.Rename(from, to); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (k *kept) mustRestore() *Restored {
+	k.t.Helper()
+	done, err := k.restore(-1)
+	if err != nil {
+		k.t.Fatal(err)
+	}
+	return done
+}
+
+// mustRestoreAsEarlierVersion leaves no marker in the old data directory, and no request in the seal.
+func (k *kept) mustRestoreAsEarlierVersion() {
+	k.t.Helper()
+	b, err := json.Marshal(seal{Once: "w1", Replaced: true, Restored: *k.mustRestore()})
+	if err != nil {
+		k.t.Fatal(err)
+	}
+	write(k.t, filepath.Join(k.dir, sealFile), b)
+	if err := os.Remove(filepath.Join(k.dir+".before-w1", replacedPrefix+"w1")); err != nil {
+		k.t.Fatal(err)
+	}
+}
+
+func TestRestoreKeepsItsSourceAndNeighbors(t *testing.T) {
+	t.Parallel()
+	endpoint, _ := serve(t, 5)
+	dest := t.TempDir()
+	m := take(t, endpoint, "b", dest, func(o *TakeOptions) { o.Codec.Compression = CompressionNone })
+	for once, suffix := range map[string]string{"": "", "w1": "-w1"} {
+		k := newKept(t, dest, once != "")
+		parent, source := filepath.Dir(k.dir), "data.snapshot"+suffix
+		intact := plant(t, parent, "data.new"+suffix+"/file", "data.keyspaces"+suffix, "data.old/file", "data.before/file")
+		write(t, filepath.Join(parent, source), read(t, filepath.Join(dest, m.snapshot().name)))
+		k.options.Name, k.options.From.URL, k.options.EtcdSnapshot, k.options.Once = source, parent, true, once
+		k.mustRestore()
+		if once != "" {
+			if _, err := Undo(k.dir, once); err != nil {
+				t.Error(err)
+			}
+			wantFiles(t, "undo", k.dir, append([]string{lockFile}, oldFiles...)...)
+			k.mustRestore()
+			if err := Finish(k.dir, once); err != nil {
+				t.Error(err)
+			}
+		}
+		intact("a restore")
+		read(t, filepath.Join(parent, source))
+	}
+}
+
+// A user's file or directory has a name that the restore needs, from the start or only later.
+func TestUnmarkedNeighborsAreKept(t *testing.T) {
+	t.Parallel()
+	endpoint, _ := serve(t, 5)
+	dest := t.TempDir()
+	take(t, endpoint, "b", dest, nil)
+	for _, suffix := range []string{".metastore-restore", ".before", ".old", ".written", ".undone"} {
+		for _, file := range []string{"data" + suffix + "-w1", "data" + suffix + "-w1/file"} {
+			for _, finished := range []bool{false, true} {
+				k := newKept(t, dest, true)
+				if finished {
+					k.mustRestore()
+					if err := Finish(k.dir, "w1"); err != nil {
+						t.Fatal(err)
+					}
+				}
+				intact := plant(t, filepath.Dir(k.dir), file)
+				if _, err := k.restore(-1); (err == nil) != finished {
+					t.Errorf("restore next to %s: %v", file, err)
+				}
+				intact("restore")
+				_ = Finish(k.dir, "w1") // it may refuse
+				intact("finish")
+				told, _ := Undo(k.dir, "w1") // it may refuse
+				intact("undo")
+				if told != "" || k.isNew(k.dir) != finished || k.isOld(k.dir) == finished {
+					t.Errorf("next to %s, the data directory has changed; undo reports %q", file, told)
+				}
+			}
+		}
+	}
+}
+
+func TestFinishKeepsTargetOfSymlink(t *testing.T) {
+	t.Parallel()
+	endpoint, _ := serve(t, 5)
+	dest, target := t.TempDir(), t.TempDir()
+	take(t, endpoint, "b", dest, nil)
+	k, intact := newKept(t, dest, false), plant(t, target, "file")
+	if err := os.Symlink(target, k.dir); err != nil {
+		t.Fatal(err)
+	}
+	k.mustRestore()
+	if err := Finish(k.dir, "w1"); err != nil {
+		t.Error(err)
+	}
+	intact("finish")
+	k.wantOnly("finish", "")
+}
+
+func TestConcurrentRestoreIsRefused(t *testing.T) {
+	t.Parallel()
+	k := newKept(t, t.TempDir(), true)
+	running := k.swap(-1)
+	lock, err := running.prepare()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = lock.Close() }() // the test is over
+	intact := plant(t, running.work, snapshotFile)
+	_, err = k.restore(-1)
+	wantReason(t, "a second restore", err, Failed)
+	intact("a second restore")
+}
+
+func TestResumeAfterEarlierVersion(t *testing.T) {
+	t.Parallel()
+	endpoint, _ := serve(t, 5)
+	dest := t.TempDir()
+	take(t, endpoint, "b", dest, nil)
+	type renames [][2]string
+	for _, c := range []struct {
+		what string
+		// renames lead from a completed restore to the state after the interruption.
+		renames      renames
+		finish, undo bool
+	}{
+		{"a completed restore", nil, true, true},
+		{"a restore before its renames", renames{{"", ".new-w1"}, {".before-w1", ""}}, true, true},
+		{"a restore between its renames", renames{{"", ".new-w1"}}, true, true},
+		{"finish", renames{{".before-w1", ".old-w1"}}, true, false},
+		{"undo between its renames", renames{{"", ".written-w1"}}, false, true},
+		{"undo of 0.1.0 between its renames", renames{{"", ".undone-w1"}}, false, true},
+		{"undo before its deletion", renames{{"", ".undone-w1"}, {".before-w1", ""}}, true, true},
+	} {
+		interrupted := func() *kept {
+			k := newKept(t, dest, true)
+			k.mustRestoreAsEarlierVersion()
+			for _, r := range c.renames {
+				mustRename(t, k.dir+r[0], k.dir+r[1])
+			}
+			return k
+		}
+		if c.finish {
+			k := interrupted()
+			k.mustRestore()
+			if err := Finish(k.dir, "w1"); err != nil || !k.isNew(k.dir) {
+				t.Errorf("finish after %s: %v", c.what, err)
+			}
+			k.wantOnly("finish after "+c.what, "")
+		}
+		if c.undo {
+			k := interrupted()
+			if _, err := Undo(k.dir, "w1"); err != nil || !k.isOld(k.dir) {
+				t.Errorf("undo after %s: %v", c.what, err)
+			}
+			k.wantOnly("undo after "+c.what, "")
+		}
+	}
+}
