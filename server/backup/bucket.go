@@ -4,25 +4,23 @@ import (
 	"bytes"
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
-	"net/url"
-	"os"
 	"path"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/encrypt"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 )
 
 const (
-	defaultEndpoint = "https://s3.amazonaws.com"
 	// partBytes is the size of the parts of an upload, one of which is in memory at a
 	// time. If that makes more than maxParts, the parts are larger.
 	partBytes = 16 << 20
@@ -46,71 +44,36 @@ func init() { minio.DefaultRetryCap = longestPause } // the library has no optio
 
 // bucket is a destination in S3-compatible storage.
 type bucket struct {
-	client *minio.Client
-	// first is the client for check. It gives up sooner.
-	first        *minio.Client
 	name, prefix string
+	sse          encrypt.ServerSide // nil for the bucket's default encryption
+	transport    *s3Transport
+	// candidates are the clients that check tries, in order. chosen is the one that worked, and the
+	// last candidate until then.
+	candidates []*regionClient
+	chosen     atomic.Pointer[regionClient]
 }
 
-func newBucket(name, prefix string, o S3) (*bucket, error) {
-	endpoint := o.Endpoint
-	if endpoint == "" {
-		endpoint = defaultEndpoint
-	}
-	u, err := url.Parse(endpoint)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.Trim(u.Path, "/") != "" {
-		return nil, failf(InvalidArgument, "--s3-endpoint=%s is not valid: a URL such as https://s3.example.com is allowed", o.Endpoint)
-	}
-	transport, err := o.transport(u.Scheme == "https")
-	if err != nil {
+func newBucket(name, prefix string, o S3) (b *bucket, err error) {
+	b = &bucket{name: name, prefix: prefix}
+	if b.sse, err = o.encryption(); err != nil {
 		return nil, err
 	}
-	keys := o.credentials()
-	connect := func(retries int) (*minio.Client, error) {
-		return minio.New(u.Host, &minio.Options{
-			Creds:  keys,
-			Secure: u.Scheme == "https", Region: o.Region, Transport: transport, MaxRetries: retries,
-		})
+	if b.transport, b.candidates, err = o.clients(); err != nil {
+		return nil, err
 	}
-	client, err := connect(storageRetries)
-	if err != nil {
-		return nil, failf(InvalidArgument, "--s3-endpoint=%s: %w", o.Endpoint, err)
-	}
-	first, err := connect(firstRetries)
-	if err != nil {
-		return nil, failf(InvalidArgument, "--s3-endpoint=%s: %w", o.Endpoint, err)
-	}
-	return &bucket{client: client, first: first, name: name, prefix: prefix}, nil
-}
-
-func (o S3) transport(secure bool) (http.RoundTripper, error) {
-	t, err := minio.DefaultTransport(secure)
-	if err != nil {
-		return nil, withReason(Failed, err)
-	}
-	t.ResponseHeaderTimeout = replyTimeout
-	if o.CAFile == "" {
-		return t, nil
-	}
-	pem, err := os.ReadFile(o.CAFile)
-	if err != nil {
-		return nil, failf(InvalidArgument, "--s3-ca-file: %w", err)
-	}
-	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(pem) {
-		return nil, failf(InvalidArgument, "--s3-ca-file=%s is not valid: it has no certificate", o.CAFile)
-	}
-	t.TLSClientConfig = &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12}
-	return t, nil
+	b.chosen.Store(b.candidates[len(b.candidates)-1])
+	return b, nil
 }
 
 func (b *bucket) String() string {
 	return strings.TrimSuffix("s3://"+b.name+"/"+b.prefix, "/")
 }
 
+func (b *bucket) client() *minio.Client { return b.chosen.Load().patient }
+
 // isGoogles tells whether this is Google's storage. It gets an object in a single request, which can't
 // be repeated and should not pause.
-func (b *bucket) isGoogles() bool { return s3utils.IsGoogleEndpoint(*b.client.EndpointURL()) }
+func (b *bucket) isGoogles() bool { return s3utils.IsGoogleEndpoint(*b.client().EndpointURL()) }
 
 func (b *bucket) key(name string) string { return path.Join(b.prefix, name) }
 
@@ -125,12 +88,28 @@ func (b *bucket) folder() string {
 
 func (b *bucket) local(string) (string, bool) { return "", false }
 
-// check lists objects, since the error of a request for the bucket itself does not say what is
-// wrong.
+// check also chooses the region, see S3.regions.
 func (b *bucket) check(ctx context.Context, _ bool) error {
-	for o := range b.first.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.folder(), MaxKeys: 1}) {
+	var failures error
+	for _, c := range b.candidates {
+		err := b.probe(ctx, c)
+		if err == nil {
+			b.chosen.Store(c)
+			return nil
+		}
+		failures = errors.Join(err, failures) // the last candidate determines the reason
+	}
+	return failures
+}
+
+// probe lists objects, since the error of a request for the bucket itself does not say what is wrong.
+func (b *bucket) probe(ctx context.Context, c *regionClient) error {
+	for o := range listObjects(ctx, c.impatient, b.name, minio.ListObjectsOptions{Prefix: b.folder(), MaxKeys: 1}) {
+		if o.Err != nil && c.region != "" {
+			return b.failure("access the bucket with region "+c.region, o.Err)
+		}
 		if o.Err != nil {
-			return b.failure("look into the bucket", o.Err)
+			return b.failure("access the bucket", o.Err)
 		}
 		break
 	}
@@ -139,7 +118,7 @@ func (b *bucket) check(ctx context.Context, _ bool) error {
 
 // put uploads an object. The storage shows it only when the upload is complete.
 func (b *bucket) put(ctx context.Context, name string, r io.Reader, mostBytes int64) error {
-	source, size, o := &sourceReader{ctx: ctx, r: r}, int64(-1), minio.PutObjectOptions{ContentType: "application/octet-stream"}
+	source, size, o := &sourceReader{ctx: ctx, r: r}, int64(-1), b.putOptions()
 	if whole, ok := r.(*bytes.Reader); ok {
 		if path.Base(name) == manifestFile {
 			return b.putManifest(ctx, name, whole)
@@ -151,7 +130,7 @@ func (b *bucket) put(ctx context.Context, name string, r io.Reader, mostBytes in
 	// With checksums, the client keeps each part and each small object in memory, and can send it
 	// again. It removes the parts of an upload that fails.
 	o.SendContentMd5 = b.sumsOf(size)
-	_, err := b.client.PutObject(ctx, b.name, b.key(name), source, size, o)
+	_, err := b.client().PutObject(ctx, b.name, b.key(name), source, size, o)
 	switch {
 	case err == nil:
 		return nil
@@ -161,18 +140,23 @@ func (b *bucket) put(ctx context.Context, name string, r io.Reader, mostBytes in
 	return b.failure("upload "+b.key(name), err)
 }
 
+func (b *bucket) putOptions() minio.PutObjectOptions {
+	return minio.PutObjectOptions{ContentType: "application/octet-stream", ServerSideEncryption: b.sse}
+}
+
 // putManifest uploads a manifest if there is none. Without this condition, a late request of a
 // replaced process could overwrite a newer manifest. Some storages do not support the condition and
 // refuse the request, with various errors. Some proxies remove the condition, which makes the
 // signature invalid. So after a refusal, putManifest repeats the request without the condition, if
 // there is no manifest. After a conflict with another request, it repeats the request unchanged.
 func (b *bucket) putManifest(ctx context.Context, name string, r *bytes.Reader) error {
-	o, size := minio.PutObjectOptions{ContentType: "application/octet-stream", SendContentMd5: true}, r.Size()
+	o, size := b.putOptions(), r.Size()
+	o.SendContentMd5 = true
 	conditional := o
 	conditional.SetMatchETagExcept("*")
 	upload := func(o minio.PutObjectOptions) (status int, err error) {
 		if _, err = r.Seek(0, io.SeekStart); err == nil {
-			_, err = b.client.PutObject(ctx, b.name, b.key(name), r, size, o)
+			_, err = b.client().PutObject(ctx, b.name, b.key(name), r, size, o)
 		}
 		return minio.ToErrorResponse(err).StatusCode, err
 	}
@@ -225,7 +209,7 @@ func (b *bucket) sumsOf(size int64) bool {
 // open sends one GET request. Closing the reader abandons the rest of the response, so a caller that
 // only needs the size does not download the object.
 func (b *bucket) open(ctx context.Context, name string) (io.ReadCloser, int64, error) {
-	d, err := startDownload(ctx, minio.Core{Client: b.client}, b.name, b.key(name))
+	d, err := startDownload(ctx, minio.Core{Client: b.client()}, b.name, b.key(name))
 	if err != nil {
 		err = b.failure("download "+b.key(name), err)
 		if ReasonOf(err) == AccessDenied && b.isMissing(ctx, name) {
@@ -246,7 +230,7 @@ func (b *bucket) isMissing(ctx context.Context, name string) bool {
 // drop asks the storage to delete an object. If there is none, most storages report success, but
 // Google's and some others report that it is missing.
 func (b *bucket) drop(ctx context.Context, name string) error {
-	err := b.client.RemoveObject(ctx, b.name, b.key(name), minio.RemoveObjectOptions{})
+	err := b.client().RemoveObject(ctx, b.name, b.key(name), minio.RemoveObjectOptions{})
 	if err == nil {
 		return nil
 	}
@@ -256,41 +240,19 @@ func (b *bucket) drop(ctx context.Context, name string) error {
 	return err
 }
 
-func (b *bucket) files(ctx context.Context, name string) ([]string, error) {
-	return listFiles(ctx, b, name)
-}
-
-func (b *bucket) list(ctx context.Context, dir, after string, found func(name string, isDir bool) error) error {
-	o := minio.ListObjectsOptions{Prefix: b.key(dir) + "/"}
-	if after != "" {
-		o.StartAfter = o.Prefix + after
-	}
-	for object := range b.client.ListObjectsIter(ctx, b.name, o) {
-		if object.Err != nil {
-			return b.failure("list", object.Err)
-		}
-		if name, isDir := strings.CutSuffix(strings.TrimPrefix(object.Key, o.Prefix), "/"); name > after {
-			if err := found(name, isDir); err != nil {
-				return err
-			}
-		}
-	}
-	return withReason(Failed, ctx.Err()) // the iterator ends without an error when it is canceled
-}
-
 // abort removes what interrupted uploads of a backup have left. Many policies do not allow
 // that, and some storages cannot do it. The backup is gone all the same, and a rule of the
 // bucket can remove the rest.
 func (b *bucket) abort(ctx context.Context, name string, chosen func(file string) bool) error {
 	folder := b.key(name) + "/"
 	for _, file := range []string{snapshotFile, keyspacesFile} {
-		for o := range b.client.ListIncompleteUploads(ctx, b.name, folder+file, true) {
+		for o := range b.client().ListIncompleteUploads(ctx, b.name, folder+file, true) {
 			err := o.Err
 			if err == nil && !chosen(strings.TrimPrefix(o.Key, folder)) {
 				continue
 			}
 			if err == nil {
-				err = b.client.RemoveIncompleteUpload(ctx, b.name, o.Key)
+				err = b.client().RemoveIncompleteUpload(ctx, b.name, o.Key)
 			}
 			switch minio.ToErrorResponse(err).StatusCode {
 			case http.StatusForbidden, http.StatusMethodNotAllowed, http.StatusNotImplemented:
@@ -301,30 +263,7 @@ func (b *bucket) abort(ctx context.Context, name string, chosen func(file string
 			}
 		}
 	}
-	return nil
-}
-
-func (b *bucket) backups(ctx context.Context, folder string, found func(name string) error) error {
-	prefix, below := b.folder(), b.folder()
-	if folder != "" {
-		below += folder + "/"
-	}
-	var names []string
-	for o := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: below, Recursive: true}) {
-		if o.Err != nil {
-			return b.failure("list", o.Err)
-		}
-		if name, ok := strings.CutSuffix(strings.TrimPrefix(o.Key, prefix), "/"+manifestFile); ok {
-			names = append(names, name)
-		}
-	}
-	slices.Sort(names)
-	for _, name := range names {
-		if err := found(name); err != nil {
-			return err
-		}
-	}
-	return nil
+	return withReason(Failed, ctx.Err()) // a canceled listing can end without an error
 }
 
 // storageReasons are the reasons for S3's error codes.

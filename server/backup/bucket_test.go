@@ -98,7 +98,7 @@ func TestManifestKeepsItsCondition(t *testing.T) {
 				w.WriteHeader(status)
 			}
 		})
-		b.client = b.first // it gives up sooner
+		b.chosen.Load().patient = b.chosen.Load().impatient
 		err := b.put(t.Context(), "b/"+manifestFile, bytes.NewReader([]byte("{}")), 2)
 		if stored := requests > failures; stored != (err == nil) || stored != (failures == 1) {
 			t.Errorf("%d: after %d requests: %v", status, requests, err)

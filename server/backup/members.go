@@ -46,6 +46,8 @@ type Members struct {
 	// TLS is used with https. Without a CA file, the system's CAs are used.
 	TLS            transport.TLSInfo
 	User, Password string
+	// NoProxy connects directly, even if HTTPS_PROXY is set.
+	NoProxy bool
 
 	// dial lets tests use names that are in no DNS.
 	dial []grpc.DialOption
@@ -113,11 +115,15 @@ func newCluster(m Members, logger *slog.Logger) (*cluster, error) {
 }
 
 func (c *cluster) connect(ctx context.Context, endpoint, user string) (*clientv3.Client, error) {
+	dial := slices.Clone(c.members.dial)
+	if c.members.NoProxy {
+		dial = append(dial, grpc.WithNoProxy())
+	}
 	return clientv3.New(clientv3.Config{
 		Endpoints: []string{endpoint}, TLS: c.tls, Username: user, Password: c.members.Password,
 		DialTimeout: c.patience, DialKeepAliveTime: aliveTime, DialKeepAliveTimeout: aliveTimeout,
 		Context: ctx, Logger: zap.NewNop(), MaxCallRecvMsgSize: 64 << 20,
-		DialOptions: c.members.dial,
+		DialOptions: dial,
 	})
 }
 

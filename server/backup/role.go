@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"cmp"
 	"errors"
 	"net"
 	"net/http"
@@ -36,7 +35,11 @@ func newRole(variable string) *role {
 	r := &role{credentials.IAM{Client: &http.Client{Timeout: replyTimeout}}}
 	if variable == roleVariables[0] {
 		r.Endpoint = os.Getenv("AWS_ENDPOINT_URL_STS")
-		r.Region = cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))
+		r.Region = regionFromEnvironment()
+	} else {
+		// The container credentials endpoint is local to the node. A proxy cannot reach it, and must
+		// not see the pod's token.
+		r.Client.Transport = &http.Transport{DisableKeepAlives: true}
 	}
 	return r
 }

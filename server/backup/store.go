@@ -13,7 +13,8 @@ import (
 // concurrently. All errors have a Reason.
 type store interface {
 	// check returns an error if the destination does not exist. With write, it also checks
-	// whether the destination is writable, as far as that is possible without writing.
+	// whether the destination is writable, as far as that is possible without writing. Call it
+	// first: a bucket learns its region and the kind of its server here.
 	check(ctx context.Context, write bool) error
 	// put stores the contents of r, which are at most mostBytes long. The name is visible
 	// only when all is stored, and durable when put returns nil. An error of r is returned
@@ -63,21 +64,14 @@ type Location struct {
 	S3  S3
 }
 
-// S3 says how S3-compatible storage is reached.
-type S3 struct {
-	// Endpoint is a URL; if it is empty, Amazon's is used. CAFile replaces the system's
-	// CAs.
-	Endpoint, Region, CAFile string
-	// Without these credentials, the pod's role is used. Without a role, requests are
-	// anonymous.
-	AccessKeyID, SecretAccessKey, SessionToken string
-}
-
 func (l Location) store() (store, error) {
 	if l.URL == "" {
 		return nil, failf(InvalidArgument, "no destination is given: a folder or s3://BUCKET/PREFIX is allowed")
 	}
 	if !strings.Contains(l.URL, "://") {
+		if l.S3.SSE != "" || l.S3.SSEKMSKeyID != "" {
+			return nil, failf(InvalidArgument, "--s3-sse and --s3-sse-kms-key-id do not apply to the directory %s: they need s3://BUCKET/PREFIX", l.URL)
+		}
 		dir, err := filepath.Abs(l.URL)
 		if err != nil {
 			return nil, failf(InvalidArgument, "the folder %s: %w", l.URL, err)
