@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
 
 	"metastore.io/metastore/api/v1alpha1"
 )
@@ -123,6 +124,22 @@ func TestJobNamesFitAndDiffer(t *testing.T) {
 			}
 			seen[name] = true
 		}
+	}
+}
+
+func TestDerivedNamesAreValidWhereverTheOwnerHasADot(t *testing.T) {
+	for dot := 1; dot < 99; dot++ {
+		owner := strings.Repeat("a", dot) + "." + strings.Repeat("b", 99-dot)
+		for _, name := range []string{TakeJobName(owner), DeleteJobName(owner), RestoreJobName(owner, "verify"), KeyspaceName("apps", owner)} {
+			if errs := append(validation.IsDNS1123Subdomain(name), validation.IsValidLabelValue(name)...); len(errs) > 0 {
+				t.Errorf("%s, derived from %s: %v", name, owner, errs)
+			}
+		}
+	}
+	// An upgraded operator has to find the Jobs of its predecessor.
+	prefix := strings.Repeat("a", 42) + "-"
+	if name := TakeJobName(prefix + "nightly"); !strings.HasPrefix(name, prefix+"-") {
+		t.Errorf("a valid name has changed to %s", name)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"strconv"
+	"strings"
 
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -64,7 +65,8 @@ func JobName(owner, purpose string) string {
 		return name
 	}
 	sum := sha256.Sum256([]byte(name))
-	return name[:jobNameLength-9] + "-" + hex.EncodeToString(sum[:4])
+	// In an object name, a dash must not follow a dot.
+	return strings.TrimSuffix(name[:jobNameLength-9], ".") + "-" + hex.EncodeToString(sum[:4])
 }
 
 // Object returns the Job. The eviction of a pod does not count as a failure, and a
