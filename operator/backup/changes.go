@@ -67,6 +67,9 @@ type ChangesWorld struct {
 	ClaimMissing bool
 	// Exists says that the schedule has its Deployment. Differs says that this has to be applied.
 	Exists, Differs bool
+	// Stale says that the Deployment writes something other than the spec asks for: to another
+	// destination, with other encryption or retention, or the changes of another cluster or keyspace.
+	Stale bool
 	// Ending says that the Deployment is being deleted. A finalizer may hold it for any time.
 	Ending bool
 	// Progress is the archiver's answer; nil if there is none. Then Trouble is why its pod does not
@@ -113,6 +116,9 @@ type ChangesVerdict struct {
 //
 // Invariant: a Deployment exists only while the status names the archive. So the controller need
 // not look for one among schedules that never stored changes.
+//
+// Invariant: a stale archiver is either updated or stopped. A gap in the archive is reported, whereas
+// plaintext that has reached the destination cannot be taken back.
 func NextOfChanges(w ChangesWorld) (ChangesAction, ChangesVerdict) {
 	if v, stops := w.stop(); stops {
 		if w.Exists && !w.Ending {
@@ -148,18 +154,28 @@ func (w *ChangesWorld) stop() (v ChangesVerdict, stops bool) {
 		return ChangesVerdict{ChangesPaused, "Restoring", fmt.Sprintf("restore %s has stopped the members, and may need the claim on another node", w.Filling)}, true
 	case w.Useless:
 		return hindered(w.Hindrance), true
+	case w.Stale && w.Hindrance != nil:
+		v = hindered(w.Hindrance)
+		v.Message += "; the archiver is stopped, because its destination, encryption or retention differs from the spec"
+		return v, true
 	}
 	return ChangesVerdict{}, false
 }
 
 // judge says whether changes are current, and otherwise names the most likely cause.
 func (w *ChangesWorld) judge(starting ChangesVerdict) ChangesVerdict {
-	p := w.Progress
+	const upToDate = "changes are stored at most 30 seconds after they are made"
+	p, h := w.Progress, w.Hindrance
+	current := p != nil && p.Whole && w.Now.Sub(p.Until) <= maxBehind
 	switch {
-	case p != nil && p.Whole && w.Now.Sub(p.Until) <= maxBehind:
-		return ChangesVerdict{ChangesCurrent, "Current", "changes are stored at most 30 seconds after they are made"}
-	case w.Hindrance != nil:
-		return hindered(w.Hindrance)
+	case current && h == nil:
+		return ChangesVerdict{ChangesCurrent, "Current", upToDate}
+	case current && h.Input: // only the user can fix this, and the pod would not survive a restart
+		return ChangesVerdict{ChangesHindered, h.Reason, h.Message + "; the archiver still runs, but cannot be updated or restarted"}
+	case current:
+		return ChangesVerdict{ChangesCurrent, "Current", upToDate + ", but the archiver cannot be updated now: " + h.Message}
+	case h != nil:
+		return hindered(h)
 	case p == nil && w.Trouble != nil:
 		return hindered(w.Trouble)
 	case p == nil:

@@ -10,7 +10,7 @@ import (
 
 func TestNextOfChanges(t *testing.T) {
 	now := at(t, "2026-03-01T12:00:00Z")
-	missing := &Hindrance{Reason: "SecretMissing"}
+	missing, unavailable := &Hindrance{Reason: "SecretMissing", Input: true}, &Hindrance{Reason: "ClusterNotAvailable"}
 	for name, c := range map[string]struct {
 		change func(*ChangesWorld)
 		action ChangesAction
@@ -28,7 +28,11 @@ func TestNextOfChanges(t *testing.T) {
 		"it is further behind":            {func(w *ChangesWorld) { w.Now = now.Add(time.Minute) }, "", ChangesHindered, "Behind"},
 		"one attempt has failed":          {func(w *ChangesWorld) { w.Progress.Reason = "DestinationFull" }, "", ChangesCurrent, "Current"},
 		"it has failed for a minute":      {func(w *ChangesWorld) { w.Progress.Reason, w.Now = "DestinationFull", now.Add(time.Minute) }, "", ChangesHindered, "DestinationFull"},
-		"it goes on without a Secret":     {func(w *ChangesWorld) { w.Hindrance = missing }, "", ChangesCurrent, "Current"},
+		"it goes on without a Secret":     {func(w *ChangesWorld) { w.Hindrance = missing }, "", ChangesHindered, "SecretMissing"},
+		"it outlasts a short outage":      {func(w *ChangesWorld) { w.Hindrance = unavailable }, "", ChangesCurrent, "Current"},
+		"a stale one is updated":          {func(w *ChangesWorld) { w.Stale, w.Differs = true, true }, ApplyArchiver, ChangesStarting, "Starting"},
+		"a stale one lacks its Secret":    {func(w *ChangesWorld) { w.Stale, w.Hindrance = true, missing }, StopArchiver, ChangesHindered, "SecretMissing"},
+		"a stale one in an outage":        {func(w *ChangesWorld) { w.Stale, w.Hindrance = true, unavailable }, StopArchiver, ChangesHindered, "ClusterNotAvailable"},
 		"none starts without a Secret":    {func(w *ChangesWorld) { *w = ChangesWorld{Wanted: true, ClaimMissing: true, Hindrance: missing} }, "", ChangesHindered, "SecretMissing"},
 		"its claim is being deleted":      {func(w *ChangesWorld) { w.Hindrance, w.Useless = &Hindrance{Reason: "ClaimDeleting"}, true }, StopArchiver, ChangesHindered, "ClaimDeleting"},
 		"the schedule is suspended":       {func(w *ChangesWorld) { w.Suspended = true }, StopArchiver, ChangesPaused, "Suspended"},

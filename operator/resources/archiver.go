@@ -48,6 +48,8 @@ type Archiver struct {
 	// Version stands for the Secrets that the archiver reads only at its start. Another one
 	// restarts it.
 	Version string
+	// RecipientsHash identifies the age recipients; empty without encryption, or if their Secret is missing.
+	RecipientsHash string
 }
 
 // ArchiverName is the name of a schedule's Deployment.
@@ -87,10 +89,14 @@ func (a Archiver) Deployment() *appsv1.Deployment {
 	if OnOneNode(a.Claim) {
 		ShareNode(&pod, a.Claim.Name)
 	}
+	var annotations map[string]string
+	if a.RecipientsHash != "" {
+		annotations = map[string]string{annotationRecipients: a.RecipientsHash}
+	}
 	return &appsv1.Deployment{
 		TypeMeta: metav1.TypeMeta{APIVersion: "apps/v1", Kind: "Deployment"},
 		ObjectMeta: metav1.ObjectMeta{
-			Name: ArchiverName(s.Name), Namespace: s.Namespace, Labels: labels,
+			Name: ArchiverName(s.Name), Namespace: s.Namespace, Labels: labels, Annotations: annotations,
 			OwnerReferences: []metav1.OwnerReference{{
 				APIVersion: v1alpha1.GroupVersion.String(), Kind: v1alpha1.KindMetaStoreBackupSchedule,
 				Name: s.Name, UID: s.UID, Controller: &yes, BlockOwnerDeletion: &yes,

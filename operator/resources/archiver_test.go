@@ -39,6 +39,37 @@ func TestGoldenArchiver(t *testing.T) {
 	golden(t, "archiver.yaml", cluster.Deployment(), keyspace.Deployment())
 }
 
+func TestSameOutput(t *testing.T) {
+	type settings = v1alpha1.MetaStoreBackupSpec
+	for name, c := range map[string]struct {
+		change func(*Archiver, *settings)
+		same   bool
+	}{
+		"inputs are missing": {func(a *Archiver, _ *settings) { *a = Archiver{Schedule: a.Schedule} }, true},
+		"image":              {func(a *Archiver, _ *settings) { a.Image = "other" }, true},
+		"credentials":        {func(_ *Archiver, s *settings) { s.Destination.ObjectStore.CredentialsSecretRef.Name = "other" }, true},
+		"encryption":         {func(_ *Archiver, s *settings) { s.Encryption = nil }, false},
+		"recipients' Secret": {func(_ *Archiver, s *settings) { s.Encryption.SecretRef.Name = "other" }, false},
+		"recipients":         {func(a *Archiver, _ *settings) { a.RecipientsHash = "other" }, false},
+		"endpoint":           {func(_ *Archiver, s *settings) { s.Destination.ObjectStore.Endpoint = "https://other.example.org" }, false},
+		"prefix":             {func(_ *Archiver, s *settings) { s.Destination.ObjectStore.Prefix = "other" }, false},
+		"PVC":                {func(_ *Archiver, s *settings) { s.Destination = toVolume() }, false},
+		"retention":          {func(a *Archiver, _ *settings) { a.Schedule.Spec.Changes.KeepDays = ptr[int32](30) }, false},
+		"keyspace of the same name": {func(_ *Archiver, s *settings) {
+			s.KeyspaceRef, s.ClusterRef = &v1alpha1.KeyspaceRef{Name: s.ClusterRef.Name}, v1alpha1.ClusterRef{}
+		}, false},
+	} {
+		a := archiverOf(one(), toBucket(), UsersOfOperator)
+		spec := &a.Schedule.Spec.Template.Spec
+		a.RecipientsHash, spec.Encryption = "1a2b", &v1alpha1.BackupEncryption{SecretRef: v1alpha1.SecretRef{Name: "age"}}
+		live := a.Deployment()
+		c.change(&a, spec)
+		if got := a.SameOutput(live); got != c.same {
+			t.Errorf("%s: got %t, want %t", name, got, c.same)
+		}
+	}
+}
+
 // kubectl drain refuses to evict a pod with an emptyDir, and autoscalers keep its node.
 func TestAnArchiverHasNoLocalStorage(t *testing.T) {
 	for _, v := range archiverOf(one(), toBucket(), UsersOfOperator).Deployment().Spec.Template.Spec.Volumes {

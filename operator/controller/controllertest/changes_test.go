@@ -10,6 +10,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 	ctrl "sigs.k8s.io/controller-runtime"
@@ -191,6 +192,37 @@ var _ = Describe("A schedule that stores changes", func() {
 		f.change(func(s *v1alpha1.MetaStoreBackupSchedule) { s.Spec.Suspend = true })
 		f.settle()
 		Expect(f.deployment().Generation).To(BeEquivalentTo(1))
+	})
+
+	It("stops a plaintext archiver that it cannot replace by an encrypting one", func() {
+		f.change(func(s *v1alpha1.MetaStoreBackupSchedule) {
+			s.Spec.Template.Spec.Encryption = &v1alpha1.BackupEncryption{SecretRef: v1alpha1.SecretRef{Name: "age"}}
+		})
+		f.settle()
+		Expect(f.deployment()).To(BeNil())
+		Expect(f.current()).To(HavePrefix("False SecretMissing"))
+
+		age := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "age"}, Data: map[string][]byte{"recipients": []byte("age1first")}}
+		Expect(kube.Create(f.ctx, age)).To(Succeed())
+		f.settle()
+		Expect(f.deployment().Spec.Template.Spec.Containers[0].Args).To(ContainElement(HavePrefix("--age-recipients-file=")))
+
+		By("the recipients are withdrawn")
+		change(f.ctx, age, func(s *corev1.Secret) { s.Data["recipients"] = nil })
+		f.settle()
+		Expect(f.deployment()).To(BeNil())
+		Expect(f.current()).To(HavePrefix("False SecretInvalid"))
+	})
+
+	It("stops an archiver whose new destination the API server refuses", func() {
+		f.change(func(s *v1alpha1.MetaStoreBackupSchedule) {
+			s.Spec.Template.Spec.Destination.PVC = &v1alpha1.PVCDestination{ClaimName: "Not_Valid", Create: &v1alpha1.CreatedClaim{Size: resource.MustParse("1Gi")}}
+		})
+		_, r := f.reconcilers(kube, kube)
+		_, err := r.Reconcile(f.ctx, ctrl.Request{NamespacedName: client.ObjectKey{Namespace: f.namespace, Name: "hourly"}})
+		Expect(err).NotTo(HaveOccurred())
+		Expect(f.deployment()).To(BeNil())
+		Expect(f.current()).To(HavePrefix("False ActionFailed"))
 	})
 
 	It("comes to rest while a finalizer holds its Deployment", func() {

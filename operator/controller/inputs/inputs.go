@@ -51,6 +51,9 @@ type Found struct {
 	ClaimMissing, ClaimGone bool
 	// Version changes with the passwords, keys and authorities that a pod reads only at its start.
 	Version string
+	// RecipientsHash identifies the age recipients, which are public keys. It is set whenever their
+	// Secret exists, also with a hindrance.
+	RecipientsHash string
 }
 
 // Find looks for all inputs.
@@ -167,6 +170,9 @@ func (f *finder) findSecrets(ctx context.Context) error {
 		}
 		f.noteSecret(s)
 		for _, key := range wanted.keys {
+			if key == v1alpha1.EncryptionKeyRecipients {
+				f.RecipientsHash = fmt.Sprintf("%.8x", sha256.Sum256(s.Data[key]))
+			}
 			if len(s.Data[key]) == 0 {
 				f.hinder(true, "SecretInvalid", "Secret %s of %s has no %s; add it under that key", wanted.name, wanted.field, key)
 			}

@@ -3,6 +3,7 @@ package schedule
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -44,6 +45,11 @@ func (r *Reconciler) keepChanges(ctx context.Context, s *v1alpha1.MetaStoreBacku
 		err = r.actOnArchiver(ctx, s, a, action, verdict)
 	}
 	if err != nil && !kube.IsOutdated(err) {
+		if a.world.Stale && action != backup.StopArchiver { // it cannot be updated, so it has to stop
+			a.world.Hindrance = &backup.Hindrance{Reason: "ActionFailed", Message: err.Error()}
+			action, verdict = backup.NextOfChanges(a.world)
+			err = errors.Join(err, r.actOnArchiver(ctx, s, a, action, verdict))
+		}
 		verdict = backup.ChangesVerdict{State: backup.ChangesHindered, Reason: "ActionFailed", Message: err.Error()}
 	}
 	report := newChangesReport(s, verdict, a.world.Progress)
@@ -79,6 +85,7 @@ func (r *Reconciler) observeArchiver(ctx context.Context, s *v1alpha1.MetaStoreB
 	if !w.Wanted || w.Suspended {
 		return a, nil
 	}
+	w.Stale = w.Exists && !resources.Archiver{Schedule: s}.SameOutput(d) // known even if the inputs cannot be read
 	if err := r.observeInputs(ctx, s, a); err != nil {
 		return a, err
 	}
@@ -87,7 +94,13 @@ func (r *Reconciler) observeArchiver(ctx context.Context, s *v1alpha1.MetaStoreB
 			"Deployment %s belongs to somebody else; delete it, or give the schedule another name", d.Name)}
 	}
 	if a.wanted != nil {
-		w.Differs, _ = r.contests.Differs(client.ObjectKeyFromObject(s), a.wanted.Name, a.wanted, a.live, r.Now())
+		var contest string
+		if w.Differs, contest = r.contests.Differs(client.ObjectKeyFromObject(s), a.wanted.Name, a.wanted, a.live, r.Now()); contest != "" {
+			w.Hindrance = &backup.Hindrance{Reason: "Contested", Message: contest}
+		}
+	}
+	if w.Exists && d.Spec.Paused && d.Status.UpdatedReplicas < d.Status.Replicas { // its pod has an earlier template
+		w.Stale, w.Hindrance = true, &backup.Hindrance{Reason: "RolloutPaused", Message: fmt.Sprintf("the rollout of Deployment %s is paused", d.Name)}
 	}
 	if w.Exists {
 		err = r.observeProgress(ctx, s, a)
@@ -119,6 +132,7 @@ func (r *Reconciler) observeInputs(ctx context.Context, s *v1alpha1.MetaStoreBac
 		return err
 	}
 	w.Hindrance, w.ClaimMissing = found.Hindrance, found.ClaimMissing
+	w.Stale = w.Exists && !resources.Archiver{Schedule: s, RecipientsHash: found.RecipientsHash}.SameOutput(a.live)
 	w.Useless = w.Hindrance != nil && slices.Contains(useless, w.Hindrance.Reason)
 	if claim := found.Claim; claim != nil && slices.Contains(claim.Spec.AccessModes, corev1.ReadWriteOncePod) {
 		w.Useless, w.Hindrance = true, &backup.Hindrance{Reason: "ClaimExclusive", Message: fmt.Sprintf(
@@ -134,6 +148,7 @@ func (r *Reconciler) observeInputs(ctx context.Context, s *v1alpha1.MetaStoreBac
 		a.wanted = kube.Stamp(resources.Archiver{
 			Schedule: s, Cluster: search.Cluster, Image: resources.BackupImage(search.Cluster, r.ServerImage), Users: r.Users,
 			Architectures: resources.ArchitecturesBeside(search.Cluster, r.Architectures), Members: found.Members, Claim: found.Claim, Version: found.Version,
+			RecipientsHash: found.RecipientsHash,
 		}.Deployment())
 	}
 	return nil

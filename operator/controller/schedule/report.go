@@ -137,7 +137,7 @@ func (r *Reconciler) report(ctx context.Context, s *v1alpha1.MetaStoreBackupSche
 	case judged && c.Status == metav1.ConditionFalse: // kubectl get shows the message of Ready
 		set(v1alpha1.ConditionReady, kube.True("Scheduled", c.Message+"; kubectl get metastorebackups shows why"))
 	case changes.verdict.State == backup.ChangesHindered:
-		set(v1alpha1.ConditionReady, kube.True("Scheduled", "backups are made by the clock, but changes are behind: "+changes.verdict.Message))
+		set(v1alpha1.ConditionReady, kube.True("Scheduled", "backups are made by the clock, but the change archive needs attention: "+changes.verdict.Message))
 	case judged && c.Reason == backup.ClusterChanged:
 		set(v1alpha1.ConditionReady, kube.True("Scheduled", c.Message))
 	default:
