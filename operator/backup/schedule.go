@@ -38,7 +38,7 @@ type ScheduleWorld struct {
 
 // ScheduledBackup is a backup that a schedule has made.
 type ScheduledBackup struct {
-	Name      string
+	Name, UID string
 	CreatedAt time.Time
 	// ScheduledAt is when the backup was due; zero if it was requested at once.
 	ScheduledAt time.Time
@@ -85,8 +85,8 @@ const (
 type ScheduleDecision struct {
 	// Action is empty when there is nothing to do before Wake.
 	Action ScheduleAction
-	// Name is the backup to make or to remove.
-	Name string
+	// Name is the backup to make or to remove. UID identifies the one to remove, since its name may be reused.
+	Name, UID string
 	// Due is when the backup to make was due; zero if it was requested at once.
 	Due             time.Time
 	Reason, Message string
@@ -123,7 +123,7 @@ func NextOfSchedule(w ScheduleWorld) ScheduleDecision {
 		d.LastScheduled = due
 	}
 	if m, why := w.superfluous(); m != nil {
-		d.Action, d.Name, d.Reason, d.Message = RemoveBackup, m.Name, "Retention", why
+		d.Action, d.Name, d.UID, d.Reason, d.Message = RemoveBackup, m.Name, m.UID, "Retention", why
 		return d
 	}
 	return w.afterGap(d)
@@ -211,7 +211,7 @@ func (w *ScheduleWorld) start(d ScheduleDecision, name, reason, why string) Sche
 		switch {
 		case !m.running():
 		case w.Replace:
-			d.Action, d.Name, d.Reason, d.Message = RemoveBackup, m.Name, "Replaced", fmt.Sprintf("%s, and replaces backup %s, which is still running", why, m.Name)
+			d.Action, d.Name, d.UID, d.Reason, d.Message = RemoveBackup, m.Name, m.UID, "Replaced", fmt.Sprintf("%s, and replaces backup %s, which is still running", why, m.Name)
 			return d
 		default:
 			d.Reason, d.Message = "Forbidden", fmt.Sprintf("%s, and waits for backup %s to end", why, m.Name)

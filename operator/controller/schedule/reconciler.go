@@ -157,8 +157,10 @@ func (r *Reconciler) act(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedul
 			err = nil // an earlier pass has made it
 		}
 	case backup.RemoveBackup:
-		b := &v1alpha1.MetaStoreBackup{ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, Name: d.Name}}
-		err = client.IgnoreNotFound(r.Client.Delete(ctx, b))
+		b := &v1alpha1.MetaStoreBackup{ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, Name: d.Name, UID: types.UID(d.UID)}}
+		if err = kube.DeleteObserved(ctx, r.Client, b); kube.IsOutdated(err) {
+			return nil // another backup has taken the name
+		}
 	}
 	if err != nil {
 		r.Events.Eventf(s, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s: %v", d.Message, err)

@@ -74,7 +74,7 @@ func madeBy(s *v1alpha1.MetaStoreBackupSchedule, all []v1alpha1.MetaStoreBackup)
 		if b.Labels[v1alpha1.LabelSchedule] != s.Name || !resources.BackUpTheSame(&b.Spec, &s.Spec.Template.Spec) {
 			continue
 		}
-		m := backup.ScheduledBackup{Name: b.Name, CreatedAt: b.CreationTimestamp.Time, Outcome: kube.BackupOutcome(b), Deleting: b.DeletionTimestamp != nil}
+		m := backup.ScheduledBackup{Name: b.Name, UID: string(b.UID), CreatedAt: b.CreationTimestamp.Time, Outcome: kube.BackupOutcome(b), Deleting: b.DeletionTimestamp != nil}
 		if at, err := time.Parse(time.RFC3339, b.Annotations[v1alpha1.AnnotationScheduledAt]); err == nil {
 			m.ScheduledAt = at
 		}
