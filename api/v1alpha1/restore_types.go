@@ -165,7 +165,8 @@ type MetaStoreRestoreSpec struct {
 	// RevisionBump is added to the backup's revision, and older revisions count as
 	// compacted; 1000000000 when left out. Clients that watched the old cluster then
 	// never see revisions go back. 0 keeps revision and history, and is not allowed with
-	// mode InPlace.
+	// mode InPlace. With that mode, the operator raises the bump if a keyspace other than
+	// default could otherwise go back.
 	//
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="self >= 0 && self <= 1000000000000",messageExpression="'revisionBump is %s; allowed is 0 to 1000000000000'.format([self])"

@@ -128,6 +128,25 @@ func (e *Etcd) Keyspace(ctx context.Context, endpoints []string, name string) (K
 	return out, nil
 }
 
+// maxKeyspaceListBytes limits the list of keyspaces, in which each one may have CA certificates.
+const maxKeyspaceListBytes = 256 << 20
+
+// HighestKeyspaceRevision returns the highest revision of the keyspaces other than the default one; 0 if
+// there are none. A member without a quorum responds, too.
+func (e *Etcd) HighestKeyspaceRevision(ctx context.Context, endpoints []string) (highest int64, err error) {
+	err = e.manage(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
+		r, err := c.List(ctx, &metastorepb.KeyspaceListRequest{Serializable: true}, grpc.MaxCallRecvMsgSize(maxKeyspaceListBytes))
+		for _, k := range r.GetKeyspaces() {
+			highest = max(highest, k.GetRevision())
+		}
+		return err
+	})
+	if err != nil && !errors.Is(err, ErrNoKeyspaces) {
+		return 0, fmt.Errorf("list keyspaces: %w", err)
+	}
+	return highest, nil
+}
+
 // wasDeleted tells whether there is a deleted keyspace with a name that can come back.
 func wasDeleted(ctx context.Context, c metastorepb.KeyspacesClient, name string) bool {
 	r, err := c.List(ctx, &metastorepb.KeyspaceListRequest{Deleted: true})

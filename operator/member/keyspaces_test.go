@@ -3,6 +3,9 @@ package member
 import (
 	"context"
 	"errors"
+	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"testing"
 
@@ -67,6 +70,27 @@ func (h *hosting) Delete(_ context.Context, r *metastorepb.KeyspaceDeleteRequest
 	return &metastorepb.KeyspaceDeleteResponse{}, nil
 }
 
+func (h *hosting) List(context.Context, *metastorepb.KeyspaceListRequest) (*metastorepb.KeyspaceListResponse, error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return &metastorepb.KeyspaceListResponse{Keyspaces: slices.Collect(maps.Values(h.all))}, nil
+}
+
+func TestHighestRevisionOfThousandsOfKeyspaces(t *testing.T) {
+	h := &hosting{all: map[string]*metastorepb.Keyspace{}}
+	settings := &metastorepb.KeyspaceSettings{ClientCa: make([]byte, 1200)} // together above gRPC's default limit
+	for revision := range int64(5001) {
+		h.all[fmt.Sprint("k", revision)] = &metastorepb.Keyspace{Revision: revision, Settings: settings}
+	}
+	g := &guarded{enabled: true, password: "root"}
+	server := grpc.NewServer(grpc.UnaryInterceptor(g.intercept))
+	metastorepb.RegisterKeyspacesServer(server, h)
+	e := NewEtcd(Options{}).With(Credentials{Cluster: "c", Root: []string{"root"}})
+	if got, err := e.HighestKeyspaceRevision(t.Context(), []string{serveWith(t, g, server)}); got != 5000 || err != nil {
+		t.Errorf("got %d, %v", got, err)
+	}
+}
+
 func TestKeyspaces(t *testing.T) {
 	g := &guarded{enabled: true, password: "old"}
 	h := &hosting{all: map[string]*metastorepb.Keyspace{}}
@@ -120,5 +144,8 @@ func TestMembersWithoutKeyspaces(t *testing.T) {
 	endpoint := serve(t, &server{})
 	if _, err := NewEtcd(Options{}).Keyspace(t.Context(), []string{endpoint}, "a"); !errors.Is(err, ErrNoKeyspaces) {
 		t.Errorf("got %v", err)
+	}
+	if got, err := NewEtcd(Options{}).HighestKeyspaceRevision(t.Context(), []string{endpoint}); got != 0 || err != nil {
+		t.Errorf("the highest revision is %d, %v", got, err)
 	}
 }

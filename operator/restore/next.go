@@ -65,23 +65,47 @@ func (w *World) prepare() Decision {
 		return *d
 	case verified.Failure != nil:
 		return failed(v1alpha1.RestoreStepVerify, *verified.Failure)
-	case w.Mode == v1alpha1.RestoreInPlace && verified.Revision+w.Bump <= w.Cluster.Revision:
+	case w.Mode == v1alpha1.RestoreNewCluster:
+		out := act(MakeClaim, v1alpha1.RestoreStepFill, "Verified", "the artifact is whole; the first member gets a volume")
+		out.Phase = plan.RestoreStopped
+		return out
+	}
+	return w.prepareInPlace(verified)
+}
+
+// prepareInPlace makes sure that no revision goes back, backs up the cluster, and stops the members.
+func (w *World) prepareInPlace(verified Job) Decision {
+	const step = v1alpha1.RestoreStepStop
+	c := w.Cluster
+	lead := c.Revision - verified.Revision
+	bump := w.inPlaceBump(lead)
+	if bump <= lead {
 		return failed(v1alpha1.RestoreStepVerify, Failure{"RevisionBehind", fmt.Sprintf(
 			"the artifact has revision %d and revisionBump is %d, but the cluster is at revision %d; allowed is a revisionBump above %d",
-			verified.Revision, w.Bump, w.Cluster.Revision, w.Cluster.Revision-verified.Revision)})
-	case w.BackupFirst:
+			verified.Revision, w.Bump, c.Revision, lead)})
+	}
+	if w.BackupFirst {
 		if d := w.preRestoreBackup(); d != nil {
 			return *d
 		}
 	}
-	out := act(MakeClaim, v1alpha1.RestoreStepStop, "Verified", "the artifact is whole; the members stop")
+	if c.KeyspacesUnknown != "" && c.Available { // a broken cluster must remain restorable, so the wait is limited
+		d := w.wait(step, w.Limits.MissingTimeout, "KeyspacesUnknown", "the members do not report the revisions of their keyspaces: %s", c.KeyspacesUnknown)
+		if !d.Overdue(w.Now) {
+			return d
+		}
+	}
+	out := act(MakeClaim, step, "Verified", "the artifact is whole; the members stop")
 	out.Phase = plan.RestoreStopping
-	switch {
-	case w.Mode == v1alpha1.RestoreNewCluster:
-		out = act(MakeClaim, v1alpha1.RestoreStepFill, "Verified", "the artifact is whole; the first member gets a volume")
-		out.Phase = plan.RestoreStopped
-	case w.Claim:
+	if w.Claim {
 		out.Action = MarkClaim
+	}
+	if bump > w.Bump {
+		out.Bump = bump
+		out.Message += fmt.Sprintf("; the revision bump is raised to %d, because a keyspace is at revision %d", bump, c.KeyspaceRevision)
+	}
+	if c.KeyspacesUnknown != "" {
+		out.Message += "; the revisions of keyspaces are taken from the MetaStoreKeyspaces only: " + c.KeyspacesUnknown
 	}
 	return out
 }

@@ -54,6 +54,9 @@ func render(w World, d Decision) string {
 	if d.Unwritten {
 		what += " unwritten"
 	}
+	if d.Bump != 0 {
+		what += fmt.Sprint(" bump=", d.Bump)
+	}
 	step := string(d.Step)
 	if step == "" {
 		step = "-"
@@ -68,7 +71,7 @@ var epoch = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 //	mode InPlace [bump=10] [backup] | deleting | free | finished | at STEP since=10s
 //	cluster [begins-with=r] [begun] [paused] [hibernated] [deleting] [available] [revision=9]
 //	        [confirmed] [recovering] [recovered] [locked] [served] [started=10s]
-//	        [unreported] [lost] [ending] [invalid=why]
+//	        [unreported] [lost] [ending] [invalid=why] [keyspace-revision=9] [keyspaces-unknown=why]
 //	carried-out | backup complete|failed|running | missing REASON | other NAME | claim [ending]
 //	mark phase=Stopped [since=10s] [above=9] [served] [undo=REASON] [unwritten]
 //	keyspace [awaits] [usable] [deleting] [new] | confirmed
@@ -111,6 +114,7 @@ func into(w *World, words []string, values map[string]string) error {
 			Deleting: has("deleting"), Available: has("available"), Message: "how it is", Revision: number(values["revision"]),
 			RecoveryAllowed: has("confirmed"), NextPermission: "store/2", Recovering: has("recovering"), Recovered: has("recovered"), PasswordRefused: has("locked"), SeedServed: has("served"),
 			Unreported: has("unreported"), DataLost: has("lost"), ClaimsEnding: has("ending"), Invalid: values["invalid"],
+			KeyspaceRevision: number(values["keyspace-revision"]), KeyspacesUnknown: values["keyspaces-unknown"],
 		}
 		if has("started") {
 			w.Cluster.SeedStartedAt = ago(values["started"])

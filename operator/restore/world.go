@@ -116,6 +116,11 @@ type Cluster struct {
 	SeedServed    bool
 	// Revision is the newest revision that the members have reported.
 	Revision int64
+	// KeyspaceRevision is the highest known revision of any other keyspace; 0 if there is none.
+	// KeyspacesUnknown is why the members have not reported theirs; empty if they have. Both are
+	// observed only between the verification and the first mark.
+	KeyspaceRevision int64
+	KeyspacesUnknown string
 	// RecoveryAllowed says that the cluster may start anew from a survivor. Recovering says
 	// that it does so now. Recovered says that it has done so since this restore was created.
 	RecoveryAllowed, Recovering, Recovered bool
@@ -195,6 +200,8 @@ type Mark struct {
 	PhaseAt time.Time         `json:"phaseAt"`
 	// RevisionBefore is the highest revision that was seen before the restore.
 	RevisionBefore int64 `json:"above,omitempty"`
+	// Bump replaces the spec's revision bump if keyspaces need a larger one; 0 if they do not.
+	Bump int64 `json:"bump,omitempty"`
 	// Token is the restored cluster's token.
 	Token string `json:"token"`
 	// Served says that the restored member has served, perhaps in a pod that is gone.
@@ -253,8 +260,9 @@ type Decision struct {
 	Task   Task
 	Phase  plan.RestorePhase
 	Undo   *Failure
-	// Unwritten goes into the mark.
+	// Unwritten goes into the mark, and Bump into the first one.
 	Unwritten bool
+	Bump      int64
 	// Step is the part of the restore that this belongs to; empty if there is none.
 	Step    v1alpha1.RestoreStepName
 	Outcome Outcome

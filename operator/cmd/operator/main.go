@@ -4,6 +4,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"os"
@@ -177,6 +178,13 @@ func setup(mgr ctrl.Manager, o options, users resources.Users) error {
 		Client: mgr.GetClient(), Live: mgr.GetAPIReader(), Events: mgr.GetEventRecorder("metastore-operator"),
 		ServerImage: o.serverImage, Users: users, Architectures: o.architectures, Limits: restore.DefaultLimits(), Pace: controller.DefaultPace(), Now: time.Now,
 		Concurrency: o.concurrency,
+		HighestKeyspaceRevision: func(ctx context.Context, c *v1alpha1.MetaStoreCluster) (int64, error) {
+			to, err := r.Connect(ctx, c)
+			if err != nil {
+				return 0, err
+			}
+			return members.With(to.Credentials).HighestKeyspaceRevision(ctx, to.Endpoints)
+		},
 	}
 	if err := restores.SetupWithManager(mgr); err != nil {
 		return fmt.Errorf("set up the controller of restores: %w", err)

@@ -313,6 +313,16 @@ var _ = Describe("A restore to a moment", func() {
 		Expect(f.restored().Status.RestoredUntil.Time.UTC().Format(time.RFC3339)).To(Equal(later))
 	})
 
+	It("raises the revision bump above the revisions of all keyspaces", func() {
+		f.reads(artifact{})
+		f.archives()
+		f.create(1, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Keyspaces = &v1alpha1.KeyspacesSpec{} })
+		f.awaitReady()
+		f.restore(v1alpha1.RestoreInPlace, ofSchedule(nil))
+		f.awaitRestore(v1alpha1.ConditionComplete)
+		Expect(f.restored().Status.Revision).To(BeNumerically(">", membersKeyspaceRevision))
+	})
+
 	It("changes nothing if the moment cannot be reached", func() {
 		f.reads(artifact{refuse: map[string]string{"verify": "MomentUnreachable"}})
 		f.archives()

@@ -1,6 +1,7 @@
 package controllertest
 
 import (
+	"context"
 	"fmt"
 	"time"
 
@@ -26,8 +27,9 @@ func (f *fixture) restorer(c client.Client, live client.Reader) *controller.Rest
 	pace := f.reconciler(c, live, f.fake).Pace
 	return &controller.RestoreReconciler{
 		Client: c, Live: live, Events: f.events, ServerImage: "registry.test/metastore:1", Pace: pace,
-		Now:    func() time.Time { return time.Now().Add(time.Duration(f.ahead.Load())) },
-		Limits: restore.Limits{MissingTimeout: time.Second, StopTimeout: patience, StartTimeout: patience, ServeTimeout: f.serveTimeout, JobTimeout: patience},
+		HighestKeyspaceRevision: func(context.Context, *v1alpha1.MetaStoreCluster) (int64, error) { return membersKeyspaceRevision, nil },
+		Now:                     func() time.Time { return time.Now().Add(time.Duration(f.ahead.Load())) },
+		Limits:                  restore.Limits{MissingTimeout: time.Second, StopTimeout: patience, StartTimeout: patience, ServeTimeout: f.serveTimeout, JobTimeout: patience},
 	}
 }
 

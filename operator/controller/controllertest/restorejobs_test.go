@@ -33,6 +33,9 @@ type artifact struct {
 // artifactRevision is the revision of every artifact of the suite.
 const artifactRevision = 5
 
+// membersKeyspaceRevision is the highest revision that members report to a restore if their cluster has keyspaces.
+const membersKeyspaceRevision = 3_000_000_000
+
 // artifactMoment is the moment that every archive of changes chooses.
 const artifactMoment = "2026-03-01T13:01:59.25Z"
 

@@ -121,7 +121,7 @@ func (r *Reconciler) startJob(ctx context.Context, o *observation, task restore.
 	case restore.Verify:
 		job = jobs.Verify(name, o.source)
 	case restore.Fill:
-		job = jobs.Fill(name, o.verifiedSource(), resources.Filling{Token: o.world.Mark.Token, PeerTLS: peersWantTLS(o.cluster), Bump: o.world.Bump})
+		job = jobs.Fill(name, o.verifiedSource(), resources.Filling{Token: o.world.Mark.Token, PeerTLS: peersWantTLS(o.cluster), Bump: max(o.world.Bump, o.world.Mark.Bump)})
 	case restore.Undo:
 		job = jobs.Undo(name)
 		job.Spec.Template.Spec.Containers[0].Image = r.jobImage(o, task)
@@ -198,9 +198,9 @@ func preRestoreBackup(o *observation) *v1alpha1.MetaStoreBackup {
 }
 
 // firstMark is the mark that the restore begins with.
-func (o *observation) firstMark() restore.Mark {
+func (o *observation) firstMark(d restore.Decision) restore.Mark {
 	m := restore.Mark{
-		Restore: o.restore.Name, UID: string(o.restore.UID),
+		Restore: o.restore.Name, UID: string(o.restore.UID), Bump: d.Bump,
 		Token: cluster.RestoredToken(o.cluster, o.restore),
 	}
 	if o.restore.Spec.Mode == v1alpha1.RestoreInPlace {
@@ -210,7 +210,7 @@ func (o *observation) firstMark() restore.Mark {
 }
 
 func (r *Reconciler) makeClaim(ctx context.Context, o *observation, d restore.Decision) error {
-	m := o.firstMark()
+	m := o.firstMark(d)
 	m.Phase, m.PhaseAt = d.Phase, o.world.Now
 	text, err := json.Marshal(m)
 	if err != nil {
@@ -220,7 +220,7 @@ func (r *Reconciler) makeClaim(ctx context.Context, o *observation, d restore.De
 }
 
 func (r *Reconciler) markClaim(ctx context.Context, o *observation, d restore.Decision) error {
-	m := o.firstMark()
+	m := o.firstMark(d)
 	if o.world.Mark != nil {
 		m = *o.world.Mark
 	}

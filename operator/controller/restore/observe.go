@@ -68,7 +68,7 @@ func (r *Reconciler) observe(ctx context.Context, object *v1alpha1.MetaStoreRest
 		last := object.Status.Steps[n-1]
 		o.world.Step, o.world.StepStartedAt = last.Name, last.StartedAt.Time
 	}
-	looks := []func(context.Context, *observation) error{r.observeClaims, r.observeCluster, r.observeClaim, r.observeSource, r.observeJobs, r.observeBackup}
+	looks := []func(context.Context, *observation) error{r.observeClaims, r.observeCluster, r.observeClaim, r.observeSource, r.observeJobs, r.observeBackup, r.observeKeyspaceRevisions}
 	if s.Mode == v1alpha1.RestoreKeyspace {
 		looks = []func(context.Context, *observation) error{r.observeKeyspace, r.observeSource, r.observeJobs}
 	}

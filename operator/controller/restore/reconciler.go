@@ -30,7 +30,7 @@ import (
 // +kubebuilder:rbac:groups=metastore.io,resources=metastorerestores/finalizers,verbs=update
 // +kubebuilder:rbac:groups=metastore.io,resources=metastorebackups,verbs=get;create
 // +kubebuilder:rbac:groups=metastore.io,resources=metastorebackupschedules,verbs=get;list
-// +kubebuilder:rbac:groups=metastore.io,resources=metastorekeyspaces,verbs=get;patch
+// +kubebuilder:rbac:groups=metastore.io,resources=metastorekeyspaces,verbs=get;list;watch;patch
 // +kubebuilder:rbac:groups=batch,resources=jobs,verbs=get;create;delete
 // +kubebuilder:rbac:groups="",resources=persistentvolumeclaims,verbs=get;create;patch;delete
 // +kubebuilder:rbac:groups="",resources=persistentvolumes,verbs=get
@@ -47,6 +47,8 @@ type Reconciler struct {
 	Live client.Reader
 	// Events receives one event an action.
 	Events events.EventRecorder
+	// HighestKeyspaceRevision asks the members of a cluster for the highest revision of their keyspaces.
+	HighestKeyspaceRevision func(context.Context, *v1alpha1.MetaStoreCluster) (int64, error)
 	// ServerImage is the image of Jobs where the cluster has none.
 	ServerImage string
 	// Architectures are the node architectures that ServerImage supports; see

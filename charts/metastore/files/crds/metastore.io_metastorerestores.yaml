@@ -296,7 +296,8 @@ spec:
                   RevisionBump is added to the backup's revision, and older revisions count as
                   compacted; 1000000000 when left out. Clients that watched the old cluster then
                   never see revisions go back. 0 keeps revision and history, and is not allowed with
-                  mode InPlace.
+                  mode InPlace. With that mode, the operator raises the bump if a keyspace other than
+                  default could otherwise go back.
                 format: int64
                 type: integer
                 x-kubernetes-validations:
