@@ -85,9 +85,10 @@ type ScheduleRef struct {
 	Name string `json:"name"`
 }
 
-// RestoreUntil chooses a moment of an archive of changes, by a time or by a revision.
+// RestoreUntil chooses a moment of an archive of changes, by a time, a revision, or both.
 //
-// +kubebuilder:validation:XValidation:rule="has(self.time) != has(self.revision)",messageExpression="'until has %s; allowed is exactly one of time and revision'.format([has(self.time) ? 'time and revision' : 'neither'])"
+// +kubebuilder:validation:XValidation:rule="has(self.time) || has(self.revision)",message="until has neither time nor revision; allowed is one of them, or both"
+// +kubebuilder:validation:XValidation:rule="!has(self.revision) || !has(self.time) || self.time != 'latest'",message="until.time is latest; allowed with until.revision is a timestamp, or no time",fieldPath=".time"
 // +kubebuilder:validation:XValidation:rule="!has(self.keyspace) || has(self.revision)",message="until.keyspace is set; it is allowed with until.revision only, since a time is the same for all keyspaces",fieldPath=".keyspace"
 type RestoreUntil struct {
 	// Time is a time with its zone, as in RFC 3339, such as 2026-03-01T14:02:00+01:00 or
@@ -100,7 +101,9 @@ type RestoreUntil struct {
 	// +kubebuilder:validation:XValidation:rule="!self.matches('^([0-9]{4}-(02-3|(04|06|09|11)-31)|[0-9]{2}([02468][1235679]|[13579][01345789])-02-29)')",messageExpression="'until.time is %s; that month has no such day'.format([self])"
 	Time string `json:"time,omitempty"`
 
-	// Revision is the last revision that is restored.
+	// Revision restores the last point at which the keyspace had this revision. After an earlier
+	// restore, a revision can exist in several histories; the restore then fails and lists a time for
+	// each. With time, it is the last such point that is not later than that time.
 	//
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="self >= 1",messageExpression="'until.revision is %s; allowed is 1 or more'.format([self])"

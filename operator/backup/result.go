@@ -37,6 +37,8 @@ type Result struct {
 	Revision int64
 	// Until is the moment that was chosen from an archive of changes; nil for other sources.
 	Until *v1alpha1.Moment
+	// Pinnable says that the Job's image accepts the time and the revision of Until together.
+	Pinnable bool
 }
 
 func (r *Result) permanent() bool { return r != nil && slices.Contains(permanent, r.Reason) }
@@ -55,6 +57,7 @@ type wireMoment struct {
 	Time     time.Time `json:"time"`
 	Keyspace string    `json:"keyspace"`
 	Revision int64     `json:"revision"`
+	Pinnable bool      `json:"pinnable"`
 }
 
 type wireManifest struct {
@@ -94,6 +97,7 @@ func ParseResult(message string) (*Result, error) {
 	}
 	if u := w.Until; u != nil {
 		r.Until = &v1alpha1.Moment{Time: metav1.NewMicroTime(u.Time.Truncate(time.Microsecond)), Keyspace: u.Keyspace, Revision: u.Revision}
+		r.Pinnable = u.Pinnable
 	}
 	return r, nil
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/spf13/cobra"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -51,17 +50,20 @@ func (s *session) restoreCommand() *cobra.Command {
 	fs.StringVar(&o.backup, "backup", "", "The MetaStoreBackup to restore.")
 	fs.StringVar(&o.schedule, "schedule", "", "The MetaStoreBackupSchedule whose stored changes are restored. By default, all of them are.")
 	fs.StringVar(&o.until, "until", "", "With --schedule: the time to go back to, with its zone, such as 2026-03-01T14:02:00+01:00.")
-	fs.Int64Var(&o.revision, "until-revision", 0, "With --schedule: the revision to go back to.")
+	fs.Int64Var(&o.revision, "until-revision", 0, "With --schedule: the revision to go back to. With --until, the last point with this revision that is not later.")
 	fs.BoolVar(&o.foreign, "allow-foreign-cluster", false, "Allow data of another cluster or keyspace, or of this cluster before an earlier restore.")
 	fs.BoolVar(&o.backupFirst, "backup-first", true, "Back up the present data first, unless they are lost or corrupt.")
 	fs.BoolVarP(&o.yes, "yes", "y", false, "Do not ask before the present data are given up.")
 	o.register(fs)
 	cmd.MarkFlagsMutuallyExclusive("backup", "schedule")
-	cmd.MarkFlagsMutuallyExclusive("backup", "until", "until-revision")
+	cmd.MarkFlagsMutuallyExclusive("backup", "until")
+	cmd.MarkFlagsMutuallyExclusive("backup", "until-revision")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
-		if _, err := time.Parse(time.RFC3339, o.until); o.until != "" && err != nil {
-			return fmt.Errorf("--until is %q; allowed is a time with its zone, such as 2026-03-01T14:02:00+01:00 or 2026-03-01T13:02:00Z", o.until)
+		until, ok := toRFC3339(o.until)
+		if o.until != "" && !ok {
+			return fmt.Errorf("--until is %q; allowed is a time with its zone, such as 2026-03-01T14:02:00+01:00 or '2026-03-01 13:02:00 UTC'", o.until)
 		}
+		o.until = until
 		if fs.Changed("until-revision") && o.revision < 1 {
 			return fmt.Errorf("--until-revision is %d; allowed is 1 or more", o.revision)
 		}

@@ -70,10 +70,14 @@ func (s *session) scheduleSource(ctx context.Context, of subject, o *restoreFlag
 	template := &schedule.Spec.Template.Spec
 	from := &source{RestoreSource: v1alpha1.RestoreSource{ScheduleRef: &v1alpha1.ScheduleRef{Name: o.schedule}}, subject: subjectOf(template), settings: template.BackupSettings}
 	moment := cmp.Or(o.until, "its newest stored moment")
-	if o.until != "" {
+	switch {
+	case o.revision > 0:
+		from.until, moment = &v1alpha1.RestoreUntil{Time: o.until, Revision: &o.revision}, fmt.Sprint("revision ", o.revision)
+		if o.until != "" {
+			moment += ", not later than " + o.until
+		}
+	case o.until != "":
 		from.until = &v1alpha1.RestoreUntil{Time: o.until}
-	} else if o.revision > 0 {
-		from.until, moment = &v1alpha1.RestoreUntil{Revision: &o.revision}, fmt.Sprint("revision ", o.revision)
 	}
 	from.text = fmt.Sprintf("%s at %s", subjectOf(template), moment)
 	return from, checkSubject(of, template, "the schedule "+o.schedule)

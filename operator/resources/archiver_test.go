@@ -110,6 +110,7 @@ func TestJobsOfARestoreNameTheMoment(t *testing.T) {
 	}{
 		{v1alpha1.RestoreUntil{Time: "2026-03-01T14:02:00+01:00"}, []string{"--until=2026-03-01T14:02:00+01:00"}},
 		{v1alpha1.RestoreUntil{Revision: ptr[int64](7), Keyspace: "blue"}, []string{"--until-revision=7", "--keyspace=blue"}},
+		{v1alpha1.RestoreUntil{Time: "2026-03-01T13:02:00Z", Revision: ptr[int64](7)}, []string{"--until=2026-03-01T13:02:00Z", "--until-revision=7"}},
 	} {
 		from := Source{Destination: toBucket(), Until: &c.until}
 		for _, pod := range []corev1.PodSpec{

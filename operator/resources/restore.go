@@ -188,14 +188,16 @@ func (s Source) parts() JobParts {
 	return parts
 }
 
-func untilArgs(u *v1alpha1.RestoreUntil) []string {
-	switch {
-	case u == nil:
+func untilArgs(u *v1alpha1.RestoreUntil) (args []string) {
+	if u == nil {
 		return nil
-	case u.Revision == nil:
-		return []string{"--until=" + u.Time}
 	}
-	args := []string{"--until-revision=" + strconv.FormatInt(*u.Revision, 10)}
+	if u.Time != "" {
+		args = append(args, "--until="+u.Time)
+	}
+	if u.Revision != nil {
+		args = append(args, "--until-revision="+strconv.FormatInt(*u.Revision, 10))
+	}
 	if u.Keyspace != "" {
 		args = append(args, "--keyspace="+u.Keyspace)
 	}

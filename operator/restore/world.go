@@ -202,6 +202,8 @@ type Mark struct {
 	RevisionBefore int64 `json:"above,omitempty"`
 	// Bump replaces the spec's revision bump if keyspaces need a larger one; 0 if they do not.
 	Bump int64 `json:"bump,omitempty"`
+	// PinnableImage is the image of the Verify Job if that accepts a time together with a revision.
+	PinnableImage string `json:"pinnableImage,omitempty"`
 	// Token is the restored cluster's token.
 	Token string `json:"token"`
 	// Served says that the restored member has served, perhaps in a pod that is gone.

@@ -311,6 +311,16 @@ var _ = Describe("A restore to a moment", func() {
 		f.create(1, beginsWith("r"))
 		f.awaitRestore(v1alpha1.ConditionComplete)
 		Expect(f.restored().Status.RestoredUntil.Time.UTC().Format(time.RFC3339)).To(Equal(later))
+		Expect(f.asked("restore")).NotTo(ContainElement(HavePrefix("--until=")), "an older image refuses both flags")
+	})
+
+	It("pins a revision to the verified time if the image accepts both", func() {
+		f.reads(artifact{pinnable: true})
+		f.archives()
+		f.restore(v1alpha1.RestoreNewCluster, ofSchedule(&v1alpha1.RestoreUntil{Revision: ptr.To(int64(artifactRevision)), Keyspace: "blue"}))
+		f.create(1, beginsWith("r"))
+		f.awaitRestore(v1alpha1.ConditionComplete)
+		Expect(f.asked("restore")).To(ContainElements("--until="+artifactMoment, "--until-revision=5", "--keyspace=blue"))
 	})
 
 	It("raises the revision bump above the revisions of all keyspaces", func() {

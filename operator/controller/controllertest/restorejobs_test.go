@@ -28,6 +28,8 @@ type artifact struct {
 	encryption string
 	// filled is the moment that the verb restore chooses; empty for artifactMoment.
 	filled string
+	// pinnable says that the image accepts a time together with a revision.
+	pinnable bool
 }
 
 // artifactRevision is the revision of every artifact of the suite.
@@ -71,7 +73,7 @@ func (f *fixture) do(verb string, args []string, a artifact, word map[string]any
 	claim, set := f.claims()["data-x-0"], flagsOf(args)
 	volume := string(claim.UID)
 	if set["until"] != "" || set["until-revision"] != "" {
-		word["until"] = map[string]any{"time": artifactMoment, "keyspace": "default", "revision": artifactRevision}
+		word["until"] = map[string]any{"time": artifactMoment, "keyspace": "default", "revision": artifactRevision, "pinnable": a.pinnable}
 	}
 	switch verb {
 	case "verify":

@@ -121,7 +121,7 @@ func (r *Reconciler) startJob(ctx context.Context, o *observation, task restore.
 	case restore.Verify:
 		job = jobs.Verify(name, o.source)
 	case restore.Fill:
-		job = jobs.Fill(name, o.verifiedSource(), resources.Filling{Token: o.world.Mark.Token, PeerTLS: peersWantTLS(o.cluster), Bump: max(o.world.Bump, o.world.Mark.Bump)})
+		job = jobs.Fill(name, o.verifiedSource(r.jobImage(o, task)), resources.Filling{Token: o.world.Mark.Token, PeerTLS: peersWantTLS(o.cluster), Bump: max(o.world.Bump, o.world.Mark.Bump)})
 	case restore.Undo:
 		job = jobs.Undo(name)
 		job.Spec.Template.Spec.Containers[0].Image = r.jobImage(o, task)
@@ -200,7 +200,7 @@ func preRestoreBackup(o *observation) *v1alpha1.MetaStoreBackup {
 // firstMark is the mark that the restore begins with.
 func (o *observation) firstMark(d restore.Decision) restore.Mark {
 	m := restore.Mark{
-		Restore: o.restore.Name, UID: string(o.restore.UID), Bump: d.Bump,
+		Restore: o.restore.Name, UID: string(o.restore.UID), Bump: d.Bump, PinnableImage: o.pinnableImage,
 		Token: cluster.RestoredToken(o.cluster, o.restore),
 	}
 	if o.restore.Spec.Mode == v1alpha1.RestoreInPlace {

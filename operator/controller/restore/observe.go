@@ -37,6 +37,8 @@ type observation struct {
 	manifest *v1alpha1.BackupManifest
 	// moment was chosen from an archive of changes; nil until it is verified, and for other sources.
 	moment *v1alpha1.Moment
+	// pinnableImage is for Mark.PinnableImage.
+	pinnableImage string
 	// keyspace and secret, which opens it, are of mode Keyspace; nil while they do not exist.
 	keyspace *v1alpha1.MetaStoreKeyspace
 	secret   *corev1.Secret
@@ -302,6 +304,9 @@ func (r *Reconciler) taskFacts(ctx context.Context, o *observation, task restore
 	}
 	if f.Failure == nil && result.Until != nil { // Fill is observed after Verify, and has the last word
 		o.moment = result.Until
+	}
+	if task == restore.Verify && result.Pinnable {
+		o.pinnableImage = job.Annotations[annotationImage]
 	}
 	if task == restore.Load && !o.source.EtcdSnapshot {
 		o.manifest = result.Manifest

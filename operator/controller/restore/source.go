@@ -94,12 +94,14 @@ func (o *observation) read(artifact string, spec *v1alpha1.MetaStoreBackupSpec) 
 	}
 }
 
-// verifiedSource is the source with the moment that was verified. The newest moment of an archive is
-// another one each second. A time may lead to a later moment, too, once an archiver has caught up.
-func (o *observation) verifiedSource() resources.Source {
+// verifiedSource pins the source to the point that was verified, for a Job with the given image. While the
+// archive grows, latest, a time and a revision can all resolve to a later point. Older images refuse a
+// time together with a revision, so they get the revision alone.
+func (o *observation) verifiedSource(image string) resources.Source {
 	s := o.source
-	if s.Until != nil && s.Until.Revision == nil && o.moment != nil {
-		s.Until = &v1alpha1.RestoreUntil{Time: o.moment.Time.UTC().Format(time.RFC3339Nano)}
+	if s.Until != nil && o.moment != nil && (s.Until.Revision == nil || o.world.Mark.PinnableImage == image) {
+		s.Until = s.Until.DeepCopy()
+		s.Until.Time = o.moment.Time.UTC().Format(time.RFC3339Nano)
 	}
 	return s
 }

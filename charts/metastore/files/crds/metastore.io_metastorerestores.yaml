@@ -703,7 +703,10 @@ spec:
                         letters, digits and hyphens''.format([self])'
                       rule: self.matches('^[a-z0-9]([a-z0-9-]*[a-z0-9])?$')
                   revision:
-                    description: Revision is the last revision that is restored.
+                    description: |-
+                      Revision restores the last point at which the keyspace had this revision. After an earlier
+                      restore, a revision can exist in several histories; the restore then fails and lists a time for
+                      each. With time, it is the last such point that is not later than that time.
                     format: int64
                     type: integer
                     x-kubernetes-validations:
@@ -727,10 +730,13 @@ spec:
                       rule: '!self.matches(''^([0-9]{4}-(02-3|(04|06|09|11)-31)|[0-9]{2}([02468][1235679]|[13579][01345789])-02-29)'')'
                 type: object
                 x-kubernetes-validations:
-                - messageExpression: '''until has %s; allowed is exactly one of time
-                    and revision''.format([has(self.time) ? ''time and revision''
-                    : ''neither''])'
-                  rule: has(self.time) != has(self.revision)
+                - message: until has neither time nor revision; allowed is one of
+                    them, or both
+                  rule: has(self.time) || has(self.revision)
+                - fieldPath: .time
+                  message: until.time is latest; allowed with until.revision is a
+                    timestamp, or no time
+                  rule: '!has(self.revision) || !has(self.time) || self.time != ''latest'''
                 - fieldPath: .keyspace
                   message: until.keyspace is set; it is allowed with until.revision
                     only, since a time is the same for all keyspaces
