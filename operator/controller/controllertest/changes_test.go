@@ -323,6 +323,18 @@ var _ = Describe("A restore to a moment", func() {
 		Expect(f.asked("restore")).To(ContainElements("--until="+artifactMoment, "--until-revision=5", "--keyspace=blue"))
 	})
 
+	It("refuses a latest point that is older than what the schedule has archived", func() {
+		f.reads(artifact{})
+		archive := f.archives()
+		s := (&scheduled{backups: &backups{fixture: f}}).schedule()
+		old := s.DeepCopy()
+		s.Status.Changes = &v1alpha1.ChangesStatus{Artifact: archive, Location: resources.ChangesLocation(s), Until: ptr.To(metav1.Date(2026, 3, 2, 0, 0, 0, 0, time.UTC))}
+		Expect(kube.Status().Patch(f.ctx, s, client.MergeFrom(old))).To(Succeed())
+		f.restore(v1alpha1.RestoreNewCluster, ofSchedule(nil))
+		f.create(1, beginsWith("r"))
+		Expect(f.awaitRestore(v1alpha1.ConditionFailed)).To(And(HaveField("Reason", "MomentUnreachable"), HaveField("Message", ContainSubstring("2026-03-02T00:00:00Z"))))
+	})
+
 	It("raises the revision bump above the revisions of all keyspaces", func() {
 		f.reads(artifact{})
 		f.archives()

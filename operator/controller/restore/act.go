@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
+	"time"
 
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -103,7 +104,11 @@ func (r *Reconciler) image(c *v1alpha1.MetaStoreCluster) string {
 // jobImage is the image of a task's Job. A new cluster is searched for writes with the operator's
 // default image, since the first release's command would delete those writes. A keyspace is loaded with
 // it, too, since its cluster may have an image that its namespace cannot pull, or one without the command.
+// The exception is a newer cluster in the same namespace, whose backups the default image may not read.
 func (r *Reconciler) jobImage(o *observation, t restore.Task) string {
+	if s := &o.cluster.Status; t == restore.Load && s.Image != "" && resources.AtLeast(r.ServerImage, s.Version) != r.ServerImage {
+		return s.Image
+	}
 	if t == restore.Load || t == restore.Undo && o.restore.Spec.Mode == v1alpha1.RestoreNewCluster {
 		return r.ServerImage
 	}
@@ -120,6 +125,9 @@ func (r *Reconciler) startJob(ctx context.Context, o *observation, task restore.
 	switch task {
 	case restore.Verify:
 		job = jobs.Verify(name, o.source)
+		if o.archivedUntil != nil {
+			metav1.SetMetaDataAnnotation(&job.ObjectMeta, annotationArchivedUntil, o.archivedUntil.UTC().Format(time.RFC3339))
+		}
 	case restore.Fill:
 		job = jobs.Fill(name, o.verifiedSource(r.jobImage(o, task)), resources.Filling{Token: o.world.Mark.Token, PeerTLS: peersWantTLS(o.cluster), Bump: max(o.world.Bump, o.world.Mark.Bump)})
 	case restore.Undo:

@@ -37,6 +37,8 @@ type observation struct {
 	manifest *v1alpha1.BackupManifest
 	// moment was chosen from an archive of changes; nil until it is verified, and for other sources.
 	moment *v1alpha1.Moment
+	// archivedUntil is the newest point that the source's schedule reports; nil unless the latest point is restored.
+	archivedUntil *metav1.Time
 	// pinnableImage is for Mark.PinnableImage.
 	pinnableImage string
 	// keyspace and secret, which opens it, are of mode Keyspace; nil while they do not exist.
@@ -297,6 +299,9 @@ func (r *Reconciler) taskFacts(ctx context.Context, o *observation, task restore
 		f.Failure = &restore.Failure{Reason: result.Reason, Message: result.Message}
 	case ended.Type != batchv1.JobComplete:
 		f.Failure = &restore.Failure{Reason: ended.Reason, Message: ended.Message}
+	}
+	if f.Failure == nil && result.Until != nil {
+		f.Failure = checkLatest(job, result.Until)
 	}
 	f.Revision = result.Revision
 	if f.Failure == nil {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/utils/ptr"
@@ -81,8 +82,26 @@ func (r *Reconciler) sourceOfSchedule(ctx context.Context, o *observation, name 
 	default:
 		o.read(resources.ChangesArtifact(s), &s.Spec.Template.Spec)
 		o.source.Until = cmp.Or(o.source.Until, &v1alpha1.RestoreUntil{Time: v1alpha1.UntilLatest})
+		if c := s.Status.Changes; c != nil && c.Location == resources.ChangesLocation(s) && o.source.Until.Time == v1alpha1.UntilLatest {
+			o.archivedUntil = c.Until
+		}
 	}
 	return nil
+}
+
+// annotationArchivedUntil, on a Verify Job, is observation.archivedUntil at the Job's creation.
+const annotationArchivedUntil = "metastore.io/archived-until"
+
+// checkLatest refuses a latest point that is older than what the archiver had already stored. An image that is
+// older than the archiver's may see only the part of an archive that has an earlier format.
+func checkLatest(job *batchv1.Job, found *v1alpha1.Moment) *restore.Failure {
+	stored, err := time.Parse(time.RFC3339, job.Annotations[annotationArchivedUntil])
+	if err != nil || !found.Time.Time.Before(stored) {
+		return nil
+	}
+	return &restore.Failure{Reason: "MomentUnreachable", Message: fmt.Sprintf(
+		"the schedule has archived changes until %s, but image %s finds none after %s; give the cluster a version that is at least the archiver's, or set spec.until.time",
+		stored.Format(time.RFC3339), job.Annotations[annotationImage], found.Time.UTC().Format(time.RFC3339Nano))}
 }
 
 // read makes an artifact the source. It was stored with the settings in spec.
