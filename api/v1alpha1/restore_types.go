@@ -226,7 +226,7 @@ type ArtifactSource struct {
 	// with these names. An archive of changes needs its whole name.
 	//
 	// +kubebuilder:validation:MaxLength=512
-	// +kubebuilder:validation:XValidation:rule="self.matches('^[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*$') && !self.matches('(^|/)[.][.]?(/|$)')",messageExpression="'artifact.name is %s; allowed is a relative path such as apps/store/nightly-1'.format([self])"
+	// +kubebuilder:validation:XValidation:rule="!self.matches('(^|/)[.]{0,2}(/|$)|[[:cntrl:]]')",messageExpression="'artifact.name is %s; allowed is a relative path such as apps/store/nightly-1'.format([self])"
 	Name string `json:"name"`
 }
 
@@ -236,7 +236,7 @@ type SnapshotFileSource struct {
 	// File is the path of the snapshot below the destination's subPath or prefix.
 	//
 	// +kubebuilder:validation:MaxLength=512
-	// +kubebuilder:validation:XValidation:rule="self.matches('^[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*$') && !self.matches('(^|/)[.][.]?(/|$)')",messageExpression="'etcdSnapshot.file is %s; allowed is a relative path such as etcd/snapshot.db'.format([self])"
+	// +kubebuilder:validation:XValidation:rule="!self.matches('(^|/)[.]{0,2}(/|$)|[[:cntrl:]]')",messageExpression="'etcdSnapshot.file is %s; allowed is a relative path such as etcd/snapshot.db'.format([self])"
 	File string `json:"file"`
 }
 

@@ -34,7 +34,7 @@ func (b RestoreJobs) Load(name string, s Source, secret *corev1.Secret) *batchv1
 	if s.Keyspace != "" {
 		parts.Args = append(parts.Args, "--keyspace="+s.Keyspace)
 	}
-	return b.light(b.job(name, []string{"load", s.Name}, parts.And(opens(secret))))
+	return b.light(b.job(name, []string{"load", s.nameArg()}, parts.And(opens(secret))))
 }
 
 // opens returns the settings with which a container opens a keyspace.

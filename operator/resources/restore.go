@@ -84,7 +84,7 @@ func RestoreJobName(restore, purpose string) string { return JobName(restore, pu
 
 // Verify reads the whole source and changes nothing.
 func (b RestoreJobs) Verify(name string, s Source) *batchv1.Job {
-	return b.light(b.job(name, []string{"verify", s.Name}, s.parts()))
+	return b.light(b.job(name, []string{"verify", s.nameArg()}, s.parts()))
 }
 
 // Fill makes the first member's data dir from the source. The old one stays beside
@@ -100,7 +100,7 @@ func (b RestoreJobs) Fill(name string, s Source, f Filling) *batchv1.Job {
 	if f.Bump > 0 {
 		args = append(args, "--bump-revision="+strconv.FormatInt(f.Bump, 10), "--mark-compacted")
 	}
-	job := b.job(name, []string{"restore", s.Name}, s.parts().And(b.seed(), JobParts{Args: args}))
+	job := b.job(name, []string{"restore", s.nameArg()}, s.parts().And(b.seed(), JobParts{Args: args}))
 	if t := b.cluster.Spec.PodTemplate; t != nil && t.Spec != nil {
 		affinity := affinityBeside(t.Spec.Affinity, SelectorLabels(b.cluster.Name), job.Spec.Template.Labels)
 		job.Spec.Template.Spec.Affinity = onArchitectures(b.architectures, *t.Spec, affinity)
@@ -171,6 +171,9 @@ func (b Builder) SeedClaim(annotations map[string]string) *corev1.PersistentVolu
 	claim.Annotations = merged(KeepFromArgoCD(nil), annotations)
 	return &claim
 }
+
+// nameArg is Name as a container argument, in which the kubelet would expand $(VARIABLE).
+func (s Source) nameArg() string { return strings.ReplaceAll(s.Name, "$", "$$") }
 
 func (s Source) parts() JobParts {
 	access := Reads

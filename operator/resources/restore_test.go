@@ -90,3 +90,15 @@ func TestARestoredVolumeIsMadeWhereTheFirstMemberCanRun(t *testing.T) {
 		t.Errorf("the Job has to run near %+v", terms)
 	}
 }
+
+func TestTheKubeletDoesNotExpandAFileName(t *testing.T) {
+	jobs := RestoreJobs{Builder: builder(t, one()), Restore: &v1alpha1.MetaStoreRestore{}}
+	from := Source{Destination: toBucket(), Name: "14:03-$(HOME).db", EtcdSnapshot: true}
+	for _, pod := range []corev1.PodSpec{
+		jobs.Verify("verify", from).Spec.Template.Spec, jobs.Fill("fill", from, Filling{}).Spec.Template.Spec, jobs.Load("load", from, &corev1.Secret{}).Spec.Template.Spec,
+	} {
+		if args := pod.Containers[0].Args; args[2] != "14:03-$$(HOME).db" {
+			t.Errorf("got %q", args)
+		}
+	}
+}

@@ -470,8 +470,7 @@ spec:
                         x-kubernetes-validations:
                         - messageExpression: '''artifact.name is %s; allowed is a
                             relative path such as apps/store/nightly-1''.format([self])'
-                          rule: self.matches('^[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*$')
-                            && !self.matches('(^|/)[.][.]?(/|$)')
+                          rule: '!self.matches(''(^|/)[.]{0,2}(/|$)|[[:cntrl:]]'')'
                     required:
                     - destination
                     - name
@@ -648,8 +647,7 @@ spec:
                         x-kubernetes-validations:
                         - messageExpression: '''etcdSnapshot.file is %s; allowed is
                             a relative path such as etcd/snapshot.db''.format([self])'
-                          rule: self.matches('^[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*$')
-                            && !self.matches('(^|/)[.][.]?(/|$)')
+                          rule: '!self.matches(''(^|/)[.]{0,2}(/|$)|[[:cntrl:]]'')'
                     required:
                     - destination
                     - file
