@@ -60,6 +60,7 @@ type CreatedClaim struct {
 // ObjectStoreDestination is a bucket of an S3-compatible store.
 //
 // +kubebuilder:validation:XValidation:rule="has(self.credentialsSecretRef) || has(self.serviceAccountName)",message="an object store has neither credentialsSecretRef nor serviceAccountName; one of them is needed"
+// +kubebuilder:validation:XValidation:rule="!has(self.kmsKeyID) || has(self.serverSideEncryption) && self.serverSideEncryption == 'aws:kms'",message="kmsKeyID is set; it is allowed with serverSideEncryption aws:kms only",fieldPath=".kmsKeyID"
 type ObjectStoreDestination struct {
 	// Endpoint is the URL of the store.
 	//
@@ -110,6 +111,59 @@ type ObjectStoreDestination struct {
 	//
 	// +optional
 	CASecretRef *SecretRef `json:"caSecretRef,omitempty"`
+
+	// AddressingStyle is where requests name the bucket: Path in the URL's path, Virtual in the
+	// host name. Auto, the default, chooses by the endpoint.
+	//
+	// +optional
+	// +kubebuilder:validation:Enum=Auto;Path;Virtual
+	AddressingStyle string `json:"addressingStyle,omitempty"`
+
+	// ServerSideEncryption asks the store to encrypt uploaded objects: AES256 is SSE-S3, and
+	// aws:kms is SSE-KMS. Left out, the bucket's default applies.
+	//
+	// +optional
+	// +kubebuilder:validation:Enum=AES256;"aws:kms"
+	ServerSideEncryption string `json:"serverSideEncryption,omitempty"`
+
+	// KMSKeyID is the ID, alias or ARN of the key for aws:kms. Left out, the store chooses the key.
+	//
+	// +optional
+	// +kubebuilder:validation:MaxLength=2048
+	// +kubebuilder:validation:XValidation:rule="self.matches('^[A-Za-z0-9:/_.@+=-]+$')",messageExpression="'kmsKeyID is %s; allowed is the ID, alias or ARN of a key, such as alias/backups'.format([self])"
+	KMSKeyID string `json:"kmsKeyID,omitempty"`
+
+	// Proxy is the proxy through which Jobs and the archiver reach the store and STS. Connections
+	// to members never use it.
+	//
+	// +optional
+	Proxy *ObjectStoreProxy `json:"proxy,omitempty"`
+}
+
+// ObjectStoreProxy becomes HTTP_PROXY, HTTPS_PROXY and NO_PROXY in the pods that use a bucket.
+//
+// +kubebuilder:validation:XValidation:rule="has(self.url) != has(self.urlSecretRef)",messageExpression="'proxy has %s; allowed is exactly one of url and urlSecretRef'.format([has(self.url) ? 'url and urlSecretRef' : 'neither'])"
+type ObjectStoreProxy struct {
+	// URL of the proxy, such as http://proxy.example.org:3128.
+	//
+	// +optional
+	// +kubebuilder:validation:MaxLength=512
+	// +kubebuilder:validation:XValidation:rule="self.matches('^(https?|socks5h?)://([A-Za-z0-9.-]+|[[][0-9A-Fa-f:.]+[]])(:[0-9]+)?/?$')",message="proxy.url is not valid; allowed is a URL such as http://proxy.example.org:3128, and one with credentials belongs in urlSecretRef"
+	URL string `json:"url,omitempty"`
+
+	// URLSecretRef is a Secret whose key proxy-url has the URL, for a proxy that requires
+	// credentials: http://USER:PASSWORD@HOST:PORT.
+	//
+	// +optional
+	URLSecretRef *SecretRef `json:"urlSecretRef,omitempty"`
+
+	// NoProxy is a comma-separated list of hosts, domains and CIDRs that are reached directly.
+	// Names that end in .svc always are.
+	//
+	// +optional
+	// +kubebuilder:validation:MaxLength=4096
+	// +kubebuilder:validation:XValidation:rule="self.matches('^[][A-Za-z0-9.:/*_, -]*$')",messageExpression="'proxy.noProxy is %s; allowed is a list such as .example.org,10.0.0.0/8'.format([self])"
+	NoProxy string `json:"noProxy,omitempty"`
 }
 
 // The keys of a Secret with a store's credentials.
@@ -118,6 +172,7 @@ const (
 	StoreKeySecretAccessKey = "secret-access-key"
 	StoreKeySessionToken    = "session-token"
 	StoreKeyCA              = "ca.crt"
+	StoreKeyProxyURL        = "proxy-url"
 )
 
 // BackupEncryption encrypts backups with age.

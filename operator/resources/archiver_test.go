@@ -45,16 +45,17 @@ func TestSameOutput(t *testing.T) {
 		change func(*Archiver, *settings)
 		same   bool
 	}{
-		"inputs are missing": {func(a *Archiver, _ *settings) { *a = Archiver{Schedule: a.Schedule} }, true},
-		"image":              {func(a *Archiver, _ *settings) { a.Image = "other" }, true},
-		"credentials":        {func(_ *Archiver, s *settings) { s.Destination.ObjectStore.CredentialsSecretRef.Name = "other" }, true},
-		"encryption":         {func(_ *Archiver, s *settings) { s.Encryption = nil }, false},
-		"recipients' Secret": {func(_ *Archiver, s *settings) { s.Encryption.SecretRef.Name = "other" }, false},
-		"recipients":         {func(a *Archiver, _ *settings) { a.RecipientsHash = "other" }, false},
-		"endpoint":           {func(_ *Archiver, s *settings) { s.Destination.ObjectStore.Endpoint = "https://other.example.org" }, false},
-		"prefix":             {func(_ *Archiver, s *settings) { s.Destination.ObjectStore.Prefix = "other" }, false},
-		"PVC":                {func(_ *Archiver, s *settings) { s.Destination = toVolume() }, false},
-		"retention":          {func(a *Archiver, _ *settings) { a.Schedule.Spec.Changes.KeepDays = ptr[int32](30) }, false},
+		"inputs are missing":     {func(a *Archiver, _ *settings) { *a = Archiver{Schedule: a.Schedule} }, true},
+		"image":                  {func(a *Archiver, _ *settings) { a.Image = "other" }, true},
+		"credentials":            {func(_ *Archiver, s *settings) { s.Destination.ObjectStore.CredentialsSecretRef.Name = "other" }, true},
+		"encryption":             {func(_ *Archiver, s *settings) { s.Encryption = nil }, false},
+		"recipients' Secret":     {func(_ *Archiver, s *settings) { s.Encryption.SecretRef.Name = "other" }, false},
+		"recipients":             {func(a *Archiver, _ *settings) { a.RecipientsHash = "other" }, false},
+		"endpoint":               {func(_ *Archiver, s *settings) { s.Destination.ObjectStore.Endpoint = "https://other.example.org" }, false},
+		"prefix":                 {func(_ *Archiver, s *settings) { s.Destination.ObjectStore.Prefix = "other" }, false},
+		"server-side encryption": {func(_ *Archiver, s *settings) { s.Destination.ObjectStore.ServerSideEncryption = "AES256" }, false},
+		"PVC":                    {func(_ *Archiver, s *settings) { s.Destination = toVolume() }, false},
+		"retention":              {func(a *Archiver, _ *settings) { a.Schedule.Spec.Changes.KeepDays = ptr[int32](30) }, false},
 		"keyspace of the same name": {func(_ *Archiver, s *settings) {
 			s.KeyspaceRef, s.ClusterRef = &v1alpha1.KeyspaceRef{Name: s.ClusterRef.Name}, v1alpha1.ClusterRef{}
 		}, false},

@@ -3,6 +3,7 @@ package resources
 import (
 	"cmp"
 	"path"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -86,12 +87,39 @@ func Destination(d v1alpha1.BackupDestination, flag string, access Access) JobPa
 	if s.Region != "" {
 		parts.Args = append(parts.Args, "--s3-region="+s.Region)
 	}
+	// Older images refuse the following flags, so they are passed only if needed.
+	if s.AddressingStyle != "" && s.AddressingStyle != "Auto" {
+		parts.Args = append(parts.Args, "--s3-addressing-style="+strings.ToLower(s.AddressingStyle))
+	}
+	if s.ServerSideEncryption != "" && access == Writes {
+		parts.Args = append(parts.Args, "--s3-sse="+s.ServerSideEncryption)
+		if s.KMSKeyID != "" {
+			parts.Args = append(parts.Args, "--s3-sse-kms-key-id="+s.KMSKeyID)
+		}
+	}
+	parts.Env = append(parts.Env, proxyEnv(s.Proxy)...)
 	if s.CASecretRef != nil {
 		ca := secretParts("store-ca", s.CASecretRef.Name, storeCADir)
 		ca.Args = []string{"--s3-ca-file=" + storeCADir + "/" + v1alpha1.StoreKeyCA}
 		parts = parts.And(ca)
 	}
 	return parts
+}
+
+// proxyEnv returns the standard proxy variables. NO_PROXY covers the members' names, because older images
+// would send gRPC through the proxy, too.
+func proxyEnv(p *v1alpha1.ObjectStoreProxy) (env []corev1.EnvVar) {
+	if p == nil {
+		return nil
+	}
+	for _, name := range []string{"HTTP_PROXY", "HTTPS_PROXY"} {
+		v := corev1.EnvVar{Name: name, Value: p.URL}
+		if p.URLSecretRef != nil {
+			v = secretEnv(name, p.URLSecretRef.Name, v1alpha1.StoreKeyProxyURL, false)
+		}
+		env = append(env, v)
+	}
+	return append(env, corev1.EnvVar{Name: "NO_PROXY", Value: strings.TrimSuffix(".svc,"+p.NoProxy, ",")})
 }
 
 // Artifact is the path of name below a destination, as Destination passes it to a

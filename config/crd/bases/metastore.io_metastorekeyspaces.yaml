@@ -150,6 +150,15 @@ spec:
                         description: ObjectStore stores backups in a bucket of an
                           S3-compatible store.
                         properties:
+                          addressingStyle:
+                            description: |-
+                              AddressingStyle is where requests name the bucket: Path in the URL's path, Virtual in the
+                              host name. Auto, the default, chooses by the endpoint.
+                            enum:
+                            - Auto
+                            - Path
+                            - Virtual
+                            type: string
                           bucket:
                             description: Bucket is the name of the bucket. It has
                               to exist.
@@ -194,6 +203,15 @@ spec:
                             - messageExpression: '''endpoint is %s; allowed is a URL
                                 such as https://s3.example.org or http://minio.storage.svc:9000''.format([self])'
                               rule: self.matches('^https?://[A-Za-z0-9.-]+(:[0-9]+)?/?$')
+                          kmsKeyID:
+                            description: KMSKeyID is the ID, alias or ARN of the key
+                              for aws:kms. Left out, the store chooses the key.
+                            maxLength: 2048
+                            type: string
+                            x-kubernetes-validations:
+                            - messageExpression: '''kmsKeyID is %s; allowed is the
+                                ID, alias or ARN of a key, such as alias/backups''.format([self])'
+                              rule: self.matches('^[A-Za-z0-9:/_.@+=-]+$')
                           prefix:
                             description: |-
                               Prefix is the folder in the bucket that backups go into; the top of the bucket
@@ -206,6 +224,49 @@ spec:
                                 such as backups/store''.format([self])'
                               rule: self.matches('^[A-Za-z0-9._-]+(/[A-Za-z0-9._-]+)*$')
                                 && !self.matches('(^|/)[.][.]?(/|$)')
+                          proxy:
+                            description: |-
+                              Proxy is the proxy through which Jobs and the archiver reach the store and STS. Connections
+                              to members never use it.
+                            properties:
+                              noProxy:
+                                description: |-
+                                  NoProxy is a comma-separated list of hosts, domains and CIDRs that are reached directly.
+                                  Names that end in .svc always are.
+                                maxLength: 4096
+                                type: string
+                                x-kubernetes-validations:
+                                - messageExpression: '''proxy.noProxy is %s; allowed
+                                    is a list such as .example.org,10.0.0.0/8''.format([self])'
+                                  rule: self.matches('^[][A-Za-z0-9.:/*_, -]*$')
+                              url:
+                                description: URL of the proxy, such as http://proxy.example.org:3128.
+                                maxLength: 512
+                                type: string
+                                x-kubernetes-validations:
+                                - message: proxy.url is not valid; allowed is a URL
+                                    such as http://proxy.example.org:3128, and one
+                                    with credentials belongs in urlSecretRef
+                                  rule: self.matches('^(https?|socks5h?)://([A-Za-z0-9.-]+|[[][0-9A-Fa-f:.]+[]])(:[0-9]+)?/?$')
+                              urlSecretRef:
+                                description: |-
+                                  URLSecretRef is a Secret whose key proxy-url has the URL, for a proxy that requires
+                                  credentials: http://USER:PASSWORD@HOST:PORT.
+                                properties:
+                                  name:
+                                    description: Name of the Secret.
+                                    maxLength: 253
+                                    minLength: 1
+                                    type: string
+                                required:
+                                - name
+                                type: object
+                            type: object
+                            x-kubernetes-validations:
+                            - messageExpression: '''proxy has %s; allowed is exactly
+                                one of url and urlSecretRef''.format([has(self.url)
+                                ? ''url and urlSecretRef'' : ''neither''])'
+                              rule: has(self.url) != has(self.urlSecretRef)
                           region:
                             description: Region of the bucket; left out, the store
                               is asked for it.
@@ -215,6 +276,14 @@ spec:
                             - messageExpression: '''region is %s; allowed are letters,
                                 digits and dashes, such as eu-central-1''.format([self])'
                               rule: self.matches('^[A-Za-z0-9-]*$')
+                          serverSideEncryption:
+                            description: |-
+                              ServerSideEncryption asks the store to encrypt uploaded objects: AES256 is SSE-S3, and
+                              aws:kms is SSE-KMS. Left out, the bucket's default applies.
+                            enum:
+                            - AES256
+                            - aws:kms
+                            type: string
                           serviceAccountName:
                             description: |-
                               ServiceAccountName is the service account of the pods that use the bucket. On
@@ -232,6 +301,11 @@ spec:
                         - message: an object store has neither credentialsSecretRef
                             nor serviceAccountName; one of them is needed
                           rule: has(self.credentialsSecretRef) || has(self.serviceAccountName)
+                        - fieldPath: .kmsKeyID
+                          message: kmsKeyID is set; it is allowed with serverSideEncryption
+                            aws:kms only
+                          rule: '!has(self.kmsKeyID) || has(self.serverSideEncryption)
+                            && self.serverSideEncryption == ''aws:kms'''
                       pvc:
                         description: PVC stores backups in a volume of the backup's
                           own namespace.

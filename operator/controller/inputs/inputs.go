@@ -147,6 +147,9 @@ func (f *finder) wantedSecrets() []wantedSecret {
 		if s.CASecretRef != nil {
 			out = append(out, wantedSecret{f.Path + ".destination.objectStore.caSecretRef", s.CASecretRef.Name, []string{v1alpha1.StoreKeyCA}})
 		}
+		if p := s.Proxy; p != nil && p.URLSecretRef != nil {
+			out = append(out, wantedSecret{f.Path + ".destination.objectStore.proxy.urlSecretRef", p.URLSecretRef.Name, []string{v1alpha1.StoreKeyProxyURL}})
+		}
 	}
 	if e := f.Spec.Encryption; e != nil {
 		keys := []string{v1alpha1.EncryptionKeyRecipients}

@@ -150,6 +150,9 @@ func (r *Reconciler) missing(ctx context.Context, o *observation) error {
 		if s.CASecretRef != nil {
 			needs = append(needs, secretKeys{s.CASecretRef.Name, []string{v1alpha1.StoreKeyCA}})
 		}
+		if p := s.Proxy; p != nil && p.URLSecretRef != nil {
+			needs = append(needs, secretKeys{p.URLSecretRef.Name, []string{v1alpha1.StoreKeyProxyURL}})
+		}
 	}
 	if e := o.source.Encryption; e != nil {
 		needs = append(needs, secretKeys{e.SecretRef.Name, []string{v1alpha1.EncryptionKeyIdentity}})

@@ -1,0 +1,45 @@
+package resources
+
+import (
+	"reflect"
+	"slices"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"metastore.io/metastore/api/v1alpha1"
+)
+
+func TestObjectStoreOptions(t *testing.T) {
+	d := toBucket()
+	s := d.ObjectStore
+	s.CredentialsSecretRef, s.CASecretRef = nil, nil
+	plain := Destination(d, "--to", Writes)
+	s.AddressingStyle = "Auto"
+	if got := Destination(d, "--to", Writes); !reflect.DeepEqual(got, plain) {
+		t.Errorf("the default style adds something that older images refuse: %+v", got)
+	}
+
+	s.AddressingStyle, s.ServerSideEncryption, s.KMSKeyID = "Virtual", "aws:kms", "alias/backups"
+	for access, want := range map[Access][]string{
+		Writes: {"--s3-addressing-style=virtual", "--s3-sse=aws:kms", "--s3-sse-kms-key-id=alias/backups"},
+		Reads:  {"--s3-addressing-style=virtual"},
+	} {
+		if got := Destination(d, "--to", access).Args[len(plain.Args):]; !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+
+	const url = "http://proxy.example.org:3128"
+	for proxy, want := range map[*v1alpha1.ObjectStoreProxy][]corev1.EnvVar{
+		{URL: url, NoProxy: "10.0.0.0/8"}: {{Name: "HTTP_PROXY", Value: url}, {Name: "HTTPS_PROXY", Value: url}, {Name: "NO_PROXY", Value: ".svc,10.0.0.0/8"}},
+		{URLSecretRef: &v1alpha1.SecretRef{Name: "proxy"}}: {
+			secretEnv("HTTP_PROXY", "proxy", "proxy-url", false), secretEnv("HTTPS_PROXY", "proxy", "proxy-url", false), {Name: "NO_PROXY", Value: ".svc"},
+		},
+	} {
+		s.Proxy = proxy
+		if got := Destination(d, "--from", Reads).Env; !reflect.DeepEqual(got, want) {
+			t.Errorf("got %+v, want %+v", got, want)
+		}
+	}
+}
