@@ -31,7 +31,7 @@ type VerifyOptions struct {
 	// with the manifest.
 	RestoreTest bool
 	// Scratch is a folder for temporary files; if it is empty, the system's is used. It
-	// is only needed for a restore test, and for a file without a manifest in
+	// is needed for a restore test, for Until, and for a file without a manifest in
 	// S3-compatible storage.
 	Scratch   string
 	ClusterID string
