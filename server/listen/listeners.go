@@ -5,6 +5,7 @@ import (
 	"math"
 	"net"
 	"net/url"
+	"os"
 	"slices"
 
 	etcdtransport "go.etcd.io/etcd/client/pkg/v3/transport"
@@ -64,6 +65,9 @@ func (ls *listeners) open(c *config.Config) error {
 func openEndpoint(c *config.Config, all *[]*endpoint, u url.URL) (opened bool, err error) {
 	i := slices.IndexFunc(*all, func(e *endpoint) bool { return e.address == config.Address(u) })
 	if i < 0 {
+		if err := checkSocketPath(u); err != nil {
+			return false, err
+		}
 		l, err := etcdtransport.NewListenerWithOpts(config.Address(u), u.Scheme, etcdtransport.WithSocketOpts(&c.Socket), etcdtransport.WithSkipTLSInfoCheck(true))
 		if err != nil {
 			return false, err
@@ -77,6 +81,17 @@ func openEndpoint(c *config.Config, all *[]*endpoint, u url.URL) (opened bool, e
 		(*all)[i].plain = true
 	}
 	return opened, nil
+}
+
+// checkSocketPath protects a file at the path of a Unix socket: etcd's listener deletes whatever is there.
+func checkSocketPath(u url.URL) error {
+	if u.Scheme != "unix" && u.Scheme != "unixs" {
+		return nil
+	}
+	if info, err := os.Lstat(config.Address(u)); err == nil && info.Mode().IsRegular() && info.Size() > 0 {
+		return fmt.Errorf("%s is a regular file: the path of a socket, or an unused one, is allowed", config.Address(u))
+	}
+	return nil
 }
 
 func (ls *listeners) openClient(c *config.Config, u url.URL, httpOnly bool) error {
