@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -84,6 +85,21 @@ func TestSnapshotThatNobodyReads(t *testing.T) {
 			t.Error("the slot is still taken")
 		}
 	})
+}
+
+// A Raft snapshot closes the engine that it replaces. The client gets an error that it can retry.
+func TestSnapshotOfClosedEngine(t *testing.T) {
+	s := serve(t, Options{}, watch.Options{})
+	for range 2 { // each takes a step of the scan
+		if _, err := s.client.Put(t.Context(), "big", string(make([]byte, 1<<20))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	closeEngine := sync.OnceValue(s.m.Close)
+	err := s.s.sendSnapshot(t.Context(), make(chan struct{}, 1), always, func([]byte, int64) error { return closeEngine() })
+	if status.Code(err) != codes.Unavailable {
+		t.Errorf("got %v", err)
+	}
 }
 
 func TestRetentionLimit(t *testing.T) {
