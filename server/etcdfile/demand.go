@@ -20,7 +20,7 @@ type Demand struct {
 	Revision int64
 	// Rows is the number of all revisions of the keys, and RowBytes their length.
 	Rows, RowBytes int64
-	Leases, Alarms int
+	Leases         int
 	// Leaseless is the number of revisions whose lease the file does not have. Each may take as much memory as a
 	// lease while the file is imported.
 	Leaseless int
@@ -51,10 +51,9 @@ func (f *File) Demand(mostRightsBytes int) (d Demand, err error) {
 			return err
 		})
 		err2 := f.eachRow(tx, bucketLease, func(_, _ []byte) error { d.Leases++; return nil })
-		err3 := f.eachRow(tx, bucketAlarm, func(_, _ []byte) error { d.Alarms++; return nil })
-		var err4 error
-		d.RightsBytes, err4 = f.rightsBytes(tx, mostRightsBytes)
-		return errors.Join(err1, err2, err3, err4)
+		var err3 error
+		d.RightsBytes, err3 = f.rightsBytes(tx, mostRightsBytes)
+		return errors.Join(err1, err2, err3)
 	})
 	return d, err
 }

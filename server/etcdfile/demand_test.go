@@ -14,10 +14,9 @@ import (
 
 func TestDemand(t *testing.T) {
 	s := newFullStore(t)
-	s.raise()
 	f := open(t, s.file(), HashRequired)
 	d, err := f.Demand(1 << 20)
-	want := Demand{Revision: s.KV().Rev(), Rows: d.Rows, RowBytes: d.RowBytes, Leases: 2, Alarms: 1, RightsBytes: s.Auth().SizeBytes()}
+	want := Demand{Revision: s.KV().Rev(), Rows: d.Rows, RowBytes: d.RowBytes, Leases: 2, RightsBytes: s.Auth().SizeBytes()}
 	if err != nil || d != want || d.Rows < 12 || d.RowBytes < 12*revisionBytes {
 		t.Errorf("got %+v, want %+v: %v", d, want, err)
 	}

@@ -26,10 +26,8 @@ func (f *File) Fill(prefix engine.Prefix, put func(revisions []mvcc.Row, others 
 			return err
 		}
 		c.contents.Compaction.Stage(c.batch, prefix)
-		for _, rows := range []func(*bbolt.Tx) error{c.alarms, c.auth} {
-			if err := rows(tx); err != nil {
-				return err
-			}
+		if err := c.auth(tx); err != nil {
+			return err
 		}
 		if err := c.leases(tx); err != nil {
 			return err

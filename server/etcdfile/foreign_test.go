@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"metastore.io/metastore/server/engine"
+	"metastore.io/metastore/server/mvcc"
 )
 
 // foreign opens a file as a member does that got it from a client.
@@ -148,17 +149,20 @@ func TestForeignPages(t *testing.T) {
 	}
 }
 
-// An alarm of no kind has no name in the next snapshot.
-func TestAlarmOfNoKind(t *testing.T) {
-	f := open(t, bolt(t, func(tx *bbolt.Tx) error {
-		alarms, err := tx.CreateBucket(bucketAlarm)
-		return errors.Join(err, alarms.Put([]byte{8, 0}, nil))
-	}), HashSkipped)
-	into := newEngine(t)
-	if _, err := f.CopyTo(t.Context(), into, testPrefix, 0, nil); err != nil {
+// The members that raised a snapshot's alarms do not exist where it is restored or imported.
+func TestAlarmsAreNotRestored(t *testing.T) {
+	s := newFullStore(t)
+	s.raise()
+	f := open(t, s.file(), HashRequired)
+	restored, imported := newEngine(t), newEngine(t)
+	_, err := f.CopyTo(t.Context(), restored, testPrefix, 0, nil)
+	err = errors.Join(err, f.Fill(testPrefix, func(_ []mvcc.Row, others *engine.Batch) error { return imported.Apply(others) }))
+	if err != nil {
 		t.Fatal(err)
 	}
-	if got := rows(t, into, engine.Meta, "state/alarm/"); len(got) != 0 {
-		t.Errorf("alarms: %q", got)
+	for e, want := range map[engine.Engine]int{s.engine: 1, restored: 0, imported: 0} {
+		if got := rows(t, e, engine.Meta, "state/alarm/"); len(got) != want {
+			t.Errorf("got alarms %q, want %d", got, want)
+		}
 	}
 }

@@ -12,8 +12,6 @@ import (
 	"sync/atomic"
 
 	"go.etcd.io/bbolt"
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/protobuf/proto"
 
 	"metastore.io/metastore/server/engine"
 	"metastore.io/metastore/server/mvcc"
@@ -49,8 +47,8 @@ func (f *File) Inspect(bump uint64) (c Contents, err error) {
 type ImageFile func(write func(io.WriterAt) error) error
 
 // CopyTo fills an empty engine with the keys and their history, the compaction state, the
-// leases, the alarms, the users and the roles of a file that Inspect accepted. It returns
-// the revision. It does not copy the members or the index and term of the log, which belong
+// leases, the users and the roles of a file that Inspect accepted. It returns the revision.
+// It does not copy the members, their alarms, or the index and term of the log, which belong
 // to another cluster; state.Found writes new ones.
 //
 // image gets the image of the index of the keys, for the state after state.Found, unless a
@@ -259,7 +257,7 @@ func (nowhere) WriteAt(b []byte, _ int64) (int, error) { return len(b), nil }
 func (c *copier) rest(tx *bbolt.Tx) error {
 	c.contents.Compaction.Stage(c.batch, c.prefix)
 	c.loader.StageSize(c.batch, c.contents.Compaction)
-	for _, rows := range []func(*bbolt.Tx) error{c.leases, c.alarms, c.auth} {
+	for _, rows := range []func(*bbolt.Tx) error{c.leases, c.auth} {
 		if err := rows(tx); err != nil {
 			return err
 		}
@@ -279,23 +277,5 @@ func (c *copier) leases(tx *bbolt.Tx) error {
 		}
 		l.Stage(c.batch, c.prefix)
 		return c.full()
-	})
-}
-
-func (c *copier) alarms(tx *bbolt.Tx) error {
-	b := tx.Bucket(bucketAlarm)
-	if b == nil {
-		return nil
-	}
-	return b.ForEach(func(k, _ []byte) error {
-		a := &pb.AlarmMember{}
-		if err := proto.Unmarshal(k, a); err != nil {
-			return fmt.Errorf("alarm %x: %w: %w", k, err, engine.ErrCorrupt)
-		}
-		if a.Alarm == pb.AlarmType_NONE {
-			return nil
-		}
-		state.StageAlarm(c.batch, c.prefix, a)
-		return nil
 	})
 }

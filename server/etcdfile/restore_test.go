@@ -26,7 +26,6 @@ import (
 // place in the log.
 func TestCopyIsTheSame(t *testing.T) {
 	s := newFullStore(t)
-	s.raise()
 	f := open(t, s.file(), HashRequired)
 	into := newEngine(t)
 	if _, err := f.CopyTo(t.Context(), into, testPrefix, 0, nil); err != nil {
@@ -35,7 +34,7 @@ func TestCopyIsTheSame(t *testing.T) {
 	for _, of := range []struct {
 		space engine.Space
 		under string
-	}{{engine.Revisions, ""}, {engine.Meta, "mvcc/"}, {engine.Meta, "lease/"}, {engine.Meta, "auth/"}, {engine.Meta, "state/alarm/"}} {
+	}{{engine.Revisions, ""}, {engine.Meta, "mvcc/"}, {engine.Meta, "lease/"}, {engine.Meta, "auth/"}} {
 		got, want := rows(t, into, of.space, of.under), rows(t, s.engine, of.space, of.under)
 		if !slices.Equal(got, want) || len(want) == 0 {
 			t.Errorf("rows %q: got\n%s\nwant\n%s", of.under, strings.Join(got, "\n"), strings.Join(want, "\n"))
@@ -203,13 +202,6 @@ func TestBadRows(t *testing.T) {
 			}
 			return b.Put(leaseKey(1), appendLease(nil, lease.Lease{ID: 2, TTLSeconds: 5}))
 		}, "its row says ID 2"},
-		{"alarm", func(tx *bbolt.Tx) error {
-			b, err := tx.CreateBucket(bucketAlarm)
-			if err != nil {
-				return err
-			}
-			return b.Put([]byte{0xff}, nil)
-		}, "alarm ff"},
 	} {
 		f := open(t, bolt(t, c.fill), HashSkipped)
 		if _, err := f.CopyTo(t.Context(), newEngine(t), testPrefix, 0, nil); err == nil || !strings.Contains(err.Error(), c.refuse) {

@@ -84,14 +84,6 @@ func manyLeases() etcdBuckets {
 	return etcdBuckets{"lease": leases}
 }
 
-func manyAlarms(t *testing.T) etcdBuckets {
-	alarms := map[string][]byte{}
-	for i := range 2000 {
-		alarms[string(protowire.AppendVarint([]byte{8}, uint64(i)))+"\x10\x01"] = nil
-	}
-	return etcdBuckets{"alarm": alarms}
-}
-
 // TestOwnRestoreTakesOnlyWhatCallsCouldMake: a tenant who has made a file by other means than a backup gets
 // nothing into the members that they would refuse from a call.
 func TestOwnRestoreTakesOnlyWhatCallsCouldMake(t *testing.T) {
@@ -110,7 +102,6 @@ func TestOwnRestoreTakesOnlyWhatCallsCouldMake(t *testing.T) {
 	}{
 		{"users with many ranges", manyRanges(t), codes.ResourceExhausted, "users and roles"},
 		{"leases", manyLeases(), codes.ResourceExhausted, "1000 leases"},
-		{"alarms", manyAlarms(t), codes.InvalidArgument, "2000 alarms"},
 		{"the last revision", etcdBuckets{"meta": {"finishedCompactRev": []byte(number(math.MaxInt64) + "_" + number(0))}}, codes.InvalidArgument, "at revision 9223372036854775807"},
 		{"a value that no request can have", etcdBuckets{"key": {number(2) + "_" + number(0): make([]byte, 3<<20)}}, codes.InvalidArgument, "too long"},
 	} {

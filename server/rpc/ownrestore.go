@@ -44,8 +44,6 @@ const (
 	// another member. If a client tries again because that member has stopped, the cluster gives up the
 	// first try after five minutes.
 	busyPatience, busyPause = 6 * time.Minute, time.Second
-	// maxAlarms is more than the alarms that a cluster has had.
-	maxAlarms = 1000
 	// maxFileRevision is the highest revision to which a file may raise its keyspace. A million writes a second
 	// take nine years to get there. It is far below the largest integer because it also affects other tenants:
 	// after a restore of the cluster, new keyspaces begin above the revisions of all others.
@@ -151,8 +149,6 @@ func (r *ownRestore) check(ctx context.Context, file *etcdfile.File) error {
 	case quota >= 0 && int64(d.Leases+d.Leaseless)*leaseMemoryBytes > quota:
 		return status.Errorf(codes.ResourceExhausted, "the snapshot has %d leases, and %d revisions whose lease is missing, which is too much for a keyspace with a quota of %d bytes",
 			d.Leases, d.Leaseless, quota)
-	case d.Alarms > maxAlarms:
-		return status.Errorf(codes.InvalidArgument, "the snapshot has %d alarms; no cluster has more than %d", d.Alarms, maxAlarms)
 	}
 	return r.checkRevision(ctx, d.Revision)
 }

@@ -37,11 +37,6 @@ type Cluster struct {
 	Alarms    []*pb.AlarmMember
 }
 
-// StageAlarm stages a raised alarm for an engine that no machine is open on.
-func StageAlarm(b *engine.Batch, prefix engine.Prefix, a *pb.AlarmMember) {
-	putAlarm(b, prefix, alarm{kind: a.Alarm, member: a.MemberID}, true)
-}
-
 // Snapshot freezes a view of everything applied, without making Apply wait.
 // Position and membership are read from the view itself, and so belong to it
 // even while Apply goes on.
