@@ -23,6 +23,11 @@ type Identity struct {
 	Level state.Level
 }
 
+// RestoredClusterID returns the cluster's ID if it is restored from data with this digest.
+func (id Identity) RestoredClusterID(digest uint64) uint64 {
+	return peer.RestoredClusterID(id.ClusterID, digest)
+}
+
 // memberID returns the ID that etcd would give a member: the first eight bytes of a SHA-1 over the
 // sorted peer URLs and the cluster's token.
 func memberID(peerURLs []string, token string) uint64 {

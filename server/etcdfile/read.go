@@ -36,6 +36,8 @@ type File struct {
 	rowBytes int
 	// leaseless is the result of Leaseless.
 	leaseless int
+	// digest is the result of Digest.
+	digest digest
 }
 
 // HashCheck says how the SHA-256 of a file is checked.

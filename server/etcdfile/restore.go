@@ -86,7 +86,8 @@ func (f *File) CopyTo(ctx context.Context, into engine.Engine, prefix engine.Pre
 			return fmt.Errorf("keys without their lease: %w", err)
 		}
 		rev = c.loader.Rev(c.contents.Compaction)
-		return nil
+		f.digest = digest(c.keysDigest.Load())
+		return f.digest.addMetadata(tx, c.contents)
 	})
 	return rev, err
 }
@@ -166,6 +167,8 @@ type copier struct {
 	// its error.
 	imaging  sync.WaitGroup
 	imageErr error
+	// keysDigest is the sum of the digests of all parts of the key bucket.
+	keysDigest atomic.Uint64
 }
 
 // full writes the batch if it is large enough.
@@ -221,10 +224,12 @@ func (c *copier) part(ctx context.Context, rows rowSource, sorted *mvcc.LoaderPa
 	}
 	key, n := c.prefix.Key(), 0
 	prefix := len(key)
+	var sum digest
 	err := rows(func(k, v []byte) error {
 		if n++; n%cancelRows == 0 && ctx.Err() != nil {
 			return ctx.Err()
 		}
+		sum.add(bucketKey, k, v)
 		key = append(key[:prefix], k...)
 		if err := sorted.Add(key, v); err != nil {
 			return err
@@ -232,6 +237,7 @@ func (c *copier) part(ctx context.Context, rows rowSource, sorted *mvcc.LoaderPa
 		return put(key, v)
 	})
 	sorted.End()
+	c.keysDigest.Add(uint64(sum))
 	return err
 }
 

@@ -275,9 +275,10 @@ func (q *inquiry) take(r reply) (done bool, err error) {
 
 // hear passes an answer on to host.Newcomer. from is the member that should have answered.
 func (q *inquiry) hear(from uint64, info peer.ClusterInfo) error {
-	cluster, self := strconv.FormatUint(q.n.newcomer.ClusterID, 16), strconv.FormatUint(q.n.newcomer.MemberID, 16)
-	if info.ClusterID != cluster {
-		return fmt.Errorf("it belongs to cluster %s, not to %s; members of one cluster start with the same --initial-cluster and --initial-cluster-token", info.ClusterID, cluster)
+	own, self := q.n.newcomer.ClusterID, strconv.FormatUint(q.n.newcomer.MemberID, 16)
+	// A cluster that was restored with this member's flags has another ID, but knows this member.
+	if cluster, err := strconv.ParseUint(info.ClusterID, 16, 64); err != nil || !peer.SameBootstrap(cluster, own) {
+		return fmt.Errorf("it belongs to cluster %s, not to %x; members of one cluster start with the same --initial-cluster and --initial-cluster-token", info.ClusterID, own)
 	}
 	a := host.NewcomerAnswer{Older: true}
 	if by := info.Answerer; by != nil {

@@ -178,6 +178,7 @@ func (n *Node) startHost(ctx context.Context, dialer peer.Dialer) error {
 	n.metrics.AddMember(member, n.groups, n.c.Features)
 	n.peers = peer.New(peer.Config{
 		ID: member, ClusterID: cluster, URLs: config.URLStrings(n.c.AdvertisePeerURLs), Dialer: dialer, Handler: peerHandler{n.groups, n.host, n}, Logger: n.c.Logger, Observer: n.metrics.Peers,
+		OnOtherData: n.noteCaller, // this member may have lost the data that it was restored from
 	})
 	silent := corruption.Silent{}
 	if n.newcomer == nil { // a newcomer has nothing to compare

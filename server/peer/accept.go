@@ -30,6 +30,12 @@ func (t *Transport) checked(next func(http.ResponseWriter, *http.Request, uint64
 		switch {
 		case errors.Join(err1, err2, err3) != nil:
 			http.Error(w, "the cluster, from and to headers must be hexadecimal IDs", http.StatusBadRequest)
+		case cluster != t.c.ClusterID && SameBootstrap(cluster, t.c.ClusterID):
+			if urls := r.Header.Get(headerURLs); urls != "" && to == t.c.ID && t.c.OnOtherData != nil {
+				t.c.OnOtherData(from, strings.Split(urls, ","))
+			}
+			http.Error(w, fmt.Sprintf("this is cluster %x, not %x: the members were restored from different data, or only one of them was restored",
+				t.c.ClusterID, cluster), http.StatusPreconditionFailed)
 		case cluster != t.c.ClusterID:
 			http.Error(w, fmt.Sprintf("this is cluster %x, not %x", t.c.ClusterID, cluster), http.StatusPreconditionFailed)
 		case to != t.c.ID:

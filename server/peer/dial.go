@@ -104,7 +104,7 @@ func (s *sender) reportOutage(err error) {
 	o.reported, o.reason = now, err.Error()
 	advice := "check that the member runs and that its peer URLs are right"
 	if errors.Is(err, ErrForeign) {
-		advice = "members of one cluster start with the same --initial-cluster and --initial-cluster-token"
+		advice = "members of one cluster start with the same --initial-cluster and --initial-cluster-token, and are restored from the same snapshot or point in time with the same --bump-revision"
 	}
 	s.t.c.Logger.Warn("peer is out of reach", "peer", fmt.Sprintf("%x", s.id), "urls", s.urls, "error", err, "advice", advice)
 }

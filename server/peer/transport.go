@@ -116,6 +116,9 @@ type Config struct {
 	Logger  *slog.Logger
 	// Observer is told what passes; nil: none.
 	Observer Observer
+	// OnOtherData is called for each request that is addressed to this member and rejected only
+	// because its sender started from other data, see SameBootstrap. It may be nil.
+	OnOtherData func(from uint64, urls []string)
 }
 
 // Transport is one member's connections to all others. All groups use the same ones: its

@@ -34,7 +34,8 @@ type RestoreOptions struct {
 
 // Restore makes a data dir with the keys, the history and the leases of a snapshot. It is for one
 // of the first members of a new cluster; each of them restores the same file. c has the member's
-// settings, as for a first start.
+// settings, as for a first start. The cluster ID depends on the restored content, so that members
+// with different data cannot form a cluster.
 //
 // Restore writes nothing until it has checked that the file is complete and the data dir empty. If
 // it fails later, it empties the data dir again. If it is cut off, no member starts on the data
@@ -73,7 +74,8 @@ func Restore(ctx context.Context, c config.Config, o RestoreOptions) error {
 	if err = errors.Join(exit.WithCode(err), s.Close()); err != nil {
 		return errors.Join(err, datadir.EmptyAgain(disk.OS(), c.DataDir))
 	}
-	c.Logger.Info("restored", "file", o.File, "data-dir", c.DataDir, "revision", contents.Revision+int64(o.BumpRevision), "keyspaces", 1+len(o.Keyspaces))
+	c.Logger.Info("restored", "file", o.File, "data-dir", c.DataDir, "revision", contents.Revision+int64(o.BumpRevision), "keyspaces", 1+len(o.Keyspaces),
+		"cluster-id", dir.Marker().ClusterID)
 	return nil
 }
 
@@ -99,25 +101,32 @@ func (s *Storage) restore(ctx context.Context, file *etcdfile.File, o RestoreOpt
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(s.fill(ctx, e, file, o, id), e.Close()); err != nil {
+	clusterID, err := s.fill(ctx, e, file, o, id)
+	if err := errors.Join(err, e.Close()); err != nil {
 		return err
 	}
 	if err := s.beginLog(state.FirstGroup, state.First); err != nil {
 		return err
 	}
-	return s.Dir.Change(s.Begin)
+	return s.Dir.Change(func(m *datadir.Marker) error {
+		m.ClusterID = strconv.FormatUint(clusterID, 16)
+		return s.Begin(m)
+	})
 }
 
 // fill fills an engine and makes it durable, with an image of the keys for the
-// first start.
-func (s *Storage) fill(ctx context.Context, e engine.Engine, file *etcdfile.File, o RestoreOptions, id discovery.Identity) error {
+// first start. It returns the ID of the restored cluster.
+func (s *Storage) fill(ctx context.Context, e engine.Engine, file *etcdfile.File, o RestoreOptions, id discovery.Identity) (uint64, error) {
 	rev, err := file.CopyTo(ctx, e, state.FirstGroup.Prefix(), o.BumpRevision, s.First.Engines.WriteImage)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	s.warnLeaseless(file, "default")
-	if err := s.fillKeyspaces(ctx, e, o, rev); err != nil {
-		return err
+	var digest restoreDigest
+	digest.add(state.KeyspaceInfo{}, file.Digest())
+	if err := s.fillKeyspaces(ctx, e, o, rev, &digest); err != nil {
+		return 0, err
 	}
-	return state.Found(e, state.FirstGroup, rev, id.ClusterID, id.Members)
+	clusterID := id.RestoredClusterID(uint64(digest))
+	return clusterID, state.Found(e, state.FirstGroup, rev, clusterID, id.Members)
 }

@@ -44,7 +44,8 @@ func (o RestoreOptions) withFile(k RestoredKeyspace, use func(*etcdfile.File) er
 }
 
 // fillKeyspaces adds the keyspaces to an engine that has the rows of the default one, up to rev.
-func (s *Storage) fillKeyspaces(ctx context.Context, e engine.Engine, o RestoreOptions, rev int64) error {
+// It also adds them to digest.
+func (s *Storage) fillKeyspaces(ctx context.Context, e engine.Engine, o RestoreOptions, rev int64, digest *restoreDigest) error {
 	lowestRev := int64(0)
 	if o.BumpRevision > 0 {
 		lowestRev = rev
@@ -58,6 +59,7 @@ func (s *Storage) fillKeyspaces(ctx context.Context, e engine.Engine, o RestoreO
 				lowestRev = max(lowestRev, rev)
 			}
 			s.warnLeaseless(file, k.Info.Name)
+			digest.add(k.Info, file.Digest())
 			return err
 		})
 		if err != nil {

@@ -223,6 +223,30 @@ func TestSnapshotRestoresCluster(t *testing.T) {
 	}
 }
 
+// A member that was restored from other data than its peers does not join them, and logs why.
+func TestSoakRestoredFromDifferentData(t *testing.T) {
+	t.Parallel()
+	file := unpack(t, filepath.Join("testdata", "etcd-v3.6.16.db.gz"))
+	members := member.NewCluster(t, config.EngineMemory, 3)
+	odd := members[0]
+	restore(odd, file, "--bump-revision=5", "--mark-compacted")
+	restore(members[1], file)
+	restore(members[2], file)
+	for _, m := range members {
+		m.Start()
+	}
+	members[1].WaitServing()
+	member.Eventually(t, time.Minute, func() error {
+		if !strings.Contains(odd.Output.String(), "restored from different data") {
+			return errors.New("the log does not name the cause")
+		}
+		return nil
+	})
+	if s, err := member.Connect(t, odd).Status(member.Within(t, time.Minute), odd.ClientAddr); err != nil || s.Leader != 0 {
+		t.Errorf("the member with other data has a leader: %v, %v", s, err)
+	}
+}
+
 // A restore that cannot work is refused in one sentence, and touches nothing.
 func TestSnapshotRefusals(t *testing.T) {
 	t.Parallel()

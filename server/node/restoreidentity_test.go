@@ -1,0 +1,90 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"metastore.io/metastore/server/datadir"
+	"metastore.io/metastore/server/disk"
+	"metastore.io/metastore/server/engine"
+	"metastore.io/metastore/server/etcdfile"
+	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/storage"
+)
+
+func TestRestoredClusterIDDependsOnContent(t *testing.T) {
+	t.Parallel()
+	empty, leases := emptySnapshot(t), filepath.Join(t.TempDir(), "db")
+	if err := os.WriteFile(leases, databaseOf(t, manyLeases()), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	clusterID := func(t *testing.T, engine string, o storage.RestoreOptions) string {
+		c := memoryConfig(t)
+		c.StorageEngine, o.Check = engine, etcdfile.HashIfPresent
+		if err := storage.Restore(t.Context(), c, o); err != nil {
+			t.Fatal(err)
+		}
+		d, err := datadir.Open(disk.OS(), c.DataDir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer d.Close()
+		return d.Marker().ClusterID
+	}
+	with := func(name, file string, quota int64) storage.RestoreOptions {
+		info := state.KeyspaceInfo{ID: state.KeyspaceID(engine.FirstKeyspace), Name: name, Settings: state.KeyspaceSettings{QuotaBytes: quota}}
+		return storage.RestoreOptions{File: empty, Keyspaces: []storage.RestoredKeyspace{{Info: info, File: file}}}
+	}
+	seen := map[string]string{}
+	for name, o := range map[string]storage.RestoreOptions{
+		"empty":             {File: empty},
+		"other data":        {File: leases},
+		"bump":              {File: empty, BumpRevision: 5},
+		"keyspace":          with("a", empty, 0),
+		"keyspace name":     with("b", empty, 0),
+		"keyspace data":     with("a", leases, 0),
+		"keyspace settings": with("a", empty, 1<<20),
+	} {
+		id := clusterID(t, "memory", o)
+		if other, ok := seen[id]; ok {
+			t.Errorf("%q and %q have the same cluster ID", name, other)
+		}
+		seen[id] = name
+	}
+	eachEngine(t, func(t *testing.T, engine string) {
+		if id := clusterID(t, engine, with("a", leases, 0)); seen[id] != "keyspace data" {
+			t.Errorf("the same data gives another cluster ID, %s", id)
+		}
+	})
+}
+
+// The first member of a restored cluster derives another cluster ID from its flags after it has
+// lost its data. The requests of the other members must stop it all the same.
+func TestEmptyFirstMemberOfRestoredCluster(t *testing.T) {
+	t.Parallel()
+	configs := threeConfigs(t)
+	first, second := configs[0], configs[1]
+	first.InitialCluster = first.Name + "=" + first.AdvertisePeerURLs[0].String()
+	second.InitialCluster = first.InitialCluster + "," + second.Name + "=" + second.AdvertisePeerURLs[0].String()
+	second.InitialClusterState = "existing"
+	if err := storage.Restore(t.Context(), first, storage.RestoreOptions{File: emptySnapshot(t)}); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
+	defer cancel()
+	restored := startReady(t, first)[0]
+	if _, err := clientOf(t, first.ListenClientURLs[0].Host).MemberAdd(ctx, []string{second.AdvertisePeerURLs[0].String()}); err != nil {
+		t.Fatal(err)
+	}
+	startReady(t, second)
+	lose(t, restored)
+	empty, err := Start(ctx, first)
+	if err == nil { // on a busy machine, the requests arrive after the start
+		err = errors.Join(empty.Wait(ctx), empty.Stop(ctx))
+	}
+	wantEmpty(t, err)
+}

@@ -1,0 +1,20 @@
+package peer
+
+// A new cluster derives its ID from its initial members and its token, as in etcd. A restored
+// cluster keeps the upper half of that ID and mixes a digest of its data into the lower half:
+//
+//	| members and token (32 bits) | the same, XOR the digest (32 bits) |
+//
+// Members that were restored from different data therefore reject each other. A member with an
+// empty data directory knows only its flags, and still recognizes the cluster that they describe.
+const digestBits = 32
+
+// RestoredClusterID returns the ID of a restored cluster. bootstrapID is the ID that an empty
+// cluster with the same flags would have.
+func RestoredClusterID(bootstrapID, digest uint64) uint64 {
+	return bootstrapID ^ digest>>(64-digestBits)
+}
+
+// SameBootstrap reports whether two clusters have the same initial members and token, whatever
+// data they were restored from.
+func SameBootstrap(a, b uint64) bool { return a>>digestBits == b>>digestBits }
