@@ -106,13 +106,13 @@ func contains(pool *x509.CertPool, c *x509.Certificate) bool {
 
 // serverTLS returns the config for accepting connections. It reads the certificate and the
 // authorities again at each handshake. admins has more authorities for clients; nil: there are none.
-func serverTLS(info *transport.TLSInfo, admins *authorities, protos []string, log *slog.Logger) (*tls.Config, error) {
+func serverTLS(info *transport.TLSInfo, admins *authorities, protos []string, checkCRL func(tls.ConnectionState) error, log *slog.Logger) (*tls.Config, error) {
 	c, err := info.ServerConfig()
 	if err != nil {
 		return nil, err
 	}
 	c.NextProtos = protos
-	info.ConfigureCRLVerification(c)
+	c.VerifyConnection = checkCRL
 	trusted, err := openAuthorities(info.TrustedCAFile, log)
 	if err != nil || trusted == nil && admins == nil {
 		return c, err

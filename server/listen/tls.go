@@ -1,6 +1,7 @@
 package listen
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"metastore.io/metastore/server/config"
+	"metastore.io/metastore/server/crl"
 	"metastore.io/metastore/server/datadir"
 	"metastore.io/metastore/server/peer"
 )
@@ -58,7 +60,11 @@ func NewTLS(c *config.Config) (TLS, error) {
 		if !slices.ContainsFunc(end.urls, config.IsTLS) {
 			continue
 		}
-		if *end.into, err = serverTLS(end.info, end.admins, end.protos, c.Logger); err != nil {
+		checkCRL, err := crl.Verifier(end.info.CRLFile)
+		if err != nil {
+			return t, fmt.Errorf("--%scrl-file=%s: %w", cmp.Or(end.prefix, "client-"), end.info.CRLFile, err)
+		}
+		if *end.into, err = serverTLS(end.info, end.admins, end.protos, checkCRL, c.Logger); err != nil {
 			return t, badFiles(end.prefix, end.info, err)
 		}
 	}

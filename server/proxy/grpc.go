@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -19,6 +20,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+
+	"metastore.io/metastore/server/crl"
 )
 
 // GRPC is a proxy that speaks etcd's API on both sides.
@@ -56,6 +59,9 @@ type GRPC struct {
 	Namespace, LeasingPrefix          string
 	SerializableOrdering, LogRequests bool
 	EnablePprof                       bool
+
+	// checkCRL is set by listenTLS; nil without a CRL.
+	checkCRL func(tls.ConnectionState) error
 }
 
 // Validate returns an error if a setting is not valid.
@@ -163,7 +169,7 @@ func (p *GRPC) serve(ctx context.Context, lg *zap.Logger, l net.Listener, listen
 		lg.Info("gRPC proxy listening for metrics", zap.String("address", p.MetricsAddr))
 		metrics := &http.Server{Handler: h.checks(), ReadHeaderTimeout: readHeaderTimeout}
 		defer func() { _ = metrics.Close() }() // likewise
-		run(func() error { return metrics.Serve(ml) })
+		run(func() error { return metrics.Serve(crlListener{ml, p.checkCRL, lg}) })
 	}
 	lg.Info("started gRPC proxy", zap.String("address", p.ListenAddr))
 	if p.Serving != nil {
@@ -200,6 +206,11 @@ func (p *GRPC) listenTLS(lg *zap.Logger) (*transport.TLSInfo, error) {
 		t = made
 	}
 	lg.Info("gRPC proxy server TLS", zap.String("tls-info", t.String()))
+	var err error
+	if p.checkCRL, err = crl.Verifier(t.CRLFile); err != nil {
+		return nil, fmt.Errorf("--client-crl-file=%s: %w", t.CRLFile, err)
+	}
+	t.CRLFile = "" // crlListener checks it instead
 	return &t, nil
 }
 
@@ -215,7 +226,7 @@ func (p *GRPC) listen(lg *zap.Logger, t *transport.TLSInfo) (net.Listener, error
 		return nil, fmt.Errorf("listen on %s: %w", p.ListenAddr, err)
 	}
 	lg.Info("listening for gRPC proxy client requests", zap.String("address", p.ListenAddr))
-	return l, nil
+	return crlListener{l, p.checkCRL, lg}, nil
 }
 
 func (p *GRPC) listenMetrics(t *transport.TLSInfo) (net.Listener, error) {

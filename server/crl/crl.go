@@ -1,0 +1,72 @@
+// Package crl rejects TLS certificates that a certificate revocation list names. etcd's transport
+// package does the same, but reads only DER and finds a bad file only at the first handshake.
+package crl
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"os"
+)
+
+// Verifier returns a function for tls.Config.VerifyConnection, or nil if path is empty. The file
+// holds one CRL in DER or any number in PEM, and must be valid now.
+//
+// The function reads the file at every handshake, and rejects all certificates while the file is
+// invalid. As in etcd, it compares only serial numbers.
+func Verifier(path string) (func(tls.ConnectionState) error, error) {
+	if path == "" {
+		return nil, nil
+	}
+	if _, err := revokedSerials(path); err != nil {
+		return nil, err
+	}
+	return func(s tls.ConnectionState) error {
+		if len(s.PeerCertificates) == 0 {
+			return nil
+		}
+		revoked, err := revokedSerials(path)
+		if err != nil {
+			return fmt.Errorf("read the CRL: %w", err)
+		}
+		for _, c := range s.PeerCertificates {
+			if revoked[string(c.SerialNumber.Bytes())] {
+				return fmt.Errorf("certificate serial %x revoked", c.SerialNumber)
+			}
+		}
+		return nil
+	}, nil
+}
+
+func revokedSerials(path string) (map[string]bool, error) {
+	content, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	var lists [][]byte
+	for block, rest := pem.Decode(content); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type == "X509 CRL" {
+			lists = append(lists, block.Bytes)
+		}
+	}
+	// pem.Decode skips a damaged block, which would readmit the certificates that it revokes.
+	if n := bytes.Count(content, []byte("-----BEGIN X509 CRL")); n > len(lists) {
+		return nil, fmt.Errorf("%s has %d CRLs in PEM format, but only %d are intact", path, n, len(lists))
+	}
+	if lists == nil {
+		lists = [][]byte{content}
+	}
+	revoked := map[string]bool{}
+	for _, der := range lists {
+		list, err := x509.ParseRevocationList(der)
+		if err != nil {
+			return nil, fmt.Errorf("%s is not a version 2 CRL in PEM or DER format: %w", path, err)
+		}
+		for _, e := range list.RevokedCertificateEntries {
+			revoked[string(e.SerialNumber.Bytes())] = true
+		}
+	}
+	return revoked, nil
+}
