@@ -16,6 +16,8 @@ import (
 // ErrNewer is wrapped by the error of a file in a newer version of the format.
 var ErrNewer = errors.New("it was written by a newer version")
 
+var errNotAFile = errors.New("it is not a file")
+
 // openTimeout is how long Open waits for a database that a server has open.
 const openTimeout = time.Second
 
@@ -88,14 +90,16 @@ func openFile(f *File, check HashCheck) (*File, error) {
 
 // Close closes the file.
 func (f *File) Close() error {
-	var errs [2]error
 	if f.db != nil {
-		errs[0] = f.db.Close()
+		return f.db.Close() // also closes f.file
 	}
-	if f.file != nil {
-		errs[1] = f.file.Close()
+	if f.file == nil {
+		return nil
 	}
-	return errors.Join(errs[:]...)
+	if err := f.file.Close(); !errors.Is(err, os.ErrClosed) { // bbolt.Open closes it when it fails
+		return err
+	}
+	return nil
 }
 
 // guard runs work on a mapped file. If damage leads to a fault or to a panic of bbolt, it
@@ -110,21 +114,42 @@ func guard(work func() error) (err error) {
 	return work()
 }
 
-func (f *File) open(check HashCheck) error {
+// openPath opens f.file, unless that is a decompressed copy which is open already.
+func (f *File) openPath() error {
+	if f.file != nil {
+		return nil
+	}
 	info, err := os.Stat(f.path)
 	if err != nil {
 		return unnamed{err}
 	}
 	if !info.Mode().IsRegular() {
-		return errors.New("it is not a file")
-	}
-	if info.Size() == 0 {
-		return errors.New("it is empty, not a bbolt file")
+		return errNotAFile
 	}
 	if f.file, err = os.Open(f.path); err != nil {
 		return unnamed{err}
 	}
-	options := &bbolt.Options{ReadOnly: true, Timeout: openTimeout, NoStatistics: true}
+	return nil
+}
+
+func (f *File) open(check HashCheck) error {
+	if err := f.openPath(); err != nil {
+		return err
+	}
+	info, err := f.file.Stat()
+	if err != nil {
+		return unnamed{err}
+	}
+	if info.Size() == 0 {
+		return errors.New("it is empty, not a bbolt file")
+	}
+	if err := refuseOtherFormat(f.file); err != nil {
+		return err
+	}
+	options := &bbolt.Options{
+		ReadOnly: true, Timeout: openTimeout, NoStatistics: true,
+		OpenFile: func(string, int, os.FileMode) (*os.File, error) { return f.file, nil },
+	}
 	if f.db, err = bbolt.Open(f.path, 0, options); err != nil {
 		return fmt.Errorf("it is not a bbolt file, as etcd's snapshots are, or cannot be opened: %w", err)
 	}

@@ -19,7 +19,7 @@ import (
 
 // RestoreOptions say what a data dir is made from.
 type RestoreOptions struct {
-	// File is a snapshot of etcd or of MetaStore.
+	// File is a snapshot of etcd or of MetaStore. It may be compressed, see etcdfile.OpenSource.
 	File string
 	// Check says how to check the file's SHA-256. A file that was copied from a data dir of etcd
 	// has none.
@@ -48,7 +48,7 @@ func Restore(ctx context.Context, c config.Config, o RestoreOptions) error {
 	if err != nil {
 		return err
 	}
-	file, err := etcdfile.Open(o.File, o.Check)
+	file, err := o.openInput(ctx, c.DataDir)
 	if err != nil {
 		return err
 	}

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"os/signal"
+	"path/filepath"
 	"syscall"
 
 	"github.com/dustin/go-humanize"
@@ -97,7 +99,7 @@ func newSnapshotStatus() *cobra.Command {
 		if format != "simple" && format != "json" {
 			return usage(fmt.Errorf("--write-out=%s is not valid: simple or json is allowed", format))
 		}
-		f, err := etcdfile.Open(args[0], etcdfile.HashIfPresent)
+		f, err := etcdfile.OpenInput(cmd.Context(), args[0], etcdfile.HashIfPresent, os.TempDir(), filepath.Dir(args[0]), ".")
 		if err != nil {
 			return err
 		}

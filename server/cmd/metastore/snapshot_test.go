@@ -226,12 +226,13 @@ func TestSnapshotRestoresCluster(t *testing.T) {
 // A member that was restored from other data than its peers does not join them, and logs why.
 func TestSoakRestoredFromDifferentData(t *testing.T) {
 	t.Parallel()
-	file := unpack(t, filepath.Join("testdata", "etcd-v3.6.16.db.gz"))
+	packed := filepath.Join("testdata", "etcd-v3.6.16.db.gz")
+	file := unpack(t, packed)
 	members := member.NewCluster(t, config.EngineMemory, 3)
 	odd := members[0]
 	restore(odd, file, "--bump-revision=5", "--mark-compacted")
 	restore(members[1], file)
-	restore(members[2], file)
+	restore(members[2], packed)
 	for _, m := range members {
 		m.Start()
 	}
@@ -242,8 +243,8 @@ func TestSoakRestoredFromDifferentData(t *testing.T) {
 		}
 		return nil
 	})
-	if s, err := member.Connect(t, odd).Status(member.Within(t, time.Minute), odd.ClientAddr); err != nil || s.Leader != 0 {
-		t.Errorf("the member with other data has a leader: %v, %v", s, err)
+	if strings.Contains(odd.Output.String(), "ready to serve client requests") {
+		t.Error("the member with other data has joined")
 	}
 }
 
