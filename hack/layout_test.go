@@ -122,6 +122,7 @@ const oracle = "go.etcd.io/etcd/server/v3"
 var oracleExceptions = []string{
 	oracle + "/etcdserver/api/v3lock/v3lockpb",
 	oracle + "/etcdserver/api/v3election/v3electionpb",
+	oracle + "/storage/wal", // decodes the WAL of an etcd data directory; grpcproxy links it anyway
 	oracle + "/proxy/grpcproxy",
 	oracle + "/proxy/tcpproxy", // a balancer of TCP connections, which needs nothing else from etcd
 }

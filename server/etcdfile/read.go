@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"go.etcd.io/bbolt"
+	bolterrors "go.etcd.io/bbolt/errors"
 )
 
 // ErrNewer is wrapped by the error of a file in a newer version of the format.
@@ -150,7 +151,9 @@ func (f *File) open(check HashCheck) error {
 		ReadOnly: true, Timeout: openTimeout, NoStatistics: true,
 		OpenFile: func(string, int, os.FileMode) (*os.File, error) { return f.file, nil },
 	}
-	if f.db, err = bbolt.Open(f.path, 0, options); err != nil {
+	if f.db, err = bbolt.Open(f.path, 0, options); errors.Is(err, bolterrors.ErrTimeout) {
+		return fmt.Errorf("it is locked by another process, such as a running etcd: %w", err)
+	} else if err != nil {
 		return fmt.Errorf("it is not a bbolt file, as etcd's snapshots are, or cannot be opened: %w", err)
 	}
 	tx, err := f.db.Begin(false)

@@ -27,8 +27,12 @@ type Source struct {
 	plain io.ReadCloser
 }
 
-// OpenSource opens a snapshot file, which may be a pipe unless it is a zip archive.
+// OpenSource opens a snapshot file, which may be a pipe unless it is a zip archive. It refuses the
+// database in an etcd data directory with ErrBehindWAL if that lacks writes.
 func OpenSource(path string) (*Source, error) {
+	if err := checkWAL(path); err != nil {
+		return nil, err
+	}
 	file, err := os.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, unnamed{err})

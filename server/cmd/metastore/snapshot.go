@@ -100,6 +100,10 @@ func newSnapshotStatus() *cobra.Command {
 			return usage(fmt.Errorf("--write-out=%s is not valid: simple or json is allowed", format))
 		}
 		f, err := etcdfile.OpenInput(cmd.Context(), args[0], etcdfile.HashIfPresent, os.TempDir(), filepath.Dir(args[0]), ".")
+		if errors.Is(err, etcdfile.ErrBehindWAL) {
+			fmt.Fprintln(cmd.ErrOrStderr(), "warning:", err)
+			f, err = etcdfile.Open(args[0], etcdfile.HashIfPresent)
+		}
 		if err != nil {
 			return err
 		}

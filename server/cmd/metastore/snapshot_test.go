@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -34,6 +35,8 @@ const snapshotVersion = "3.7.0"
 type etcdServer struct {
 	dir, client, peer string
 	client3           *clientv3.Client
+	// stop shuts etcd down gracefully.
+	stop func()
 }
 
 // startEtcd starts a real etcd on a data dir, which may be restored or new.
@@ -53,7 +56,8 @@ func startEtcd(t *testing.T, dir, peer string) *etcdServer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(s.Close)
+	e.stop = sync.OnceFunc(s.Close)
+	t.Cleanup(e.stop)
 	select {
 	case <-s.Server.ReadyNotify():
 	case <-time.After(time.Minute):
