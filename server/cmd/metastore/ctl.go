@@ -62,13 +62,17 @@ func newEtcdctl(own access) *cobra.Command {
 		etcdctl.NewGetCommand(), etcdctl.NewPutCommand(), etcdctl.NewDelCommand(), etcdctl.NewTxnCommand(),
 		etcdctl.NewCompactionCommand(), etcdctl.NewAlarmCommand(), etcdctl.NewDefragCommand(), etcdctl.NewEndpointCommand(),
 		etcdctl.NewMoveLeaderCommand(), etcdctl.NewWatchCommand(), etcdctl.NewVersionCommand(), etcdctl.NewLeaseCommand(),
-		etcdctl.NewMemberCommand(), etcdctl.NewSnapshotCommand(), etcdctl.NewMakeMirrorCommand(), etcdctl.NewLockCommand(),
+		etcdctl.NewMemberCommand(), newCtlSnapshot(), etcdctl.NewMakeMirrorCommand(), etcdctl.NewLockCommand(),
 		etcdctl.NewElectCommand(), etcdctl.NewAuthCommand(), etcdctl.NewUserCommand(), etcdctl.NewRoleCommand(),
 		etcdctl.NewCheckCommand(), etcdctl.NewDowngradeCommand(), etcdctl.NewOptionsCommand(root),
 	)
 	etcdctl.SetHelpCmdGroup(root)
 	for _, cmd := range root.Commands() {
 		cmd.Short = strings.ReplaceAll(cmd.Short, "`etcdctl ", "`metastore ctl ")
+		if cmd.HasSubCommands() && !cmd.Runnable() {
+			// By default, cobra answers an unknown subcommand with the help text and exit code 0.
+			cmd.Args, cmd.RunE = cobra.NoArgs, func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
+		}
 	}
 	root.PersistentFlags().VisitAll(func(f *pflag.Flag) { f.Hidden = true })
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
@@ -80,6 +84,13 @@ func newEtcdctl(own access) *cobra.Command {
 		fmt.Fprintln(cmd.OutOrStdout(), `Use "metastore ctl options" for a list of global command-line options (applies to all commands).`)
 	})
 	return root
+}
+
+// newCtlSnapshot adds the subcommands that etcdctl had before v3.6, which scripts still call.
+func newCtlSnapshot() *cobra.Command {
+	cmd := etcdctl.NewSnapshotCommand()
+	cmd.AddCommand(newSnapshotRestore(), newSnapshotStatus())
+	return cmd
 }
 
 // takePassword turns --password-stdin into --password, which etcdctl's commands know.

@@ -1,16 +1,12 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"os/signal"
-	"path/filepath"
+	"strings"
 	"syscall"
 
-	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"metastore.io/metastore/server/config"
@@ -27,6 +23,7 @@ func newSnapshot() *cobra.Command {
 		Args:  cobra.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
+	c.PersistentFlags().StringP("write-out", "w", "simple", "Output format of status: "+strings.Join(statusFormats, ", ")+".")
 	c.AddCommand(newSnapshotRestore(), newSnapshotStatus())
 	return c
 }
@@ -85,43 +82,4 @@ func newSnapshotRestore() *cobra.Command {
 		return storage.Restore(ctx, c, o)
 	}
 	return cmd
-}
-
-func newSnapshotStatus() *cobra.Command {
-	var format string
-	cmd := &cobra.Command{
-		Use:   "status FILE",
-		Short: "Print hash, revision, total keys, total size and storage version of a snapshot",
-		Args:  oneFile,
-	}
-	cmd.Flags().StringVarP(&format, "write-out", "w", "simple", "simple or json.")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if format != "simple" && format != "json" {
-			return usage(fmt.Errorf("--write-out=%s is not valid: simple or json is allowed", format))
-		}
-		f, err := etcdfile.OpenInput(cmd.Context(), args[0], etcdfile.HashIfPresent, os.TempDir(), filepath.Dir(args[0]), ".")
-		if errors.Is(err, etcdfile.ErrBehindWAL) {
-			fmt.Fprintln(cmd.ErrOrStderr(), "warning:", err)
-			f, err = etcdfile.Open(args[0], etcdfile.HashIfPresent)
-		}
-		if err != nil {
-			return err
-		}
-		defer func() { _ = f.Close() }() // only read from
-		s, err := f.Status()
-		if err != nil {
-			return err
-		}
-		return printStatus(cmd.OutOrStdout(), s, format)
-	}
-	return cmd
-}
-
-// printStatus prints what etcdutl prints.
-func printStatus(w io.Writer, s etcdfile.Status, format string) (err error) {
-	if format == "json" {
-		return json.NewEncoder(w).Encode(s)
-	}
-	_, err = fmt.Fprintf(w, "%x, %d, %d, %s, %s\n", s.Hash, s.Revision, s.TotalKey, humanize.Bytes(uint64(s.TotalSize)), s.Version)
-	return err
 }
