@@ -39,7 +39,7 @@ func (d *Dir) checkUnused() error {
 		return fmt.Errorf("list the data dir: %w", err)
 	}
 	for _, n := range names {
-		if holdsData(n) || n == usedDir || n == tmpDir {
+		if holdsData(n) || n == memberDir || n == tmpDir {
 			return exit.Errorf(exit.Foreign, "the data dir %s holds %q but no MetaStore marker; give --data-dir an empty folder or the right one", d.path, n)
 		}
 		below := path.Join(d.path, n)
@@ -84,7 +84,7 @@ func RequireEmpty(f disk.FS, dir string) error {
 // EmptyAgain removes what a failed restore has written. The dir must not be open.
 func EmptyAgain(f disk.FS, dir string) error {
 	d := &Dir{fs: f, path: dir}
-	if err := errors.Join(d.Clear(), f.RemoveAll(path.Join(dir, usedDir))); err != nil {
+	if err := d.Clear(); err != nil {
 		return err
 	}
 	for _, n := range []string{newMarkerFile, markerFile, lockFile} {

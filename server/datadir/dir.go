@@ -23,7 +23,7 @@ import (
 //	engine/   the engines of the first group, see replica.Engines
 //	engine-N/ the engines of group N
 //	tmp/      files that are made to be sent; each start removes them
-//	member/   a sign for scripts, see etcd.go
+//	member/   a placeholder for scripts, see placeholder.go
 //
 // Other files may lie beside these.
 const (
@@ -71,6 +71,9 @@ func Open(f disk.FS, dir string) (*Dir, error) {
 	if err := d.readMarker(); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
+	if err := d.checkMemberDir(); err != nil {
+		return nil, errors.Join(err, lock.Close())
+	}
 	return d, nil
 }
 
@@ -105,6 +108,9 @@ func (d *Dir) Clear() error {
 		if err := d.fs.RemoveAll(path.Join(d.path, n)); err != nil {
 			return fmt.Errorf("clear the data dir: %w", err)
 		}
+	}
+	if err := d.removePlaceholder(); err != nil {
+		return fmt.Errorf("clear the data dir: %w", err)
 	}
 	return d.fs.SyncDir(d.path)
 }

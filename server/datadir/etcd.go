@@ -1,7 +1,6 @@
 package datadir
 
 import (
-	"fmt"
 	"path"
 	"slices"
 
@@ -9,36 +8,19 @@ import (
 	"metastore.io/metastore/server/exit"
 )
 
-// refuseEtcd refuses a data dir of etcd, and says how to start with its data.
+// refuseEtcd refuses a directory that has member/snap/db but no data of MetaStore, and says how to
+// start with the data that the file stands for.
 func refuseEtcd(f disk.FS, dir string) error {
-	snapDir := path.Join(dir, usedDir, "snap")
-	if names, err := f.List(snapDir); err != nil || !slices.Contains(names, usedFile) {
+	if names, err := f.List(path.Join(dir, snapDir)); err != nil || !slices.Contains(names, placeholderFile) {
 		return nil // Open tells what is wrong with any other folder
 	}
 	if names, err := f.List(dir); err != nil || slices.Contains(names, markerFile) || slices.ContainsFunc(names, holdsData) {
 		return nil // the same
 	}
-	return exit.Errorf(exit.Foreign, "the data dir %s is etcd's; to start with its data, stop etcd and make a new data dir: metastore snapshot restore %s --skip-hash-check --data-dir=NEW",
-		dir, path.Join(snapDir, usedFile))
-}
-
-// Scripts around etcd look for member/snap/db in the data dir to tell a restart from the start of a
-// new member. So a member that is run as etcd has that file once it has taken part. Older versions
-// take such a data dir for etcd's.
-const (
-	usedDir  = "member"
-	usedFile = "db"
-	usedText = "This data dir is MetaStore's, not etcd's. The file tells scripts that a member has used it.\n"
-)
-
-// LookUsed makes the file if it is missing.
-func (d *Dir) LookUsed() error {
-	snapDir := path.Join(d.path, usedDir, "snap")
-	if names, err := d.fs.List(snapDir); err == nil && slices.Contains(names, usedFile) {
-		return nil
+	d := &Dir{fs: f, path: dir}
+	if p, err := d.readPlaceholder(); err == nil && p != nil {
+		return exit.Errorf(exit.Foreign, "%s has only the member/ of a data directory, but %s. %s", dir, dataIsElsewhere, d.adviceFor(p))
 	}
-	if err := d.fs.MkdirAll(snapDir); err != nil {
-		return fmt.Errorf("mark the data dir as used: %w", err)
-	}
-	return disk.WriteFile(d.fs, snapDir, usedFile, []byte(usedText))
+	return exit.Errorf(exit.Foreign, "the data dir %s is etcd's; to start with its data, shut etcd down gracefully and make a new data dir: metastore snapshot restore %s --skip-hash-check --data-dir=NEW",
+		dir, path.Join(dir, snapDir, placeholderFile))
 }

@@ -53,6 +53,8 @@ type Marker struct {
 	StrangerID string `json:"stranger_id,omitempty"`
 	// NoVoteTerm is the newest term in which this member does not vote, see host.Newcomer.
 	NoVoteTerm uint64 `json:"no_vote_term,omitempty"`
+	// Placeholder is the ID in member/snap/db, or noPlaceholder. Earlier releases drop it.
+	Placeholder string `json:"placeholder,omitempty"`
 }
 
 // IDs returns the IDs of the cluster and of the member.

@@ -58,6 +58,11 @@ func (n *Node) recover(ctx context.Context, dialer peer.Dialer) error {
 	if m.Epoch == 0 { // a new dir, a restored one, or one that an older version has written
 		m.Epoch = rand.Uint32()
 	}
+	if ready {
+		if err := n.dir.RenewPlaceholder(&m, false); err != nil {
+			return err
+		}
+	}
 	m.Starts++
 	return n.dir.Write(m)
 }

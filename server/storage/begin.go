@@ -17,10 +17,8 @@ import (
 // Begin is for Dir.Change. It marks the data dir as ready: from then on, a member can start with what
 // it holds.
 func (s *Storage) Begin(m *datadir.Marker) error {
-	if s.o.Config.AsEtcd {
-		if err := s.Dir.LookUsed(); err != nil {
-			return err
-		}
+	if err := s.Dir.RenewPlaceholder(m, s.o.Config.AsEtcd); err != nil {
+		return err
 	}
 	m.Restoring, m.Ready = false, true
 	return nil

@@ -1,0 +1,180 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"metastore.io/metastore/hack/freeport"
+	"metastore.io/metastore/server/datadir"
+	"metastore.io/metastore/server/disk"
+	"metastore.io/metastore/server/exit"
+	"metastore.io/metastore/server/storage"
+)
+
+// etcdScript has a stopped member in "the data" that has the key "old", and the same snapshot that
+// the member came from restored again in "spare". The two have the same cluster and member IDs.
+type etcdScript struct {
+	*testing.T
+	root    string
+	start   func() (keys int64, err error)
+	restore func(dir string)
+}
+
+func newEtcdScript(t *testing.T, asEtcd bool) *etcdScript {
+	s, c, file := &etcdScript{T: t, root: t.TempDir()}, memoryConfig(t), emptySnapshot(t)
+	c.ListenClientURLs = []url.URL{{Scheme: "http", Host: freeport.On("127.0.0.1")}}
+	c.DataDir, c.AsEtcd = filepath.Join(s.root, "the data"), asEtcd
+	restore := func(dir string, asEtcd bool) {
+		c := c
+		c.DataDir, c.AsEtcd = filepath.Join(s.root, dir), asEtcd
+		if err := storage.Restore(t.Context(), c, storage.RestoreOptions{File: file}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s.restore = func(dir string) { restore(dir, true) }
+	s.start = func() (int64, error) {
+		n, err := Start(t.Context(), c)
+		if err != nil {
+			return 0, err
+		}
+		client := clientOf(t, c.ListenClientURLs[0].Host)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		r, err := client.Get(ctx, "old")
+		if err == nil {
+			_, err = client.Put(ctx, "old", "v")
+		}
+		if err := errors.Join(err, client.Close(), n.Stop(t.Context())); err != nil {
+			t.Fatal(err)
+		}
+		return r.Count, nil
+	}
+	restore("the data", asEtcd)
+	s.restore("spare")
+	s.wantKeys(0)
+	return s
+}
+
+func (s *etcdScript) sh(script string) {
+	s.Helper()
+	cmd := exec.Command("sh", "-ec", script)
+	cmd.Dir, cmd.Env = s.root, append(os.Environ(), "D=the data")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		s.Fatalf("%s: %v: %s", script, err, out)
+	}
+}
+
+func (s *etcdScript) wantKeys(want int64) {
+	s.Helper()
+	if got, err := s.start(); err != nil || got != want {
+		s.Fatalf("the member has %d keys, want %d: %v", got, want, err)
+	}
+}
+
+// follow requires that the member refuses to start, and runs the command that it gives for a goal.
+func (s *etcdScript) follow(goal string) {
+	s.Helper()
+	_, err := s.start()
+	var coded *exit.Error
+	if !errors.As(err, &coded) || coded.Code != exit.Foreign {
+		s.Fatalf("the member must refuse to start: %v", err)
+	}
+	command := regexp.MustCompile(goal + `[^:]*: (.*)`).FindStringSubmatch(err.Error())
+	if command == nil {
+		s.Fatalf("no advice %q in: %v", goal, err)
+	}
+	if strings.Contains(command[1], "NEW/") {
+		s.restore("NEW")
+	}
+	s.sh(command[1])
+}
+
+// rollBack leaves the marker as an earlier release writes it.
+func (s *etcdScript) rollBack() {
+	s.Helper()
+	d, err := datadir.Open(disk.OS(), filepath.Join(s.root, "the data"))
+	if err != nil {
+		s.Fatal(err)
+	}
+	if err := errors.Join(d.Change(func(m *datadir.Marker) error { m.Placeholder = ""; return nil }), d.Close()); err != nil {
+		s.Fatal(err)
+	}
+}
+
+// After a script has changed member/, the member refuses to start, and its advice works.
+func TestScriptChangesMemberDir(t *testing.T) {
+	t.Parallel()
+	const moveIn = `rm -rf "$D/member"; mv spare/member "$D"`
+	for name, c := range map[string]struct {
+		script, goal string
+		ownSettings  bool
+		keys         int64
+	}{
+		"moved in":               {script: moveIn, goal: "To serve that data"},
+		"moved in, own settings": {script: moveIn, goal: "To serve that data", ownSettings: true},
+		"moved in, spare gone":   {script: moveIn + "; rm -r spare", goal: "To serve a snapshot"},
+		"moved in by mistake":    {script: moveIn, goal: "To keep", keys: 1},
+		"copied over":            {script: `cp -R spare/member "$D"`, goal: "To serve that data"},
+		"moved into empty":       {script: `rm -r "$D"/*; mv spare/member "$D"`, goal: "To serve that data"},
+		"etcd's copied over":     {script: `echo bbolt > "$D/member/snap/db"`, goal: "To serve that database"},
+		"deleted":                {script: `rm -r "$D/member"`, goal: "To wipe"},
+		"deleted by mistake":     {script: `rm -r "$D/member"`, goal: "To keep", keys: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newEtcdScript(t, !c.ownSettings)
+			s.sh(c.script)
+			s.follow(c.goal)
+			s.wantKeys(c.keys)
+		})
+	}
+}
+
+func TestMemberDirMovedAsideAndBack(t *testing.T) {
+	t.Parallel()
+	s := newEtcdScript(t, true)
+	s.sh(`mv "$D/member" aside; mv aside "$D/member"`)
+	s.wantKeys(1)
+	s.sh(`mv "$D/member" aside; mv spare/member "$D"`)
+	s.follow("To serve that data")
+	s.wantKeys(0)
+	s.sh(`rm -r "$D/member"; mv aside "$D/member"`)
+	s.follow("To serve that data")
+	s.wantKeys(1)
+}
+
+// A copy of member/ is no backup, and putting it back must not look like a restore.
+func TestMemberDirOfEarlierStart(t *testing.T) {
+	t.Parallel()
+	s := newEtcdScript(t, true)
+	s.sh(`cp -R "$D/member" backup`)
+	s.wantKeys(1)
+	s.sh(`rm -r "$D/member"; mv backup "$D/member"`)
+	s.follow("To keep")
+	s.wantKeys(1)
+}
+
+func TestUnchangedMemberDirStarts(t *testing.T) {
+	t.Parallel()
+	s := newEtcdScript(t, true)
+	s.sh(`cp "$D/MARKER" marker`)
+	s.wantKeys(1)
+	s.sh(`cp marker "$D/MARKER"`) // a crash between the writes of the placeholder and the marker
+	s.wantKeys(1)
+	s.rollBack()
+	s.wantKeys(1)
+	s.rollBack()
+	s.sh(`head -n 1 spare/member/snap/db > "$D/member/snap/db"`) // the placeholder of an earlier release
+	s.wantKeys(1)
+	s.rollBack()
+	s.sh(`rm -r "$D/member"`) // the first releases have none
+	s.wantKeys(1)
+}
