@@ -1,6 +1,9 @@
 package datadir
 
 import (
+	"errors"
+	"fmt"
+	"io/fs"
 	"path"
 	"slices"
 
@@ -23,4 +26,23 @@ func refuseEtcd(f disk.FS, dir string) error {
 	}
 	return exit.Errorf(exit.Foreign, "the data dir %s is etcd's; to start with its data, shut etcd down gracefully and make a new data dir: metastore snapshot restore %s --skip-hash-check --data-dir=NEW",
 		dir, path.Join(dir, snapDir, placeholderFile))
+}
+
+// Default returns the data directory of a member that was given none. If that directory is unused
+// and etcd's default one is not empty, the member was meant to replace an etcd and must not start empty.
+func Default(f disk.FS, name string) (string, error) {
+	own, etcds := name+".metastore", name+".etcd"
+	if names, err := f.List(own); err == nil && slices.Contains(names, markerFile) {
+		return own, nil
+	}
+	names, err := f.List(etcds)
+	if errors.Is(err, fs.ErrNotExist) || err == nil && !slices.ContainsFunc(names, isContent) {
+		return own, nil
+	}
+	advice := fmt.Sprintf("to take over its data, shut etcd down gracefully and run, with this member's flags: metastore snapshot restore %s --skip-hash-check --data-dir=%s",
+		quote(etcds, snapDir, placeholderFile), quote(own))
+	if slices.Contains(names, markerFile) {
+		advice = "it holds data of MetaStore, which --data-dir=" + quote(etcds) + " serves"
+	}
+	return "", exit.Errorf(exit.Foreign, "--data-dir is not set, and etcd's default data directory %s exists; %s\nTo start empty instead, set --data-dir=%s", etcds, advice, quote(own))
 }

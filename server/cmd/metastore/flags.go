@@ -15,6 +15,8 @@ import (
 	"go.etcd.io/etcd/pkg/v3/netutil"
 
 	"metastore.io/metastore/server/config"
+	"metastore.io/metastore/server/datadir"
+	"metastore.io/metastore/server/disk"
 	"metastore.io/metastore/server/engine/rocksdb"
 )
 
@@ -136,7 +138,9 @@ func (f *flags) build(fs *pflag.FlagSet) (config.Config, error) {
 		c.Logger.Log(context.Background(), n.level, n.text, n.attrs...)
 	}
 	if c.DataDir == "" {
-		c.DataDir = c.Name + ".metastore"
+		if c.DataDir, err = datadir.Default(disk.OS(), c.Name); err != nil {
+			return c, err
+		}
 		c.Logger.Warn("'data-dir' was empty; using default", "data-dir", c.DataDir)
 	}
 	if c.WatchProgressInterval == 0 { // as etcd takes it

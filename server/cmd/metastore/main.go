@@ -101,8 +101,10 @@ func commit() string {
 // serve runs a member until a signal or a failure ends it.
 func serve(cmd *cobra.Command, f *flags) (err error) {
 	c, err := f.config(cmd.Flags())
-	if err != nil {
-		return &exit.Error{Code: exit.Usage, Err: err}
+	if coded := new(*exit.Error); errors.As(err, coded) {
+		return err
+	} else if err != nil {
+		return usage(err)
 	}
 	c.MemoryBytes = limitMemory(&c)
 	started, stopPacing := goheap.Tune(c.MemoryBytes)
