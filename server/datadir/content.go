@@ -61,6 +61,21 @@ func (d *Dir) RequireMember() error {
 	return exit.Errorf(exit.Empty, "the data dir %s is empty, there is nothing to check", d.path)
 }
 
+// OpenEmpty is Open for a restore, see RequireEmpty.
+func OpenEmpty(f disk.FS, dir string) (*Dir, error) {
+	if err := RequireEmpty(f, dir); err != nil { // before Open writes a lock file
+		return nil, err
+	}
+	d, err := Open(f, dir)
+	if err != nil {
+		return nil, err
+	}
+	if err := RequireEmpty(f, dir); err != nil { // another restore may have completed meanwhile
+		return nil, errors.Join(err, d.Close())
+	}
+	return d, nil
+}
+
 // RequireEmpty requires that a restore may write into a dir: it is missing, empty, or left by a restore
 // that was cut off.
 func RequireEmpty(f disk.FS, dir string) error {
@@ -81,14 +96,14 @@ func RequireEmpty(f disk.FS, dir string) error {
 	return nil
 }
 
-// EmptyAgain removes what a failed restore has written. The dir must not be open.
-func EmptyAgain(f disk.FS, dir string) error {
-	d := &Dir{fs: f, path: dir}
+// AbortRestore removes what a failed restore has written. The caller still holds the lock, and
+// closes the Dir next.
+func (d *Dir) AbortRestore() error {
 	if err := d.Clear(); err != nil {
 		return err
 	}
 	for _, n := range []string{newMarkerFile, markerFile, lockFile} {
-		if err := f.Remove(path.Join(dir, n)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := d.fs.Remove(path.Join(d.path, n)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("clear the data dir: %w", err)
 		}
 	}

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"path"
+	"regexp"
 	"strconv"
 	"sync"
 
@@ -115,9 +117,22 @@ func (d *Dir) Clear() error {
 	return d.fs.SyncDir(d.path)
 }
 
-// ClearTmp removes the temporary files of an earlier run.
+// tmpFile matches the names that a member gives its temporary files.
+var tmpFile = regexp.MustCompile(`^(snapshot|import)-\d+\.db$`)
+
+// ClearTmp removes the temporary files of an earlier run. Users also put files into a directory
+// with this name, or restore into it, so everything else stays.
 func (d *Dir) ClearTmp() error {
-	if err := d.fs.RemoveAll(path.Join(d.path, tmpDir)); err != nil {
+	names, err := d.fs.List(d.TmpPath())
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	for _, n := range names {
+		if tmpFile.MatchString(n) {
+			err = errors.Join(err, d.fs.Remove(path.Join(d.TmpPath(), n)))
+		}
+	}
+	if err != nil {
 		return fmt.Errorf("clear the data dir: %w", err)
 	}
 	return nil

@@ -2,6 +2,7 @@ package datadir
 
 import (
 	"errors"
+	"io"
 	"path"
 	"slices"
 	"strings"
@@ -57,5 +58,47 @@ func TestDataDirHoldsOtherFiles(t *testing.T) {
 		if c.says == "" && err != nil {
 			t.Error(err)
 		}
+	}
+}
+
+func TestCleanupKeepsFilesOfUsers(t *testing.T) {
+	d := &Dir{fs: memdisk.New(1), path: "data"}
+	files := map[string]bool{"tmp/import-12.db": false, "tmp/snapshot.db": true, "tmp/restored/MARKER": true, "member/snap/db": true}
+	for file := range files {
+		dir := path.Join("data", path.Dir(file))
+		if err := errors.Join(d.fs.MkdirAll(dir), disk.WriteFile(d.fs, dir, path.Base(file), []byte("x"))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := errors.Join(d.ClearTmp(), d.AbortRestore()); err != nil {
+		t.Fatal(err)
+	}
+	for file, kept := range files {
+		if _, err := disk.ReadFile(d.fs, "data/"+file, 1); (err == nil) != kept {
+			t.Errorf("%s: %v", file, err)
+		}
+	}
+}
+
+// beforeLock runs a function just before a lock is taken.
+type beforeLock struct {
+	disk.FS
+	run func()
+}
+
+func (f beforeLock) Lock(name string) (io.Closer, error) {
+	f.run()
+	return f.FS.Lock(name)
+}
+
+func TestRestoreDoesNotOverwriteConcurrentOne(t *testing.T) {
+	other := &Dir{fs: memdisk.New(1), path: "data"}
+	_, err := OpenEmpty(beforeLock{other.fs, func() {
+		if err := other.Write(Marker{Format: 1, Ready: true}); err != nil {
+			t.Fatal(err)
+		}
+	}}, "data")
+	if err == nil || !strings.Contains(err.Error(), "is not empty") {
+		t.Errorf("got %v", err)
 	}
 }

@@ -60,10 +60,7 @@ func Restore(ctx context.Context, c config.Config, o RestoreOptions) error {
 	if err := o.inspectKeyspaces(); err != nil {
 		return err
 	}
-	if err := datadir.RequireEmpty(disk.OS(), c.DataDir); err != nil {
-		return err
-	}
-	dir, err := datadir.Open(disk.OS(), c.DataDir)
+	dir, err := datadir.OpenEmpty(disk.OS(), c.DataDir)
 	if err != nil {
 		return err
 	}
@@ -71,8 +68,11 @@ func Restore(ctx context.Context, c config.Config, o RestoreOptions) error {
 	b.FindVolume()
 	s := New(dir, Options{Config: &c, Shares: b, Metrics: metrics.New()})
 	err = s.restore(ctx, file, o, id)
-	if err = errors.Join(exit.WithCode(err), s.Close()); err != nil {
-		return errors.Join(err, datadir.EmptyAgain(disk.OS(), c.DataDir))
+	if err = errors.Join(exit.WithCode(err), s.closeData()); err != nil {
+		return errors.Join(err, dir.AbortRestore(), dir.Close())
+	}
+	if err := dir.Close(); err != nil {
+		return err
 	}
 	c.Logger.Info("restored", "file", o.File, "data-dir", c.DataDir, "revision", contents.Revision+int64(o.BumpRevision), "keyspaces", 1+len(o.Keyspaces),
 		"cluster-id", dir.Marker().ClusterID)

@@ -122,7 +122,10 @@ func (s *Storage) opener(id state.GroupID) engine.Opener {
 }
 
 // Close closes everything that is open. Hosts have to be closed before.
-func (s *Storage) Close() error {
+func (s *Storage) Close() error { return errors.Join(s.closeData(), s.Dir.Close()) }
+
+// closeData closes the engines and the log, and keeps the lock of the data directory.
+func (s *Storage) closeData() error {
 	var errs []error
 	for _, g := range slices.Concat(s.further, []*Group{s.First}) {
 		errs = append(errs, g.close())
@@ -130,5 +133,5 @@ func (s *Storage) Close() error {
 	if s.Log != nil {
 		errs = append(errs, s.Log.Close())
 	}
-	return errors.Join(append(errs, s.Dir.Close())...)
+	return errors.Join(errs...)
 }
