@@ -321,7 +321,7 @@ func TestSnapshotRefusals(t *testing.T) {
 // wantNothingLeft checks that no files are left in the folder for temporary snapshots.
 func wantNothingLeft(t *testing.T, m *member.Member) {
 	t.Helper()
-	if names, err := os.ReadDir(filepath.Join(m.Dir, "tmp")); err != nil || len(names) > 0 {
+	if names, err := os.ReadDir(filepath.Join(m.Dir, "tmp")); err != nil && !errors.Is(err, os.ErrNotExist) || len(names) > 0 {
 		t.Errorf("the data dir keeps %v of the snapshot: %v", names, err)
 	}
 }
