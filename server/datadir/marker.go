@@ -33,6 +33,10 @@ type Marker struct {
 	// then chooses another one.
 	Starts uint64 `json:"starts"`
 	Epoch  uint32 `json:"epoch,omitempty"`
+	// SinceMillis is the time of the first start, or of the last one that has forced a new cluster, in
+	// milliseconds since 1970. An archiver learns from it that the history may have changed. Earlier
+	// releases drop it.
+	SinceMillis int64 `json:"since_millis,omitempty"`
 	// Ready: the first state is written. A dir whose first start was cut off
 	// before that holds nothing and begins anew.
 	Ready bool `json:"ready"`

@@ -5,6 +5,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"strconv"
+	"time"
 
 	"metastore.io/metastore/server/config"
 	"metastore.io/metastore/server/datadir"
@@ -42,6 +43,9 @@ func (n *Node) recover(ctx context.Context, dialer peer.Dialer) error {
 	}
 	n.machine = n.storage.Home()
 	m = n.dir.Marker() // a first start and MatchUp may have changed it
+	if m.Starts == 0 || forces(n.c, m) {
+		m.SinceMillis = time.Now().UnixMilli()
+	}
 	if ready && forces(n.c, m) {
 		if err := n.storage.ForceNewCluster(); err != nil {
 			return err

@@ -52,6 +52,7 @@ func (n *Node) rpcOptions(t listen.TLS) (rpc.Options, error) {
 		MinLeaseSeconds:      n.c.MinLeaseSeconds(),
 		LeaderLossTimeout:    3 * time.Duration(n.c.ElectionMillis) * time.Millisecond,
 		SnapshotDir:          n.dir.TmpPath(),
+		DataSinceMillis:      n.dir.Marker().SinceMillis,
 		Settings:             n.c.Settings(),
 		Registry:             n.metrics.Registry,
 		Logger:               n.c.Logger,

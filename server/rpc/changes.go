@@ -44,6 +44,9 @@ func (s *changesServer) Read(ctx context.Context, r *metastorepb.ChangesRequest)
 	if err := s.allowAdmin(ctx); err != nil { // the caller may have lost the right meanwhile
 		return nil, err
 	}
+	if since := s.o.DataSinceMillis; since != 0 {
+		resp.DataSince, resp.DataAgeMillis = since, s.now().UnixMilli()-since
+	}
 	return resp, nil
 }
 

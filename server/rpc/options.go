@@ -53,6 +53,8 @@ type Options struct {
 	// SnapshotDir is where uploaded snapshots are stored while they are imported. The system's
 	// temporary directory.
 	SnapshotDir string
+	// DataSinceMillis is metastorepb.ChangesResponse.DataSince.
+	DataSinceMillis int64
 	// Settings are the settings of this member, as text for clients that ask for its status.
 	Settings string
 	// Auth is how callers prove who they are.

@@ -258,7 +258,13 @@ type ChangesResponse struct {
 	// The keyspaces about which there is something to tell.
 	Keyspaces []*KeyspaceChanges `protobuf:"bytes,3,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"`
 	// The origins of keyspaces that were deleted.
-	Deleted       []uint32 `protobuf:"varint,4,rep,packed,name=deleted,proto3" json:"deleted,omitempty"`
+	Deleted []uint32 `protobuf:"varint,4,rep,packed,name=deleted,proto3" json:"deleted,omitempty"`
+	// When the member first started on its data after that was created, restored or forced into a new
+	// cluster, in milliseconds since 1970; 0 if it is not known. data_age_millis is how long ago that was.
+	// Positions from before then may belong to another history with the same cluster ID. Archives store
+	// neither field.
+	DataSince     int64 `protobuf:"varint,5,opt,name=data_since,json=dataSince,proto3" json:"data_since,omitempty"`
+	DataAgeMillis int64 `protobuf:"varint,6,opt,name=data_age_millis,json=dataAgeMillis,proto3" json:"data_age_millis,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -319,6 +325,20 @@ func (x *ChangesResponse) GetDeleted() []uint32 {
 		return x.Deleted
 	}
 	return nil
+}
+
+func (x *ChangesResponse) GetDataSince() int64 {
+	if x != nil {
+		return x.DataSince
+	}
+	return 0
+}
+
+func (x *ChangesResponse) GetDataAgeMillis() int64 {
+	if x != nil {
+		return x.DataAgeMillis
+	}
+	return 0
 }
 
 type KeyspaceChanges struct {
@@ -524,13 +544,16 @@ const file_metastorepb_changes_proto_rawDesc = "" +
 	"\x03sum\x18\x05 \x01(\rR\x03sum\x12 \n" +
 	"\vdescription\x18\x06 \x01(\x04R\vdescription\x12\x18\n" +
 	"\acopying\x18\a \x01(\bR\acopying\x12\x1b\n" +
-	"\tcopy_from\x18\b \x01(\fR\bcopyFrom\"\x9b\x01\n" +
+	"\tcopy_from\x18\b \x01(\fR\bcopyFrom\"\xe2\x01\n" +
 	"\x0fChangesResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12;\n" +
 	"\tkeyspaces\x18\x03 \x03(\v2\x1d.metastore.v1.KeyspaceChangesR\tkeyspaces\x12\x18\n" +
-	"\adeleted\x18\x04 \x03(\rR\adeleted\"\xa0\x03\n" +
+	"\adeleted\x18\x04 \x03(\rR\adeleted\x12\x1d\n" +
+	"\n" +
+	"data_since\x18\x05 \x01(\x03R\tdataSince\x12&\n" +
+	"\x0fdata_age_millis\x18\x06 \x01(\x03R\rdataAgeMillis\"\xa0\x03\n" +
 	"\x0fKeyspaceChanges\x129\n" +
 	"\bposition\x18\x01 \x01(\v2\x1d.metastore.v1.ChangesPositionR\bposition\x12<\n" +
 	"\tbeginning\x18\x02 \x01(\x0e2\x1e.metastore.v1.ChangesBeginningR\tbeginning\x12%\n" +
