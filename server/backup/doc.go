@@ -1,6 +1,6 @@
 // Package backup takes backups of a running cluster, verifies them, makes data dirs from them,
-// and loads them into running keyspaces. It also stores all changes of a cluster (follow.go, segment.go),
-// and does the same with any moment of these (moments.go).
+// and loads them into running keyspaces. For point-in-time recovery, it also writes a change archive
+// (follow.go, layout.go), and does the same with any point in that (moments.go, revisions.go).
 //
 // Backups are in a folder or in S3-compatible storage. Only cmd/metastore calls the package.
 //
@@ -18,7 +18,10 @@
 //	NAME/completing                  says that the manifest may come at any time, see leftovers.go
 //	NAME/manifest.json               a Manifest, written last: without it there is no backup
 //
-// If an earlier process had begun the same backup, snapshot.db, keyspaces.tar and completing are
+// A claim lists the names that it reserves, see ownership.go. Nothing is deleted that a claim or the
+// manifest does not cover.
+//
+// If the directory was not empty, snapshot.db, keyspaces.tar and completing are
 // followed by "-" and the Attempt of the manifest. Versions that know only formats 1 and 2 derive
 // the names of the objects from the backup's, so other names need a new format.
 //

@@ -1,17 +1,12 @@
 package backup
 
 import (
-	"bytes"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"filippo.io/age"
@@ -59,8 +54,14 @@ const (
 
 // progress is what a follower needs to go on after a segment.
 type progress struct {
-	ClusterID uint64     `json:"clusterID,string"`
-	Positions []position `json:"positions"`
+	ClusterID uint64 `json:"clusterID,string"`
+	// HistoryBegan is when the archiver has last noticed a restore of the cluster; zero if it has not.
+	// DataSince is ChangesResponse.DataSince of the member that it has last read from.
+	HistoryBegan time.Time `json:"historyBegan,omitzero"`
+	DataSince    int64     `json:"dataSince,omitempty"`
+	// ArchivedMillis is the time that the archive has covered since it was created. It only grows, and
+	// leaves out interruptions and jumps of the clock.
+	ArchivedMillis int64 `json:"archivedMillis"`
 	// RoundBegan is when the last copy of all keys began. CopyBytes is the size of the records until it was complete,
 	// 0 before that. RoundBytes is the size of all records since it began.
 	RoundBegan time.Time `json:"roundBegan"`
@@ -73,28 +74,17 @@ type progress struct {
 	LastGap  time.Time `json:"lastGap,omitzero"`
 }
 
-// position is a metastorepb.ChangesPosition without the key of its copy, which is secret. An unfinished copy
-// begins again.
-type position struct {
-	Origin   uint32 `json:"origin"`
-	ID       uint32 `json:"id"`
-	Revision int64  `json:"revision"`
-	Sub      uint32 `json:"sub,omitempty"`
-	Sum      uint32 `json:"sum"`
-	Copying  bool   `json:"copying,omitempty"`
-	Whole    bool   `json:"whole"`
-}
-
 // Follower stores the changes of a cluster, or of one keyspace.
 type Follower struct {
 	o       FollowOptions
-	to      store
+	archive stored
 	cluster *cluster
 	crypt   []age.Recipient
-	// now is the clock, and pause the time between two moments. Tests replace them.
-	now    func() time.Time
-	pause  time.Duration
-	caller uint64
+	// now is the clock, pause the time between two moments, and packSegments the size of a pack. Tests replace them.
+	now          func() time.Time
+	pause        time.Duration
+	packSegments int
+	caller       uint64
 
 	// The goroutine of Run owns the fields up to mu.
 
@@ -105,16 +95,21 @@ type Follower struct {
 	// open is the segment that has the records, or that will have the next one.
 	open    segment
 	records []byte
+	// changed has the origins of the keyspaces that the records mention.
+	changed map[uint32]bool
+	// pack has the stored segments between the last pack and open.
+	pack pack
+	// sinceCheckpointBytes is the size of the segments that were stored after the last checkpoint.
+	sinceCheckpointBytes int
 	// last is the time of the last record, and storeAt when the open segment is due.
 	last, storeAt time.Time
 	pace          pace
-	// pruneNow wakes the goroutine that deletes old segments.
+	// pruneNow wakes the pruning goroutine, and replaced passes it the objects that a pack has replaced.
 	pruneNow chan struct{}
-	// newest is the ID of the last stored segment. That goroutine sets lost if no copy leads to it any more.
-	newest atomic.Uint64
-	lost   atomic.Bool
+	replaced chan []segment
 
 	mu     sync.Mutex
+	round  storedRound
 	status FollowStatus
 }
 
@@ -123,12 +118,15 @@ func NewFollower(o FollowOptions) (*Follower, error) {
 	if err := errors.Join(checkName(o.Name), o.Members.validate(), o.Codec.validate(), o.checkTimes()); err != nil {
 		return nil, err
 	}
-	f := &Follower{o: o, now: time.Now, pause: momentPause, caller: rand.Uint64(), pruneNow: make(chan struct{}, 1)}
+	f := &Follower{
+		o: o, archive: stored{name: o.Name}, now: time.Now, pause: momentPause, packSegments: packSegments, caller: rand.Uint64(), changed: map[uint32]bool{},
+		pruneNow: make(chan struct{}, 1), replaced: make(chan []segment, maxReplaced),
+	}
 	var err error
 	if f.crypt, err = o.Codec.recipients(); err != nil {
 		return nil, err
 	}
-	if f.to, err = o.To.store(); err != nil {
+	if f.archive.from, err = o.To.store(); err != nil {
 		return nil, err
 	}
 	f.cluster, err = newCluster(o.Members, o.Logger)
@@ -193,93 +191,49 @@ func sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// resume goes on after the newest segment, if there is one.
-func (f *Follower) resume(ctx context.Context) error {
-	if err := f.to.check(ctx, true); err != nil {
-		return err
-	}
-	all, err := listSegments(ctx, f.to, f.o.Name)
-	if err != nil {
-		return err
-	}
-	past, goesOn := upToNow(all, f.now())
-	rounds := roundsOf(past)
-	f.open = segment{full: true}
-	if len(rounds) == 0 {
-		if len(past) > 0 {
-			f.noteGap("the stored copy is missing")
-		}
-		return nil
-	}
-	r := slices.MaxFunc(rounds, func(a, b *round) int { return a.last().Compare(b.last()) })
-	newest := r.segments[len(r.segments)-1]
-	f.last = newest.last
-	s, err := readSegment(ctx, f.to, f.o.Name, newest)
-	if reason := ReasonOf(err); reason == Corrupt || reason == NewerFormat {
-		f.noteGap("the last segment cannot be read", "error", err)
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	f.progress, f.open, f.cursor.ClusterID = s.progress, segment{parent: newest.id}, s.ClusterID
-	for _, p := range s.Positions {
-		f.cursor.Resume(&metastorepb.ChangesPosition{Origin: p.Origin, Id: p.ID, Revision: p.Revision, Sub: p.Sub, Sum: p.Sum, Copying: p.Copying}, p.Whole)
-	}
-	// A later segment that is in no round shows that one between them is missing.
-	f.lost.Store(slices.ContainsFunc(past, func(s segment) bool { return s.last.After(newest.last) }))
-	if goesOn { // a second child would hide the first one, or be hidden by it
-		f.o.Logger.Warn("a clock is or was wrong; some moments lie in the future", "until", all[len(all)-1].last)
-		f.open.parent = 0
-	}
-	if goesOn || s.Recipients != f.recipients() { // later moments must not need the old segments
-		f.RoundBegan = time.Time{}
-	}
-	f.publish()
-	f.o.Logger.Info("going on after the last segment", "segment", newest.file())
-	return nil
-}
-
-func (f *Follower) encryption() string {
-	if len(f.crypt) > 0 {
-		return EncryptionAge
-	}
-	return ""
-}
-
-// recipients returns segmentHeader.Recipients.
-func (f *Follower) recipients() string {
-	if len(f.crypt) == 0 {
-		return ""
-	}
-	sum := sha256.Sum256(fmt.Append(nil, f.crypt))
-	return hex.EncodeToString(sum[:8])
-}
-
 func (f *Follower) isRoundDue() bool {
 	if f.open.full && len(f.records) == 0 {
 		return false
 	}
-	return f.lost.Load() || f.last.Sub(f.now()) > wrongClock || f.RoundBegan.IsZero() ||
+	return f.currentRound().lost || f.last.Sub(f.now()) > wrongClock || f.RoundBegan.IsZero() ||
 		f.CopyBytes > 0 && (f.now().Sub(f.RoundBegan) >= f.o.FullEvery || f.RoundBytes > max(roundFactor*f.CopyBytes, minRoundBytes))
 }
 
-// beginRound makes the next segment the first one of a copy of all keys.
+// beginRound makes the next segment the first one of a base snapshot.
 func (f *Follower) beginRound(ctx context.Context) {
-	if err := f.retry(ctx, f.store); err != nil {
+	if f.retry(ctx, f.store) != nil || f.retry(ctx, f.storePack) != nil {
 		return
 	}
 	if f.last.Sub(f.now()) > wrongClock {
-		f.o.Logger.Warn("the clock was wrong; some moments lie in the future", "until", f.last)
+		f.o.Logger.Warn("the clock is or was wrong; some points in the archive lie in the future", "until", f.last)
 		f.open.parent, f.last = 0, time.Time{}
 	}
-	f.newest.Store(0)
-	if f.lost.Swap(false) {
+	if f.leaveRound() {
 		f.noteGap("stored segments are missing")
 		f.open.parent = 0
 	}
 	f.open.full = true
 	f.cursor.BeginCopy()
+}
+
+// isOtherHistory reports whether the cluster may have been restored since the last record. The cluster ID does not
+// always show that: it stays the same if a new cluster is forced, or the same backup is restored twice. But then the
+// member's data is younger than the record.
+func (f *Follower) isOtherHistory(at time.Time, r *metastorepb.ChangesResponse) bool {
+	return r.ClusterId != f.cursor.ClusterID ||
+		f.cursor.Len() > 0 && r.DataSince != 0 && r.DataSince != f.DataSince && r.DataAgeMillis <= at.Sub(f.last).Milliseconds()
+}
+
+// beginHistory forgets all positions, and starts a round that builds on nothing.
+func (f *Follower) beginHistory(ctx context.Context, at time.Time, clusterID uint64) {
+	if f.beginRound(ctx); ctx.Err() != nil {
+		return
+	}
+	if f.cursor.Len() > 0 {
+		f.HistoryBegan = at
+	}
+	f.o.Logger.Info("a new history begins", "cluster-id", fmt.Sprintf("%x", clusterID))
+	f.cursor, f.open.parent = changes.Cursor{ClusterID: clusterID}, 0
 }
 
 // read adds the next answer to the open segment, and returns how long to wait before the next one.
@@ -289,17 +243,19 @@ func (f *Follower) read(ctx context.Context) (pause time.Duration, err error) {
 	if err != nil {
 		return failurePause, err
 	}
-	// All that the answer has was written before this time.
-	at := f.now().UTC().Truncate(time.Millisecond).Add(time.Millisecond)
 	f.succeeded()
-	if r.ClusterId != f.cursor.ClusterID {
-		if f.beginRound(ctx); ctx.Err() != nil {
-			return 0, nil
-		}
-		f.o.Logger.Info("a new history begins", "cluster-id", fmt.Sprintf("%x", r.ClusterId))
-		f.cursor = changes.Cursor{ClusterID: r.ClusterId}
+	return f.accept(ctx, began, r)
+}
+
+// accept is the part of read that follows the request, which was sent at began.
+func (f *Follower) accept(ctx context.Context, began time.Time, r *metastorepb.ChangesResponse) (pause time.Duration, err error) {
+	// All that the response has was written before this time.
+	at := f.now().UTC().Truncate(time.Millisecond).Add(time.Millisecond)
+	if f.isOtherHistory(at, r) {
+		f.beginHistory(ctx, at, r.ClusterId)
 		return 0, nil
 	}
+	f.DataSince, r.DataSince, r.DataAgeMillis = r.DataSince, 0, 0
 	if r.More && len(r.Keyspaces)+len(r.Deleted) == 0 {
 		return waitPause, nil
 	}
@@ -369,8 +325,14 @@ func (f *Follower) add(at time.Time, r *metastorepb.ChangesResponse) error {
 	if !at.After(f.last) {
 		at = f.last.Add(time.Millisecond)
 	}
-	before := len(f.records)
-	records, err := appendRecord(f.records, at, r)
+	before, records := len(f.records), f.records
+	var err error
+	if before == 0 {
+		records, err = f.appendCheckpoint(records, at)
+	}
+	if err == nil {
+		records, err = appendRecord(records, at, r)
+	}
 	if err == nil {
 		err = f.cursor.Add(r)
 	}
@@ -383,10 +345,16 @@ func (f *Follower) add(at time.Time, r *metastorepb.ChangesResponse) error {
 			f.RoundBegan, f.CopyBytes, f.RoundBytes = at, 0, 0
 		}
 	}
+	f.countArchived(at)
 	f.records, f.open.last, f.last = records, at, at
 	f.RoundBytes += int64(len(records) - before)
+	for _, origin := range r.Deleted {
+		f.changed[origin], f.open.breaks = true, true
+	}
 	for _, k := range r.Keyspaces {
+		f.changed[k.Position.Origin] = true
 		if k.Beginning == metastorepb.ChangesBeginning_CHANGES_BEGIN_GAP {
+			f.open.breaks = true
 			f.noteGap("the members no longer have the next changes", "keyspace", k.Description.GetName())
 		}
 	}
@@ -400,46 +368,21 @@ func (f *Follower) add(at time.Time, r *metastorepb.ChangesResponse) error {
 	return nil
 }
 
+// countArchived adds the time between the last record and the next one to ArchivedMillis.
+func (f *Follower) countArchived(next time.Time) {
+	if f.last.IsZero() {
+		f.ArchivedMillis++
+		return
+	}
+	if next.Sub(f.last) > wrongClock {
+		f.o.Logger.Warn("archiving was interrupted, or the clock has jumped ahead; this time does not count toward --keep", "from", f.last, "until", next)
+	}
+	f.ArchivedMillis += min(next.Sub(f.last), maxDistance).Milliseconds()
+}
+
 // noteGap counts a gap. The status tells of it at once.
 func (f *Follower) noteGap(why string, args ...any) {
 	f.o.Logger.Warn("the changes have a gap, and a full copy begins: "+why, args...)
 	f.Gaps, f.LastGap = f.Gaps+1, f.now().UTC().Truncate(time.Millisecond)
 	f.changeStatus(func(s *FollowStatus) { s.Gaps, s.LastGap, s.Whole = f.Gaps, f.LastGap, false })
-}
-
-// store stores the open segment, if it has records. Each try has the same name and the same records.
-func (f *Follower) store(ctx context.Context) error {
-	if len(f.records) == 0 {
-		return nil
-	}
-	for f.open.id == 0 {
-		f.open.id = rand.Uint64()
-	}
-	f.ClusterID, f.Positions = f.cursor.ClusterID, nil
-	for _, k := range f.cursor.Keyspaces() {
-		p := k.Position
-		f.Positions = append(f.Positions, position{Origin: p.Origin, ID: p.Id, Revision: p.Revision, Sub: p.Sub, Sum: p.Sum, Copying: p.Copying, Whole: k.Whole})
-	}
-	header := &segmentHeader{File: f.open.file(), Compression: f.o.Codec.Compression, Encryption: f.encryption(), Recipients: f.recipients(), progress: f.progress}
-	b, err := encodeSegment(header, f.records, f.crypt)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
-	defer cancel()
-	if err := f.to.put(ctx, f.open.in(f.o.Name), bytes.NewReader(b), int64(len(b))); err != nil {
-		return err
-	}
-	f.newest.Store(f.open.id)
-	f.o.Logger.Debug("stored", "segment", f.open.file(), "bytes", len(b))
-	if f.open.whole {
-		f.o.Logger.Info("a copy of all keys is stored", "keyspaces", f.cursor.Len(), "bytes", f.CopyBytes)
-		select {
-		case f.pruneNow <- struct{}{}:
-		default:
-		}
-	}
-	f.open, f.records = segment{parent: f.open.id}, f.records[:0]
-	f.publish()
-	return nil
 }

@@ -58,7 +58,7 @@ func (f *following) start(o FollowOptions) {
 	var err error
 	f.Follower, err = NewFollower(o)
 	must(f.t)(nil, err)
-	f.now = func() time.Time { return f.clock }
+	f.now, f.packSegments = func() time.Time { return f.clock }, 3
 	must(f.t)(nil, f.resume(f.t.Context()))
 }
 
@@ -84,7 +84,16 @@ func (f *following) stored() time.Time {
 	f.t.Helper()
 	at := f.moment()
 	must(f.t)(nil, f.store(f.t.Context()))
+	f.dropReplaced()
 	return at
+}
+
+// dropReplaced deletes the segments that packs have replaced, as the pruning goroutine does.
+func (f *following) dropReplaced() {
+	f.t.Helper()
+	for len(f.replaced) > 0 {
+		must(f.t)(nil, f.archive.dropAll(f.t.Context(), <-f.replaced))
+	}
 }
 
 func must(t *testing.T) func(any, error) {
@@ -251,6 +260,29 @@ func TestRestoreToARevision(t *testing.T) {
 	}
 }
 
+// A revision selects the last point at which the keyspace had it, so that other keyspaces lose as little as possible.
+// The printed flags select that point again when the archive has grown.
+func TestRevisionOfAQuietKeyspace(t *testing.T) {
+	t.Parallel()
+	endpoint, client := serve(t, 1)
+	a, dest := addKeyspace(t, endpoint, client, "a", 1), t.TempDir()
+	f := follow(t, followOptions(dest, Members{Endpoints: []string{endpoint}}))
+	step := func() (time.Time, map[string]string) {
+		must(t)(a.Put(t.Context(), "order", f.clock.String()))
+		return f.stored(), map[string]string{"": keysOf(t, client), "a": keysOf(t, a)}
+	}
+	step()
+	pinned, pinnedKeys := step()
+	wantMoment(t, dest, at(Until{Revision: 2}), pinned, pinnedKeys)
+	last, lastKeys := step()
+	must(t)(client.Delete(t.Context(), "k0"))
+	step()
+	wantMoment(t, dest, at(Until{Revision: 2}), last, lastKeys)
+	wantMoment(t, dest, at(Until{Revision: 2, Time: pinned}), pinned, pinnedKeys)
+	_, _, err := restoreUntil(t, dest, at(Until{Revision: 3, Time: pinned}), nil)
+	wantReason(t, "a revision that came long after the time", err, MomentUnreachable)
+}
+
 func TestMomentHasLeasesUsersAndSettings(t *testing.T) {
 	t.Parallel()
 	endpoint, client := serve(t, 0)
@@ -376,6 +408,39 @@ func TestAnotherClusterBeginsANewHistory(t *testing.T) {
 	wantMoment(t, dest, at(Until{Latest: true}), after, map[string]string{"": keysOf(t, newClient)})
 	_, _, err := restoreUntil(t, dest, func(o *RestoreOptions) { o.Until.Time, o.ClusterID = before, fmt.Sprintf("%x", f.ClusterID) }, nil)
 	wantReason(t, "a moment of the cluster before", err, WrongCluster)
+
+	// The second cluster reaches a revision that the first one had.
+	for _, value := range []string{"3", "4"} {
+		must(t)(newClient.Put(t.Context(), "k", value))
+	}
+	again := f.stored()
+	_, _, err = restoreUntil(t, dest, at(Until{Revision: 4}), nil)
+	for _, choice := range []time.Time{before, again} {
+		if ReasonOf(err) != MomentUnreachable || !strings.Contains(err.Error(), "--until="+choice.Format(momentFormat)) {
+			t.Errorf("a revision of two histories: %v; want the choice %s", err, choice)
+		}
+	}
+	wantMoment(t, dest, at(Until{Revision: 4, Time: before}), before, map[string]string{"": keysOf(t, oldClient)})
+	wantMoment(t, dest, func(o *RestoreOptions) { o.Until.Revision, o.ClusterID = 4, fmt.Sprintf("%x", f.ClusterID) }, again, map[string]string{"": keysOf(t, newClient)})
+}
+
+// The cluster keeps its ID, and has the same change as before at the archiver's position.
+func TestRestoreThatKeepsTheClusterID(t *testing.T) {
+	t.Parallel()
+	dest := t.TempDir()
+	var f *following
+	for _, key := range []string{"abandoned", "live"} {
+		endpoint, client := serve(t, 0, func(c *config.Config) { c.InitialClusterToken = "same" })
+		must(t)(client.Put(t.Context(), key, "v"))
+		must(t)(client.Put(t.Context(), "heartbeat", "1"))
+		if o := followOptions(dest, Members{Endpoints: []string{endpoint}}); f == nil {
+			f = follow(t, o)
+		} else {
+			f.clock = f.clock.Add(10 * time.Minute)
+			f.start(o)
+		}
+		wantMoment(t, dest, at(Until{Latest: true}), f.stored(), map[string]string{"": keysOf(t, client)})
+	}
 }
 
 // A copy stays as long as a kept moment builds on it.

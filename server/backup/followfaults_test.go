@@ -155,9 +155,9 @@ func TestSegmentThatWentWhileTheFollowerWasAway(t *testing.T) {
 		for range 3 {
 			f.put("old")
 		}
-		all, err := listSegments(t.Context(), f.to, "all")
+		all, err := listSegments(t.Context(), f.archive.from, "all")
 		must(t)(nil, err)
-		must(t)(nil, f.to.drop(t.Context(), all[gone].in("all")))
+		must(t)(nil, f.archive.from.drop(t.Context(), all[gone].in("all")))
 		f.start(f.o)
 		_, want := f.put("new")
 		if want(Until{Latest: true}); f.Status().Gaps != 1 {
@@ -171,7 +171,7 @@ func TestMomentAtTheEndOfACopy(t *testing.T) {
 	t.Parallel()
 	f := followOne(t)
 	f.put("old")
-	all, err := listSegments(t.Context(), f.to, "all")
+	all, err := listSegments(t.Context(), f.archive.from, "all")
 	must(t)(nil, err)
 	f.beginRound(t.Context())
 	moment, keys := f.moment(), keysOf(t, f.client)

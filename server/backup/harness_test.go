@@ -37,7 +37,7 @@ func TestMain(m *testing.M) {
 }
 
 // serve runs a member in this process that holds some keys.
-func serve(t *testing.T, keys int) (endpoint string, client *clientv3.Client) {
+func serve(t *testing.T, keys int, changes ...func(*config.Config)) (endpoint string, client *clientv3.Client) {
 	t.Helper()
 	address := freeport.On("127.0.0.1")
 	c := config.Default()
@@ -47,6 +47,9 @@ func serve(t *testing.T, keys int) (endpoint string, client *clientv3.Client) {
 	c.ListenPeerURLs = []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
 	c.KeyspaceDomain = domain
 	c.InitialClusterToken = address // each is a cluster of its own
+	for _, change := range changes {
+		change(&c)
+	}
 	n, err := node.Start(t.Context(), c)
 	if err != nil {
 		t.Fatal(err)

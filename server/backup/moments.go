@@ -11,7 +11,8 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// Until names a moment of stored changes by one of its fields. The zero value names none: a backup is meant.
+// Until selects a point in a change archive. With both Time and Revision, it is the last point with that revision
+// that is not later than the time. The zero value selects none: a backup is meant.
 type Until struct {
 	Time     time.Time
 	Latest   bool
@@ -26,13 +27,16 @@ type Moment struct {
 	Time     time.Time `json:"time"`
 	Keyspace string    `json:"keyspace"`
 	Revision int64     `json:"revision"`
+	// Pinnable tells the operator that this version takes Time and Revision together.
+	Pinnable bool `json:"pinnable,omitempty"`
 }
 
 // momentFormat shows a time as --until takes it.
 const momentFormat = "2006-01-02T15:04:05.000Z07:00"
 
+// String includes the flags that select exactly this point again.
 func (m Moment) String() string {
-	return fmt.Sprintf("%s, revision %d of the keyspace %s", m.Time.Format(momentFormat), m.Revision, m.Keyspace)
+	return fmt.Sprintf("revision %[2]d of keyspace %[3]s (--until=%[1]s --until-revision=%[2]d --keyspace=%[3]s)", m.Time.Format(momentFormat), m.Revision, m.Keyspace)
 }
 
 // maxDistance is how much earlier than the wanted time a moment may be.
@@ -46,6 +50,8 @@ type goal struct {
 	name string
 	// alone says that no other keyspace is needed.
 	alone bool
+	// clusterID, if it is not empty, chooses among the histories that have the revision.
+	clusterID string
 }
 
 // goalOf returns the goal for the keyspace with a name; empty: the default one.
@@ -56,128 +62,102 @@ func goalOf(u Until, name string, alone bool) goal {
 	return goal{Until: u, name: name, alone: alone, pick: func(c *changes.Cursor) *changes.Keyspace { return c.Find(name) }}
 }
 
-// found is a moment in a round.
+// found is a point in a round.
 type found struct {
 	Moment
 	round  *round
 	origin uint32
 }
 
-// search goes through one round.
-type search struct {
-	goal
-	round  *round
-	cursor changes.Cursor
-	// hurry ends the search as soon as the round is known to be too late, and sets tooLate.
-	hurry, tooLate bool
-	// before and after are the nearest moments, if there are any. reached says that before is the goal.
-	before, after *found
-	reached       bool
-	// unbroken says that the changes of the keyspace go on without a gap since before.
-	unbroken bool
-}
-
-// add takes the next answer.
-func (s *search) add(at time.Time, r *metastorepb.ChangesResponse) error {
-	if err := s.cursor.Add(r); err != nil {
-		return err
-	}
-	var now *found
-	k := s.pick(&s.cursor)
-	if k != nil && !r.More && k.Whole && (s.alone || s.cursor.Whole()) {
-		now = &found{Moment{at, k.Description.GetName(), k.Position.Revision}, s.round, k.Position.Origin}
-	}
-	if s.Revision == 0 {
-		return s.addForTime(at, now)
-	}
-	if k == nil || s.before == nil || k.Position.Origin != s.before.origin ||
-		slices.ContainsFunc(r.Keyspaces, func(c *metastorepb.KeyspaceChanges) bool {
-			return changes.Begins(c) && c.Position.Origin == s.before.origin
-		}) {
-		s.unbroken = false
-	}
-	if k == nil {
+// pointAt returns the point after a response; nil if the goal cannot be restored to it.
+func (g goal) pointAt(r *round, at time.Time, response *metastorepb.ChangesResponse, c *changes.Cursor, k *changes.Keyspace) *found {
+	if k == nil || response.More || !k.Whole || !g.alone && !c.Whole() {
 		return nil
 	}
-	return s.addForRevision(k.Position.Revision, now)
+	return &found{Moment{Time: at, Keyspace: k.Description.GetName(), Revision: k.Position.Revision, Pinnable: true}, r, k.Position.Origin}
 }
 
-// addForTime takes the next record. now is nil if that is no moment that can be restored.
-func (s *search) addForTime(at time.Time, now *found) error {
-	if s.Latest || !at.After(s.Time) {
-		if now != nil {
-			s.before, s.reached = now, s.Latest || s.Time.Sub(at) <= maxDistance
-		}
-		return nil
-	}
-	s.after, s.tooLate = now, s.before == nil
-	if s.reached || s.after != nil || s.tooLate && s.hurry {
-		return errStop
-	}
-	return nil
-}
-
-// addForRevision is addForTime for a keyspace that is now at the revision rev.
-func (s *search) addForRevision(rev int64, now *found) error {
-	switch {
-	case now != nil && rev <= s.Revision:
-		s.before, s.unbroken = now, true
-	case s.unbroken: // its changes lead from the last moment to any revision
-		s.before.Revision = min(rev, s.Revision)
-	case rev > s.Revision:
-		if s.after, s.tooLate = now, s.before == nil; s.after != nil || s.tooLate && s.hurry {
-			return errStop
-		}
-	}
-	if s.reached = s.before != nil && s.before.Revision == s.Revision; s.reached {
-		return errStop
-	}
-	return nil
-}
-
-func (a stored) search(ctx context.Context, r *round, g goal, hurry bool) (*search, error) {
-	s := &search{goal: g, round: r, hurry: hurry}
-	if hurry && !g.Time.IsZero() && r.segments[0].first.After(g.Time) {
-		s.tooLate = true
-		return s, nil
-	}
-	return s, a.eachRecord(ctx, r, s.add)
-}
-
-// find returns the newest moment that is not later than the goal.
+// find returns the point that the goal selects.
 func (a stored) find(ctx context.Context, g goal) (*found, error) {
 	all, err := a.segments(ctx, g.Time)
 	if err != nil {
 		return nil, err
 	}
+	if g.Revision != 0 {
+		return a.findRevision(ctx, all, g)
+	}
 	if g.Latest {
 		past, goesOn := upToNow(all, time.Now())
 		if goesOn {
-			return nil, failf(MomentUnreachable, "the newest moment is not known: the changes %q go on until %s, which lies in the future; a clock is wrong, so give a time",
-				a.name, all[len(all)-1].last.Format(momentFormat))
+			return nil, failf(MomentUnreachable, "the latest point is not known: the change archive %q continues until %s, which lies in the future; a clock is wrong, so give a time",
+				a.name, newestOf(all).last.Format(momentFormat))
 		}
 		all = past
 	}
+	return a.findTime(ctx, all, g)
+}
+
+// timeSearch looks for a time in one round.
+type timeSearch struct {
+	// before and after are the nearest points, if there are any. reached means that before is the goal.
+	before, after *found
+	reached       bool
+	// tooLate means that the round has no point before the time.
+	tooLate bool
+}
+
+// searchTime scans a round around the time of the goal. With hurry, it does not look for after in a round that
+// is too late.
+func (a stored) searchTime(ctx context.Context, r *round, g goal, hurry bool) (s timeSearch, err error) {
+	if hurry && !g.Latest && r.segments[0].first.After(g.Time) {
+		return timeSearch{tooLate: true}, nil
+	}
+	starts := r.starts()
+	i := len(starts) - 1
+	for i > 0 && !g.Latest && r.segments[starts[i]].first.After(g.Time) && (g.alone || starts[i] > r.wholeIndex()) {
+		i--
+	}
+	err = stepBack(i, func(i int) (bool, error) {
+		s = timeSearch{}
+		sc := &scan{goal: g, round: r}
+		err := a.scan(ctx, sc, starts[i], len(r.segments), nil, func(at time.Time, response *metastorepb.ChangesResponse) error {
+			now := g.pointAt(r, at, response, &sc.cursor, g.pick(&sc.cursor))
+			if g.Latest || !at.After(g.Time) {
+				if now != nil {
+					s.before, s.reached = now, g.Latest || g.Time.Sub(at) <= maxDistance
+				}
+				return nil
+			}
+			s.after, s.tooLate = now, s.before == nil
+			if s.reached || s.after != nil || s.tooLate && hurry {
+				return errStop
+			}
+			return nil
+		})
+		return s.before == nil && sc.skippedPoints, err
+	})
+	return s, err
+}
+
+// findTime returns the newest point that is not later than the time of the goal.
+func (a stored) findTime(ctx context.Context, all []segment, g goal) (*found, error) {
 	var before, after *found
-	var later *round // it may have a nearer moment than after
+	var later *round // it may have a nearer point than after
 	reached := false
 	for _, r := range slices.Backward(roundsOf(all)) {
-		// An earlier history may have the revision. It has a later time only if there were two followers.
-		if g.Revision == 0 && before != nil && !r.last().After(before.Time) {
+		if before != nil && !r.last().After(before.Time) { // an earlier round has a later point only if there were two archivers
 			continue
 		}
-		s, err := a.search(ctx, r, g, true)
+		s, err := a.searchTime(ctx, r, g, true)
 		switch {
 		case err != nil:
 			return nil, err
-		case s.reached && g.Revision != 0:
-			return s.before, nil
 		case s.after != nil:
 			after, later = s.after, nil
 		case s.tooLate && !r.wholeAt().IsZero():
 			later = r
 		}
-		if before == nil || g.Revision == 0 && s.before != nil && s.before.Time.After(before.Time) {
+		if before == nil || s.before != nil && s.before.Time.After(before.Time) {
 			before, reached = s.before, s.reached
 		}
 		if reached && !g.Latest && !r.last().Before(g.Time) {
@@ -188,7 +168,7 @@ func (a stored) find(ctx context.Context, g goal) (*found, error) {
 		return before, a.checkEnd(all, before.round, g)
 	}
 	if later != nil {
-		s, err := a.search(ctx, later, g, false)
+		s, err := a.searchTime(ctx, later, g, false)
 		if err != nil {
 			return nil, err
 		}
@@ -201,36 +181,20 @@ func (a stored) find(ctx context.Context, g goal) (*found, error) {
 
 // checkEnd returns an error if a round ends before the goal only because a segment is missing.
 func (a stored) checkEnd(all []segment, r *round, g goal) error {
-	if !g.Latest && !g.Time.After(r.last()) {
+	if !g.Time.IsZero() && !g.Time.After(r.last()) {
 		return nil
 	}
 	return a.checkParents(all, func(s segment) bool { return s.first.After(r.last()) })
 }
 
-// segments lists the segments. If a time is so recent that its segment may still come, it waits for that.
-func (a stored) segments(ctx context.Context, wanted time.Time) ([]segment, error) {
-	for {
-		all, err := listSegments(ctx, a.from, a.name)
-		if err != nil {
-			return nil, err
-		}
-		if len(all) == 0 {
-			return nil, failf(NotFound, "there are no changes %q in %s; metastore backup follow stores them", a.name, a.from)
-		}
-		if time.Since(wanted).Abs() >= maxDistance || !all[len(all)-1].last.Before(wanted) {
-			return all, nil
-		}
-		if sleep(ctx, minEvery); ctx.Err() != nil {
-			return nil, withReason(Failed, ctx.Err())
-		}
-	}
-}
-
 // unreachable names the nearest moments.
 func (a stored) unreachable(g goal, nearest ...*found) error {
-	wanted := "the newest moment"
+	wanted := "the latest point"
 	if g.Revision != 0 {
 		wanted = fmt.Sprint("revision ", g.Revision)
+		if !g.Time.IsZero() {
+			wanted += " at or before " + g.Time.Format(momentFormat)
+		}
 	} else if !g.Latest {
 		wanted = g.Time.Format(momentFormat)
 	}
@@ -245,7 +209,7 @@ func (a stored) unreachable(g goal, nearest ...*found) error {
 		}
 	}
 	if len(can) == 0 {
-		return failf(MomentUnreachable, "%s cannot be restored: the changes %q have no complete copy with the keyspace %q; --keyspace names another one", wanted, a.name, g.name)
+		return failf(MomentUnreachable, "%s cannot be restored: the change archive %q has no complete base snapshot with keyspace %q; --keyspace names another one", wanted, a.name, g.name)
 	}
-	return failf(MomentUnreachable, "%s of the keyspace %q cannot be restored from the changes %q; the nearest that can: %s", wanted, g.name, a.name, strings.Join(can, " and "))
+	return failf(MomentUnreachable, "%s of keyspace %q cannot be restored from the change archive %q; the nearest that can: %s", wanted, g.name, a.name, strings.Join(can, " and "))
 }

@@ -2,47 +2,261 @@ package backup
 
 import (
 	"context"
+	"errors"
+	"path"
 	"slices"
+	"strings"
 	"time"
 )
 
-// pruneTimes is how often old segments are deleted in the time for which they are kept.
+// pruneTimes is how often the archive is pruned per retention period.
 const pruneTimes = 48
 
-// runPruning deletes the segments that no kept moment needs.
+// runPruning deletes the objects that packs have replaced, and the rounds that have expired.
 func (f *Follower) runPruning(ctx context.Context) {
-	for ctx.Err() == nil {
-		if err := f.prune(ctx); err != nil && ctx.Err() == nil {
-			f.o.Logger.Warn("old changes were not deleted; that is tried again", "error", err)
+	interval := time.NewTicker(max(f.o.Keep/pruneTimes, f.o.Every))
+	defer interval.Stop()
+	for err := f.prune(ctx); ctx.Err() == nil; {
+		if err != nil {
+			f.o.Logger.Warn("could not prune the change archive; will retry", "error", err)
 		}
 		select {
-		case <-time.After(max(f.o.Keep/pruneTimes, f.o.Every)):
+		case replaced := <-f.replaced:
+			err = f.archive.dropAll(ctx, replaced)
+		case <-interval.C:
+			err = f.prune(ctx)
 		case <-f.pruneNow:
+			err = f.prune(ctx)
 		case <-ctx.Done():
 		}
 	}
 }
 
+// prune deletes the rounds that no retained point needs. A point has expired only if it is older than
+// Keep by the clock, and Keep of changes was archived after it. So neither a clock that jumps nor an
+// archiver that was stopped shortens the window that can be restored.
 func (f *Follower) prune(ctx context.Context) error {
-	newest := f.newest.Load()
-	all, err := listSegments(ctx, f.to, f.o.Name)
+	own := f.currentRound()
+	if own.dir == "" {
+		return nil
+	}
+	if err := f.checkRound(ctx, own); err != nil {
+		return err
+	}
+	dirs, head, err := f.archive.listRounds(ctx, own.dir)
 	if err != nil {
 		return err
 	}
-	hasNewest := func(r *round) bool {
-		return slices.ContainsFunc(r.segments, func(s segment) bool { return s.id == newest })
+	base, err := f.retainedBase(ctx, dirs, own.archivedMillis)
+	if err != nil {
+		return err
 	}
-	if newest != 0 && !slices.ContainsFunc(roundsOf(all), hasNewest) {
-		f.lost.Store(true)
+	from, err := f.pruneFlat(ctx, base >= 0, own.archivedMillis)
+	var kept []roundDir
+	for i, d := range dirs {
+		dropped := false
+		if i < base && d != own.dir && err == nil {
+			dropped, err = f.pruneRound(ctx, d)
+		}
+		if !dropped {
+			kept = append(kept, d)
+		}
 	}
-	past, _ := upToNow(all, f.now())
-	rounds := roundsOf(past)
-	before := unneeded(rounds, f.now().Add(-f.o.Keep))
-	if i := slices.IndexFunc(rounds, func(r *round) bool { return !r.segments[0].first.Before(before) && !r.wholeAt().IsZero() }); i >= 0 {
-		f.changeStatus(func(s *FollowStatus) { s.From = rounds[i].wholeAt() })
+	if now := (archiveHead{segmentFormat, kept[0], kept[len(kept)-1]}); now != head {
+		err = errors.Join(err, f.archive.writeHead(ctx, now))
 	}
-	if len(all) == 0 || !all[0].first.Before(before) {
+	for i := 0; i < len(kept) && from.IsZero(); i++ {
+		var listed error
+		if _, from, listed = f.archive.baseOf(ctx, kept[i]); listed != nil {
+			return errors.Join(err, listed)
+		}
+	}
+	f.changeStatus(func(s *FollowStatus) { s.From = from })
+	return err
+}
+
+// checkRound requests a new base snapshot if a pack of the current round is gone. A pack that a listing
+// lacks is not known to be gone, so it is asked for by name.
+func (f *Follower) checkRound(ctx context.Context, own storedRound) error {
+	packs, err := f.archive.listDir(ctx, own.dir.packs())
+	if err != nil {
+		return err
+	}
+	listed := make(map[segment]bool, len(packs))
+	for _, p := range packs {
+		listed[p] = true
+	}
+	for _, p := range own.packs {
+		if listed[p] {
+			continue
+		}
+		r, _, err := f.archive.from.open(ctx, p.in(f.o.Name))
+		if ReasonOf(err) == NotFound {
+			f.markLost(own.dir)
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		_ = r.Close() // nothing was read
+	}
+	return nil
+}
+
+// baseOf returns the times at which the first object of a round ends and its base snapshot is complete.
+// Both are zero if the base snapshot is not complete.
+func (a stored) baseOf(ctx context.Context, d roundDir) (began, wholeAt time.Time, err error) {
+	packs, err := a.listDir(ctx, d.packs())
+	if rounds := roundsOf(packs); err == nil && len(rounds) > 0 && !rounds[0].wholeAt().IsZero() {
+		return rounds[0].segments[0].last, rounds[0].wholeAt(), nil
+	}
+	return began, wholeAt, err
+}
+
+// retainedBase returns the index of the newest round whose base snapshot was complete at an expired
+// point; -1 if there is none. The oldest retained point builds on that round.
+func (f *Follower) retainedBase(ctx context.Context, dirs []roundDir, archivedMillis int64) (int, error) {
+	expiredMillis, expired := archivedMillis-f.o.Keep.Milliseconds(), f.now().Add(-f.o.Keep)
+	for i, d := range slices.Backward(dirs) {
+		if d.archivedMillis() > expiredMillis {
+			continue
+		}
+		began, wholeAt, err := f.archive.baseOf(ctx, d)
+		if err != nil {
+			return -1, err
+		}
+		if !wholeAt.IsZero() && !wholeAt.After(expired) && d.archivedMillis()+wholeAt.Sub(began).Milliseconds() <= expiredMillis {
+			return i, nil
+		}
+	}
+	return -1, nil
+}
+
+// pruneRound deletes a round that precedes the retained base, unless a second archiver still extends it.
+func (f *Follower) pruneRound(ctx context.Context, d roundDir) (dropped bool, err error) {
+	packs, err := f.archive.listDir(ctx, d.packs())
+	if err == nil {
+		packs, err = f.archive.withRecent(ctx, d, packs, parentsOf(packs), false)
+	}
+	if err != nil {
+		return false, err
+	}
+	if len(packs) > 0 {
+		last := newestOf(packs).last
+		if age := f.now().Sub(last); age < f.o.Keep && age > -wrongClock {
+			return false, nil
+		}
+		f.o.Logger.Info("deleting an expired base snapshot and its changes", "from", packs[0].first, "until", last, "keep", f.o.Keep.String())
+	}
+	err = f.archive.dropRound(ctx, d)
+	return err == nil, err
+}
+
+// pruneFlat prunes the part of the archive that has format 1, and returns its oldest point; zero if it
+// has none. superseded means that format 2 covers the retention period.
+func (f *Follower) pruneFlat(ctx context.Context, superseded bool, archivedMillis int64) (from time.Time, err error) {
+	flat, err := f.archive.scanFlat(ctx, f.now())
+	if err != nil || flat.isEmpty() {
+		return from, err
+	}
+	expired := f.now().Add(-f.o.Keep)
+	if superseded && !flat.newest.last.After(expired) {
+		f.o.Logger.Info("deleting the expired changes of format 1", "until", flat.newest.last, "keep", f.o.Keep.String())
+		return from, f.archive.dropFlat(ctx, flat, func(segment) bool { return true })
+	}
+	if byArchive := flat.newest.last.Add(time.Duration(archivedMillis)*time.Millisecond - f.o.Keep); byArchive.Before(expired) {
+		expired = byArchive
+	}
+	var before time.Time
+	flat.bases(func(began, wholeAt time.Time) {
+		if !wholeAt.After(expired) {
+			before, from = began, wholeAt
+		} else if from.IsZero() {
+			from = wholeAt
+		}
+	})
+	if before.IsZero() || !flat.marks[0].first.Before(before) {
+		return from, nil
+	}
+	f.o.Logger.Info("deleting expired base snapshots and their changes", "from", flat.marks[0].first, "until", before, "keep", f.o.Keep.String())
+	return from, f.archive.dropFlat(ctx, flat, func(s segment) bool { return s.first.Before(before) })
+}
+
+// deleteArchive deletes the change archive with a name, which need not exist.
+func deleteArchive(ctx context.Context, s store, name string) error {
+	a := stored{from: s, name: name}
+	flat, err := a.scanFlat(ctx, time.Now())
+	if err == nil {
+		err = a.dropFlat(ctx, flat, func(segment) bool { return true })
+	}
+	if err != nil {
+		return err
+	}
+	for { // the second pass, without the head, finds rounds that are older than it says
+		dirs, head, err := a.listRounds(ctx, "")
+		for i := 0; i < len(dirs) && err == nil; i++ {
+			err = a.dropRound(ctx, dirs[i])
+		}
+		if err != nil || head == (archiveHead{}) {
+			return err
+		}
+		if err := s.drop(ctx, a.headPath()); err != nil {
+			return err
+		}
+		if head, err = a.readHead(ctx); err != nil || head != (archiveHead{}) {
+			return err // a running archiver has stored it again
+		}
+	}
+}
+
+// dropRound deletes the objects of a round.
+func (a stored) dropRound(ctx context.Context, d roundDir) error {
+	dirs, recent := []string{d.packs()}, path.Join(d.packs(), recentDir)
+	err := a.from.list(ctx, path.Join(a.name, recent), "", func(name string, isDir bool) error {
+		if isDir {
+			dirs = append(dirs, path.Join(recent, name))
+		}
 		return nil
+	})
+	for i := 0; i < len(dirs) && err == nil; i++ {
+		var files []string // sorted, so the base snapshot goes first and no round is left with a hole
+		files, err = a.from.files(ctx, path.Join(a.name, dirs[i]))
+		for _, file := range files {
+			if _, ok := ownObject(file); ok && err == nil {
+				err = a.from.drop(ctx, path.Join(a.name, dirs[i], file))
+			}
+		}
 	}
-	return dropSegments(ctx, f.to, f.o.Name, before)
+	return err
+}
+
+// dropFlat deletes the chosen segments of format 1. The listing is not sorted, so the segments that
+// begin a round go first: the others are of no use without them.
+func (a stored) dropFlat(ctx context.Context, flat flatArchive, chosen func(segment) bool) error {
+	if err := a.dropAll(ctx, slices.DeleteFunc(slices.Clone(flat.marks), func(s segment) bool { return !s.full || !chosen(s) })); err != nil {
+		return err
+	}
+	dir := path.Join(a.name, flatDir)
+	return a.from.list(ctx, dir, "", func(file string, isDir bool) error {
+		if s, ok := ownObject(file); ok && !isDir && chosen(s) {
+			return a.from.drop(ctx, path.Join(dir, file))
+		}
+		return nil
+	})
+}
+
+func (a stored) dropAll(ctx context.Context, objects []segment) error {
+	for _, s := range objects {
+		if err := a.from.drop(ctx, s.in(a.name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// ownObject recognizes an object of the archive, or what an interrupted attempt to store it has left.
+// The two random IDs in such a name prove that an archiver has written the file.
+func ownObject(file string) (segment, bool) {
+	complete, _, _ := strings.Cut(file, partMark)
+	return parseSegment(complete)
 }

@@ -4,40 +4,32 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"math"
-	"path"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"filippo.io/age"
 
 	"metastore.io/metastore/server/changes"
-	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// listSegments returns the segments of the changes with a name, the oldest first.
-func listSegments(ctx context.Context, s store, name string) (all []segment, err error) {
-	files, err := s.files(ctx, path.Join(name, changesFolder))
-	for _, file := range files {
-		if one, ok := parseSegment(file); ok {
-			all = append(all, one)
-		}
-	}
-	slices.SortFunc(all, func(a, b segment) int { return cmp.Or(a.first.Compare(b.first), cmp.Compare(a.id, b.id)) })
-	return all, err
-}
-
-// round is a full copy with the changes that build on it, each segment after its parent. It goes on into the next
-// round until the copy of that one is complete. So each moment is in one round that has all keys.
+// round is a base snapshot with the changes that build on it, each object after its parent. It extends into the
+// next round until the base snapshot of that one is complete. So each point is in a round that has all keys.
 type round struct {
 	segments []segment
 }
 
-// wholeAt is a time at which the round's copy is complete; zero: there is none.
-func (r *round) wholeAt() time.Time {
+// wholeIndex returns the index of the object that completes the base snapshot, or the number of objects.
+func (r *round) wholeIndex() int {
 	if i := slices.IndexFunc(r.segments, func(s segment) bool { return s.whole }); i >= 0 {
+		return i
+	}
+	return len(r.segments)
+}
+
+// wholeAt is a time at which the base snapshot is complete; zero if it is not.
+func (r *round) wholeAt() time.Time {
+	if i := r.wholeIndex(); i < len(r.segments) {
 		return r.segments[i].last
 	}
 	return time.Time{}
@@ -74,18 +66,6 @@ func roundsOf(all []segment) (rounds []*round) {
 	return rounds
 }
 
-// unneeded returns the time before which no segment is needed for the moments from since on; zero: all are.
-func unneeded(rounds []*round, since time.Time) time.Time {
-	for _, r := range slices.Backward(rounds) {
-		if at := r.wholeAt(); !at.IsZero() && !at.After(since) {
-			// With two followers, a round that began earlier can have other moments.
-			oldest := slices.IndexFunc(rounds, func(o *round) bool { return o == r || o.last().After(since) || o.last().After(r.last()) })
-			return rounds[oldest].segments[0].first
-		}
-	}
-	return time.Time{}
-}
-
 // wrongClock is by how much a time has to lie in the future to come from a clock that was wrong.
 const wrongClock = time.Minute
 
@@ -96,81 +76,54 @@ func upToNow(all []segment, now time.Time) (past []segment, goesOn bool) {
 	if len(past) == 0 {
 		return nil, len(all) > 0
 	}
-	newest := slices.MaxFunc(past, func(a, b segment) int { return a.last.Compare(b.last) })
+	newest := newestOf(past)
 	return past, slices.ContainsFunc(all, func(s segment) bool { return s.parent == newest.id })
 }
 
-// dropSegments deletes the segments that began before a time, and what interrupted tries to store them have left.
-func dropSegments(ctx context.Context, s store, name string, before time.Time) error {
-	folder := path.Join(name, changesFolder)
-	files, err := s.files(ctx, folder)
-	slices.Sort(files) // the oldest first, so that no hole is left
-	for _, file := range files {
-		complete, _, _ := strings.Cut(file, partMark)
-		if one, ok := parseSegment(complete); ok && one.first.Before(before) && err == nil {
-			err = s.drop(ctx, path.Join(folder, file))
-		}
-	}
-	return err
-}
-
-// deleteArchive deletes the change archive with a name, which need not exist.
-func deleteArchive(ctx context.Context, s store, name string) error {
-	return dropSegments(ctx, s, name, time.UnixMilli(math.MaxInt64))
-}
-
-// stored are the changes with a name at a destination.
+// stored is the change archive with a name at a destination.
 type stored struct {
 	from store
 	name string
 	keys []age.Identity
 }
 
-// readAhead is how many segments are read at a time. Storage takes long to begin each one.
+// readAhead is how many objects are downloaded at a time, to hide the latency of an object store.
 const readAhead = 4
 
-// eachSegment calls fn for segments in their order, until it fails. errStop is no failure.
-func (a stored) eachSegment(ctx context.Context, segments []segment, fn func(*storedSegment) error) error {
+// eachSegment calls fn for the segments in the objects, in order, until it fails. errStop is not a failure. It
+// reads ahead only after the first object, in which most searches end.
+func (a stored) eachSegment(ctx context.Context, objects []segment, fn func(*storedSegment) error) error {
 	type result struct {
-		*storedSegment
-		err error
+		segments []*storedSegment
+		err      error
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	var reading sync.WaitGroup
 	defer reading.Wait()
 	defer cancel()
-	results := make([]chan result, len(segments))
-	for i := -readAhead + 1; i < len(segments); i++ {
-		if next := i + readAhead - 1; next < len(segments) {
-			to := make(chan result, 1)
-			results[next] = to
+	var results []chan result
+	for i, object := range objects {
+		for len(results) < min(len(objects), i+min(i+1, readAhead)) {
+			next, to := objects[len(results)], make(chan result, 1)
+			results = append(results, to)
 			reading.Go(func() {
-				s, err := readSegment(ctx, a.from, a.name, segments[next])
-				to <- result{s, err}
+				segments, err := readObject(ctx, a.from, a.name, next)
+				to <- result{segments, err}
 			})
-		}
-		if i < 0 {
-			continue
 		}
 		r := <-results[i]
 		err := cmp.Or(ctx.Err(), r.err)
-		if err == nil {
-			err = fn(r.storedSegment)
+		for j := 0; j < len(r.segments) && err == nil; j++ {
+			err = fn(r.segments[j])
 		}
-		if errors.Is(err, errStop) {
+		switch {
+		case errors.Is(err, errStop):
 			return nil
-		}
-		if errors.Is(err, changes.ErrDamaged) {
-			return failf(Corrupt, "%s: %w", segments[i].in(a.name), err)
-		}
-		if err != nil {
+		case errors.Is(err, changes.ErrDamaged):
+			return failf(Corrupt, "%s: %w", object.in(a.name), err)
+		case err != nil:
 			return withReason(Failed, err)
 		}
 	}
 	return nil
-}
-
-// eachRecord calls fn for the answers in a round, until it fails. errStop is no failure.
-func (a stored) eachRecord(ctx context.Context, r *round, fn func(at time.Time, r *metastorepb.ChangesResponse) error) error {
-	return a.eachSegment(ctx, r.segments, func(s *storedSegment) error { return s.eachRecord(a.keys, fn) })
 }

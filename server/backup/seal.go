@@ -59,9 +59,10 @@ func newRequest(o RestoreOptions, from store) request {
 	if _, local := from.local(o.Name); !local {
 		r["--s3-endpoint"] = o.From.S3.Endpoint
 	}
-	switch {
-	case o.Until.Revision != 0:
+	if o.Until.Revision != 0 {
 		r["--until-revision"] = strconv.FormatInt(o.Until.Revision, 10)
+	}
+	switch {
 	case o.Until.Latest:
 		r["--until"] = "latest"
 	case !o.Until.Time.IsZero():
@@ -81,9 +82,11 @@ func (s *seal) differences(o RestoreOptions, asked request) (all []string) {
 	if first == nil {
 		first = s.inferRequest(o, asked)
 	}
-	// The operator replaces "latest" by the time that it resolved to.
-	if m := s.Restored.Until; m != nil && first["--until"] != "" && m.Time.Equal(o.Until.Time) {
-		first["--until"] = asked["--until"]
+	// The operator replaces its arguments by the point that they resolved to.
+	if m := s.Restored.Until; m != nil && m.Time.Equal(o.Until.Time) {
+		if o.Until.Revision == m.Revision || o.Until.Revision == 0 && first["--until-revision"] == "" {
+			first["--until"], first["--until-revision"] = asked["--until"], asked["--until-revision"]
+		}
 	}
 	both := maps.Clone(first)
 	maps.Copy(both, asked)
@@ -116,6 +119,9 @@ func (s *seal) inferRequest(o RestoreOptions, asked request) request {
 		return first
 	case o.Until.Revision != 0:
 		first["--until-revision"] = strconv.FormatInt(until.Revision, 10)
+		if !o.Until.Time.IsZero() && o.Until.Time.Before(until.Time) {
+			first["--until"] = formatUntil(until.Time)
+		}
 	case !o.Until.Latest && (o.Until.Time.Before(until.Time) || o.Until.Time.Sub(until.Time) > maxDistance):
 		first["--until"] = formatUntil(until.Time)
 	}

@@ -66,6 +66,11 @@ func TestSealDifferences(t *testing.T) {
 		{func(o *RestoreOptions) { o.Until = Until{Time: at.Add(-time.Second)} }, "--until", true},
 		{func(o *RestoreOptions) { o.Until = Until{Time: at.Add(time.Hour)} }, "--until", true},
 		{func(o *RestoreOptions) { o.Until = Until{Revision: 5} }, "--until-revision", true},
+		{func(o *RestoreOptions) { o.Until = Until{Time: at, Revision: current.Restored.Until.Revision} }, "", true},
+		{func(o *RestoreOptions) { o.Until = Until{Time: at, Revision: 5} }, "--until-revision", true},
+		{func(o *RestoreOptions) {
+			o.Until = Until{Time: at.Add(-time.Second), Revision: current.Restored.Until.Revision}
+		}, "--until", true},
 		{func(o *RestoreOptions) { o.Keyspace = "tenant" }, "--keyspace", true},
 		{func(o *RestoreOptions) { o.BumpRevision = 0 }, "--bump-revision", true},
 		{func(o *RestoreOptions) { o.From.URL = "s3://bucket/other" }, "--from", false},

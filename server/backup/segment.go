@@ -10,9 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"path"
-	"regexp"
-	"strconv"
+	"slices"
 	"time"
 
 	"filippo.io/age"
@@ -21,111 +19,102 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// The changes NAME are segments in the folder NAME/changes. Each has the answers of some seconds, see package
-// changes. No segment is ever replaced, and its name says all that is needed to find it:
+// A segment holds the responses of a few seconds, see package changes. An object holds one segment
+// or, in format 2, a pack of consecutive segments. layout.go describes the names of the objects.
 //
-//	20260102T150405.000Z-9000ms-ID-PARENT[-full][-whole].changes
-//
-// It begins at this time, and lasts so long. PARENT is the ID of the segment before it, or zero. So a segment
-// that comes late, or from a second process, only makes a branch. With -full, a copy of all keys begins, and no
-// earlier segment is needed. With -whole, that copy is complete.
-//
-//	segment   "MSCHANGE" | format 1 | length of the header 4 | header | records | SHA-256 of all before
+//	format 2  "MSCHANGE" | 2 | segment... | SHA-256 of all before
+//	segment   header length 4 | header | records length 4 | records
+//	format 1  "MSCHANGE" | 1 | header length 4 | header | records | SHA-256 of all before
 //	header    a segmentHeader in JSON
 //	records   compressed, then encrypted; each is a time 8 | a length 4 | a metastorepb.ChangesResponse
 //
-// Integers are big endian, and times are milliseconds since 1970. The header is not encrypted, since a follower
-// has to go on without the key. It has no names, keys or values, but the CRC of one row of each keyspace.
+// Integers are big endian, and times are milliseconds since 1970. The header is not encrypted, since
+// the archiver has to resume without the key. It has no names, keys or values, but the CRC of one row
+// of each keyspace. A pack is built without decrypting its segments, for the same reason.
+//
+// The first record of a segment whose name ends in -checkpoint is not a member's response, but
+// changes.Cursor.Checkpoint before the next record. A search can start there.
 const (
-	changesFolder   = "changes"
 	segmentMagic    = "MSCHANGE"
-	segmentFormat   = 1
-	segmentHeadLen  = len(segmentMagic) + 1 + 4
+	flatFormat      = 1
+	segmentFormat   = 2
 	recordHeadLen   = 8 + 4
-	segmentTime     = "20060102T150405.000Z"
 	maxSegmentBytes = 1 << 30
 )
 
-// segment is what the name of a segment says.
-type segment struct {
-	// first and last are the times of its first and its last record.
-	first, last time.Time
-	id, parent  uint64
-	full, whole bool
-}
-
-func (s segment) file() string {
-	name := fmt.Sprintf("%s-%dms-%016x-%016x", s.first.UTC().Format(segmentTime), s.last.Sub(s.first).Milliseconds(), s.id, s.parent)
-	if s.full {
-		name += "-full"
-	}
-	if s.whole {
-		name += "-whole"
-	}
-	return name + ".changes"
-}
-
-// in returns the name of the segment at the destination.
-func (s segment) in(name string) string { return path.Join(name, changesFolder, s.file()) }
-
-var segmentPattern = regexp.MustCompile(`^([0-9T.]+Z)-([0-9]{1,12})ms-([0-9a-f]{16})-([0-9a-f]{16})(-full)?(-whole)?\.changes$`)
-
-// parseSegment returns false for any other file.
-func parseSegment(file string) (s segment, ok bool) {
-	m := segmentPattern.FindStringSubmatch(file)
-	if m == nil {
-		return s, false
-	}
-	var errs [4]error
-	var millis int64
-	s.first, errs[0] = time.Parse(segmentTime, m[1])
-	millis, errs[1] = strconv.ParseInt(m[2], 10, 64)
-	s.id, errs[2] = strconv.ParseUint(m[3], 16, 64)
-	s.parent, errs[3] = strconv.ParseUint(m[4], 16, 64)
-	s.last, s.full, s.whole = s.first.Add(time.Duration(millis)*time.Millisecond), m[5] != "", m[6] != ""
-	return s, errors.Join(errs[:]...) == nil && s.id != 0 && s.file() == file
-}
-
-// segmentHeader says how to read a segment, and how a follower goes on after it.
+// segmentHeader says how to read a segment, and how an archiver resumes after it.
 type segmentHeader struct {
-	// File is the segment's own name.
+	// File is the name of the segment as an object of its own.
 	File        string `json:"file"`
 	Compression string `json:"compression"`
 	Encryption  string `json:"encryption"`
 	// Recipients changes when the recipients do.
 	Recipients string `json:"recipients,omitempty"`
+	// Positions are those after the segment. With Delta, only the keyspaces that have changed during
+	// the segment are listed, and Deleted has the origins of those that are gone.
+	Positions []position `json:"positions,omitempty"`
+	Delta     bool       `json:"delta,omitempty"`
+	Deleted   []uint32   `json:"deleted,omitempty"`
 	progress
 }
 
-// encodeSegment returns the bytes of a segment.
+// position is a metastorepb.ChangesPosition without the key of its base snapshot, which is secret. An
+// unfinished base snapshot of a keyspace restarts when the archiver does.
+type position struct {
+	Origin   uint32 `json:"origin"`
+	ID       uint32 `json:"id"`
+	Revision int64  `json:"revision"`
+	Sub      uint32 `json:"sub,omitempty"`
+	Sum      uint32 `json:"sum"`
+	Copying  bool   `json:"copying,omitempty"`
+	Whole    bool   `json:"whole"`
+}
+
+// encodeSegment returns the bytes of a segment, for encodeObject.
 func encodeSegment(h *segmentHeader, records []byte, to []age.Recipient) ([]byte, error) {
 	header, err := json.Marshal(h)
 	if err != nil {
 		return nil, err
 	}
-	b := bytes.NewBuffer(binary.BigEndian.AppendUint32(append([]byte(segmentMagic), segmentFormat), uint32(len(header))))
-	b.Write(header)
+	head := append(append(binary.BigEndian.AppendUint32(nil, uint32(len(header))), header...), 0, 0, 0, 0)
+	b := bytes.NewBuffer(head)
 	if err := encodeTo(b, bytes.NewReader(records), h.Compression, to); err != nil {
 		return nil, err
 	}
-	sum := sha256.Sum256(b.Bytes())
-	return append(b.Bytes(), sum[:]...), nil
+	binary.BigEndian.PutUint32(b.Bytes()[len(head)-4:], uint32(b.Len()-len(head)))
+	return b.Bytes(), nil
 }
 
-// appendRecord appends an answer with its time.
+// encodeObject returns the bytes of an object that holds the encoded segments.
+func encodeObject(segments ...[]byte) []byte {
+	b := slices.Concat(slices.Concat([][]byte{[]byte(segmentMagic), {segmentFormat}}, segments, [][]byte{make([]byte, sha256.Size)})...)
+	end := len(b) - sha256.Size
+	sum := sha256.Sum256(b[:end])
+	copy(b[end:], sum[:])
+	return b
+}
+
+// appendRecord appends a response with its time.
 func appendRecord(records []byte, at time.Time, r *metastorepb.ChangesResponse) ([]byte, error) {
 	records = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(records, uint64(at.UnixMilli())), uint32(proto.Size(r)))
 	return proto.MarshalOptions{}.MarshalAppend(records, r)
 }
 
-// storedSegment is a segment whose checksum is right.
+// storedSegment is a segment of an object whose checksum is right.
 type storedSegment struct {
 	segmentHeader
+	// name is the parsed File.
+	name    segment
 	records []byte
+	// encoded is the segment as encodeSegment has returned it; nil in format 1.
+	encoded []byte
 }
 
-// readSegment reads a whole segment.
-func readSegment(ctx context.Context, s store, name string, of segment) (*storedSegment, error) {
+// fetchObject downloads an object, unless its segment has it already.
+func fetchObject(ctx context.Context, s store, name string, of segment) ([]byte, error) {
+	if of.fetched != "" {
+		return []byte(of.fetched), nil
+	}
 	r, size, err := s.open(ctx, of.in(name))
 	if err != nil {
 		return nil, err
@@ -138,41 +127,104 @@ func readSegment(ctx context.Context, s store, name string, of segment) (*stored
 	if _, err := io.ReadFull(r, b); err != nil {
 		return nil, withReason(Unreachable, fmt.Errorf("read %s: %w", of.in(name), err))
 	}
-	stored, err := decodeSegment(b)
-	if err == nil && stored.File != of.file() {
-		err = failf(Corrupt, "it was stored as %s", stored.File)
+	return b, nil
+}
+
+// readObject returns the segments in an object. There is at least one.
+func readObject(ctx context.Context, s store, name string, of segment) ([]*storedSegment, error) {
+	b, err := fetchObject(ctx, s, name, of)
+	if err != nil {
+		return nil, err
+	}
+	all, err := decodeObject(b)
+	var together segment
+	for _, one := range all {
+		together = together.extend(one.name)
+	}
+	if err == nil && together.file() != of.file() {
+		err = failf(Corrupt, "it was stored as %s", together.file())
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", of.in(name), err)
 	}
-	return stored, nil
+	return all, nil
 }
 
-func decodeSegment(b []byte) (*storedSegment, error) {
-	if len(b) < segmentHeadLen+sha256.Size || !bytes.HasPrefix(b, []byte(segmentMagic)) {
-		return nil, failf(Corrupt, "it is no segment of changes")
+func decodeObject(b []byte) (all []*storedSegment, err error) {
+	if len(b) <= len(segmentMagic)+sha256.Size || !bytes.HasPrefix(b, []byte(segmentMagic)) {
+		return nil, failf(Corrupt, "it is not a segment of a change archive")
 	}
 	b, sum := b[:len(b)-sha256.Size], b[len(b)-sha256.Size:]
 	if got := sha256.Sum256(b); !bytes.Equal(got[:], sum) {
 		return nil, failf(Corrupt, "it is damaged: its sha256 is %x, its end says %x", got, sum)
 	}
-	if format := b[len(segmentMagic)]; format > segmentFormat {
+	format, b := b[len(segmentMagic)], b[len(segmentMagic)+1:]
+	if format > segmentFormat {
 		return nil, failf(NewerFormat, "it has format %d, this version knows up to %d; use a newer version", format, segmentFormat)
 	}
-	headerLen, rest := binary.BigEndian.Uint32(b[segmentHeadLen-4:]), b[segmentHeadLen:]
-	s := &storedSegment{}
-	if uint64(headerLen) > uint64(len(rest)) || json.Unmarshal(rest[:headerLen], &s.segmentHeader) != nil {
-		return nil, failf(Corrupt, "its header is not readable")
+	for len(b) > 0 {
+		s := &storedSegment{}
+		header, rest, ok := cutField(b)
+		if ok = ok && json.Unmarshal(header, &s.segmentHeader) == nil; ok {
+			s.name, ok = parseSegment(s.File)
+		}
+		if format == flatFormat {
+			s.records, rest = rest, nil
+		} else if ok {
+			s.records, rest, ok = cutField(rest)
+			s.encoded = b[:len(b)-len(rest)]
+		}
+		if !ok {
+			return nil, failf(Corrupt, "the header of its segment %d is not readable", len(all)+1)
+		}
+		all, b = append(all, s), rest
 	}
-	s.records = rest[headerLen:]
-	return s, nil
+	return all, nil
+}
+
+// cutField splits b after a field that is prefixed with its length.
+func cutField(b []byte) (field, rest []byte, ok bool) {
+	if len(b) < 4 || uint64(binary.BigEndian.Uint32(b)) > uint64(len(b)-4) {
+		return nil, nil, false
+	}
+	end := 4 + int(binary.BigEndian.Uint32(b))
+	return b[4:end], b[end:], true
 }
 
 // errStop ends a walk through records without an error.
 var errStop = errors.New("backup: enough was read")
 
-// eachRecord calls fn for the answers in a segment. The errors of fn are returned as they are.
-func (s *storedSegment) eachRecord(keys []age.Identity, fn func(at time.Time, r *metastorepb.ChangesResponse) error) error {
+// recordFunc receives a response with the time at which the archiver has received it.
+type recordFunc func(at time.Time, r *metastorepb.ChangesResponse) error
+
+// eachRecord calls fn for the responses in a segment. The errors of fn are returned as they are.
+func (s *storedSegment) eachRecord(keys []age.Identity, fn recordFunc) error {
+	skip := s.name.checkpoint
+	return s.decodeRecords(keys, func(at time.Time, r *metastorepb.ChangesResponse) error {
+		if skip {
+			skip = false
+			return nil
+		}
+		return fn(at, r)
+	})
+}
+
+// readCheckpoint returns the checkpoint that the segment begins with; nil if it has none.
+func (s *storedSegment) readCheckpoint(keys []age.Identity) (checkpoint *metastorepb.ChangesResponse, err error) {
+	if !s.name.checkpoint {
+		return nil, nil
+	}
+	err = s.decodeRecords(keys, func(_ time.Time, r *metastorepb.ChangesResponse) error {
+		checkpoint = r
+		return errStop
+	})
+	if errors.Is(err, errStop) {
+		err = nil
+	}
+	return checkpoint, err
+}
+
+func (s *storedSegment) decodeRecords(keys []age.Identity, fn recordFunc) error {
 	if s.Encryption != "" && len(keys) == 0 {
 		return failf(WrongKey, "the changes are encrypted: give --age-identity-file")
 	}

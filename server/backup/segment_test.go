@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -16,39 +17,55 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// goldenChanges has changes of the first format, as the first version with them wrote them.
-const goldenChanges = "testdata/changes1"
+// goldenChanges has a change archive of each format, as the first version with that format wrote it.
+var goldenChanges = map[int]string{flatFormat: "testdata/changes1", segmentFormat: "testdata/changes2"}
 
-var writeChanges = flag.Bool("changes.write", false, "write "+goldenChanges+", if it is missing")
+var writeChanges = flag.Bool("changes.write", false, "write the change archive of the newest format to testdata, if it is missing")
 
 func writeGoldenChanges(t *testing.T) {
-	must(t)(nil, os.Mkdir(goldenChanges, 0o755))
+	must(t)(nil, os.Mkdir(goldenChanges[segmentFormat], 0o755))
 	endpoint, client := serve(t, 2)
 	a := addKeyspace(t, endpoint, client, "a", 1)
-	f := follow(t, followOptions(goldenChanges, Members{Endpoints: []string{endpoint}}))
+	f := follow(t, followOptions(goldenChanges[segmentFormat], Members{Endpoints: []string{endpoint}}))
 	f.stored()
 	must(t)(client.Delete(t.Context(), "k0"))
+	f.packSegments, f.sinceCheckpointBytes = 2, packBytes // a pack with a checkpoint, and a recent segment
 	f.stored()
 	must(t)(a.Txn(t.Context()).Then(clientv3.OpPut("x", "1"), clientv3.OpPut("y", "2")).Commit())
 	f.stored()
+	f.stored()
+	must(t)(nil, f.prune(t.Context()))
 }
 
-func TestChangesOfTheFirstFormat(t *testing.T) {
-	t.Parallel()
+func TestChangesOfEachFormat(t *testing.T) {
 	if *writeChanges {
 		writeGoldenChanges(t)
 	}
-	first, last := longAgo.Add(1001*time.Millisecond), longAgo.Add(3001*time.Millisecond)
-	wantMoment(t, goldenChanges, at(Until{Time: first}), first, map[string]string{
-		"": "revision 3: k0=value 0(2 2 1 0) k1=value 1(3 3 1 0)", "a": "revision 2: k0=a(2 2 1 0)",
-	})
-	wantMoment(t, goldenChanges, at(Until{Latest: true}), last, map[string]string{
-		"": "revision 4: k1=value 1(3 3 1 0)", "a": "revision 3: k0=a(2 2 1 0) x=1(3 3 1 0) y=2(3 3 1 0)",
-	})
-	_, _, err := restoreUntil(t, goldenChanges, at(Until{}), nil)
-	if ReasonOf(err) != InvalidArgument || !strings.Contains(err.Error(), "give --until") {
-		t.Errorf("without a moment: %v", err)
+	for format, seconds := range map[int]time.Duration{flatFormat: 3, segmentFormat: 4} {
+		dir, first, last := goldenChanges[format], longAgo.Add(1001*time.Millisecond), longAgo.Add(seconds*time.Second+time.Millisecond)
+		firstKeys := map[string]string{"": "revision 3: k0=value 0(2 2 1 0) k1=value 1(3 3 1 0)", "a": "revision 2: k0=a(2 2 1 0)"}
+		lastKeys := map[string]string{"": "revision 4: k1=value 1(3 3 1 0)", "a": "revision 3: k0=a(2 2 1 0) x=1(3 3 1 0) y=2(3 3 1 0)"}
+		wantMoment(t, dir, at(Until{Time: first}), first, firstKeys)
+		wantMoment(t, dir, at(Until{Revision: 3}), first, firstKeys)
+		wantMoment(t, dir, at(Until{Latest: true}), last, lastKeys)
+		wantMoment(t, dir, at(Until{Revision: 4}), last, lastKeys)
+		_, _, err := restoreUntil(t, dir, at(Until{}), nil)
+		if ReasonOf(err) != InvalidArgument || !strings.Contains(err.Error(), "give --until") {
+			t.Errorf("format %d without a point: %v", format, err)
+		}
 	}
+}
+
+// goldenObjects returns the paths of the objects in a change archive, oldest first.
+func goldenObjects(t testing.TB, dest string) (files []string) {
+	all, err := listSegments(t.Context(), &folder{dir: dest}, "all")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, s := range all {
+		files = append(files, filepath.Join(dest, s.in("all")))
+	}
+	return files
 }
 
 // Neither verify nor a restore accepts changes whose second segment is not as it was stored.
@@ -66,21 +83,27 @@ func TestDamagedChanges(t *testing.T) {
 		"cut off":           {func(b, _ []byte) []byte { return b[:len(b)-1] }, Corrupt},
 		"empty":             {func(b, _ []byte) []byte { return b[:0] }, Corrupt},
 		"another segment":   {func(_, third []byte) []byte { return third }, Corrupt},
-		"of a newer format": {func(b, _ []byte) []byte { b[len(segmentMagic)]++; return resealed(b) }, NewerFormat},
+		"of a newer format": {func(b, _ []byte) []byte { b[len(segmentMagic)] = segmentFormat + 1; return resealed(b) }, NewerFormat},
 		"missing":           {func(_, _ []byte) []byte { return nil }, Corrupt},
 	} {
-		dest := t.TempDir()
-		must(t)(nil, os.CopyFS(dest, os.DirFS(goldenChanges)))
-		files, _ := filepath.Glob(filepath.Join(dest, "all", changesFolder, "*"))
-		b := c.change(read(t, files[1]), read(t, files[2]))
-		if write(t, files[1], b); b == nil {
-			must(t)(nil, os.Remove(files[1]))
-		}
-		_, err := VerifyChanges(t.Context(), VerifyOptions{Name: "all", From: Location{URL: dest}, Logger: quiet})
-		wantReason(t, "verify, "+name, err, c.verify)
-		for _, u := range []Until{{Latest: true}, {Time: longAgo.Add(4 * time.Second)}} {
-			_, _, err = restoreUntil(t, dest, at(u), nil)
-			wantReason(t, "restore, "+name, err, c.verify)
+		for format, golden := range goldenChanges {
+			dest, name := t.TempDir(), fmt.Sprint("format ", format, ", ", name)
+			must(t)(nil, os.CopyFS(dest, os.DirFS(golden)))
+			files := goldenObjects(t, dest)
+			b := c.change(read(t, files[1]), read(t, files[2]))
+			if write(t, files[1], b); b == nil {
+				must(t)(nil, os.Remove(files[1]))
+			}
+			_, err := VerifyChanges(t.Context(), VerifyOptions{Name: "all", From: Location{URL: dest}, Logger: quiet})
+			wantReason(t, "verify, "+name, err, c.verify)
+			for _, u := range []Until{{Latest: true}, {Time: longAgo.Add(5 * time.Second)}, {Revision: 4}} {
+				_, _, err = restoreUntil(t, dest, at(u), nil)
+				if u.Revision != 0 && b == nil {
+					wantReason(t, "restore a revision, "+name, err, MomentUnreachable)
+					continue
+				}
+				wantReason(t, "restore, "+name, err, c.verify)
+			}
 		}
 	}
 }
@@ -122,40 +145,42 @@ func TestRounds(t *testing.T) {
 
 // FuzzSegment gives each input the right checksum, so that all decoders see it.
 func FuzzSegment(f *testing.F) {
-	files, _ := filepath.Glob(filepath.Join(goldenChanges, "all", changesFolder, "*"))
-	for _, file := range files {
+	for _, file := range slices.Concat(goldenObjects(f, goldenChanges[flatFormat]), goldenObjects(f, goldenChanges[segmentFormat])) {
 		b, err := os.ReadFile(file)
 		if err != nil {
 			f.Fatal(err)
 		}
-		s, err := decodeSegment(b)
+		all, err := decodeObject(b)
 		if err != nil {
 			f.Fatal(err)
 		}
 		var records []byte
-		err = s.eachRecord(nil, func(at time.Time, r *metastorepb.ChangesResponse) (err error) {
+		err = all[0].decodeRecords(nil, func(at time.Time, r *metastorepb.ChangesResponse) (err error) {
 			records, err = appendRecord(records, at, r)
 			return err
 		})
 		if err == nil {
-			b, err = encodeSegment(&segmentHeader{Compression: CompressionNone}, records, nil)
+			b, err = encodeSegment(&segmentHeader{File: all[0].File, Compression: CompressionNone}, records, nil)
 		}
 		if err != nil {
 			f.Fatal(err)
 		}
+		b = encodeObject(b)
 		f.Add(b[:len(b)-sha256.Size])
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		sum := sha256.Sum256(b)
-		s, err := decodeSegment(append(b[:len(b):len(b)], sum[:]...))
+		all, err := decodeObject(append(b[:len(b):len(b)], sum[:]...))
 		if err != nil {
 			wantReason(t, "decode", err, Corrupt, NewerFormat)
 			return
 		}
 		contents := changes.NewContents(changes.ContentsOptions{SizesOnly: true})
-		err = s.eachRecord(nil, func(_ time.Time, r *metastorepb.ChangesResponse) error { return withReason(Corrupt, contents.Add(r)) })
-		if err != nil {
-			wantReason(t, "read", err, Corrupt, WrongKey)
+		for _, s := range all {
+			err = s.decodeRecords(nil, func(_ time.Time, r *metastorepb.ChangesResponse) error { return withReason(Corrupt, contents.Add(r)) })
+			if err != nil {
+				wantReason(t, "read", err, Corrupt, WrongKey)
+			}
 		}
 	})
 }

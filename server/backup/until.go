@@ -23,8 +23,8 @@ func checkUntil(u Until, etcdSnapshot bool) error {
 	switch {
 	case u.Revision < 0:
 		return failf(InvalidArgument, "--until-revision=%d is not valid: 1 or more is allowed", u.Revision)
-	case u.Revision != 0 && (u.Latest || !u.Time.IsZero()):
-		return failf(InvalidArgument, "--until and --until-revision do not go together: give one of them")
+	case u.Revision != 0 && u.Latest:
+		return failf(InvalidArgument, "--until=latest cannot be combined with --until-revision: give one of them, or a time with the revision")
 	case u.isSet() && etcdSnapshot:
 		return failf(InvalidArgument, "--until and --until-revision do not go with --etcd-snapshot: a bare snapshot has only one moment")
 	}
@@ -62,6 +62,7 @@ type replayed struct {
 
 // replay finds a moment and reads its contents. The goal determines o.Wanted. The caller closes the result.
 func (a stored) replay(ctx context.Context, g goal, clusterID string, o changes.ContentsOptions, logger *slog.Logger) (*replayed, error) {
+	g.clusterID = clusterID
 	m, err := a.find(ctx, g)
 	if err != nil {
 		return nil, err

@@ -23,7 +23,7 @@ func (s Span) String() string {
 // VerifyChanges reads stored changes: all of them, or those that a moment needs. The reason of its error is NotFound
 // if there are no changes with the name.
 func VerifyChanges(ctx context.Context, o VerifyOptions) (*Restored, error) {
-	if err := errors.Join(checkName(o.Name), checkClusterID(o.ClusterID), checkUntil(o.Until, o.EtcdSnapshot)); err != nil {
+	if err := errors.Join(checkSourceName(o.Name), checkClusterID(o.ClusterID), checkUntil(o.Until, o.EtcdSnapshot)); err != nil {
 		return nil, err
 	}
 	a := stored{name: o.Name}
@@ -79,12 +79,9 @@ func (a stored) restoreTest(ctx context.Context, o VerifyOptions) (*Restored, er
 // verifyAll reads all rounds, and returns the times that can be restored. Without the key, it can only check the stored
 // bytes, and that no segment is missing.
 func (a stored) verifyAll(ctx context.Context) (spans []Span, err error) {
-	all, err := listSegments(ctx, a.from, a.name)
+	all, err := a.segments(ctx, time.Time{})
 	if err != nil {
 		return nil, err
-	}
-	if len(all) == 0 {
-		return nil, failf(NotFound, "there is no backup %q in %s", a.name, a.from)
 	}
 	rounds := roundsOf(all)
 	// Segments before the first copy are being deleted.

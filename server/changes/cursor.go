@@ -94,6 +94,24 @@ func (c *Cursor) Add(r *metastorepb.ChangesResponse) error {
 	return nil
 }
 
+// Checkpoint returns a response that brings a new cursor to the positions of this one, with the names of
+// the keyspaces. It returns nil while a name is unknown, as after Resume.
+func (c *Cursor) Checkpoint() *metastorepb.ChangesResponse {
+	r := &metastorepb.ChangesResponse{ClusterId: c.ClusterID}
+	for _, k := range c.Keyspaces() {
+		if k.Description == nil {
+			return nil
+		}
+		p := k.Position
+		r.Keyspaces = append(r.Keyspaces, &metastorepb.KeyspaceChanges{
+			Position:    &metastorepb.ChangesPosition{Origin: p.Origin, Id: p.Id, Revision: p.Revision, Sub: p.Sub, Sum: p.Sum, Copying: p.Copying},
+			Description: &metastorepb.KeyspaceDescription{Name: k.Description.Name},
+			Copied:      k.Whole,
+		})
+	}
+	return r
+}
+
 // Begins tells whether the earlier changes of a keyspace no longer count.
 func Begins(c *metastorepb.KeyspaceChanges) bool {
 	return c.Beginning != metastorepb.ChangesBeginning_CHANGES_GO_ON

@@ -1,0 +1,115 @@
+package backup
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"metastore.io/metastore/server/changes"
+	"metastore.io/metastore/server/rpc/metastorepb"
+)
+
+// resume continues after the newest segment, if there is one. It reads only the newest round.
+func (f *Follower) resume(ctx context.Context) error {
+	if err := f.archive.from.check(ctx, true); err != nil {
+		return err
+	}
+	flat, err := f.archive.scanFlat(ctx, f.now())
+	if err != nil {
+		return err
+	}
+	dirs, _, err := f.archive.listRounds(ctx, "")
+	if err != nil {
+		return err
+	}
+	if err := f.archive.fenceFlat(ctx, flat); err != nil {
+		return err
+	}
+	f.open = segment{full: true}
+	switch {
+	case len(dirs) > 0:
+		return f.resumeRound(ctx, dirs[len(dirs)-1])
+	case flat.newest.id != 0:
+		_, err := f.resumeAfter(ctx, []segment{flat.newest})
+		f.RoundBegan = time.Time{} // format 2 begins with a base snapshot
+		if flat.future {           // a second child would hide the first one, or be hidden by it
+			f.open.parent = 0
+		}
+		return err
+	}
+	return nil
+}
+
+func (f *Follower) resumeRound(ctx context.Context, d roundDir) error {
+	f.ArchivedMillis = d.archivedMillis() // a new round has to sort after this one, even if it is unreadable
+	all, err := f.archive.listDir(ctx, d.packs())
+	if err == nil {
+		all, err = f.archive.withRecent(ctx, d, all, parentsOf(all), true)
+	}
+	if err != nil {
+		return err
+	}
+	rounds := roundsOf(all)
+	if len(rounds) == 0 {
+		f.noteGap("the base snapshot is missing")
+		return nil
+	}
+	r := rounds[0]
+	starts := r.starts()
+	if resumed, err := f.resumeAfter(ctx, r.segments[starts[len(starts)-1]:]); !resumed {
+		return err
+	}
+	f.changeRound(func(own *storedRound) {
+		*own = storedRound{
+			dir: d, packs: slices.DeleteFunc(slices.Clone(r.segments), segment.isRecent), archivedMillis: f.ArchivedMillis,
+			lost: newestOf(all).last.After(r.last()), // a later segment that is not in the round shows a hole
+		}
+	})
+	return nil
+}
+
+// resumeAfter takes the positions from the headers in the objects, of which the first lists all keyspaces.
+// If one is damaged, it notes a gap and returns false.
+func (f *Follower) resumeAfter(ctx context.Context, objects []segment) (resumed bool, err error) {
+	positions := map[uint32]position{}
+	var last *storedSegment
+	var recent pack
+	lastPack := slices.IndexFunc(objects, segment.isRecent)
+	f.sinceCheckpointBytes = 0
+	err = f.archive.eachSegment(ctx, objects, func(s *storedSegment) error {
+		if !s.Delta {
+			clear(positions)
+		}
+		for _, p := range s.Positions {
+			positions[p.Origin] = p
+		}
+		for _, origin := range s.Deleted {
+			delete(positions, origin)
+		}
+		if lastPack >= 0 && !s.name.first.Before(objects[lastPack].first) {
+			recent = recent.with(s.name, s.encoded)
+		}
+		f.countStored(s.name, len(s.encoded))
+		last = s
+		return nil
+	})
+	if reason := ReasonOf(err); reason == Corrupt || reason == NewerFormat {
+		f.last = objects[len(objects)-1].last
+		f.noteGap("the last segments cannot be read", "error", err)
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	f.progress, f.last, f.open, f.pack = last.progress, last.name.last, segment{parent: last.name.id}, recent
+	f.cursor = changes.Cursor{ClusterID: last.ClusterID}
+	for _, p := range positions {
+		f.cursor.Resume(&metastorepb.ChangesPosition{Origin: p.Origin, Id: p.ID, Revision: p.Revision, Sub: p.Sub, Sum: p.Sum, Copying: p.Copying}, p.Whole)
+	}
+	if last.Recipients != f.recipients() { // later points must not need the old key
+		f.RoundBegan = time.Time{}
+	}
+	f.publish()
+	f.o.Logger.Info("resuming after the last segment", "segment", last.File)
+	return true, nil
+}

@@ -1,0 +1,119 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// bumpedRevisions is how far above a revision a history has to be when it is first archived, to rule
+// out that it ever had that revision. Only --bump-revision creates such a distance.
+const bumpedRevisions = 100_000_000
+
+// findRevision returns the last point at which the keyspace had the revision of the goal. Unless the
+// goal also has a time, it fails if more than one history may have had that revision.
+func (a stored) findRevision(ctx context.Context, all []segment, g goal) (*found, error) {
+	var stretches, matches []*stretch
+	for _, r := range slices.Backward(roundsOf(all)) {
+		if g.isLate(r.segments[0].first) || !g.Time.IsZero() && len(matches) > 0 && !r.last().After(matches[len(matches)-1].point.Time) {
+			continue
+		}
+		more, err := a.searchRevision(ctx, r, g)
+		if err != nil {
+			return nil, err
+		}
+		stretches = append(stretches, more...)
+		matches = g.matches(stretches)
+	}
+	if len(matches) == 0 {
+		return nil, a.revisionUnreachable(ctx, stretches, g)
+	}
+	if g.Time.IsZero() {
+		ofOtherCluster := func(u *stretch) bool { return checkCluster(strconv.FormatUint(u.clusterID, 16), g.clusterID) != nil }
+		if own := slices.DeleteFunc(slices.Clone(stretches), ofOtherCluster); len(g.matches(own)) > 0 {
+			stretches, matches = own, g.matches(own)
+		}
+		if err := a.checkUnambiguous(g, stretches, matches); err != nil {
+			return nil, err
+		}
+	}
+	chosen := matches[len(matches)-1]
+	if chosen.last.Revision > g.Revision {
+		return chosen.point, nil
+	}
+	return chosen.point, a.checkEnd(all, chosen.round, g)
+}
+
+// matches returns the last stretch with the goal's revision in each history, oldest first.
+func (g goal) matches(stretches []*stretch) (matches []*stretch) {
+	stretches = slices.DeleteFunc(slices.Clone(stretches), func(u *stretch) bool { return u.point == nil || u.point.Revision != g.Revision })
+	slices.SortStableFunc(stretches, func(a, b *stretch) int { return a.point.Time.Compare(b.point.Time) })
+	for _, u := range stretches {
+		matches = append(slices.DeleteFunc(matches, func(earlier *stretch) bool { return u.continues(earlier, g.Revision) }), u)
+	}
+	return matches
+}
+
+// continues reports whether a revision means the same in u as in an earlier stretch: the stretches overlap, or the
+// keyspace has stayed at the revision between them.
+func (u *stretch) continues(earlier *stretch, rev int64) bool {
+	was, is := earlier.last, u.first
+	stayed := was.Revision == rev && is.Revision == rev && !u.rewound && (was.Sum == is.Sum || was.Sum == 0 || is.Sum == 0)
+	return u.history == earlier.history && (stayed || !u.since.After(earlier.until))
+}
+
+// checkUnambiguous returns an error that lists the choices if several histories have the revision, or if
+// a later history may have had it before it was archived.
+func (a stored) checkUnambiguous(g goal, stretches, matches []*stretch) error {
+	var choices []string
+	for _, m := range matches {
+		choices = append(choices, fmt.Sprintf("--until=%s (cluster %x)", m.point.Time.Format(momentFormat), m.clusterID))
+	}
+	if len(matches) > 1 {
+		return failf(MomentUnreachable, "revision %d of keyspace %q is ambiguous: the change archive %q has it in %d histories; choose one by adding %s",
+			g.Revision, g.name, a.name, len(matches), strings.Join(choices, " or "))
+	}
+	m := matches[0]
+	if slices.ContainsFunc(stretches, func(u *stretch) bool {
+		above := u.first.Revision - g.Revision
+		return (u.history != m.history || u.rewound) && u.since.After(m.point.Time) && u.last.Revision >= g.Revision && above < bumpedRevisions
+	}) {
+		return failf(MomentUnreachable, "revision %d of keyspace %q is ambiguous: the change archive %q has it only in an abandoned history, "+
+			"but a later history may have had it too; to restore the abandoned one, add %s", g.Revision, g.name, a.name, choices[0])
+	}
+	return nil
+}
+
+// revisionUnreachable returns an error that names the nearest revisions that can be restored.
+func (a stored) revisionUnreachable(ctx context.Context, stretches []*stretch, g goal) error {
+	var before *found
+	var above *stretch
+	for _, u := range stretches {
+		switch {
+		case u.point != nil:
+			if before == nil || u.point.Revision > before.Revision {
+				before = u.point
+			}
+		case u.last.Revision > g.Revision && (u.next != nil || !u.round.wholeAt().IsZero()):
+			if above == nil || u.last.Revision < above.last.Revision {
+				above = u
+			}
+		}
+	}
+	if above == nil {
+		return a.unreachable(g, before)
+	}
+	after := above.next
+	if after == nil { // the search has stopped before the first point of the stretch
+		s := &revisionScan{scan: scan{goal: g, round: above.round}, wantsNext: true, start: above.start}
+		if err := a.scan(ctx, &s.scan, s.start, len(s.round.segments), s.started, s.add); err != nil {
+			return err
+		}
+		if s.current != nil {
+			after = s.current.next
+		}
+	}
+	return a.unreachable(g, before, after)
+}
