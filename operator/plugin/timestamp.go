@@ -7,7 +7,7 @@ import (
 
 // zoneLayouts are the time zones of RFC 3339, MetaStore's log, PostgreSQL, git and Go. An abbreviation
 // other than UTC needs an offset, because abbreviations are ambiguous.
-var zoneLayouts = []string{"Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", " Z07", " -0700 MST", " UTC"}
+var zoneLayouts = []string{"Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", " Z07", " -0700 MST", " -0700 -0700", " UTC"}
 
 // toRFC3339 converts a timestamp with a time zone, as logs print it, to the format of the API.
 func toRFC3339(timestamp string) (converted string, ok bool) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"strings"
 	"sync"
 	"time"
 
@@ -30,7 +31,7 @@ It also stores copies of all keys, and deletes what no kept moment needs.`,
 	f.memberFlags(fs)
 	f.encodeFlags(fs)
 	fs.DurationVar(&o.Every, "every", 10*time.Second, "How often the newest changes are stored: 1s to 20s.")
-	fs.DurationVar(&o.Keep, "keep", 48*time.Hour, "For how long a moment can be restored.")
+	fs.DurationVar(&o.Keep, "keep", 48*time.Hour, "How much archived time is retained for point-in-time recovery.")
 	fs.DurationVar(&o.FullEvery, "full-every", 24*time.Hour, "How often a copy of all keys is stored.")
 	fs.StringVar(&listen, "listen", "", "Address that serves /status, /metrics and /livez, such as 127.0.0.1:2381.")
 	c.RunE = f.run(1, func(ctx context.Context, _ *cobra.Command, args []string) (_ *backupResult, err error) {
@@ -73,9 +74,13 @@ func serveStatus(ctx context.Context, address string, h http.Handler) (stop func
 
 // untilFlags are the flags that choose a moment of stored changes.
 func untilFlags(fs *pflag.FlagSet, u *backup.Until) {
-	fs.Var(untilValue{u}, "until", "NAME has changes; take the newest moment that is not later than this time with its zone, or latest.")
-	fs.Int64Var(&u.Revision, "until-revision", 0, "NAME has changes; take this revision of --keyspace.")
+	fs.Var(untilValue{u}, "until", "NAME is a change archive; use the last point that is not later than this time with its zone, or latest.")
+	fs.Int64Var(&u.Revision, "until-revision", 0, "NAME is a change archive; use the last point with this revision of --keyspace, not later than --until if that is given.")
 }
+
+// zoneLayouts are the time zones of RFC 3339, MetaStore's log, PostgreSQL, git and Go. An abbreviation other than UTC
+// is ambiguous, and needs an offset.
+var zoneLayouts = []string{"Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", " Z07", " -0700 MST", " -0700 -0700", " UTC"}
 
 // untilValue is the value of --until.
 type untilValue struct{ *backup.Until }
@@ -88,9 +93,11 @@ func (v untilValue) Set(text string) (err error) {
 		v.Time = time.Time{}
 		return nil
 	}
-	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04Z07:00", "2006-01-02 15:04:05Z07:00", "2006-01-02 15:04Z07:00"} {
-		if v.Time, err = time.Parse(layout, text); err == nil && !v.Time.IsZero() {
-			return nil
+	for _, clock := range []string{"T15:04:05", " 15:04:05", "T15:04", " 15:04"} {
+		for _, zone := range zoneLayouts {
+			if v.Time, err = time.Parse(time.DateOnly+clock+zone, strings.TrimSpace(text)); err == nil && !v.Time.IsZero() {
+				return nil
+			}
 		}
 	}
 	return errors.New("a time with its zone is allowed, such as 2026-01-02T14:03:00+01:00 or 2026-01-02T13:03:00Z, or latest")
@@ -100,7 +107,7 @@ func (v untilValue) Set(text string) (err error) {
 // which ones there are.
 func restoredResult(cmd *cobra.Command, done *backup.Restored) *backupResult {
 	if done.Until != nil {
-		fmt.Fprintln(cmd.OutOrStdout(), "the moment is", done.Until)
+		fmt.Fprintln(cmd.OutOrStdout(), "recovery point:", done.Until)
 	}
 	for _, span := range done.Spans {
 		fmt.Fprintln(cmd.OutOrStdout(), "can be restored:", span)

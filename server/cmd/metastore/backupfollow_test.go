@@ -105,6 +105,8 @@ func TestTimeOfAMomentNeedsItsZone(t *testing.T) {
 	want := time.Date(2026, 1, 2, 13, 3, 0, 0, time.UTC)
 	for text, ok := range map[string]bool{
 		"2026-01-02T13:03:00Z": true, "2026-01-02T14:03:00.000+01:00": true, "2026-01-02T14:03+01:00": true, "2026-01-02 08:03-05:00": true,
+		"2026-01-02T18:33:00.000000+0530": true, "2026-01-02 13:03:00.00000+00": true, "2026-01-02 14:03:00 +0100": true,
+		"2026-01-02 14:03:00 +0100 CET": true, "2026-01-02 18:48:00 +0545 +0545": true, "2026-01-02 13:03:00.000 UTC\n": true, "2026-01-02 14:03:00 CET": false,
 		"2026-01-02T13:03:00": false, "2026-01-02": false, "14:03": false, "": false, "0001-01-01T00:00:00Z": false,
 	} {
 		var u backup.Until
