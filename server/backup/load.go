@@ -110,6 +110,9 @@ func (l *loader) file(ctx context.Context) (string, error) {
 	if l.o.EtcdSnapshot {
 		file, _, err := l.bareFile(ctx, l.o.Name)
 		if err == nil {
+			file, err = decompress(ctx, file, func() (string, error) { return l.scratch.dir, nil })
+		}
+		if err == nil {
 			_, err = inspect(file, etcdfile.HashIfPresent)
 			err = fileError(err)
 		}

@@ -162,6 +162,9 @@ func (r *restorer) failure(err error) error {
 func (r *restorer) snapshot(ctx context.Context) (string, *Restored, etcdfile.HashCheck, error) {
 	if r.o.EtcdSnapshot {
 		file, err := r.bareFile(ctx)
+		if err == nil {
+			file, err = decompress(ctx, file, func() (string, error) { return r.swap.work, nil })
+		}
 		return file, &Restored{}, etcdfile.HashIfPresent, err
 	}
 	keys, err := r.o.Codec.identities()

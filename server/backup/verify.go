@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"sync"
 
 	"filippo.io/age"
 
@@ -78,22 +79,39 @@ func (v *verifier) bare(ctx context.Context, o VerifyOptions) (*Manifest, error)
 	if o.RestoreTest {
 		return nil, failf(InvalidArgument, "--restore-test compares with a manifest, which a bare snapshot file has not: give one of --restore-test and --etcd-snapshot")
 	}
-	if _, ok := v.from.local(o.Name); !ok {
-		var err error
+	// A local, uncompressed file needs no scratch directory.
+	scratchDir := sync.OnceValues(func() (_ string, err error) {
 		if v.scratch, err = newScratch(o.Scratch); err != nil {
+			return "", err
+		}
+		return v.scratch.dir, nil
+	})
+	defer func() {
+		if v.scratch != nil {
+			v.scratch.close(o.Logger)
+		}
+	}()
+	if _, ok := v.from.local(o.Name); !ok {
+		if _, err := scratchDir(); err != nil {
 			return nil, err
 		}
-		defer v.scratch.close(o.Logger)
 	}
 	file, size, err := v.bareFile(ctx, o.Name)
+	if err == nil {
+		file, err = decompress(ctx, file, scratchDir)
+	}
 	if err != nil {
 		return nil, err
+	}
+	plain, err := os.Stat(file)
+	if err != nil {
+		return nil, fileError(err)
 	}
 	c, err := inspect(file, etcdfile.HashIfPresent)
 	if err != nil {
 		return nil, fileError(err)
 	}
-	return &Manifest{Name: o.Name, Revision: max(c.Revision, 1), SnapshotBytes: size, StoredBytes: size, Verified: VerifiedChecksum}, nil
+	return &Manifest{Name: o.Name, Revision: max(c.Revision, 1), SnapshotBytes: plain.Size(), StoredBytes: size, Verified: VerifiedChecksum}, nil
 }
 
 // bareFile returns the path and the size of a snapshot file without a manifest. If the file is not on this

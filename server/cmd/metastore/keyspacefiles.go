@@ -13,6 +13,7 @@ import (
 
 	"metastore.io/metastore/server/backup"
 	"metastore.io/metastore/server/disk"
+	"metastore.io/metastore/server/etcdfile"
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
@@ -48,7 +49,7 @@ func (c *connection) restoreKeyspace() *cobra.Command {
 
 // upload sends a file to a keyspace. r is the first request.
 func upload(ctx context.Context, out io.Writer, s metastorepb.KeyspacesClient, path string, r *metastorepb.KeyspaceImportRequest) error {
-	f, err := os.Open(path)
+	f, err := etcdfile.OpenSource(path)
 	if err != nil {
 		return usage(err)
 	}

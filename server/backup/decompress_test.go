@@ -1,0 +1,37 @@
+package backup
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"metastore.io/metastore/server/config"
+)
+
+// A bare snapshot file may be compressed.
+func TestCompressedBareSnapshot(t *testing.T) {
+	t.Parallel()
+	content, err := os.ReadFile("../cmd/metastore/testdata/etcd-v3.6.16.db.gz")
+	if err != nil {
+		t.Fatal(err)
+	}
+	from := Location{URL: t.TempDir()}
+	for name, want := range map[string]Reason{"whole": "", "truncated": Corrupt} {
+		stored := content
+		if want != "" {
+			stored = content[:len(content)/2]
+		}
+		if err := os.WriteFile(filepath.Join(from.URL, name), stored, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		_, verifyErr := Verify(t.Context(), VerifyOptions{Name: name, From: from, EtcdSnapshot: true, Scratch: t.TempDir(), Logger: quiet})
+		o := RestoreOptions{Name: name, From: from, EtcdSnapshot: true, Member: config.Default(), Logger: quiet}
+		o.Member.StorageEngine, o.Member.DataDir, o.Member.Logger = config.EngineMemory, filepath.Join(t.TempDir(), "data"), quiet
+		_, restoreErr := Restore(t.Context(), o)
+		for _, err := range []error{verifyErr, restoreErr} {
+			if (err == nil) != (want == "") || err != nil && ReasonOf(err) != want {
+				t.Errorf("%s: got %v, want reason %q", name, err, want)
+			}
+		}
+	}
+}
