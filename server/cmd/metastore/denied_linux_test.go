@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -58,6 +59,10 @@ func TestFilesOfAnotherUser(t *testing.T) {
 	if err := os.Mkdir(closed, 0o700); err != nil {
 		t.Fatal(err)
 	}
+	own := filepath.Join(dir, "own")
+	if err := errors.Join(os.Mkdir(own, 0o700), os.Chown(own, someone, someone)); err != nil && os.Geteuid() == 0 {
+		t.Fatal(err)
+	}
 	ofClosed := fmt.Sprintf("%s has mode 0700 and belongs to user 0", closed)
 	ofFile := fmt.Sprintf("%s has mode 0600 and belongs to user 0 and group 0, but this process runs as user %d", file, someone)
 	ofDir := fmt.Sprintf("%s has mode 0755 and belongs to user 0 and group 0, but this process runs as user %d", dir, someone)
@@ -68,7 +73,8 @@ func TestFilesOfAnotherUser(t *testing.T) {
 	}{
 		{"snapshot restore", ofFile, []string{"snapshot", "restore", file, made}},
 		{"snapshot status", ofFile, []string{"snapshot", "status", file}},
-		{"backup of a folder", ofFile, []string{"backup", "restore", "file", "--etcd-snapshot", "--from=" + dir, made}},
+		{"backup of a folder", ofFile, []string{"backup", "restore", "file", "--etcd-snapshot", "--from=" + dir, "--data-dir=" + own + "/made"}},
+		{"restore into a directory", ofDir, []string{"backup", "restore", "file", "--etcd-snapshot", "--from=" + dir, made}},
 		{"backup into a folder", ofDir, []string{"backup", "take", "name", "--to=" + dir, "--endpoints=http://127.0.0.1:1"}},
 		{"age identities", ofFile, []string{"backup", "verify", "name", "--from=" + dir, "--age-identity-file=" + file}},
 		{"config file", ofFile, []string{"--config-file=" + file}},
