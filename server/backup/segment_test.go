@@ -41,8 +41,8 @@ func TestChangesOfEachFormat(t *testing.T) {
 	if *writeChanges {
 		writeGoldenChanges(t)
 	}
-	for format, seconds := range map[int]time.Duration{flatFormat: 3, segmentFormat: 4} {
-		dir, first, last := goldenChanges[format], longAgo.Add(1001*time.Millisecond), longAgo.Add(seconds*time.Second+time.Millisecond)
+	for format, length := range map[int]time.Duration{flatFormat: 3 * time.Second, segmentFormat: 4 * time.Second} {
+		dir, first, last := goldenChanges[format], longAgo.Add(1001*time.Millisecond), longAgo.Add(length+time.Millisecond)
 		firstKeys := map[string]string{"": "revision 3: k0=value 0(2 2 1 0) k1=value 1(3 3 1 0)", "a": "revision 2: k0=a(2 2 1 0)"}
 		lastKeys := map[string]string{"": "revision 4: k1=value 1(3 3 1 0)", "a": "revision 3: k0=a(2 2 1 0) x=1(3 3 1 0) y=2(3 3 1 0)"}
 		wantMoment(t, dir, at(Until{Time: first}), first, firstKeys)
