@@ -33,9 +33,9 @@ type Marker struct {
 	// then chooses another one.
 	Starts uint64 `json:"starts"`
 	Epoch  uint32 `json:"epoch,omitempty"`
-	// SinceMillis is the time of the first start, or of the last one that has forced a new cluster, in
-	// milliseconds since 1970. An archiver learns from it that the history may have changed. Earlier
-	// releases drop it.
+	// SinceMillis is when the cluster first started after it was created, restored or forced, in
+	// milliseconds since 1970. A member that joins inherits it. An archiver learns from it that the
+	// history may have changed. Earlier releases drop it.
 	SinceMillis int64 `json:"since_millis,omitempty"`
 	// Ready: the first state is written. A dir whose first start was cut off
 	// before that holds nothing and begins anew.

@@ -21,6 +21,8 @@ type Identity struct {
 	Members []state.Member
 	// Level is the level of the cluster that this member joins.
 	Level state.Level
+	// SinceMillis is datadir.Marker.SinceMillis of the cluster that this member joins.
+	SinceMillis int64
 }
 
 // RestoredClusterID returns the cluster's ID if it is restored from data with this digest.

@@ -113,7 +113,7 @@ func findSelf(c *config.Config, info peer.ClusterInfo) (Identity, error) {
 		if err1 != nil || err2 != nil {
 			return Identity{}, fmt.Errorf("the cluster answers with the IDs %q and %q", info.ClusterID, m.ID)
 		}
-		return Identity{ClusterID: cluster, MemberID: member, Level: info.Level}, nil
+		return Identity{ClusterID: cluster, MemberID: member, Level: info.Level, SinceMillis: info.SinceMillis}, nil
 	}
 	return Identity{}, fmt.Errorf("no member of cluster %s has the peer URLs %s; add this member first, with metastore ctl member add", info.ClusterID, strings.Join(own, ","))
 }

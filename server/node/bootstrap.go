@@ -42,8 +42,8 @@ func (n *Node) recover(ctx context.Context, dialer peer.Dialer) error {
 		return err
 	}
 	n.machine = n.storage.Home()
-	m = n.dir.Marker() // a first start and MatchUp may have changed it
-	if m.Starts == 0 || forces(n.c, m) {
+	m = n.dir.Marker()                              // a first start and MatchUp may have changed it
+	if ready && (m.Starts == 0 || forces(n.c, m)) { // the first start after a restore, or a forced new cluster
 		m.SinceMillis = time.Now().UnixMilli()
 	}
 	if ready && forces(n.c, m) {
@@ -87,7 +87,10 @@ func (n *Node) firstStart(ctx context.Context, dialer peer.Dialer) error {
 	m := datadir.Marker{
 		Format: int(max(state.FirstLevel, id.Level)), Engine: n.c.StorageEngine, Token: n.c.Token(),
 		ClusterID: strconv.FormatUint(id.ClusterID, 16), MemberID: strconv.FormatUint(id.MemberID, 16),
-		Alone: len(id.Members) == 1,
+		Alone: len(id.Members) == 1, SinceMillis: id.SinceMillis,
+	}
+	if id.Members != nil {
+		m.SinceMillis = time.Now().UnixMilli()
 	}
 	if err := d.Write(m); err != nil {
 		return err

@@ -26,7 +26,7 @@ func (n *Node) serveMembers(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	info := peer.ClusterInfo{
-		ClusterID: strconv.FormatUint(status.ClusterID, 16), Level: n.host.Level(),
+		ClusterID: strconv.FormatUint(status.ClusterID, 16), Level: n.host.Level(), SinceMillis: n.dir.Marker().SinceMillis,
 		Answerer: &peer.Answerer{ID: strconv.FormatUint(status.ID, 16), Empty: a.Empty, Leads: a.Leads, Term: a.Term},
 	}
 	for _, m := range n.host.Machine().Members() {

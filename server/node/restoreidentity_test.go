@@ -88,3 +88,37 @@ func TestEmptyFirstMemberOfRestoredCluster(t *testing.T) {
 	}
 	wantEmpty(t, err)
 }
+
+// An archiver takes a cluster that is younger than its last record for a restored one. A new member or a
+// restart must not look like that.
+func TestAgeOfTheCluster(t *testing.T) {
+	t.Parallel()
+	configs := threeConfigs(t)
+	first, second := configs[0], configs[1]
+	first.InitialCluster = first.Name + "=" + first.AdvertisePeerURLs[0].String()
+	second.InitialCluster, second.InitialClusterState = first.InitialCluster+","+second.Name+"="+second.AdvertisePeerURLs[0].String(), "existing"
+	if err := storage.Restore(t.Context(), first, storage.RestoreOptions{File: emptySnapshot(t)}); err != nil {
+		t.Fatal(err)
+	}
+	begin := time.Now().UnixMilli()
+	n := startReady(t, first)[0]
+	since := n.dir.Marker().SinceMillis
+	if since < begin {
+		t.Errorf("the restored cluster exists since %d, but has first started at %d", since, begin)
+	}
+	if _, err := clientOf(t, first.ListenClientURLs[0].Host).MemberAddAsLearner(t.Context(), []string{second.AdvertisePeerURLs[0].String()}); err != nil {
+		t.Fatal(err)
+	}
+	if got := startReady(t, second)[0].dir.Marker().SinceMillis; got != since {
+		t.Errorf("the new member has %d, want %d", got, since)
+	}
+	for _, first.ForceNewCluster = range []bool{false, true} {
+		if err := n.Stop(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		n = startReady(t, first)[0]
+		if got := n.dir.Marker().SinceMillis; (got > since) != first.ForceNewCluster {
+			t.Errorf("after a start with --force-new-cluster=%t, %d has become %d", first.ForceNewCluster, since, got)
+		}
+	}
+}

@@ -259,8 +259,8 @@ type ChangesResponse struct {
 	Keyspaces []*KeyspaceChanges `protobuf:"bytes,3,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"`
 	// The origins of keyspaces that were deleted.
 	Deleted []uint32 `protobuf:"varint,4,rep,packed,name=deleted,proto3" json:"deleted,omitempty"`
-	// When the member first started on its data after that was created, restored or forced into a new
-	// cluster, in milliseconds since 1970; 0 if it is not known. data_age_millis is how long ago that was.
+	// When the cluster first started after it was created, restored or forced, in milliseconds since 1970;
+	// 0 if it is not known. Founding members differ a little. data_age_millis is how long ago that was.
 	// Positions from before then may belong to another history with the same cluster ID. Archives store
 	// neither field.
 	DataSince     int64 `protobuf:"varint,5,opt,name=data_since,json=dataSince,proto3" json:"data_since,omitempty"`
