@@ -80,6 +80,6 @@ func (a stored) fenceFlat(ctx context.Context, f flatArchive) error {
 		return nil
 	}
 	at := f.newest.last.Add(time.Millisecond)
-	fence, b := segment{dir: flatDir, first: at, last: at, id: fenceID, parent: f.newest.id, full: true}, encodeObject()
+	fence, b := segment{dir: flatDir, first: at, last: at, id: fenceID, parent: f.newest.id, full: true}, encodeObject(make([]byte, 4)) // they check the length first
 	return a.from.put(ctx, fence.in(a.name), bytes.NewReader(b), int64(len(b)))
 }

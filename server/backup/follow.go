@@ -218,7 +218,7 @@ func (f *Follower) beginRound(ctx context.Context) {
 
 // isOtherHistory reports whether the cluster may have been restored since the last record. The cluster ID does not
 // always show that: it stays the same if a new cluster is forced, or the same backup is restored twice. But then the
-// member's data is younger than the record.
+// cluster is younger than the record.
 func (f *Follower) isOtherHistory(at time.Time, r *metastorepb.ChangesResponse) bool {
 	return r.ClusterId != f.cursor.ClusterID ||
 		f.cursor.Len() > 0 && r.DataSince != 0 && r.DataSince != f.DataSince && r.DataAgeMillis <= at.Sub(f.last).Milliseconds()
@@ -231,6 +231,9 @@ func (f *Follower) beginHistory(ctx context.Context, at time.Time, clusterID uin
 	}
 	if f.cursor.Len() > 0 {
 		f.HistoryBegan = at
+	}
+	if clusterID == f.cursor.ClusterID {
+		f.noteGap("the cluster was restored or forced, and has kept its ID")
 	}
 	f.o.Logger.Info("a new history begins", "cluster-id", fmt.Sprintf("%x", clusterID))
 	f.cursor, f.open.parent = changes.Cursor{ClusterID: clusterID}, 0

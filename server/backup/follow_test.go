@@ -404,7 +404,7 @@ func TestAnotherClusterBeginsANewHistory(t *testing.T) {
 	f.start(followOptions(dest, Members{Endpoints: []string{second}}))
 	after := f.stored()
 	wantMoment(t, dest, at(Until{Time: before}), before, map[string]string{"": keysOf(t, oldClient)})
-	wantMoment(t, dest, at(Until{Revision: 4}), before, map[string]string{"": keysOf(t, oldClient)})
+	wantMoment(t, dest, at(Until{Revision: 4, Time: after}), before, map[string]string{"": keysOf(t, oldClient)})
 	wantMoment(t, dest, at(Until{Latest: true}), after, map[string]string{"": keysOf(t, newClient)})
 	_, _, err := restoreUntil(t, dest, func(o *RestoreOptions) { o.Until.Time, o.ClusterID = before, fmt.Sprintf("%x", f.ClusterID) }, nil)
 	wantReason(t, "a moment of the cluster before", err, WrongCluster)

@@ -18,7 +18,7 @@ func (f *Follower) resume(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	dirs, _, err := f.archive.listRounds(ctx, "")
+	dirs, head, err := f.archive.listRounds(ctx, "")
 	if err != nil {
 		return err
 	}
@@ -26,29 +26,32 @@ func (f *Follower) resume(ctx context.Context) error {
 		return err
 	}
 	f.open = segment{full: true}
-	switch {
-	case len(dirs) > 0:
-		return f.resumeRound(ctx, dirs[len(dirs)-1])
-	case flat.newest.id != 0:
-		_, err := f.resumeAfter(ctx, []segment{flat.newest})
-		f.RoundBegan = time.Time{} // format 2 begins with a base snapshot
-		if flat.future {           // a second child would hide the first one, or be hidden by it
-			f.open.parent = 0
+	for _, d := range slices.Backward(dirs) {
+		all, err := f.archive.listDir(ctx, d.packs())
+		if err == nil {
+			all, err = f.archive.withRecent(ctx, d, all, parentsOf(all), true)
 		}
-		return err
+		if err != nil {
+			return err
+		}
+		if len(all) > 0 || d == head.Newest { // otherwise, the first upload of the round has failed
+			return f.resumeRound(ctx, d, all)
+		}
 	}
-	return nil
+	if flat.newest.id == 0 {
+		return nil
+	}
+	_, err = f.resumeAfter(ctx, []segment{flat.newest})
+	f.RoundBegan = time.Time{} // format 2 begins with a base snapshot
+	if flat.future {           // a second child would hide the first one, or be hidden by it
+		f.open.parent = 0
+	}
+	return err
 }
 
-func (f *Follower) resumeRound(ctx context.Context, d roundDir) error {
+// resumeRound continues a round that has these objects.
+func (f *Follower) resumeRound(ctx context.Context, d roundDir, all []segment) error {
 	f.ArchivedMillis = d.archivedMillis() // a new round has to sort after this one, even if it is unreadable
-	all, err := f.archive.listDir(ctx, d.packs())
-	if err == nil {
-		all, err = f.archive.withRecent(ctx, d, all, parentsOf(all), true)
-	}
-	if err != nil {
-		return err
-	}
 	rounds := roundsOf(all)
 	if len(rounds) == 0 {
 		f.noteGap("the base snapshot is missing")
@@ -65,7 +68,8 @@ func (f *Follower) resumeRound(ctx context.Context, d roundDir) error {
 			lost: newestOf(all).last.After(r.last()), // a later segment that is not in the round shows a hole
 		}
 	})
-	return nil
+	// The process that has stored the recent segments may still be running, and delete them.
+	return f.storePack(ctx)
 }
 
 // resumeAfter takes the positions from the headers in the objects, of which the first lists all keyspaces.
@@ -74,7 +78,10 @@ func (f *Follower) resumeAfter(ctx context.Context, objects []segment) (resumed 
 	positions := map[uint32]position{}
 	var last *storedSegment
 	var recent pack
-	lastPack := slices.IndexFunc(objects, segment.isRecent)
+	firstRecent := len(objects)
+	for firstRecent > 0 && objects[firstRecent-1].isRecent() {
+		firstRecent--
+	}
 	f.sinceCheckpointBytes = 0
 	err = f.archive.eachSegment(ctx, objects, func(s *storedSegment) error {
 		if !s.Delta {
@@ -86,7 +93,7 @@ func (f *Follower) resumeAfter(ctx context.Context, objects []segment) (resumed 
 		for _, origin := range s.Deleted {
 			delete(positions, origin)
 		}
-		if lastPack >= 0 && !s.name.first.Before(objects[lastPack].first) {
+		if firstRecent < len(objects) && !s.name.first.Before(objects[firstRecent].first) {
 			recent = recent.with(s.name, s.encoded)
 		}
 		f.countStored(s.name, len(s.encoded))

@@ -87,8 +87,11 @@ func (a stored) listDir(ctx context.Context, dir string) (all []segment, err err
 	return all, err
 }
 
+// sortSegments sorts by time. A pack follows its first segment, so that roundsOf prefers the pack.
 func sortSegments(all []segment) {
-	slices.SortFunc(all, func(a, b segment) int { return cmp.Or(a.first.Compare(b.first), cmp.Compare(a.id, b.id)) })
+	slices.SortFunc(all, func(a, b segment) int {
+		return cmp.Or(a.first.Compare(b.first), a.last.Compare(b.last), cmp.Compare(b.dir, a.dir), cmp.Compare(a.id, b.id))
+	})
 }
 
 // parentsOf returns the IDs of the segments that have a child.
@@ -176,7 +179,9 @@ func listSegments(ctx context.Context, s store, name string) ([]segment, error) 
 		if err != nil {
 			return nil, err
 		}
-		if all = append(all, objects...); len(objects) == 0 && d == head.Newest && i == len(dirs)-1 {
+		if all = append(all, objects...); len(objects) > 0 {
+			missing = nil
+		} else if d == head.Newest {
 			missing = failf(Corrupt, "the change archive %q is incomplete: %w, %s; --until with a time restores from the others", name, errRoundMissing, d.packs())
 		}
 	}

@@ -184,7 +184,7 @@ func (a stored) checkEnd(all []segment, r *round, g goal) error {
 	if !g.Time.IsZero() && !g.Time.After(r.last()) {
 		return nil
 	}
-	return a.checkParents(all, func(s segment) bool { return s.first.After(r.last()) })
+	return a.checkParents(all, func(s segment) bool { return s.last.After(r.last()) })
 }
 
 // unreachable names the nearest moments.

@@ -62,7 +62,7 @@ func (f *Follower) prune(ctx context.Context) error {
 			kept = append(kept, d)
 		}
 	}
-	if now := (archiveHead{segmentFormat, kept[0], kept[len(kept)-1]}); now != head {
+	if now := (archiveHead{segmentFormat, kept[0], own.dir}); now != head {
 		err = errors.Join(err, f.archive.writeHead(ctx, now))
 	}
 	for i := 0; i < len(kept) && from.IsZero(); i++ {

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"os"
+	"path"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -107,6 +108,37 @@ func TestShortLivedSecondArchiver(t *testing.T) {
 	m.want(Until{Latest: true}, "", m.run(time.Minute))
 }
 
+// The first archiver deletes the segments that the second one has resumed after, and then stops.
+func TestSecondArchiverOutlivesTheFirst(t *testing.T) {
+	t.Parallel()
+	m := newModel(t, time.Hour, time.Hour)
+	m.run(time.Minute)
+	first := m.Follower
+	m.restart()
+	second := m.Follower
+	m.run(time.Minute)
+	m.Follower = first
+	m.run(time.Minute)
+	must(t)(nil, m.storePack(t.Context()))
+	m.dropReplaced()
+	m.Follower = second
+	m.want(Until{Latest: true}, "", m.run(time.Minute))
+	must(t)(m.archive.verifyAll(t.Context()))
+}
+
+// An archiver that is killed during the first upload of a round leaves an empty directory.
+func TestEmptyRoundIsNoGap(t *testing.T) {
+	t.Parallel()
+	m := newModel(t, time.Hour, time.Hour)
+	m.run(time.Minute)
+	m.store.set(path.Join("all", newRoundDir(m.ArchivedMillis+1, segment{first: m.clock, id: 1}).packs(), "x"+partMark), []byte("x"))
+	m.restart()
+	must(t)(nil, m.prune(t.Context()))
+	if m.want(Until{Latest: true}, "", m.run(time.Minute)); m.Status().Gaps > 0 {
+		t.Errorf("the status is %+v", m.Status())
+	}
+}
+
 func TestArchiveOfFormat1IsContinued(t *testing.T) {
 	t.Parallel()
 	m := newModel(t, 10*time.Minute, 5*time.Minute)
@@ -123,10 +155,10 @@ func TestArchiveOfFormat1IsContinued(t *testing.T) {
 		t.Errorf("the status is %+v", m.Status())
 	}
 
-	// The newest object that earlier versions see has a format that they refuse.
+	// The newest object that earlier versions see has a format that they refuse, and the 45 bytes that they require.
 	m.restart()
 	flat := m.store.objects("/changes/")
-	if b := m.store.dirs["all/changes"][filepath.Base(flat[len(flat)-1])]; len(flat) != 4 || b[len(segmentMagic)] != segmentFormat {
+	if b := m.store.dirs["all/changes"][filepath.Base(flat[len(flat)-1])]; len(flat) != 4 || len(b) < 45 || b[len(segmentMagic)] != segmentFormat {
 		t.Errorf("the directory of format 1 has %v", flat)
 	}
 	if m.run(15 * time.Minute); len(m.store.objects("/changes/")) > 0 {

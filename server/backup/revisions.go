@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -21,6 +22,9 @@ func (a stored) findRevision(ctx context.Context, all []segment, g goal) (*found
 			continue
 		}
 		more, err := a.searchRevision(ctx, r, g)
+		if err != nil && len(matches) > 0 {
+			return nil, fmt.Errorf("look for revision %d in older histories (to skip that, add %s): %w", g.Revision, matches[len(matches)-1].choice(), err)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -49,7 +53,12 @@ func (a stored) findRevision(ctx context.Context, all []segment, g goal) (*found
 // matches returns the last stretch with the goal's revision in each history, oldest first.
 func (g goal) matches(stretches []*stretch) (matches []*stretch) {
 	stretches = slices.DeleteFunc(slices.Clone(stretches), func(u *stretch) bool { return u.point == nil || u.point.Revision != g.Revision })
-	slices.SortStableFunc(stretches, func(a, b *stretch) int { return a.point.Time.Compare(b.point.Time) })
+	slices.SortStableFunc(stretches, func(a, b *stretch) int {
+		if g.Time.IsZero() && a.archivedMillis != 0 && b.archivedMillis != 0 && a.archivedMillis != b.archivedMillis {
+			return cmp.Compare(a.archivedMillis, b.archivedMillis) // the clock may have been wrong
+		}
+		return a.point.Time.Compare(b.point.Time)
+	})
 	for _, u := range stretches {
 		matches = append(slices.DeleteFunc(matches, func(earlier *stretch) bool { return u.continues(earlier, g.Revision) }), u)
 	}
@@ -64,12 +73,17 @@ func (u *stretch) continues(earlier *stretch, rev int64) bool {
 	return u.history == earlier.history && (stayed || !u.since.After(earlier.until))
 }
 
+// choice returns the flag that selects the point of u.
+func (u *stretch) choice() string {
+	return fmt.Sprintf("--until=%s (cluster %x)", u.point.Time.Format(momentFormat), u.clusterID)
+}
+
 // checkUnambiguous returns an error that lists the choices if several histories have the revision, or if
-// a later history may have had it before it was archived.
+// a later history may have had it while it was not archived.
 func (a stored) checkUnambiguous(g goal, stretches, matches []*stretch) error {
 	var choices []string
 	for _, m := range matches {
-		choices = append(choices, fmt.Sprintf("--until=%s (cluster %x)", m.point.Time.Format(momentFormat), m.clusterID))
+		choices = append(choices, m.choice())
 	}
 	if len(matches) > 1 {
 		return failf(MomentUnreachable, "revision %d of keyspace %q is ambiguous: the change archive %q has it in %d histories; choose one by adding %s",
@@ -78,7 +92,7 @@ func (a stored) checkUnambiguous(g goal, stretches, matches []*stretch) error {
 	m := matches[0]
 	if slices.ContainsFunc(stretches, func(u *stretch) bool {
 		above := u.first.Revision - g.Revision
-		return (u.history != m.history || u.rewound) && u.since.After(m.point.Time) && u.last.Revision >= g.Revision && above < bumpedRevisions
+		return (u.history != m.history || u.rewound) && u.since.After(m.point.Time) && above < bumpedRevisions
 	}) {
 		return failf(MomentUnreachable, "revision %d of keyspace %q is ambiguous: the change archive %q has it only in an abandoned history, "+
 			"but a later history may have had it too; to restore the abandoned one, add %s", g.Revision, g.name, a.name, choices[0])

@@ -2,6 +2,8 @@ package backup
 
 import (
 	"math/rand/v2"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -65,6 +67,10 @@ func TestSearchAgreesWithTheWholeTimeline(t *testing.T) {
 		}
 	}
 	for name, timeline := range timelines {
+		lifeAt := map[time.Time]int{}
+		for _, o := range timeline {
+			lifeAt[o.at] = o.life
+		}
 		for range 20 {
 			o := timeline[r.IntN(len(timeline))]
 			if o.isPoint {
@@ -79,7 +85,7 @@ func TestSearchAgreesWithTheWholeTimeline(t *testing.T) {
 				for _, at := range points {
 					m.wantRefused(u, name, MomentUnreachable, "--until="+at.Format(momentFormat))
 				}
-			case passedLater(timeline, points[0], u.Revision):
+			case name == "a" && slices.ContainsFunc(timeline, func(o observed) bool { return o.life > lifeAt[points[0]] }):
 				m.wantRefused(u, name, MomentUnreachable, "abandoned history")
 			default:
 				m.want(u, name, points[0])
@@ -88,26 +94,7 @@ func TestSearchAgreesWithTheWholeTimeline(t *testing.T) {
 	}
 }
 
-// passedLater reports whether a recreated keyspace has reached the revision after a point.
-func passedLater(timeline []observed, point time.Time, revision int64) bool {
-	var life int
-	var recreated bool
-	for i, o := range timeline {
-		switch {
-		case o.at.Equal(point):
-			life = o.life
-		case o.at.After(point) && o.life != life:
-			// Only the keyspace a is recreated, and only the default keyspace has records without a pause.
-			recreated = recreated || o.at.Sub(timeline[i-1].at) > 10*time.Second
-			if recreated && o.revision >= revision {
-				return true
-			}
-		}
-	}
-	return false
-}
-
-// The archiver first sees a restored cluster when that is past the revision. The user may mean either history.
+// A restored cluster has the revision before the archiver sees it, or after it has stopped. The user may mean either history.
 func TestRevisionThatOnlyAnAbandonedHistoryHas(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -117,6 +104,7 @@ func TestRevisionThatOnlyAnAbandonedHistoryHas(t *testing.T) {
 		"another cluster ID":  {func(m *model) { m.clusterID++ }, true},
 		"the same cluster ID": {func(m *model) { m.dataSince = m.clock.Add(time.Second) }, true},
 		"a volume snapshot":   {func(m *model) { m.keyspaces[0].gap, m.keyspaces[0].revision = true, 8 }, true},
+		"archived up to 5":    {func(m *model) { m.clusterID, m.keyspaces[0].revision = 2, 0 }, true},
 		"bumped revisions":    {func(m *model) { m.clusterID, m.keyspaces[0].revision = 2, 1_000_000_003 }, false},
 		"a compaction":        {func(m *model) { m.keyspaces[0].gap = true }, false},
 	} {
@@ -146,4 +134,32 @@ func TestFailoverContinuesTheHistory(t *testing.T) {
 	if m.run(time.Minute); len(m.store.objects("-full")) != 1 {
 		t.Errorf("the base snapshots are %v, want one", m.store.objects("-full"))
 	}
+}
+
+// Points from a clock that was ahead are not the last ones.
+func TestRevisionAfterTheClockWasAhead(t *testing.T) {
+	t.Parallel()
+	m := newModel(t, time.Hour, time.Hour)
+	m.clock = longAgo.AddDate(1, 0, 0)
+	m.step()
+	m.clock = longAgo
+	m.step()
+	m.want(Until{Revision: 1}, "", m.step())
+}
+
+func TestRevisionAfterAKeyRotation(t *testing.T) {
+	t.Parallel()
+	f := followOne(t)
+	o, identity := f.o, ""
+	var last time.Time
+	for _, value := range []string{"old", "new"} {
+		o.Codec.RecipientsFile, identity = newKey(t)
+		f.start(o)
+		last, _ = f.put(value)
+	}
+	_, _, err := restoreUntil(t, f.dest, func(o *RestoreOptions) { o.Until.Revision, o.Codec.IdentityFile = 3, identity }, nil)
+	if ReasonOf(err) != WrongKey || !strings.Contains(err.Error(), "add --until="+last.Format(momentFormat)) {
+		t.Errorf("without the old key: %v", err)
+	}
+	wantMoment(t, f.dest, func(o *RestoreOptions) { o.Until, o.Codec.IdentityFile = Until{Revision: 3, Time: last}, identity }, last, map[string]string{"": keysOf(t, f.client)})
 }

@@ -36,6 +36,8 @@ type stretch struct {
 	// point is the last point that is not past the goal; nil if there is none. Its revision follows the
 	// changes up to the goal. next is the first point past the goal, if there is no such point.
 	point, next *found
+	// archivedMillis is progress.ArchivedMillis at the point; 0 in format 1.
+	archivedMillis int64
 }
 
 // revisionScan looks for a revision in a part of a round.
@@ -158,7 +160,7 @@ func (s *revisionScan) add(at time.Time, r *metastorepb.ChangesResponse) error {
 	}
 	switch {
 	case now != nil && rev <= s.Revision && !late:
-		u.point = now
+		u.point, u.archivedMillis = now, s.header.ArchivedMillis
 	case u.point != nil: // the changes lead from the last point to any revision
 		u.point.Revision = min(rev, s.Revision)
 	case rev > s.Revision && u.next == nil:

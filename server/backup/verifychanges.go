@@ -123,15 +123,13 @@ func (a stored) verifyAll(ctx context.Context) (spans []Span, err error) {
 	return spans, nil
 }
 
-// checkParents returns an error if the segment before a chosen one is missing.
+// checkParents returns an error if a segment is missing between a chosen one and its base snapshot.
 func (a stored) checkParents(all []segment, chosen func(segment) bool) error {
-	known := map[uint64]bool{}
+	rooted := map[uint64]bool{}
 	for _, s := range all {
-		known[s.id] = true
-	}
-	for _, s := range all {
-		if !s.full && !known[s.parent] && chosen(s) {
-			return failf(Corrupt, "the changes %q lack the segment before %s", a.name, s.file())
+		rooted[s.id] = rooted[s.id] || s.full || rooted[s.parent]
+		if !rooted[s.id] && chosen(s) {
+			return failf(Corrupt, "the change archive %q lacks a segment before %s", a.name, s.file())
 		}
 	}
 	return nil
