@@ -60,11 +60,11 @@ func revokedSerials(path string) (map[string]bool, error) {
 	}
 	revoked := map[string]bool{}
 	for _, der := range lists {
-		list, err := x509.ParseRevocationList(der)
+		list, err := x509.ParseDERCRL(der) //nolint:staticcheck // ParseRevocationList rejects version 1, which etcd accepts
 		if err != nil {
-			return nil, fmt.Errorf("%s is not a version 2 CRL in PEM or DER format: %w", path, err)
+			return nil, fmt.Errorf("%s is not a CRL in PEM or DER format: %w", path, err)
 		}
-		for _, e := range list.RevokedCertificateEntries {
+		for _, e := range list.TBSCertList.RevokedCertificates {
 			revoked[string(e.SerialNumber.Bytes())] = true
 		}
 	}
