@@ -13,6 +13,9 @@ import (
 	"metastore.io/metastore/server/exit"
 )
 
+// asideDir holds the data that the commands in error messages move away.
+const asideDir = "replaced"
+
 const dataIsElsewhere = "unlike etcd, MetaStore keeps its data next to member/, not in it"
 
 // checkMemberDir refuses a data directory whose member/ was deleted or replaced. A script for etcd
@@ -66,7 +69,7 @@ func (d *Dir) replaceCommand() string {
 // directory itself, which may be a mount point and may hold the user's files.
 func (d *Dir) moveAsideCommand(more ...string) string {
 	aside := quote(d.asidePath(d.Marker().Placeholder))
-	return fmt.Sprintf("mkdir %s && mv %s %s", aside, d.dataPaths(more...), aside)
+	return fmt.Sprintf("mkdir -p %s && mkdir %s && mv %s %s", quote(d.path, asideDir), aside, d.dataPaths(more...), aside)
 }
 
 // keepCommand writes a placeholder that matches the marker.
@@ -81,13 +84,14 @@ func (d *Dir) keepCommand() string {
 	return strings.Join(steps, " && ")
 }
 
-// asidePath is where the data with this placeholder ID is moved to.
+// asidePath is where the data with this placeholder ID is moved to. It is inside the data directory,
+// whose parent may be on another volume, and two levels down, because checkUnused looks at the first.
 func (d *Dir) asidePath(id string) string {
 	dir := path.Clean(d.path)
 	if abs, err := filepath.Abs(dir); err == nil {
 		dir = abs
 	}
-	return fmt.Sprintf("%s.replaced-%.8s", dir, cmp.Or(id, noPlaceholder))
+	return path.Join(dir, asideDir, fmt.Sprintf("%.8s", cmp.Or(id, noPlaceholder)))
 }
 
 // dataPaths lists the marker, the WAL, the engines and those of more that exist, for a shell.

@@ -134,6 +134,7 @@ func TestScriptChangesMemberDir(t *testing.T) {
 			s.sh(c.script)
 			s.follow(c.goal)
 			s.wantKeys(c.keys)
+			s.sh(`test -z "$(find . -path "./$D" -prune -o -name MARKER -print | grep -v -e spare -e NEW)"`) // $D may be the only volume
 		})
 	}
 }
