@@ -146,6 +146,16 @@ func (t *taker) checkStored(ctx context.Context) error {
 	return nil
 }
 
+// storeReceipt is called before an object without an attempt ID becomes visible, see ownership.
+func (t *taker) storeReceipt(ctx context.Context, object, sha256 string) error {
+	receipt := path.Join(t.o.Name, receiptPrefix+sha256)
+	if t.m.Attempt != "" || slices.Contains(t.receipts, receipt) {
+		return nil
+	}
+	t.receipts, t.published = append(t.receipts, receipt), append(t.published, path.Base(object))
+	return t.to.put(ctx, receipt, strings.NewReader(t.process), maxManifestBytes)
+}
+
 // guardedReader asks check at its end. If that fails, the store drops what it has read.
 type guardedReader struct {
 	r     io.Reader
@@ -169,6 +179,9 @@ func (t *taker) unclaim(ctx context.Context) error {
 	}
 	if own := new(ownership); own.addMarker(t.replaced) {
 		files, err := t.to.files(ctx, t.o.Name)
+		if err == nil {
+			err = own.prove(ctx, t.to, t.o.Name, files)
+		}
 		if err != nil || slices.ContainsFunc(files, func(file string) bool {
 			attempt, ok := own.attemptOf(file)
 			return ok && attempt == ""

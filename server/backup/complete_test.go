@@ -105,9 +105,9 @@ func TestLeftoversOfKilledProcesses(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 10)
 	dest := t.TempDir()
-	for range 3 {
+	for _, want := range []int{3, 2, 2} { // a snapshot and the claim; only the first process needs a receipt
 		kill(t, endpoint, dest, lastStepFile)
-		if left := names(t, filepath.Join(dest, "b")); len(left) != 2 { // a snapshot and the claim
+		if left := names(t, filepath.Join(dest, "b")); len(left) != want {
 			t.Errorf("%v is left", left)
 		}
 	}

@@ -66,6 +66,9 @@ func remove(ctx context.Context, s store, name, clusterID string) error {
 	if err != nil {
 		return err
 	}
+	if err := own.prove(ctx, s, name, files); err != nil {
+		return err
+	}
 	if err := removeObjects(ctx, s, name, files, own.owns); err != nil {
 		return err
 	}
@@ -107,7 +110,8 @@ func beginDeletion(ctx context.Context, s store, name, clusterID string) (own ow
 		return own, claims, checkClaims(claims, clusterID)
 	}
 	for _, o := range m.objects() {
-		own.reserve(o.name)
+		own.reserve(o.name, sized(o.name, o.storedBytes))
+		own.proven = append(own.proven, path.Base(o.name))
 	}
 	claim := claimPrefix + m.ClusterID
 	content := own.marker("deleted", rand.Text()) // a process that began after an earlier deletion has to notice this one

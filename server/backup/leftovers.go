@@ -24,6 +24,9 @@ func (t *taker) removeEarlier(ctx context.Context, before []string, own ownershi
 	if len(before) == 0 || !own.marked {
 		return nil
 	}
+	if err := own.prove(ctx, t.to, t.o.Name, before); err != nil {
+		return err
+	}
 	kept := map[string]bool{t.m.Attempt: true}
 	for _, file := range before {
 		attempt, ok := own.attemptOf(file)
@@ -84,7 +87,7 @@ func (t *taker) removeOwn(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var own ownership
+	own := ownership{proven: t.published}
 	own.addMarker(t.process)
 	return removeObjects(ctx, t.to, t.o.Name, files, func(file string) bool {
 		attempt, ok := own.attemptOf(file)
@@ -102,5 +105,5 @@ func removeObjects(ctx context.Context, s store, name string, files []string, ch
 			}
 		}
 	}
-	return s.abort(ctx, name, chosen)
+	return s.abort(ctx, name, func(file string) bool { return chosen(file + partMark + "00000") }) // an upload counts as a part file
 }

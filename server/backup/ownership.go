@@ -23,16 +23,26 @@ import (
 //
 // Only an attempt that finds the directory empty reserves names. All others put their ID into the names
 // of their files, so that they cannot collide with anything.
+//
+// A reservation covers incomplete uploads, but not a complete object: after a failed backup, a user may
+// store a file of that name. So before such an object becomes visible, its attempt stores a receipt,
+// a file named checksum-SHA256. A deletion, which has the manifest, adds lines NAME=SIZE to its marker.
 type ownership struct {
 	// marked reports that the directory has a manifest or a marker. Without one, nothing is ours.
 	marked bool
 	// reserved are the names without an attempt ID that the manifest or a marker lists.
 	reserved []string
+	// proven are the complete objects without an attempt ID that are ours, see prove.
+	proven []string
 }
 
+// receiptPrefix sorts before all objects, so removeObjects deletes receipts last.
+const receiptPrefix = "checksum-"
+
 var (
-	markerPattern = regexp.MustCompile(`^(?:[0-9a-f]{1,16}|deleted) [A-Z2-7]{26}$`)
-	claimPattern  = regexp.MustCompile(`^` + claimPrefix + `[0-9a-f]{1,16}$`)
+	receiptPattern = regexp.MustCompile(`^` + receiptPrefix + `[0-9a-f]{64}$`)
+	markerPattern  = regexp.MustCompile(`^(?:[0-9a-f]{1,16}|deleted) [A-Z2-7]{26}$`)
+	claimPattern   = regexp.MustCompile(`^` + claimPrefix + `[0-9a-f]{1,16}$`)
 	// objectPattern matches the files of an attempt other than its claim and the manifest.
 	objectPattern = regexp.MustCompile(`^(?:snapshot\.db|keyspaces\.tar|completing)(?:-([A-Z2-7]{26}))?(?:\.zst)?(?:\.age)?$`)
 	// partPattern matches the suffix that createPart adds, but not the short ones of split(1).
@@ -40,9 +50,9 @@ var (
 )
 
 // legacyReserved are the names that a marker of an earlier version stands for, which has only the first
-// line. A complete snapshot.db is not among them, because it is as likely to be etcdctl's.
+// line.
 var legacyReserved = []string{
-	snapshotFile + partMark, snapshotFile + ".zst", snapshotFile + ".age", snapshotFile + ".zst.age",
+	snapshotFile, snapshotFile + ".zst", snapshotFile + ".age", snapshotFile + ".zst.age",
 	keyspacesFile, keyspacesFile + ".zst", keyspacesFile + ".age", keyspacesFile + ".zst.age", lastStepFile,
 }
 
@@ -104,6 +114,37 @@ func (o *ownership) reserve(names ...string) {
 	}
 }
 
+// prove finds the reserved objects among files that match a recorded size or a receipt.
+func (o *ownership) prove(ctx context.Context, s store, name string, files []string) error {
+	for _, file := range files {
+		if _, ok := o.attemptOf(file); ok || !slices.Contains(o.reserved, file) {
+			continue
+		}
+		r, size, err := s.open(ctx, path.Join(name, file))
+		if ReasonOf(err) == NotFound {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		ours := slices.Contains(o.reserved, sized(file, size))
+		if !ours && slices.ContainsFunc(files, receiptPattern.MatchString) {
+			content := newDigest(&sourceReader{ctx: ctx, r: r})
+			_, err = io.Copy(io.Discard, content)
+			ours = slices.Contains(files, receiptPrefix+content.hex())
+		}
+		if err := errors.Join(err, r.Close()); err != nil {
+			return withReason(Failed, fmt.Errorf("read %s: %w", file, err))
+		}
+		if ours {
+			o.proven = append(o.proven, file)
+		}
+	}
+	return nil
+}
+
+func sized(name string, sizeBytes int64) string { return fmt.Sprintf("%s=%d", name, sizeBytes) }
+
 // marker returns the content of a marker that passes this proof on.
 func (o *ownership) marker(owner, id string) string {
 	return owner + " " + id + "\n" + strings.Join(o.reserved, "\n") + "\n"
@@ -115,9 +156,12 @@ func (o *ownership) attemptOf(file string) (attempt string, ok bool) {
 	complete := partPattern.ReplaceAllString(file, "")
 	m := objectPattern.FindStringSubmatch(complete)
 	if m == nil || !o.marked {
-		return "", false
+		return "", o.marked && receiptPattern.MatchString(complete)
 	}
-	return m[1], m[1] != "" || slices.Contains(o.reserved, complete) || complete != file && slices.Contains(o.reserved, complete+partMark)
+	if complete != file || file == lastStepFile {
+		return m[1], m[1] != "" || slices.Contains(o.reserved, complete)
+	}
+	return m[1], m[1] != "" || slices.Contains(o.proven, file)
 }
 
 // owns reports whether a file is provably ours, other than a complete claim or manifest.

@@ -79,6 +79,28 @@ func TestUserFilesAddedLater(t *testing.T) {
 	wantFiles(t, "delete", dir, "snapshot.db", "snapshot.db.zst", "taking-2025")
 }
 
+// A backup is killed before or after it has stored its snapshot. Then a user stores a file of that name.
+func TestUserFileWithReservedName(t *testing.T) {
+	t.Parallel()
+	endpoint, _ := serve(t, 5)
+	for _, at := range []string{snapshotFile, lastStepFile, manifestFile} {
+		for _, retry := range []bool{false, true} {
+			dest := t.TempDir()
+			dir := filepath.Join(dest, "b")
+			kill(t, endpoint, dest, at)
+			intact := plant(t, dir, "snapshot.db.zst")
+			if retry {
+				take(t, endpoint, "b", dest, nil)
+			}
+			if err := Delete(t.Context(), "b", Location{URL: dest}, ""); err != nil {
+				t.Error(err)
+			}
+			intact("a backup that was killed at " + at)
+			wantFiles(t, "delete", dir, "snapshot.db.zst")
+		}
+	}
+}
+
 func TestUserManifestIsKept(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 5)
@@ -92,7 +114,7 @@ func TestUserManifestIsKept(t *testing.T) {
 	intact("the refusals")
 }
 
-// Claims of earlier versions list no names.
+// Claims of earlier versions list no names, and prove nothing about complete objects without an attempt ID.
 func TestLeftoversOfEarlierVersion(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 5)
@@ -105,12 +127,12 @@ func TestLeftoversOfEarlierVersion(t *testing.T) {
 		write(t, filepath.Join(dir, claimPrefix+id), []byte(id+" "+attempt))
 		if retry {
 			m := take(t, endpoint, "b", dest, nil)
-			wantFiles(t, "take", dir, manifestFile, "snapshot.db", filepath.Base(m.snapshot().name), "snapshot.db.gz")
+			wantFiles(t, "take", dir, manifestFile, "snapshot.db", filepath.Base(m.snapshot().name), "snapshot.db.gz", "snapshot.db.zst")
 		}
 		if err := Delete(t.Context(), "b", Location{URL: dest}, id); err != nil {
 			t.Error(err)
 		}
-		wantFiles(t, "delete", dir, "snapshot.db", "snapshot.db.gz")
+		wantFiles(t, "delete", dir, "snapshot.db", "snapshot.db.gz", "snapshot.db.zst")
 	}
 }
 

@@ -108,6 +108,9 @@ type taker struct {
 	// this process writes to it. replaced is the content that an earlier process has written; empty
 	// if there was none.
 	claimed, process, replaced string
+	// published are the objects without an attempt ID that this process may have made visible, and
+	// receipts are their receipts.
+	published, receipts []string
 	// stored is set when there may be an incomplete backup at the destination.
 	stored bool
 	// copyFirst is set once a member was lost while its snapshot was stored, and for storage that wants
@@ -164,7 +167,11 @@ func (t *taker) take(ctx context.Context) error {
 	if err := t.complete(ctx); err != nil {
 		return err
 	}
-	if err := errors.Join(t.to.drop(ctx, t.m.lastStep()), t.unclaim(ctx)); err != nil {
+	var left error
+	for _, name := range append(t.receipts, t.m.lastStep()) {
+		left = errors.Join(left, t.to.drop(ctx, name))
+	}
+	if err := errors.Join(left, t.unclaim(ctx)); err != nil {
 		t.o.Logger.Warn("a small file stays beside the backup, where it does no harm", "error", err)
 	}
 	return nil
@@ -334,8 +341,14 @@ func (t *taker) store(ctx context.Context, file string, r io.Reader, mostBytes i
 	stored := newDigest(code)
 	t.stored = true
 	name := t.m.objectName(file)
+	beforeVisible := func() error {
+		if err := t.checkStored(ctx); err != nil {
+			return err
+		}
+		return t.storeReceipt(ctx, name, stored.hex())
+	}
 	// zstd and age make it longer by a thousandth at most.
-	if err := t.to.put(ctx, name, &guardedReader{stored, func() error { return t.checkStored(ctx) }}, mostBytes+mostBytes/100+copyBytes); err != nil {
+	if err := t.to.put(ctx, name, &guardedReader{stored, beforeVisible}, mostBytes+mostBytes/100+copyBytes); err != nil {
 		return object{}, err
 	}
 	t.o.Logger.Info("stored", "object", name, "bytes", stored.bytes)
