@@ -73,7 +73,7 @@ var rooms = map[string][]string{
 	"server/exit": {"server/replica", "server/state", "server/raftlog", "server/engine", "server/disk"},
 	"server/node": {"server/..."},
 	// backup talks to members like any client, and makes data dirs with storage.
-	"server/backup": {"server/rpc/metastorepb", "server/storage", "server/check", "server/node", "server/config", "server/exit", "server/state", "server/etcdfile", "server/changes", "server/disk"},
+	"server/backup": {"server/rpc/metastorepb", "server/datadir", "server/storage", "server/check", "server/node", "server/config", "server/exit", "server/state", "server/etcdfile", "server/changes", "server/disk"},
 	"server/cmd":    {"server/..."},
 	"server/sim":    {"server/...", "server/engine/enginetest"},
 

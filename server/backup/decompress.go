@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"metastore.io/metastore/server/etcdfile"
 )
@@ -38,4 +39,12 @@ func decompress(ctx context.Context, file string, tempDir func() (string, error)
 		err = target.err
 	}
 	return f.Name(), errors.Join(err, f.Close())
+}
+
+// nameSource makes an error about a temporary copy name the user's source instead.
+func nameSource(err error, temp string, from store, name string) error {
+	if err == nil || !strings.Contains(err.Error(), temp+":") {
+		return err
+	}
+	return failf(ReasonOf(err), "%s", strings.ReplaceAll(err.Error(), temp+":", from.String()+"/"+name+":"))
 }

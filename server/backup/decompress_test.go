@@ -1,8 +1,12 @@
 package backup
 
 import (
+	"bytes"
+	"compress/gzip"
+	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"metastore.io/metastore/server/config"
@@ -32,6 +36,26 @@ func TestCompressedBareSnapshot(t *testing.T) {
 			if (err == nil) != (want == "") || err != nil && ReasonOf(err) != want {
 				t.Errorf("%s: got %v, want reason %q", name, err, want)
 			}
+		}
+	}
+}
+
+func TestErrorNamesCompressedFile(t *testing.T) {
+	t.Parallel()
+	var b bytes.Buffer
+	w := gzip.NewWriter(&b)
+	if _, err := w.Write(make([]byte, 10240)); errors.Join(err, w.Close()) != nil {
+		t.Fatal(err)
+	}
+	o := restoreOptions("s.tgz", t.TempDir(), filepath.Join(t.TempDir(), "data"))
+	o.EtcdSnapshot = true
+	file := filepath.Join(o.From.URL, o.Name)
+	write(t, file, b.Bytes())
+	_, restoreErr := Restore(t.Context(), o)
+	_, verifyErr := Verify(t.Context(), VerifyOptions{Name: o.Name, From: o.From, EtcdSnapshot: true, Scratch: t.TempDir(), Logger: quiet})
+	for _, err := range []error{restoreErr, verifyErr} {
+		if ReasonOf(err) != Corrupt || !strings.Contains(err.Error(), file) {
+			t.Errorf("the error does not name %s: %v", file, err)
 		}
 	}
 }

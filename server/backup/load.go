@@ -114,7 +114,7 @@ func (l *loader) file(ctx context.Context) (string, error) {
 		}
 		if err == nil {
 			_, err = inspect(file, etcdfile.HashIfPresent)
-			err = fileError(err)
+			err = nameSource(fileError(err), file, l.from, l.o.Name)
 		}
 		return file, err
 	}

@@ -38,7 +38,7 @@ type RestoreOptions struct {
 	BumpRevision uint64
 	// Once is the name that the caller gives this restore. With it the data dir may exist
 	// already. A restore with the name of a completed one does nothing, and fails if it asks for
-	// something else.
+	// something else or its source was replaced.
 	Once   string
 	Logger *slog.Logger
 }
@@ -71,6 +71,8 @@ type restorer struct {
 	from    store
 	swap    *swap
 	request request
+	// fingerprint identifies a bare snapshot file, once it is open.
+	fingerprint string
 	// keyspaces are the keyspaces beside the default one. Their files are in the work directory.
 	keyspaces []keyspace
 }
@@ -103,11 +105,7 @@ func (r *restorer) restore(ctx context.Context) (*Restored, error) {
 		return nil, err
 	}
 	if found != nil {
-		if all := found.differences(r.o, r.request); len(all) > 0 {
-			return nil, failf(AlreadyExists, "--once=%s has already restored %s with other arguments: %s; repeat those arguments, undo that restore, or use another word",
-				r.o.Once, r.swap.dir, strings.Join(all, ", "))
-		}
-		return &found.Restored, r.swap.removeWork()
+		return r.repeat(ctx, found)
 	}
 	if err := r.from.check(ctx, false); err != nil {
 		return nil, err
@@ -116,22 +114,39 @@ func (r *restorer) restore(ctx context.Context) (*Restored, error) {
 	if err != nil {
 		return nil, err
 	}
-	file, done, check, err := r.snapshot(ctx)
-	if err == nil {
-		err = r.buildFrom(ctx, file, check, done)
-	}
-	if err == nil {
-		err = r.swap.replace()
-	}
+	done, err := r.buildAndReplace(ctx)
 	if err := errors.Join(err, lock.Close(), r.swap.removeWork()); err != nil {
 		return nil, err
 	}
 	return done, nil
 }
 
-func (r *restorer) buildFrom(ctx context.Context, file string, check etcdfile.HashCheck, done *Restored) error {
-	c, err := inspect(file, check)
+func (r *restorer) buildAndReplace(ctx context.Context) (*Restored, error) {
+	source, _ := r.from.local(r.o.Name)
+	if err := r.swap.checkReplaceable(source); err != nil {
+		return nil, err
+	}
+	file, done, check, err := r.snapshot(ctx)
 	if err != nil {
+		return nil, err
+	}
+	if err := r.buildFrom(ctx, file, check, done); err != nil {
+		return nil, nameSource(err, file, r.from, r.o.Name)
+	}
+	return done, r.swap.replace()
+}
+
+func (r *restorer) buildFrom(ctx context.Context, file string, check etcdfile.HashCheck, done *Restored) error {
+	f, err := etcdfile.Open(file, check)
+	if err != nil {
+		return fileError(err)
+	}
+	var counters etcdfile.Counters
+	c, err := f.Inspect(0)
+	if err == nil {
+		counters, err = f.Counters()
+	}
+	if err := errors.Join(err, f.Close()); err != nil {
 		return fileError(err)
 	}
 	done.Revision = max(c.Revision, 1) + int64(r.o.BumpRevision)
@@ -141,7 +156,7 @@ func (r *restorer) buildFrom(ctx context.Context, file string, check etcdfile.Ha
 	if err != nil {
 		return r.failure(err)
 	}
-	return r.swap.seal(r.request, done)
+	return r.swap.seal(seal{Restored: *done, Request: r.request, Fingerprint: r.fingerprint, Counters: &counters})
 }
 
 func (r *restorer) failure(err error) error {
@@ -204,6 +219,7 @@ func (r *restorer) bareFile(ctx context.Context) (string, error) {
 		return "", err
 	}
 	defer func() { _ = source.Close() }() // only read from
+	r.fingerprint = fingerprintOf(source, size)
 	if err := checkFree(r.swap.parent(), restoreBytes(size)); err != nil {
 		return "", err
 	}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"metastore.io/metastore/server/disk"
+	"metastore.io/metastore/server/etcdfile"
 )
 
 const (
@@ -32,6 +33,10 @@ type seal struct {
 	Restored Restored `json:"restored"`
 	// Request is nil in the seals of earlier versions.
 	Request request `json:"request,omitempty"`
+	// Fingerprint identifies a bare snapshot file. It is empty in the seals of earlier versions.
+	Fingerprint string `json:"fingerprint,omitempty"`
+	// Counters are those of the default keyspace, for writtenSince; nil in the seals of earlier versions.
+	Counters *etcdfile.Counters `json:"counters,omitempty"`
 }
 
 // request holds the arguments that determine the result of a restore, by their names on the command
@@ -151,12 +156,13 @@ func (s *swap) readSeal(dir string) (*seal, error) {
 }
 
 // seal marks the new data directory as complete.
-func (s *swap) seal(asked request, r *Restored) error {
+func (s *swap) seal(content seal) error {
 	there, err := s.exists(s.dir)
 	if err != nil {
 		return err
 	}
-	b, err := json.Marshal(seal{Once: s.once, Replaced: there, Restored: *r, Request: asked})
+	content.Once, content.Replaced = s.once, there
+	b, err := json.Marshal(content)
 	if err != nil {
 		return withReason(Failed, err)
 	}

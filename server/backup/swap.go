@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"syscall"
 
+	"metastore.io/metastore/server/datadir"
 	"metastore.io/metastore/server/disk"
 )
 
@@ -169,6 +170,28 @@ func (s *swap) rollBack() error {
 		}
 	}
 	return s.removeSealed(s.undone)
+}
+
+// checkReplaceable refuses to replace anything but a data directory or an empty one. It also refuses
+// one that contains the source, which is a local path or empty.
+func (s *swap) checkReplaceable(source string) error {
+	if there, err := s.exists(s.dir); err != nil || !there {
+		return err
+	}
+	owned, foreign, err := s.owned(s.dir)
+	if err != nil {
+		return scratchError("list "+s.dir, err)
+	}
+	if !datadir.Recognize(owned, foreign) {
+		return failf(InvalidArgument, "--data-dir=%s is not a MetaStore data directory, it holds %q; --once replaces only a data directory or an empty one",
+			s.dir, append(foreign, owned...)[0])
+	}
+	dir, dirErr := filepath.EvalSymlinks(s.dir)
+	resolved, err := filepath.EvalSymlinks(source)
+	if rel, _ := filepath.Rel(dir, resolved); source != "" && dirErr == nil && err == nil && filepath.IsLocal(rel) {
+		return failf(InvalidArgument, "the source %s is inside --data-dir=%s, which the restore replaces; move the source elsewhere", source, s.dir)
+	}
+	return nil
 }
 
 // replace puts the new data directory, which is sealed, in its place.

@@ -78,7 +78,12 @@ func (c *crashing) Lock(name string) (io.Closer, error) {
 }
 
 // oldFiles are the files of the data dir that is replaced.
-var oldFiles = []string{"a", "b", "c"}
+var oldFiles = []string{"MARKER", "engine", "log"}
+
+func finish(dir, once string) error {
+	_, err := Finish(dir, once)
+	return err
+}
 
 // kept is a data dir with a backup to replace it by.
 type kept struct {
@@ -226,7 +231,7 @@ func TestFinishSurvivesEveryCrash(t *testing.T) {
 	take(t, endpoint, "b", dest, nil)
 	for crash, err := 0, errCrash; err != nil; crash++ {
 		k := newKept(t, dest, true)
-		wantReason(t, "finish before a restore", Finish(k.dir, "w1"), Failed)
+		wantReason(t, "finish before a restore", finish(k.dir, "w1"), Failed)
 		if _, err := k.restore(-1); err != nil {
 			t.Fatal(err)
 		}
@@ -239,7 +244,7 @@ func TestFinishSurvivesEveryCrash(t *testing.T) {
 			wantReason(t, "undo after "+what, err, Failed)
 		}
 		for range 2 {
-			if err := Finish(k.dir, "w1"); err != nil {
+			if err := finish(k.dir, "w1"); err != nil {
 				t.Fatalf("%s, and is repeated: %v", what, err)
 			}
 		}

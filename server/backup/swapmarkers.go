@@ -6,8 +6,10 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 
+	"metastore.io/metastore/server/datadir"
 	"metastore.io/metastore/server/disk"
 )
 
@@ -144,17 +146,16 @@ func (s *swap) removeSealed(dir string) error {
 }
 
 // removeMarked deletes dir if it contains the marker or nothing at all, and leaves anything else alone.
-// The marker goes last, so that an interrupted deletion can be repeated.
+// The marker goes last, so that an interrupted deletion can be repeated. If dir holds files that neither
+// a member nor a restore has created, they stay, and so does the marker.
 func (s *swap) removeMarked(dir, marker string) error {
 	names, isDir, err := s.list(dir)
 	if err != nil || !isDir || len(names) > 0 && !slices.Contains(names, marker) {
 		return err
 	}
-	// The first Remove deletes an empty directory, or a symbolic link, whose target must stay.
+	// Remove deletes an empty directory, or a symbolic link, whose target must stay.
 	if err = s.fs.Remove(dir); err != nil && len(names) > 0 {
-		if err = s.clear(dir, marker); err == nil {
-			err = s.fs.RemoveAll(dir)
-		}
+		err = s.removeOwned(dir, marker)
 	}
 	if err == nil {
 		err = s.fs.SyncDir(s.parent())
@@ -163,6 +164,38 @@ func (s *swap) removeMarked(dir, marker string) error {
 		return scratchError("remove "+dir, err)
 	}
 	return nil
+}
+
+func (s *swap) removeOwned(dir, marker string) error {
+	owned, foreign, err := s.owned(dir)
+	if err != nil {
+		return err
+	}
+	for _, name := range owned {
+		if name == marker {
+			continue
+		}
+		if err := s.fs.RemoveAll(filepath.Join(dir, name)); err != nil {
+			return err
+		}
+	}
+	if err := s.fs.SyncDir(dir); err != nil || len(foreign) > 0 {
+		return err
+	}
+	return s.fs.RemoveAll(dir)
+}
+
+// owned is datadir.Owned, extended by the files of restores.
+func (s *swap) owned(dir string) (owned, foreign []string, err error) {
+	owned, others, err := datadir.Owned(s.fs, dir)
+	for _, name := range others {
+		if name == sealFile || name == sealFile+".new" || name == workMarker || strings.HasPrefix(name, replacedPrefix) {
+			owned = append(owned, name)
+		} else {
+			foreign = append(foreign, name)
+		}
+	}
+	return owned, foreign, err
 }
 
 // clear durably deletes everything in dir except the marker.

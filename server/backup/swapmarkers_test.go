@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -54,7 +55,7 @@ func TestRestoreKeepsItsSourceAndNeighbors(t *testing.T) {
 			}
 			wantFiles(t, "undo", k.dir, append([]string{lockFile}, oldFiles...)...)
 			k.mustRestore()
-			if err := Finish(k.dir, once); err != nil {
+			if err := finish(k.dir, once); err != nil {
 				t.Error(err)
 			}
 		}
@@ -75,7 +76,7 @@ func TestUnmarkedNeighborsAreKept(t *testing.T) {
 				k := newKept(t, dest, true)
 				if finished {
 					k.mustRestore()
-					if err := Finish(k.dir, "w1"); err != nil {
+					if err := finish(k.dir, "w1"); err != nil {
 						t.Fatal(err)
 					}
 				}
@@ -84,7 +85,7 @@ func TestUnmarkedNeighborsAreKept(t *testing.T) {
 					t.Errorf("restore next to %s: %v", file, err)
 				}
 				intact("restore")
-				_ = Finish(k.dir, "w1") // it may refuse
+				_ = finish(k.dir, "w1") // it may refuse
 				intact("finish")
 				told, _ := Undo(k.dir, "w1") // it may refuse
 				intact("undo")
@@ -101,12 +102,12 @@ func TestFinishKeepsTargetOfSymlink(t *testing.T) {
 	endpoint, _ := serve(t, 5)
 	dest, target := t.TempDir(), t.TempDir()
 	take(t, endpoint, "b", dest, nil)
-	k, intact := newKept(t, dest, false), plant(t, target, "file")
+	k, intact := newKept(t, dest, false), plant(t, target, "MARKER")
 	if err := os.Symlink(target, k.dir); err != nil {
 		t.Fatal(err)
 	}
 	k.mustRestore()
-	if err := Finish(k.dir, "w1"); err != nil {
+	if err := finish(k.dir, "w1"); err != nil {
 		t.Error(err)
 	}
 	intact("finish")
@@ -159,7 +160,7 @@ func TestResumeAfterEarlierVersion(t *testing.T) {
 		if c.finish {
 			k := interrupted()
 			k.mustRestore()
-			if err := Finish(k.dir, "w1"); err != nil || !k.isNew(k.dir) {
+			if err := finish(k.dir, "w1"); err != nil || !k.isNew(k.dir) {
 				t.Errorf("finish after %s: %v", c.what, err)
 			}
 			k.wantOnly("finish after "+c.what, "")
@@ -171,5 +172,57 @@ func TestResumeAfterEarlierVersion(t *testing.T) {
 			}
 			k.wantOnly("undo after "+c.what, "")
 		}
+	}
+}
+
+func TestOnceReplacesOnlyDataDirs(t *testing.T) {
+	t.Parallel()
+	endpoint, _ := serve(t, 5)
+	dest := t.TempDir()
+	take(t, endpoint, "b", dest, nil)
+	for files, replaced := range map[string]bool{
+		"certs/ca.key": false, "log/syslog": false, "LOCK log/syslog www/index": false, "tmp/notes": false, "member/snap/db member/wal/0.wal": false,
+		"MARKER notes": true, "log/1 engine/1 notes": true, "LOCK log/1": true, "LOCK MARKER.new": true, "lost+found/1": true, "fixtures/peer/cert.pem": true,
+	} {
+		k := newKept(t, dest, false)
+		intact := plant(t, k.dir, strings.Fields(files)...)
+		_, err := k.restore(-1)
+		if !replaced {
+			wantReason(t, files, err, InvalidArgument)
+			intact("a refused restore")
+			k.wantOnly("a refused restore", "")
+		} else if err != nil || finish(k.dir, "w1") != nil {
+			t.Errorf("%s is not replaced: %v", files, err)
+		}
+	}
+	k := newKept(t, dest, true)
+	take(t, endpoint, "b", k.dir, nil)
+	k.options.From.URL = k.dir
+	_, err := k.restore(-1)
+	wantReason(t, "a source inside the data directory", err, InvalidArgument)
+}
+
+func TestUndoAndFinishKeepUserFiles(t *testing.T) {
+	t.Parallel()
+	endpoint, _ := serve(t, 5)
+	dest := t.TempDir()
+	take(t, endpoint, "b", dest, nil)
+	for suffix, command := range map[string]func(dir, once string) (string, error){".old-w1": Finish, ".undone-w1": Undo} {
+		k := newKept(t, dest, true)
+		k.options.Member.AsEtcd = true
+		files := []string{"my.db", "tmp/my.db"}
+		plant(t, k.dir, append(files, "tmp/snapshot-1.db")...)
+		k.mustRestore()
+		plant(t, k.dir, files...)
+		for range 2 {
+			if told, err := command(k.dir, "w1"); err != nil || !strings.Contains(told, k.dir+suffix) {
+				t.Errorf("%s: %q, %v", suffix, told, err)
+			}
+		}
+		if left := names(t, k.dir+suffix); len(left) != 3 { // with the marker
+			t.Errorf("%s holds %v", suffix, left)
+		}
+		read(t, filepath.Join(k.dir+suffix, "my.db"))
+		wantFiles(t, suffix, filepath.Join(k.dir+suffix, "tmp"), "my.db")
 	}
 }

@@ -4,17 +4,20 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/dustin/go-humanize"
 
 	"metastore.io/metastore/server/check"
 	"metastore.io/metastore/server/disk"
+	"metastore.io/metastore/server/state"
 )
 
 // Undo reverses the restore with the name once. It puts back the data dir that was there before,
 // if any, and removes the restored one. If clients may have written to the restored data dir, it
 // stays beside the other as DIR.written-ONCE. kept then says so, with its size and how to delete
-// it. Undo may be repeated.
+// it. Files that a user has put into the restored data dir stay, too. Undo may be repeated.
 func Undo(dir, once string) (kept string, err error) {
 	s, err := newOnce(dir, once)
 	if err != nil {
@@ -23,18 +26,24 @@ func Undo(dir, once string) (kept string, err error) {
 	if err := s.undo(); err != nil {
 		return "", err
 	}
-	return s.describeKept()
+	if kept, err = s.describeKept(); err != nil || kept != "" {
+		return kept, err
+	}
+	return s.describeForeign(), nil
 }
 
 // Finish deletes the data dir that the restore with the name once has replaced. Undo is
 // not possible any more. After an undo, it deletes the restored data dir if that was kept. It may
-// be repeated.
-func Finish(dir, once string) error {
+// be repeated. Files that a user has put into the deleted data dir stay, and kept says where.
+func Finish(dir, once string) (kept string, err error) {
 	s, err := newOnce(dir, once)
 	if err != nil {
-		return err
+		return "", err
 	}
-	return s.finish()
+	if err := s.finish(); err != nil {
+		return "", err
+	}
+	return s.describeForeign(), nil
 }
 
 func newOnce(dir, once string) (*swap, error) {
@@ -126,6 +135,17 @@ func (s *swap) describeKept() (string, error) {
 	return fmt.Sprintf("the restored data stay in %s (%s), since clients may have written to them; %s", s.written, humanize.IBytes(uint64(bytes)), to), nil
 }
 
+// describeForeign reports the files that removeMarked has left; empty if there are none.
+func (s *swap) describeForeign() string {
+	for _, dir := range []string{s.old, s.undone} {
+		owned, foreign, err := s.owned(dir)
+		if err == nil && len(foreign) > 0 && (slices.Contains(owned, s.replacedMarker()) || slices.Contains(owned, sealFile)) {
+			return fmt.Sprintf("%s is not deleted, because it holds files that are not MetaStore's: %s; delete it when you no longer need them", dir, strings.Join(foreign, ", "))
+		}
+	}
+	return ""
+}
+
 // finishUndone deletes the restored data dir that an undo has kept.
 func (s *swap) finishUndone() error {
 	there, err := s.exists(s.dir)
@@ -148,10 +168,7 @@ func (s *swap) finishUndone() error {
 	if !begun || !there {
 		return failf(Failed, "the data dir %s is not of the restore %s: nothing is deleted", s.dir, s.once)
 	}
-	if err := s.removeSealed(s.undone); err != nil {
-		return err
-	}
-	return s.requireAbsent(s.undone)
+	return s.removeSealed(s.undone)
 }
 
 func (s *swap) finish() error {
@@ -171,9 +188,11 @@ func (s *swap) finish() error {
 			return err
 		}
 	}
-	if made.Replaced && made.Request == nil { // an earlier version did not mark the directory, see hasBefore
-		err = s.removeAll(s.old)
-	} else {
+	_, isDir, err := s.list(s.old)
+	if isDir && made.Replaced && made.Request == nil { // an earlier version did not mark the directory, see hasBefore
+		err = s.mark(s.old, s.replacedMarker())
+	}
+	if err == nil {
 		err = s.removeMarked(s.old, s.replacedMarker())
 	}
 	if err != nil {
@@ -182,30 +201,22 @@ func (s *swap) finish() error {
 	return s.removeWork()
 }
 
-// removeAll deletes a directory without looking for a marker. A file of that name stays.
-func (s *swap) removeAll(dir string) error {
-	_, isDir, err := s.list(dir)
-	if err != nil || !isDir {
-		return err
-	}
-	if err = s.fs.RemoveAll(dir); err == nil {
-		err = s.fs.SyncDir(s.parent())
-	}
-	if err != nil {
-		return scratchError("remove "+dir, err)
-	}
-	return nil
-}
-
 // writtenSince says that clients may have written to a restored data dir: it has newer
-// revisions, or cannot be read now.
+// revisions, changed users or roles, or more leases, or it cannot be read now.
 func writtenSince(dir string, made *seal) bool {
-	r, err := check.Run(check.Options{DataDir: dir})
+	var authRevision uint64
+	r, err := check.Run(check.Options{DataDir: dir, Read: func(m *state.Machine) error {
+		authRevision = m.Auth().Revision()
+		return nil
+	}})
 	switch {
 	case err != nil, r.Revision > made.Restored.Revision:
 		return true
 	case !r.Started:
 		return false
+	}
+	if c := made.Counters; c != nil && (authRevision > max(c.AuthRevision, 1) || r.AuthEnabled != c.AuthEnabled || r.Leases > c.Leases) {
+		return true
 	}
 	for _, k := range r.Keyspaces {
 		if k.Revision > max(k.CompactRevision, 1) { // a restore that raises revisions compacts them; otherwise the data dir may be kept in vain

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -67,7 +68,7 @@ func TestUndoKeepsWhatWasWritten(t *testing.T) {
 		if kept := k.isNew(k.dir + ".written-w1"); kept != writes {
 			t.Errorf("written to: %t, kept: %t", writes, kept)
 		}
-		if err := Finish(k.dir, "w1"); (err == nil) != writes {
+		if err := finish(k.dir, "w1"); (err == nil) != writes {
 			t.Errorf("written to: %t, and finish says %v", writes, err)
 		}
 		k.wantOnly("finish after an undo", "")
@@ -119,8 +120,41 @@ func TestUndoneRestoreWithoutDataDir(t *testing.T) {
 	}
 }
 
+func TestUndoKeepsChangedRolesAndLeases(t *testing.T) {
+	t.Parallel()
+	endpoint, client := serve(t, 5)
+	addRole := func(c *clientv3.Client, name string) error { _, err := c.RoleAdd(t.Context(), name); return err }
+	grant := func(c *clientv3.Client) error { _, err := c.Grant(t.Context(), 3600); return err }
+	if err := errors.Join(addRole(client, "old"), grant(client)); err != nil {
+		t.Fatal(err)
+	}
+	dest := t.TempDir()
+	take(t, endpoint, "b", dest, nil)
+	for change, use := range map[string]func(*clientv3.Client) error{
+		"": func(*clientv3.Client) error { return nil }, "role": func(c *clientv3.Client) error { return addRole(c, "new") }, "lease": grant,
+	} {
+		k := newKept(t, dest, true)
+		k.mustRestore()
+		runWith(t, k.options.Member, k.dir, use)
+		if told, err := Undo(k.dir, "w1"); err != nil || (told != "") != (change != "") {
+			t.Errorf("after the change %q, undo says %q: %v", change, told, err)
+		}
+	}
+}
+
 // run starts a member on a restored data dir, and may write a key.
 func run(t *testing.T, c config.Config, dir string, write bool) {
+	t.Helper()
+	runWith(t, c, dir, func(client *clientv3.Client) (err error) {
+		if write {
+			_, err = client.Put(t.Context(), "after", "the restore")
+		}
+		return err
+	})
+}
+
+// runWith starts a member on a restored data directory, and stops it after use.
+func runWith(t *testing.T, c config.Config, dir string, use func(*clientv3.Client) error) {
 	t.Helper()
 	address := freeport.On("127.0.0.1")
 	c.DataDir = dir
@@ -136,17 +170,12 @@ func run(t *testing.T, c config.Config, dir string, write bool) {
 		t.Fatal(err)
 	}
 	<-n.Ready()
-	if write {
-		client, err := clientv3.New(clientv3.Config{Endpoints: []string{"http://" + address}, Logger: zap.NewNop()})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := client.Put(t.Context(), "after", "the restore"); err != nil {
-			t.Fatal(err)
-		}
-		if err := client.Close(); err != nil {
-			t.Fatal(err)
-		}
+	client, err := clientv3.New(clientv3.Config{Endpoints: []string{"http://" + address}, Logger: zap.NewNop()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(use(client), client.Close()); err != nil {
+		t.Fatal(err)
 	}
 	if err := n.Stop(t.Context()); err != nil {
 		t.Fatal(err)

@@ -109,7 +109,7 @@ func (v *verifier) bare(ctx context.Context, o VerifyOptions) (*Manifest, error)
 	}
 	c, err := inspect(file, etcdfile.HashIfPresent)
 	if err != nil {
-		return nil, fileError(err)
+		return nil, nameSource(fileError(err), file, v.from, o.Name)
 	}
 	return &Manifest{Name: o.Name, Revision: max(c.Revision, 1), SnapshotBytes: plain.Size(), StoredBytes: size, Verified: VerifiedChecksum}, nil
 }

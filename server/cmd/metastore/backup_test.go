@@ -158,3 +158,27 @@ func TestBackupRestoresCluster(t *testing.T) {
 		}
 	})
 }
+
+// Like snapshot restore, backup restore creates member/ unless it is given a storage engine.
+func TestBackupRestoreCreatesMemberDir(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "data")
+	restore := []string{"restore", "etcd-v3.6.16.db.gz", "--etcd-snapshot", "--from=testdata", "--data-dir", dir}
+	wantMemberDir := func(want bool) {
+		t.Helper()
+		if _, err := os.Stat(filepath.Join(dir, "member", "snap", "db")); (err == nil) != want {
+			t.Errorf("member/ should exist: %t: %v", want, err)
+		}
+	}
+	mustBackup(t, restore...)
+	wantMemberDir(true)
+	mustBackup(t, append(restore, "--once=a")...)
+	mustBackup(t, "undo", "--data-dir", dir, "--once=a")
+	wantMemberDir(true)
+	mustBackup(t, append(restore, "--once=b", "--storage-engine=memory")...)
+	mustBackup(t, "finish", "--data-dir", dir, "--once=b")
+	wantMemberDir(false)
+	if left, err := filepath.Glob(dir + ".*"); err != nil || len(left) > 0 {
+		t.Errorf("%v is left: %v", left, err)
+	}
+}

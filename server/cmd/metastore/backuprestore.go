@@ -44,6 +44,7 @@ func (f *backupFlags) restore() *cobra.Command {
 			return nil, usage(err)
 		}
 		warnOfMemory(m.Logger, fs)
+		m.AsEtcd = !fs.Changed(engineFlag)
 		o.Name, o.From, o.Codec, o.ClusterID, o.Logger = args[0], f.location, f.codec, f.clusterID, m.Logger
 		done, err := backup.Restore(ctx, o)
 		if err != nil {
@@ -74,5 +75,5 @@ func (f *backupFlags) undo() *cobra.Command {
 
 func (f *backupFlags) finished() *cobra.Command {
 	return f.onceCommand(&cobra.Command{Use: "finish --data-dir DIR --once WORD", Short: "Delete the data dir that a restore has replaced, or that undo has kept"},
-		func(dir, once string) (string, error) { return "", backup.Finish(dir, once) })
+		backup.Finish)
 }

@@ -1,0 +1,33 @@
+package backup
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+func TestOnceWithReplacedSource(t *testing.T) {
+	t.Parallel()
+	endpoint, client := serve(t, 5)
+	for _, bare := range []bool{false, true} {
+		dest := t.TempDir()
+		uncompressed := func(o *TakeOptions) { o.Codec.Compression = CompressionNone }
+		m := take(t, endpoint, "b", dest, uncompressed)
+		k := newKept(t, dest, true)
+		if bare {
+			k.options.Name, k.options.EtcdSnapshot = m.snapshot().name, true
+		}
+		k.mustRestore()
+		k.mustRestore()
+		if err := os.RemoveAll(filepath.Join(dest, "b")); err != nil {
+			t.Fatal(err)
+		}
+		k.mustRestore() // the source is not needed any more
+		if _, err := client.Put(t.Context(), "later", "x"); err != nil {
+			t.Fatal(err)
+		}
+		take(t, endpoint, "b", dest, uncompressed)
+		_, err := k.restore(-1)
+		wantReason(t, "a replaced source", err, AlreadyExists)
+	}
+}
