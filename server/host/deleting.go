@@ -3,6 +3,7 @@ package host
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"metastore.io/metastore/server/auth"
@@ -88,8 +89,11 @@ func (g *Groups) delete(ctx context.Context, by auth.Identity, id state.Keyspace
 		if err != nil || k.Info().Group == 0 {
 			return kept, err
 		}
-		if err := g.passOnDeletion(ctx, h, k.ID()); err != nil { // the group's leader does it
-			h.c.Logger.Debug("the group of a deleted keyspace has not heard of that yet", "group", h.c.Group, "error", err)
+		// Until the keyspace's group has committed the deletion, a member that lags in the first group can still
+		// serve the keyspace. So a failure here leaves the outcome unknown, although the group's leader completes
+		// the deletion later. ErrKeyspaceNotFound means that the keyspace was undeleted meanwhile.
+		if err := g.passOnDeletion(ctx, h, k.ID()); err != nil && !errors.Is(err, state.ErrKeyspaceNotFound) {
+			return kept, fmt.Errorf("commit the deletion in group %d: %w", h.c.Group, err)
 		}
 		return kept, nil
 	}
@@ -98,10 +102,11 @@ func (g *Groups) delete(ctx context.Context, by auth.Identity, id state.Keyspace
 // passOnDeletion tells the keyspace's own group that the keyspace was deleted. Somebody may have brought it back
 // since: so its data go only if the catalogue has given it up for good.
 func (g *Groups) passOnDeletion(ctx context.Context, h *Host, id state.KeyspaceID) error {
-	if g.Machine().Deleted(id) {
+	err := g.shelve(ctx, h, id)
+	if errors.Is(err, state.ErrKeyspaceNotFound) && g.Machine().Deleted(id) {
 		return h.do(ctx, state.DisplaceKeyspace(g.Machine().CatalogAt(), id))
 	}
-	return g.shelve(ctx, h, id)
+	return err
 }
 
 // prepareDeletion brings this member up to date with a keyspace in another group than the first one. If the

@@ -211,3 +211,25 @@ func TestDeletionOfAnImportThatEnds(t *testing.T) {
 		t.Errorf("the late deletion: %v; want that it fails, and that the keyspace stays", err)
 	}
 }
+
+// Writes are ordered only by the keyspace's own group, so a member that lags in the first group can serve them
+// until that group has committed the deletion. Before that, the deletion must not be acknowledged.
+func TestDeleteFailsUnlessTheGroupCommitsIt(t *testing.T) {
+	for name, keptSince := range map[string]time.Time{"permanent": {}, "recoverable": time.Unix(1, 0)} {
+		t.Run(name, func(t *testing.T) {
+			h := newHostOfTwoGroups(t)
+			groups := h.c.Groups
+			if err := h.do(t.Context(), state.CreateKeyspaceIn(2, "one", state.KeyspaceSettings{}, false)); err != nil {
+				t.Fatal(err)
+			}
+			k, err := groups.settle(t.Context(), h.Machine().Find("one"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			groups.Get(2).replica.Proposals.Stop()
+			if _, err := groups.delete(t.Context(), auth.Identity{}, k.ID(), keptSince); !errors.Is(err, replica.ErrStopped) {
+				t.Errorf("got %v, want %v", err, replica.ErrStopped)
+			}
+		})
+	}
+}

@@ -164,4 +164,7 @@
 //	  archiver that the keyspace was deleted.
 //	The rows of a keyspace that had moved were removed while a call  changes.TestKeyspaceIsRemovedDuringACall
 //	  for changes waited. The call failed with "row is missing".
+//	A deletion was acknowledged before the keyspace's group had      host.TestDeleteFailsUnlessTheGroupCommitsIt
+//	  committed it. A member that lagged in the first group then
+//	  acknowledged a write in the deleted keyspace.
 package sim
