@@ -120,6 +120,9 @@ type ChangesVerdict struct {
 // Invariant: a stale archiver is either updated or stopped. A gap in the archive is reported, whereas
 // plaintext that has reached the destination cannot be taken back.
 func NextOfChanges(w ChangesWorld) (ChangesAction, ChangesVerdict) {
+	if w.Ending && w.Progress != nil { // a Deployment that is being deleted rolls out nothing, so its pod may be stale
+		return "", ChangesVerdict{ChangesHindered, "Terminating", "a finalizer holds the archiver's deleted Deployment, whose pod still runs with its earlier settings"}
+	}
 	if v, stops := w.stop(); stops {
 		if w.Exists && !w.Ending {
 			return StopArchiver, v

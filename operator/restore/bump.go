@@ -5,8 +5,9 @@ const (
 	// the shutdown of the members. That includes the jump of about a million after a restore of the keyspace.
 	bumpHeadroom = 100_000_000
 	// maxKeyspaceLead is how much further than the default keyspace another one is assumed to be ahead of
-	// the backup, at most. A tenant can import any revision, and must not make the bump overflow.
-	maxKeyspaceLead = 1_000_000_000_000
+	// the backup, at most. A tenant can import any revision, and must not make the bump overflow, or
+	// exceed what spec.revisionBump of a later restore can make up for.
+	maxKeyspaceLead = 100_000_000_000
 )
 
 // inPlaceBump returns the revision bump with which no other keyspace goes back. lead is how far the

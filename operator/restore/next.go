@@ -104,6 +104,9 @@ func (w *World) prepareInPlace(verified Job) Decision {
 		out.Bump = bump
 		out.Message += fmt.Sprintf("; the revision bump is raised to %d, because a keyspace is at revision %d", bump, c.KeyspaceRevision)
 	}
+	if bump < c.KeyspaceRevision {
+		out.Message += "; the highest revision of a keyspace is beyond the limit of the bump, and may go back"
+	}
 	if c.KeyspacesUnknown != "" {
 		out.Message += "; the revisions of keyspaces are taken from the MetaStoreKeyspaces only: " + c.KeyspacesUnknown
 	}
