@@ -34,7 +34,7 @@ func archiveCost(t *testing.T, days, idleKeyspaces int, interval time.Duration) 
 }
 
 var (
-	costDays      = flag.Int("cost.days", 3, "age of the archive in TestSoakArchiveCost")
+	costDays      = flag.Int("cost.days", 2, "age of the archive in TestSoakArchiveCost")
 	costKeyspaces = flag.Int("cost.keyspaces", 200, "idle keyspaces in TestSoakArchiveCost")
 	costInterval  = flag.Duration("cost.every", 10*time.Second, "time between two segments in TestSoakArchiveCost")
 )

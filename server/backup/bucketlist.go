@@ -18,7 +18,7 @@ func (b *bucket) files(ctx context.Context, name string) ([]string, error) {
 }
 
 func (b *bucket) list(ctx context.Context, dir, after string, found func(name string, isDir bool) error) error {
-	prefix, startAfter := b.key(dir)+"/", ""
+	prefix, startAfter := strings.TrimPrefix(b.key(dir)+"/", "./"), ""
 	if after != "" {
 		startAfter = prefix + after
 	}

@@ -101,7 +101,9 @@ func (f *backupFlags) run(args int, work backupWork) func(*cobra.Command, []stri
 			err = fmt.Errorf("%w: %s %s", err, cmd.Parent().CommandPath(), cmd.Use)
 			return f.finish(nil, &backup.Error{Reason: backup.InvalidArgument, Err: err})
 		}
-		f.readEnvironment()
+		if err := f.readEnvironment(); err != nil {
+			return f.finish(nil, usage(err))
+		}
 		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 		defer stop()
 		return f.finish(work(ctx, cmd, given))

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"fmt"
+	"net/url"
 	"os"
 	"strings"
 
@@ -26,7 +28,7 @@ func (f *backupFlags) memberFlags(fs *pflag.FlagSet) {
 }
 
 // readEnvironment completes the flags with the credentials and settings from the environment.
-func (f *backupFlags) readEnvironment() {
+func (f *backupFlags) readEnvironment() error {
 	// A Secret that was created from a file often ends with a newline, which no S3 key contains.
 	s3 := &f.location.S3
 	s3.AccessKeyID = strings.TrimSpace(os.Getenv("AWS_ACCESS_KEY_ID"))
@@ -43,4 +45,30 @@ func (f *backupFlags) readEnvironment() {
 	// In a pod, a proxy is the way out of the cluster, to the object store, and the members are inside.
 	// Elsewhere, it may be the only way to the members.
 	m.NoProxy = os.Getenv("KUBERNETES_SERVICE_HOST") != ""
+	if !strings.Contains(f.location.URL, "://") {
+		return nil
+	}
+	return checkProxyEnvironment()
+}
+
+// checkProxyEnvironment trims the proxy variables, and refuses one that is not a URL. net/http ignores
+// such a value and connects directly.
+func checkProxyEnvironment() error {
+	for _, name := range []string{"HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "https_proxy"} {
+		value := strings.TrimSpace(os.Getenv(name))
+		if value == "" {
+			continue
+		}
+		withScheme := value
+		if !strings.Contains(value, "://") {
+			withScheme = "http://" + value
+		}
+		if u, err := url.Parse(withScheme); err != nil || u.Host == "" || u.Fragment != "" { // the value may have a password
+			return fmt.Errorf("%s is not valid: a URL such as http://proxy.example.org:3128 is allowed, with special characters in the password percent-encoded", name)
+		}
+		if err := os.Setenv(name, value); err != nil {
+			return err
+		}
+	}
+	return nil
 }

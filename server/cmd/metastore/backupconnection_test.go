@@ -25,7 +25,9 @@ func TestBackupCredentials(t *testing.T) {
 	} {
 		t.Setenv("METASTORE_PASSWORD", tc.variable)
 		f := backupFlags{members: backup.Members{User: tc.flag}}
-		f.readEnvironment()
+		if err := f.readEnvironment(); err != nil {
+			t.Fatal(err)
+		}
 		if f.members.User != tc.user || f.members.Password != tc.password {
 			t.Errorf("--user=%s gives the user %q and the password %q", tc.flag, f.members.User, f.members.Password)
 		}
