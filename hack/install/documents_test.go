@@ -133,7 +133,7 @@ func TestNamesOfThePagesExist(t *testing.T) {
 	makefile := readFile(t, "Makefile")
 	metastore := program(t, "./server/cmd/metastore")
 	flags := metastore.help(t) + metastore.help(t, "backup", "restore") + metastore.help(t, "backup", "delete") + metastore.help(t, "snapshot", "restore") +
-		metastore.help(t, "backup", "follow") + metastore.help(t, "keyspace", "create") + metastore.help(t, "keyspace", "delete") +
+		metastore.help(t, "backup", "follow") + metastore.help(t, "backup", "verify") + metastore.help(t, "keyspace", "create") + metastore.help(t, "keyspace", "delete") +
 		metastore.help(t, "dashboard") + program(t, "./operator/cmd/operator").help(t) + program(t, plugin).help(t, "restore") +
 		"--server-side --user --etcd-servers" // flags of kubectl, etcdctl and kube-apiserver
 	schemas := schemasOfKinds(t)
@@ -213,7 +213,7 @@ func TestLinksOfThePagesLead(t *testing.T) {
 func anchors(content string) []string {
 	var out []string
 	for _, m := range headingLine.FindAllStringSubmatch(content, -1) {
-		out = append(out, strings.NewReplacer(" ", "-", "'", "", ",", "").Replace(strings.ToLower(m[1])))
+		out = append(out, strings.NewReplacer(" ", "-", "'", "", ",", "", "`", "", "/", "").Replace(strings.ToLower(m[1])))
 	}
 	return out
 }
