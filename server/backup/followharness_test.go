@@ -1,0 +1,149 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"metastore.io/metastore/server/check"
+	"metastore.io/metastore/server/state"
+)
+
+// longAgo is where the clocks of followers begin, so that no restore waits for a segment.
+var longAgo = time.Date(2020, 1, 2, 14, 0, 0, 0, time.UTC)
+
+// following is a follower that a test drives step by step, with a clock of its own.
+type following struct {
+	*Follower
+	t     *testing.T
+	clock time.Time
+}
+
+func followOptions(dest string, m Members) FollowOptions {
+	return FollowOptions{
+		Name: "all", To: Location{URL: dest}, Members: m, Codec: Codec{Compression: CompressionZstd},
+		Every: time.Second, Keep: time.Hour, FullEvery: time.Hour, Logger: quiet,
+	}
+}
+
+func follow(t *testing.T, o FollowOptions) *following {
+	t.Helper()
+	f := &following{t: t, clock: longAgo}
+	f.start(o)
+	t.Cleanup(func() { f.disconnect() })
+	return f
+}
+
+// start restarts the follower. Records that were not stored are lost.
+func (f *following) start(o FollowOptions) {
+	f.t.Helper()
+	if f.Follower != nil {
+		f.disconnect()
+	}
+	var err error
+	f.Follower, err = NewFollower(o)
+	must(f.t)(nil, err)
+	f.now, f.packSegments = func() time.Time { return f.clock }, 3
+	must(f.t)(nil, f.resume(f.t.Context()))
+}
+
+// moment reads until there is a new moment with complete copies, a second after the last one.
+func (f *following) moment() time.Time {
+	f.t.Helper()
+	ctx, cancel := context.WithTimeout(f.t.Context(), time.Minute)
+	defer cancel()
+	f.clock = f.clock.Add(time.Second)
+	for !f.Until.After(f.clock) || f.cursor.Copying() {
+		if f.isRoundDue() {
+			f.beginRound(ctx)
+		}
+		if _, err := f.read(ctx); ctx.Err() != nil {
+			f.t.Fatalf("there is no new moment: %v", err)
+		}
+	}
+	return f.Until
+}
+
+// stored is moment for one that is stored.
+func (f *following) stored() time.Time {
+	f.t.Helper()
+	at := f.moment()
+	must(f.t)(nil, f.store(f.t.Context()))
+	f.dropReplaced()
+	return at
+}
+
+// dropReplaced deletes the segments that packs have replaced, as the pruning goroutine does.
+func (f *following) dropReplaced() {
+	f.t.Helper()
+	for len(f.replaced) > 0 {
+		must(f.t)(nil, f.archive.dropAll(f.t.Context(), <-f.replaced))
+	}
+}
+
+func must(t *testing.T) func(any, error) {
+	return func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+var allKeys = &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}
+
+func showKeys(r *pb.RangeResponse) string {
+	text := fmt.Sprint("revision ", r.Header.Revision, ":")
+	for _, kv := range r.Kvs {
+		text += fmt.Sprintf(" %s=%.20s(%d %d %d %x)", kv.Key, kv.Value, kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease)
+	}
+	return text
+}
+
+// keysOf shows the keys that a client sees now.
+func keysOf(t *testing.T, c *clientv3.Client) string {
+	t.Helper()
+	r, err := pb.NewKVClient(c.ActiveConnection()).Range(t.Context(), allKeys)
+	must(t)(nil, err)
+	return showKeys(r)
+}
+
+// restoreUntil restores a moment, and shows the keys of each keyspace. look sees the state, if it is set.
+func restoreUntil(t *testing.T, dest string, change func(*RestoreOptions), look func(*state.Machine)) (map[string]string, *Moment, error) {
+	t.Helper()
+	o := restoreOptions("all", dest, filepath.Join(t.TempDir(), "data"))
+	change(&o)
+	done, err := Restore(t.Context(), o)
+	if err != nil {
+		return nil, nil, err
+	}
+	keys := map[string]string{}
+	must(t)(check.Run(check.Options{DataDir: o.Member.DataDir, Read: func(m *state.Machine) error {
+		for _, k := range append(m.Keyspaces(), m.Keyspace) {
+			r, err := k.Range(allKeys)
+			must(t)(nil, err)
+			keys[k.Info().Name] = showKeys(r)
+		}
+		if look != nil {
+			look(m)
+		}
+		return nil
+	}}))
+	return keys, done.Until, nil
+}
+
+func at(u Until) func(*RestoreOptions) { return func(o *RestoreOptions) { o.Until = u } }
+
+// wantMoment expects a restore to choose a moment with these keys. The default keyspace has no name.
+func wantMoment(t *testing.T, dest string, change func(*RestoreOptions), moment time.Time, want map[string]string) {
+	t.Helper()
+	got, chosen, err := restoreUntil(t, dest, change, nil)
+	if err != nil || !chosen.Time.Equal(moment) || fmt.Sprint(got) != fmt.Sprint(want) {
+		t.Errorf("the restore has %v with\n%v, %v; want %s with\n%v", chosen, got, err, moment, want)
+	}
+}
