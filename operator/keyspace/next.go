@@ -54,6 +54,11 @@ func serving(w *World) Decision {
 			Action: Create, Reason: "KeyspaceMissing", Warning: true,
 			Message: fmt.Sprintf("the cluster had the keyspace %s and has it no more; it is made again, and is empty", w.Name),
 		}
+	case p == nil && w.Recoverable:
+		return Decision{
+			Action: Create, Reason: "DeletedKeyspaceFound", Warning: true,
+			Message: fmt.Sprintf("the keyspace %[1]s starts empty; a deleted keyspace of this name can be recovered for up to a day: metastore keyspace undelete %[1]s --as NEW-NAME", w.Name),
+		}
 	case p == nil:
 		return Decision{Action: Create, Reason: "KeyspaceMissing", Message: fmt.Sprintf("the cluster gets the keyspace %s", w.Name)}
 	case p.Importing:

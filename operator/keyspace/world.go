@@ -49,6 +49,10 @@ type World struct {
 	Loading bool
 	// Present is the keyspace as the members have it; nil: they have none.
 	Present *member.Keyspace
+	// Recoverable says that the members have a deleted keyspace of this name that can still be undeleted.
+	Recoverable bool
+	// BundleTooLarge says that Wanted lacks CAs of the Secret, because its bundle exceeds the size limit.
+	BundleTooLarge bool
 	// Wanted are the settings that it is to have. Lowered names the limits that are lower than the object
 	// asks for, since the cluster allows no more; empty: there are none.
 	Wanted  member.KeyspaceSettings

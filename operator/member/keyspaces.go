@@ -2,6 +2,7 @@ package member
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -102,8 +103,8 @@ func (e *Etcd) Keyspace(ctx context.Context, endpoints []string, name string) (K
 	var out Keyspace
 	err := e.manage(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
 		r, err := c.Get(ctx, &metastorepb.KeyspaceGetRequest{Name: name})
-		if grpcstatus.Code(err) == codes.NotFound && wasDeleted(ctx, c, name) {
-			return ErrKeyspaceDeleted
+		if grpcstatus.Code(err) == codes.NotFound {
+			return cmp.Or(checkDeleted(ctx, c, name), err)
 		}
 		if err != nil {
 			return err
@@ -147,10 +148,17 @@ func (e *Etcd) HighestKeyspaceRevision(ctx context.Context, endpoints []string) 
 	return highest, nil
 }
 
-// wasDeleted tells whether there is a deleted keyspace with a name that can come back.
-func wasDeleted(ctx context.Context, c metastorepb.KeyspacesClient, name string) bool {
+// checkDeleted returns ErrKeyspaceDeleted if a deleted keyspace with this name is recoverable, and nil
+// only if the members confirm that none is.
+func checkDeleted(ctx context.Context, c metastorepb.KeyspacesClient, name string) error {
 	r, err := c.List(ctx, &metastorepb.KeyspaceListRequest{Deleted: true})
-	return err == nil && slices.ContainsFunc(r.GetDeleted(), func(k *metastorepb.DeletedKeyspace) bool { return k.GetName() == name })
+	if err != nil {
+		return fmt.Errorf("list deleted keyspaces: %w", err)
+	}
+	if slices.ContainsFunc(r.GetDeleted(), func(k *metastorepb.DeletedKeyspace) bool { return k.GetName() == name }) {
+		return ErrKeyspaceDeleted
+	}
+	return nil
 }
 
 // CreateKeyspace implements Keyspaces.

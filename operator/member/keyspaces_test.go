@@ -24,6 +24,9 @@ type hosting struct {
 	// all are the keyspaces by name, and changes the settings of all requests, in order.
 	all     map[string]*metastorepb.Keyspace
 	changes []*metastorepb.KeyspaceSettings
+	// deleted and listErr are part of the response to List.
+	deleted []*metastorepb.DeletedKeyspace
+	listErr error
 }
 
 func (h *hosting) Create(_ context.Context, r *metastorepb.KeyspaceCreateRequest) (*metastorepb.KeyspaceCreateResponse, error) {
@@ -73,7 +76,26 @@ func (h *hosting) Delete(_ context.Context, r *metastorepb.KeyspaceDeleteRequest
 func (h *hosting) List(context.Context, *metastorepb.KeyspaceListRequest) (*metastorepb.KeyspaceListResponse, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return &metastorepb.KeyspaceListResponse{Keyspaces: slices.Collect(maps.Values(h.all))}, nil
+	return &metastorepb.KeyspaceListResponse{Keyspaces: slices.Collect(maps.Values(h.all)), Deleted: h.deleted}, h.listErr
+}
+
+// ErrNoKeyspace makes the operator create an empty keyspace, so it requires proof that none is recoverable.
+func TestMissingKeyspaceMayBeRecoverable(t *testing.T) {
+	for name, c := range map[string]struct {
+		member           *hosting
+		missing, deleted bool
+	}{
+		"another keyspace is deleted": {&hosting{deleted: []*metastorepb.DeletedKeyspace{{Name: "b"}}}, true, false},
+		"this keyspace is deleted":    {&hosting{deleted: []*metastorepb.DeletedKeyspace{{Name: "a"}}}, true, true},
+		"the listing fails":           {&hosting{listErr: grpcstatus.Error(codes.Unavailable, "etcdserver: leader changed")}, false, false},
+	} {
+		server := grpc.NewServer()
+		metastorepb.RegisterKeyspacesServer(server, c.member)
+		_, err := NewEtcd(Options{}).Keyspace(t.Context(), []string{serveWith(t, &guarded{}, server)}, "a")
+		if err == nil || errors.Is(err, ErrNoKeyspace) != c.missing || errors.Is(err, ErrKeyspaceDeleted) != c.deleted {
+			t.Errorf("%s: got %v", name, err)
+		}
+	}
 }
 
 func TestHighestRevisionOfThousandsOfKeyspaces(t *testing.T) {

@@ -176,8 +176,8 @@ func (r *Reconciler) observeKeyspace(ctx context.Context, o *observation) error 
 	switch {
 	case err == nil:
 		o.world.Present = &present
-	case errors.Is(err, member.ErrKeyspaceDeleted) && o.world.Created && !o.world.Deleting:
-		o.refuse(true, "KeyspaceDeleted", "somebody has deleted the keyspace %[1]s, which can come back for a day: metastore keyspace undelete %[1]s; to begin with an empty one, delete this object and make it again", o.world.Name)
+	case errors.Is(err, member.ErrKeyspaceDeleted):
+		return r.observeDeleted(ctx, o)
 	case errors.Is(err, member.ErrNoKeyspace):
 	case errors.Is(err, member.ErrNoKeyspaces):
 		o.world.ClusterGone = true

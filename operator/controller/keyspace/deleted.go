@@ -1,0 +1,34 @@
+package keyspace
+
+import (
+	"context"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"metastore.io/metastore/operator/controller/kube"
+)
+
+// observeDeleted handles a keyspace that is deleted but still recoverable. An empty keyspace must not
+// take its name while clients expect the data.
+//
+// An object without status is either new or restored from a backup of Kubernetes objects. A restored
+// object comes with its Secret, which then has no owner. Without that evidence the object counts as new,
+// because deleting and recreating an object is the documented way to get an empty keyspace.
+func (r *Reconciler) observeDeleted(ctx context.Context, o *observation) error {
+	const recoverable = "the keyspace %[1]s was deleted, and can be recovered for a day: metastore keyspace undelete %[1]s; to start with an empty one, "
+	w := &o.world
+	w.Recoverable = true
+	if w.Deleting {
+		return nil
+	}
+	if w.Created {
+		o.refuse(true, "KeyspaceDeleted", recoverable+"delete this object and create it again", w.Name)
+		return nil
+	}
+	s, err := kube.Fetch(ctx, r.Live, o.object, w.SecretName, &corev1.Secret{})
+	if s != nil && s.DeletionTimestamp == nil && metav1.GetControllerOf(s) == nil && s.Labels[kube.LabelInstance] == w.Name {
+		o.refuse(true, "KeyspaceDeleted", recoverable+"delete Secret %[2]s", w.Name, s.Name)
+	}
+	return err
+}

@@ -1,0 +1,39 @@
+package keyspace
+
+import (
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client/fake"
+
+	"metastore.io/metastore/api/v1alpha1"
+	"metastore.io/metastore/operator/keyspace"
+)
+
+func TestRecoverableKeyspaceOfAnObjectWithoutStatus(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*corev1.Secret)
+		want   keyspace.Action
+		advice string
+	}{
+		"restored with its Secret": {func(s *corev1.Secret) { s.OwnerReferences = nil }, keyspace.Nothing, "undelete a; to start with an empty one, delete Secret s"},
+		"new":                      {func(s *corev1.Secret) { s.Name = "other" }, keyspace.Create, "undelete a --as"},
+		"new, with its own Secret": {func(*corev1.Secret) {}, keyspace.Create, "undelete a --as"},
+	} {
+		o := &observation{
+			object: &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Namespace: "tenants", Name: "blue"}},
+			world:  keyspace.World{Name: "a", SecretName: "s"},
+		}
+		secret := newSecret(o)
+		c.change(secret)
+		r := &Reconciler{Live: fake.NewClientBuilder().WithObjects(secret).Build()}
+		if err := r.observeDeleted(t.Context(), o); err != nil {
+			t.Fatal(err)
+		}
+		if d := keyspace.Next(o.world); d.Action != c.want || !d.Warning && !d.Stalled || !strings.Contains(d.Message, c.advice) {
+			t.Errorf("%s: got %+v", name, d)
+		}
+	}
+}
