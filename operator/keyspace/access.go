@@ -129,5 +129,5 @@ func (a Access) Renewed(keyspace, endpoint string, members, trusted []byte, l pk
 
 // usable says that a pair can sign certificates.
 func usable(p pki.Pair, now time.Time) bool {
-	return p.Matches() && pki.SignedBy(p.Cert, p.Cert) && now.Before(pki.NotAfter(p.Cert))
+	return len(p.Cert) <= maxCABytes && p.Matches() && pki.SignedBy(p.Cert, p.Cert) && now.Before(pki.NotAfter(p.Cert))
 }

@@ -41,7 +41,7 @@ func (o *opened) look(now time.Time) Access {
 			o.t.Errorf("after %s, the client has a certificate that the keyspace does not know yet", now.Sub(start))
 		}
 	}
-	o.trusted = a.Trusted
+	o.trusted, _ = a.ClientCA(o.trusted)
 	return a
 }
 

@@ -90,6 +90,9 @@ func serving(w *World) Decision {
 	if w.Lowered != "" {
 		message += "; the limits of the cluster give it " + w.Lowered
 	}
+	if w.BundleTooLarge {
+		message += fmt.Sprintf("; CAs added to its %s are not trusted, because the bundle exceeds %s", keyTrusted, bytesText(maxBundleBytes))
+	}
 	return Decision{Ready: true, Reason: "Serving", Message: message}
 }
 

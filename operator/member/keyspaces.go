@@ -24,6 +24,9 @@ var ErrKeyspaceDeleted = fmt.Errorf("%w, but a deleted one that can come back", 
 // ErrNoKeyspaces is returned by members of versions that have no keyspaces.
 var ErrNoKeyspaces = errors.New("this version has no keyspaces")
 
+// MaxClientCABytes is the size limit of KeyspaceSettings.ClientCA.
+const MaxClientCABytes = metastorepb.MaxClientCABytes
+
 // Keyspaces manages the keyspaces of a cluster. Calls are made as the administrator of the
 // default keyspace. All methods may run concurrently.
 type Keyspaces interface {

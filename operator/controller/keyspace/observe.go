@@ -235,7 +235,7 @@ func (r *Reconciler) observeSecret(ctx context.Context, o *observation) (err err
 		o.refuse(true, "SecretContested", "something changes Secret %s as often as the operator writes it; find out what does, and stop it", w.SecretName)
 	}
 	if o.closes() {
-		w.Wanted.ClientCA = o.access.Trusted
+		w.Wanted.ClientCA, w.BundleTooLarge = o.access.ClientCA(trusted)
 	}
 	return nil
 }

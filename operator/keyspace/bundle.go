@@ -1,0 +1,30 @@
+package keyspace
+
+import (
+	"metastore.io/metastore/operator/member"
+	"metastore.io/metastore/operator/pki"
+)
+
+const (
+	// maxBundleBytes is the members' limit for the client CAs of a keyspace.
+	maxBundleBytes = member.MaxClientCABytes
+	// maxCABytes limits the current and the next CA, which a tenant can replace in its Secret. Both
+	// always fit into a bundle.
+	maxCABytes = maxBundleBytes / 4
+)
+
+// ClientCA returns the bundle that the members are to trust, given the one that they trust now.
+// tooLarge says that it lacks CAs of the Secret.
+//
+// From an oversized bundle, the members get no new CAs except the current and the next one, so
+// rotation continues. CAs that they already trust stay while the Secret has them.
+func (a Access) ClientCA(present []byte) (bundle []byte, tooLarge bool) {
+	if len(a.Trusted) <= maxBundleBytes {
+		return a.Trusted, false
+	}
+	bundle = pki.Bundle(a.Authority.Cert, a.Next.Cert, pki.Intersection(a.Trusted, present))
+	if len(present) <= maxBundleBytes { // otherwise the keyspace predates the limit, and is exempt
+		bundle = pki.Truncate(bundle, maxBundleBytes)
+	}
+	return bundle, len(bundle) < len(a.Trusted)
+}
