@@ -355,13 +355,14 @@ func fromWire(m *pb.Member) Member {
 	}
 }
 
-// translate turns the two answers that callers branch on into sentinels.
+// translate turns the errors that callers branch on into sentinels.
 func translate(err error) error {
 	switch {
 	case errors.Is(err, rpctypes.ErrMemberNotFound):
 		return ErrNotFound
-	case errors.Is(err, rpctypes.ErrMemberLearnerNotReady):
-		return ErrNotReady
+	case errors.Is(err, rpctypes.ErrMemberLearnerNotReady), errors.Is(err, rpctypes.ErrUnhealthy), errors.Is(err, rpctypes.ErrMemberNotEnoughStarted),
+		errors.Is(err, rpctypes.ErrNoLeader), errors.Is(err, rpctypes.ErrNotLeader):
+		return fmt.Errorf("%w: %w", ErrNotReady, err)
 	default:
 		return err
 	}

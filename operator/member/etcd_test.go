@@ -179,3 +179,15 @@ func TestOtherLogsOfOlderMembers(t *testing.T) {
 		t.Errorf("a member without other groups has %#v", logs)
 	}
 }
+
+func TestOnlyTemporaryRefusalsAreErrNotReady(t *testing.T) {
+	for refusal, want := range map[error]bool{
+		rpctypes.ErrGRPCUnhealthy: true, rpctypes.ErrGRPCMemberNotEnoughStarted: true, rpctypes.ErrGRPCNoLeader: true, rpctypes.ErrGRPCNotLeader: true,
+		rpctypes.ErrGRPCTimeout: false, rpctypes.ErrGRPCMemberNotLearner: false,
+	} {
+		err := NewEtcd(Options{}).Promote(t.Context(), []string{serve(t, &server{promote: refusal})}, 1)
+		if errors.Is(err, ErrNotReady) != want || !errors.Is(err, rpctypes.Error(refusal)) {
+			t.Errorf("%v became %v", refusal, err)
+		}
+	}
+}

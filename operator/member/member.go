@@ -23,9 +23,10 @@ import (
 // has no member with that ID; for Remove the caller may take it as done.
 var ErrNotFound = errors.New("member not found")
 
-// ErrNotReady is returned by Promote when the cluster judges that the learner
-// has not caught up; asking again later is right.
-var ErrNotReady = errors.New("learner is not in sync with the leader")
+// ErrNotReady means that the cluster has refused a change for a reason that normally passes: a
+// learner has not caught up, a voter has only just connected, or the leader is changing. Nothing
+// was changed, and the caller should retry.
+var ErrNotReady = errors.New("not ready")
 
 // ErrNoRoom is returned by Defragment when the member's volume has no room for it.
 var ErrNoRoom = errors.New("the volume is too full")

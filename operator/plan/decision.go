@@ -188,6 +188,9 @@ type Blocked struct {
 	Reason, Message string
 	// Hinders says that it may be the reason why other steps wait.
 	Hinders bool
+	// ExpectedUntil is the time until which the problem is part of a normal wait, and so does
+	// not stall the cluster; zero if a person is needed at once.
+	ExpectedUntil time.Time
 }
 
 // Waiting says that the decision is to wait for something.

@@ -2,6 +2,7 @@ package plan
 
 import (
 	"slices"
+	"time"
 
 	"metastore.io/metastore/api/v1alpha1"
 )
@@ -15,6 +16,9 @@ type TLS struct {
 	// Trouble says in one sentence why certificates are missing or cannot be renewed,
 	// and what to do; empty if nothing is wrong.
 	Trouble string
+	// IssuingUntil is set if Trouble is only that cert-manager has not issued a certificate
+	// yet. It is the deadline of that wait.
+	IssuingUntil time.Time
 }
 
 // NextTLSModes are the TLS modes that the pod template should have now. Between Disabled and
@@ -216,7 +220,7 @@ func (w *World) urlsToChange(tls bool) (next, lost *Member) {
 // goes on with the existing ones.
 func certificateProblems(w *World, blocked *[]Blocked) *verdict {
 	if w.TLS.Trouble != "" {
-		*blocked = append(*blocked, Blocked{Reason: ReasonCertificates, Message: w.TLS.Trouble})
+		*blocked = append(*blocked, Blocked{Reason: ReasonCertificates, Message: w.TLS.Trouble, ExpectedUntil: w.TLS.IssuingUntil})
 	}
 	return nil
 }
@@ -229,6 +233,8 @@ func (w *World) awaitCertificates() *Decision {
 	switch {
 	case !needs:
 		return nil
+	case !w.TLS.IssuingUntil.IsZero():
+		return wait(setup, -1, w.TLS.IssuingUntil, ReasonCertificates, "%s", w.TLS.Trouble)
 	case w.TLS.Trouble != "":
 		return w.waitSinceReported(setup, -1, 0, ReasonCertificates, "%s", w.TLS.Trouble)
 	}

@@ -45,7 +45,9 @@ func (r *Reconciler) act(ctx context.Context, o *observation, d backup.Decision)
 		message = fmt.Sprintf("%s (%s)", d.Message, o.backup.Status.Location)
 	}
 	ctrl.LoggerFrom(ctx).Info("step taken", "step", string(d.Action), "reason", d.Reason, "message", message)
-	r.Events.Eventf(o.backup, nil, eventType(d.Warning), d.Reason, string(d.Action), "%s", message)
+	if bookkeeping := d.Action == backup.AddFinalizer || d.Action == backup.DropTake && o.world.Outcome != ""; !bookkeeping {
+		r.Events.Eventf(o.backup, nil, eventType(d.Warning), d.Reason, string(d.Action), "%s", message)
+	}
 	return nil
 }
 

@@ -16,8 +16,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// act takes the decision's step, which is one call that changes something, and sends an
-// event about it.
+// act takes the decision's step, which is one call that changes something, and logs it.
 func (r *Reconciler) act(ctx context.Context, o *observation, d plan.Decision) error {
 	if d.Step.Action == plan.Nothing {
 		return nil
@@ -31,7 +30,9 @@ func (r *Reconciler) act(ctx context.Context, o *observation, d plan.Decision) e
 		return fmt.Errorf("%s: %w", d.Step, err)
 	}
 	ctrl.LoggerFrom(ctx).Info("step taken", "step", d.Step.String(), "operation", d.Operation, "reason", d.Reason, "message", d.Message)
-	r.Events.Eventf(o.cluster, nil, corev1.EventTypeNormal, d.Reason, string(d.Step.Action), "%s", d.Message)
+	if deservesEvent(d) {
+		r.Events.Eventf(o.cluster, nil, corev1.EventTypeNormal, d.Reason, string(d.Step.Action), "%s", d.Message)
+	}
 	return nil
 }
 

@@ -52,27 +52,31 @@ func (r *Reconciler) certificate(ctx context.Context, o *observation, wanted *un
 		return nil, nil
 	}
 	r.want(o, "Certificate/", kube.Stamp(wanted), live.DeepCopy())
-	o.tls.said[wanted.GetName()] = readiness(live)
+	said, failed := readiness(live)
+	o.tls.said[wanted.GetName()] = said
 	s, err := r.secret(ctx, o, wanted.GetName())
 	if s == nil && err == nil {
-		o.tls.complain("cert-manager has not written Secret %s yet; Certificate %s says: %s", wanted.GetName(), wanted.GetName(), o.tls.said[wanted.GetName()])
+		if o.tls.trouble == "" && !failed {
+			o.tls.issuingUntil = live.GetCreationTimestamp().Add(r.Limits.ObjectTimeout)
+		}
+		o.tls.complain("cert-manager has not written Secret %s yet; Certificate %s says: %s", wanted.GetName(), wanted.GetName(), said)
 	}
 	return s, err
 }
 
 // readiness is what a Certificate says about itself. If its last request has failed, the condition
 // Issuing is False and has the reason. Ready only says that something is missing then.
-func readiness(certificate *unstructured.Unstructured) string {
+func readiness(certificate *unstructured.Unstructured) (said string, failed bool) {
 	all, _, _ := unstructured.NestedSlice(certificate.Object, "status", "conditions")
-	said := "nothing"
+	said = "nothing"
 	for _, c := range all {
 		fields, _ := c.(map[string]any)
 		switch {
 		case fields["type"] == "Issuing" && fields["status"] == "False":
-			return fmt.Sprint(fields["message"])
+			return fmt.Sprint(fields["message"]), true
 		case fields["type"] == "Ready":
 			said = fmt.Sprint(fields["message"])
 		}
 	}
-	return said
+	return said, false
 }

@@ -75,7 +75,7 @@ type Reconciler struct {
 	Domain string
 	// Namespace is the only namespace that the operator watches; empty for all.
 	Namespace string
-	// Events receives one event an action.
+	// Events receives the state changes that a person cares about, and failures.
 	Events events.EventRecorder
 	// ServerImage is the image of the members if the spec names none.
 	ServerImage string
@@ -155,6 +155,9 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 		d = plan.Next(o.world)
 	}
 	actErr := r.act(ctx, o, d)
+	if errors.Is(actErr, member.ErrNotReady) && d.ReasonIfFailed == "" { // other steps have their own retry rules
+		d, actErr = o.world.Postpone(d, actErr.Error()), nil
+	}
 	r.changePolicy(ctx, o)
 	r.changeKeyspaces(ctx, o)
 	r.changeGroups(ctx, o, d)
@@ -184,7 +187,7 @@ func (r *Reconciler) again(o *observation, d plan.Decision, actErr error) (ctrl.
 }
 
 // transient says that an action failed only because an object has changed since it was
-// observed, or a learner needs more time. The next pass tries again, and nobody has to
+// observed, or the members need more time. The next pass tries again, and nobody has to
 // hear of the failure.
 func transient(err error) bool {
 	return kube.IsOutdated(err) || errors.Is(err, member.ErrNotReady)

@@ -32,6 +32,7 @@ func (r *Reconciler) report(ctx context.Context, o *observation, d plan.Decision
 	if equality.Semantic.DeepEqual(o.cluster.Status, updated.Status) {
 		return nil
 	}
+	r.announceReady(o, updated)
 	r.warn(o, updated)
 	r.warnOfKeyspaces(o, updated)
 	err := r.Client.Status().Patch(ctx, updated, client.MergeFrom(o.cluster), client.FieldOwner(resources.FieldManager))
@@ -220,6 +221,7 @@ func (o *observation) operationStatus(d plan.Decision, actErr error) *v1alpha1.O
 // do what the spec asks for, or takes a step that the API server refuses.
 func (o *observation) stalledBy(d plan.Decision, actErr error) (reason, message string, ok bool) {
 	var status apierrors.APIStatus
+	d.Blocked = slices.DeleteFunc(slices.Clone(d.Blocked), func(b plan.Blocked) bool { return o.now.Before(b.ExpectedUntil) })
 	switch {
 	case actErr != nil && (apierrors.IsInvalid(actErr) || apierrors.IsForbidden(actErr)) && errors.As(actErr, &status):
 		return "ActionRefused", fmt.Sprintf("%s, but the API server refuses it: %s", d.Message, status.Status().Message), true

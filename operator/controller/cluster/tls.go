@@ -43,6 +43,8 @@ type tlsFacts struct {
 	operator pki.Pair
 	// said is what cert-manager's Certificates say about themselves, by name.
 	said map[string]string
+	// issuingUntil is plan.TLS.IssuingUntil.
+	issuingUntil time.Time
 	// differ says that the mounted Secret has to be written.
 	differ bool
 	complaints
@@ -285,7 +287,7 @@ func (t *tlsFacts) clientConfig(now time.Time) (*tls.Config, error) {
 // planTLS reduces all this to what the planner judges by.
 func (o *observation) planTLS() plan.TLS {
 	return plan.TLS{
-		Wanted: wantedModes(o.cluster), Trouble: o.tls.trouble,
+		Wanted: wantedModes(o.cluster), Trouble: o.tls.trouble, IssuingUntil: o.tls.issuingUntil,
 		Client: !o.tls.ends[resources.EndClient].Empty() && (!o.hasAdministrators() || o.administratorsMounted()),
 		Peer:   !o.tls.ends[resources.EndPeer].Empty(),
 	}

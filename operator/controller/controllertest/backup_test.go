@@ -49,6 +49,7 @@ var _ = Describe("A backup", func() {
 		Eventually(f.jobs).WithTimeout(patience).Should(BeEmpty())
 		Expect(f.metric("metastore_operator_backups_total", "outcome")).To(HaveKeyWithValue("Complete", 1.0))
 		Expect(f.store.args[0]).To(ContainElements("--endpoints=http://x-0.x-peers."+f.namespace+".svc:2379", "--cluster-id=c1"))
+		Expect(f.events.actions()).NotTo(ContainElement(ContainSubstring("DropTake")), "cleaning up is no state change")
 		By("going without its artifact")
 		Expect(kube.Delete(ctx, b)).To(Succeed())
 		f.untilGone("a")

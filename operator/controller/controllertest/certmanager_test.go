@@ -75,7 +75,17 @@ var _ = Describe("cert-manager", func() {
 		Expect(yaml.Unmarshal([]byte(certificateCRD), &crd.Object)).To(Succeed())
 		Expect(kube.Create(ctx, crd)).To(Succeed())
 		DeferCleanup(func(ctx SpecContext) { Expect(kube.Delete(ctx, crd)).To(Succeed()) })
-		Eventually(stalled).WithTimeout(patience).Should(HavePrefix("True CertificatesMissing: cert-manager has not written Secret x-client-cert yet"))
+		const notIssued = "True CertificatesMissing: cert-manager has not written Secret x-client-cert yet"
+		Eventually(f.condition).WithArguments(v1alpha1.ConditionReconciling).WithTimeout(patience).Should(HavePrefix(notIssued))
+		Expect(f.events.actions()).NotTo(ContainElement(ContainSubstring("has not written")))
+
+		By("failing to issue a certificate")
+		certificate := &unstructured.Unstructured{}
+		certificate.SetGroupVersionKind(resources.CertificateKind)
+		Expect(kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: "x-client-cert"}, certificate)).To(Succeed())
+		certificate.Object["status"] = map[string]any{"conditions": []any{map[string]any{"type": "Issuing", "status": "False", "message": "denied"}}}
+		Expect(kube.Status().Update(ctx, certificate)).To(Succeed())
+		Eventually(stalled).WithTimeout(patience).Should(And(HavePrefix(notIssued), HaveSuffix("says: denied")))
 		Expect(f.pods()).To(BeEmpty())
 		ca := authority()
 		for _, name := range []string{"x-client-cert", "x-peer-cert", "x-operator-cert"} {
@@ -87,8 +97,6 @@ var _ = Describe("cert-manager", func() {
 		Expect(f.secret("x-tls").Data["peer.crt"]).To(Equal(f.secret("x-peer-cert").Data["tls.crt"]))
 
 		By("refusing the names of keyspaces")
-		certificate := &unstructured.Unstructured{}
-		certificate.SetGroupVersionKind(resources.CertificateKind)
 		names := func() []string {
 			Expect(kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: "x-client-cert"}, certificate)).To(Succeed())
 			list, _, err := unstructured.NestedStringSlice(certificate.Object, "spec", "dnsNames")

@@ -23,6 +23,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"metastore.io/metastore/api/v1alpha1"
+	"metastore.io/metastore/operator/member"
+	"metastore.io/metastore/operator/plan"
 	"metastore.io/metastore/operator/resources"
 )
 
@@ -34,10 +36,23 @@ var _ = Describe("A cluster", func() {
 
 	It("bootstraps from one seed, one learner after the other, and then writes nothing", mainPath, func(ctx SpecContext) {
 		f.ctx = ctx
+		f.fake.Fail(func(call string) error {
+			if call == "add" {
+				return member.ErrNotReady // as a real member does for some seconds after another has joined
+			}
+			return nil
+		})
 		stop := f.startOperator()
 		f.create(3)
+		f.awaitReason(plan.ReasonPostponed)
+		f.fake.Fail(nil)
 		f.awaitReady()
 		Expect(f.fake.Changes()).To(Equal([]string{"add x-1", "promote x-1", "add x-2", "promote x-2"}))
+		// A pass with a stale cache may repeat an event, which Kubernetes merges into a series.
+		Expect(slices.Compact(f.events.actions())).To(HaveExactElements(
+			HavePrefix("Normal ApplySet SeedMissing: "), HavePrefix("Normal Promote CaughtUp: learner 1"),
+			HavePrefix("Normal Promote CaughtUp: learner 2"), HavePrefix("Normal Ready AllMembersReady: 3 of 3"),
+		))
 		status := f.cluster().Status
 		Expect(status.ClusterID).To(Equal(formatID(f.fake.ClusterID())))
 		Expect(status.Leader).To(Equal("x-0"))
@@ -73,6 +88,7 @@ var _ = Describe("A cluster", func() {
 		f.scale(5)
 		f.awaitReady()
 		Expect(f.fake.Changes()[before:]).To(Equal([]string{"move x-0", "remove x-6", "remove x-5"}))
+		Expect(f.events.actions()).NotTo(ContainElement(HavePrefix("Warning")))
 		Expect(f.claims()).To(HaveLen(5))
 	})
 
@@ -97,6 +113,7 @@ var _ = Describe("A cluster", func() {
 		Expect(restarts(f.events.actions()[before:])).To(Equal([]string{
 			"DeletePod pod 2", "DeletePod pod 1", "MoveLeader member 0", "DeletePod pod 0",
 		}))
+		Expect(f.events.actions()[before:]).To(HaveEach(MatchRegexp(`^Normal (DeletePod|MoveLeader|Ready) `)))
 	})
 
 	It("keeps its volumes when it is deleted, and comes back with them", func(ctx SpecContext) {

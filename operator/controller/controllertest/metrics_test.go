@@ -37,7 +37,7 @@ var _ = Describe("Events and metrics", func() {
 		f.awaitReady()
 
 		By("events")
-		for _, action := range []string{"ApplyObject", "WriteSettings", "ApplySet", "RecordMember", "AddLearner", "Promote", "Remove", "DeleteVolume", "DeletePod", "MoveLeader"} {
+		for _, action := range []string{"ApplySet", "Promote", "Ready", "Remove", "DeleteVolume", "DeletePod", "MoveLeader"} {
 			Eventually(f.eventsOf).WithArguments(ctx).WithTimeout(patience).Should(ContainElement(HavePrefix("Normal "+action+" ")), action)
 		}
 		Eventually(f.eventsOf).WithArguments(ctx).WithTimeout(patience).Should(ContainElement(
