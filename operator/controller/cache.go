@@ -15,11 +15,12 @@ import (
 )
 
 // CacheOptions limits the memory of the operator's caches: for most kinds, they hold only
-// objects with the operator's labels. namespace is the one to watch; empty for all.
+// objects with the operator's labels, and of all kinds only the metadata that the operator reads.
+// namespace is the one to watch; empty for all.
 func CacheOptions(namespace string) cache.Options {
 	ours := cache.ByObject{Label: component(resources.ComponentMember)}
 	jobs := cache.ByObject{Label: component(resources.ComponentBackup)}
-	o := cache.Options{ByObject: map[client.Object]cache.ByObject{
+	o := cache.Options{DefaultTransform: kube.StripMetadata, ByObject: map[client.Object]cache.ByObject{
 		&appsv1.StatefulSet{}:           ours,
 		&corev1.Pod{}:                   {Label: component(resources.ComponentMember, resources.ComponentBackup, resources.ComponentArchiver)},
 		&batchv1.Job{}:                  jobs,

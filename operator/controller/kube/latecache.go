@@ -34,6 +34,7 @@ type LateCache struct{ cache cache.Cache }
 func NewLateCache(mgr ctrl.Manager, namespace string, own ...client.Object) (*LateCache, error) {
 	options := cache.Options{
 		HTTPClient: mgr.GetHTTPClient(), Scheme: mgr.GetScheme(), Mapper: mgr.GetRESTMapper(), ByObject: map[client.Object]cache.ByObject{},
+		DefaultTransform: StripMetadata,
 	}
 	for _, kind := range own {
 		options.ByObject[kind] = cache.ByObject{Label: labels.SelectorFromSet(labels.Set{LabelManagedBy: resources.FieldManager})}

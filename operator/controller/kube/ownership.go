@@ -25,11 +25,16 @@ type fieldSet map[string]any
 // has none.
 func ownedFields(o client.Object) fieldSet {
 	for _, entry := range o.GetManagedFields() {
-		if entry.Manager == resources.FieldManager && entry.Operation == metav1.ManagedFieldsOperationApply && entry.Subresource == "" {
+		if isOwnApply(entry) {
 			return fieldsOfEntry(entry)
 		}
 	}
 	return nil
+}
+
+// isOwnApply reports whether an entry records the operator's server-side apply.
+func isOwnApply(entry metav1.ManagedFieldsEntry) bool {
+	return entry.Manager == resources.FieldManager && entry.Operation == metav1.ManagedFieldsOperationApply && entry.Subresource == ""
 }
 
 func fieldsOfEntry(entry metav1.ManagedFieldsEntry) fieldSet {

@@ -1,0 +1,56 @@
+package kube
+
+import (
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"metastore.io/metastore/api/v1alpha1"
+)
+
+// StripMetadata is the transform of every cache. It drops the annotations and managedFields that
+// the operator does not read. They can be larger than the rest of an object, and kubectl's
+// last-applied-configuration annotation on a Secret contains the Secret's data.
+//
+// A cached object is therefore incomplete. Write it with a patch that names single annotations: an
+// update, or a patch that removes the whole map, would delete the annotations of users.
+func StripMetadata(in any) (any, error) {
+	if o, ok := in.(metav1.Object); ok {
+		o.SetAnnotations(cachedAnnotations(o))
+		o.SetManagedFields(cachedManagedFields(o))
+	}
+	return in, nil
+}
+
+func cachedAnnotations(o metav1.Object) map[string]string {
+	if _, ok := o.(*corev1.PersistentVolumeClaim); ok {
+		return o.GetAnnotations() // the operator merges its Argo CD options with the user's
+	}
+	var kept map[string]string // a new map, because deleting entries does not shrink one
+	for name, value := range o.GetAnnotations() {
+		if strings.HasPrefix(name, v1alpha1.GroupVersion.Group+"/") {
+			if kept == nil {
+				kept = map[string]string{}
+			}
+			kept[name] = value
+		}
+	}
+	return kept
+}
+
+// cachedManagedFields keeps the field set that the operator has applied, which shows drift. Of the
+// other entries it keeps only who wrote when.
+func cachedManagedFields(o metav1.Object) []metav1.ManagedFieldsEntry {
+	switch o.(type) {
+	case *v1alpha1.MetaStoreBackup, *v1alpha1.MetaStoreBackupSchedule, *corev1.Pod, *corev1.Namespace, *metav1.PartialObjectMetadata:
+		return nil // there may be thousands of these, and nothing asks who wrote them
+	}
+	entries := o.GetManagedFields()
+	for i := range entries {
+		if !isOwnApply(entries[i]) {
+			entries[i].FieldsV1 = nil
+		}
+	}
+	return entries
+}
