@@ -2,6 +2,10 @@ package e2e
 
 import (
 	"context"
+	"crypto/rand"
+	"crypto/rsa"
+	"crypto/x509"
+	"encoding/pem"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -91,8 +95,8 @@ var _ = Describe("Control planes on keyspaces", longest, func() {
 	}, NodeTimeout(15*time.Minute))
 })
 
-// newTenant applies a keyspace, and config/samples/keyspace_apiserver.yaml with another name and the
-// image that is there.
+// newTenant applies a keyspace, a service account key, and config/samples/keyspace_apiserver.yaml with
+// another name and the image that is there.
 func newTenant(ctx context.Context, host *cluster, name string) *tenant {
 	GinkgoHelper()
 	quota := resource.MustParse("256Mi")
@@ -101,6 +105,12 @@ func newTenant(ctx context.Context, host *cluster, name string) *tenant {
 		Spec: v1alpha1.MetaStoreKeyspaceSpec{
 			ClusterRef: v1alpha1.KeyspaceClusterRef{Name: host.key.Name}, Quota: &quota, DeletionPolicy: v1alpha1.KeyspaceDelete,
 		},
+	})).To(Succeed())
+	key, err := rsa.GenerateKey(rand.Reader, 2048)
+	Expect(err).NotTo(HaveOccurred())
+	Expect(env.client.Create(ctx, &corev1.Secret{
+		ObjectMeta: metav1.ObjectMeta{Namespace: host.key.Namespace, Name: name + "-service-account"},
+		Data:       map[string][]byte{"sa.key": pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)})},
 	})).To(Succeed())
 	sample, err := os.ReadFile(filepath.Join("..", "config", "samples", "keyspace_apiserver.yaml"))
 	Expect(err).NotTo(HaveOccurred())

@@ -32,8 +32,12 @@ finish() {
 }
 trap finish EXIT
 
-# control_plane NAME prints the sample with another name and the image that is there.
-control_plane() { sed "s/blue/$1/g; s|image: .*|image: $KUBE_IMAGE|" config/samples/keyspace_apiserver.yaml; }
+# control_plane NAME prints a new service account key, and the sample with another name and the image that is there.
+control_plane() {
+  openssl genrsa 2048 2>/dev/null | kube create secret generic "$1-service-account" --from-file=sa.key=/dev/stdin --dry-run=client -o yaml
+  echo ---
+  sed "s/blue/$1/g; s|image: .*|image: $KUBE_IMAGE|" config/samples/keyspace_apiserver.yaml
+}
 
 until_served() {
   local name

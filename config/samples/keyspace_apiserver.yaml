@@ -2,7 +2,9 @@
 # nodes. For another tenant, replace blue everywhere.
 #
 # Replace change-me by a long random token, another one for each tenant: whoever shows it administers
-# the control plane.
+# the control plane. Also create the key that signs its service account tokens:
+#
+#   openssl genrsa 2048 | kubectl create secret generic blue-service-account --from-file=sa.key=/dev/stdin
 apiVersion: v1
 kind: Secret
 metadata:
@@ -38,8 +40,8 @@ spec:
         - --authorization-mode=RBAC
         - --token-auth-file=/tokens/tokens.csv
         - --service-account-issuer=https://kubernetes.default.svc
-        - --service-account-key-file=/store/ca.key
-        - --service-account-signing-key-file=/store/ca.key
+        - --service-account-key-file=/service-account/sa.key
+        - --service-account-signing-key-file=/service-account/sa.key
         - --service-cluster-ip-range=10.96.0.0/16
         env:
         - name: STORE
@@ -52,11 +54,19 @@ spec:
           requests: {cpu: 50m, memory: 256Mi}
         volumeMounts:
         - {name: store, mountPath: /store, readOnly: true}
+        - {name: service-account, mountPath: /service-account, readOnly: true}
         - {name: tokens, mountPath: /tokens, readOnly: true}
         - {name: temporary, mountPath: /tmp}
       volumes:
       - name: store
-        secret: {secretName: blue-keyspace}
+        secret:
+          secretName: blue-keyspace
+          items:   # not ca.key, which can issue client certificates for the keyspace
+          - {key: ca.crt, path: ca.crt}
+          - {key: tls.crt, path: tls.crt}
+          - {key: tls.key, path: tls.key}
+      - name: service-account
+        secret: {secretName: blue-service-account}
       - name: tokens
         secret: {secretName: blue-tokens}
       - name: temporary

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -276,6 +277,29 @@ func TestEachControlPlaneHasATokenOfItsOwn(t *testing.T) {
 			t.Errorf("the tokens are %q", tokens)
 		}
 		seen[token] = true
+	}
+}
+
+// The key of a keyspace's CA issues client certificates. A control plane needs only its own one.
+func TestControlPlanesDoNotMountTheCAKey(t *testing.T) {
+	var apiServer appsv1.Deployment
+	sample := parse(t, readFile(t, "config", "samples", "keyspace_apiserver.yaml"))["Deployment /blue"]
+	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(sample.Object, &apiServer); err != nil {
+		t.Fatal(err)
+	}
+	var vcluster vclusterValues
+	if err := decode(hostSample(t, "vcluster_values.yaml"), &vcluster); err != nil {
+		t.Fatal(err)
+	}
+	pod := apiServer.Spec.Template.Spec
+	want := []corev1.KeyToPath{{Key: "ca.crt", Path: "ca.crt"}, {Key: "tls.crt", Path: "tls.crt"}, {Key: "tls.key", Path: "tls.key"}}
+	for _, store := range []corev1.Volume{pod.Volumes[0], vcluster.ControlPlane.StatefulSet.Persistence.AddVolumes[0]} {
+		if !slices.Equal(store.Secret.Items, want) {
+			t.Errorf("of Secret %s, the keys %v are mounted, want %v", store.Secret.SecretName, store.Secret.Items, want)
+		}
+	}
+	if command := pod.Containers[0].Command; !slices.Contains(command, "--service-account-signing-key-file=/service-account/sa.key") {
+		t.Errorf("the API server has no signing key of its own: %v", command)
 	}
 }
 

@@ -17,6 +17,10 @@ controlPlane:
       - name: store
         secret:
           secretName: vcluster-keyspace
+          items:   # not ca.key, which can issue client certificates for the keyspace
+          - {key: ca.crt, path: ca.crt}
+          - {key: tls.crt, path: tls.crt}
+          - {key: tls.key, path: tls.key}
       addVolumeMounts:
       - name: store
         mountPath: /store
