@@ -1,6 +1,7 @@
 package install
 
 import (
+	"context"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,12 +12,16 @@ import (
 	"github.com/go-logr/logr"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/envtest"
+
+	"metastore.io/metastore/api/v1alpha1"
+	"metastore.io/metastore/operator/resources"
 )
 
 // TestTheInstallPageWorksAsWritten runs the commands of docs/install.md on an API
@@ -37,7 +42,11 @@ func TestTheInstallPageWorksAsWritten(t *testing.T) {
 					t.Fatalf("the cluster is gone after %s", section)
 				}
 			}
+			backups := p.makeBackups()
 			p.run(sections[len(sections)-1])
+			if err := p.client.Get(t.Context(), client.ObjectKeyFromObject(backups), backups); err != nil || backups.DeletionTimestamp != nil {
+				t.Errorf("the PVC with the backups is deleted: %v", err)
+			}
 			if p.hasCluster() {
 				t.Error("the cluster is still there")
 			}
@@ -84,12 +93,11 @@ func (p *page) run(section string) {
 	heading, only, _ := strings.Cut(section, "/")
 	ran := 0
 	for _, line := range commandsOf(p.sections[heading]) {
-		words := strings.Fields(line)
-		if only != "" && words[0] != only {
+		if !strings.HasPrefix(line, only) {
 			continue
 		}
 		ran++
-		if out, err := p.command(words).CombinedOutput(); err != nil {
+		if out, err := p.shell(line); err != nil {
 			p.t.Fatalf("%s: %s: %v\n%s", section, line, err, out)
 		}
 	}
@@ -98,15 +106,16 @@ func (p *page) run(section string) {
 	}
 }
 
-func (p *page) command(words []string) *exec.Cmd {
-	program := map[string]string{
-		"helm": cache(p.t, "kubernetes", "bin", "helm"), "kubectl": cache(p.t, "kubernetes", "assets", "kubectl"),
-	}[words[0]]
-	cmd := exec.CommandContext(p.t.Context(), program, words[1:]...)
-	cmd.Dir = root
+// shell runs a command line. A deletion that a finalizer blocks would never return.
+func (p *page) shell(line string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(p.t.Context(), 3*time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "bash", "-o", "pipefail", "-c", line)
+	cmd.Dir, cmd.WaitDelay = root, time.Second
 	home := p.t.TempDir()
-	cmd.Env = append(os.Environ(), "KUBECONFIG="+p.kubeconfig, "HELM_CACHE_HOME="+home, "HELM_CONFIG_HOME="+home, "HELM_DATA_HOME="+home)
-	return cmd
+	path := filepath.Dir(cache(p.t, "kubernetes", "assets", "kubectl")) + ":" + filepath.Dir(cache(p.t, "kubernetes", "bin", "helm")) + ":" + os.Getenv("PATH")
+	cmd.Env = append(os.Environ(), "PATH="+path, "KUBECONFIG="+p.kubeconfig, "HELM_CACHE_HOME="+home, "HELM_CONFIG_HOME="+home, "HELM_DATA_HOME="+home)
+	return cmd.CombinedOutput()
 }
 
 func clusterOfPage() *unstructured.Unstructured {
@@ -130,6 +139,25 @@ func (p *page) makeCluster() {
 		list.SetGroupVersionKind(schema.GroupVersionKind{Group: "metastore.io", Version: "v1alpha1", Kind: kind + "List"})
 		p.untilServed(func() error { return p.client.List(p.t.Context(), list) })
 	}
+}
+
+// makeBackups creates backups with the operator's finalizer in two namespaces, and returns the PVC of one.
+func (p *page) makeBackups() *corev1.PersistentVolumeClaim {
+	p.t.Helper()
+	claim := resources.DestinationClaim("apps", &v1alpha1.PVCDestination{ClaimName: "backups", Create: &v1alpha1.CreatedClaim{Size: resource.MustParse("1Gi")}})
+	p.untilServed(func() error { return p.client.Create(p.t.Context(), claim) })
+	for _, namespace := range []string{"apps", "default"} {
+		b := &unstructured.Unstructured{Object: map[string]any{"spec": map[string]any{
+			"clusterRef": map[string]any{"name": "store"}, "deletionPolicy": "Delete",
+			"destination": map[string]any{"pvc": map[string]any{"claimName": claim.Name}},
+		}}}
+		b.SetGroupVersionKind(v1alpha1.GroupVersion.WithKind("MetaStoreBackup"))
+		b.SetNamespace(namespace)
+		b.SetName("nightly")
+		b.SetFinalizers([]string{v1alpha1.FinalizerArtifact})
+		p.untilServed(func() error { return p.client.Create(p.t.Context(), b) })
+	}
+	return claim
 }
 
 // untilServed repeats a request: the API server takes a moment to serve a new kind.
