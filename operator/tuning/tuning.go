@@ -10,6 +10,7 @@ package tuning
 
 import (
 	"fmt"
+	"math"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -104,9 +105,11 @@ func auto(spec *v1alpha1.MetaStoreClusterSpec) *v1alpha1.EffectiveRocksDB {
 	}
 }
 
-// nativeBytes is the memory that RocksDB uses when it is full.
+// nativeBytes is the memory that RocksDB uses when it is full. The sum saturates, because the CRD
+// has no upper limit for the block cache.
 func nativeBytes(r *v1alpha1.EffectiveRocksDB) int64 {
-	return r.BlockCacheBytes + r.WriteBufferBytes*int64(r.MaxWriteBufferNumber)
+	memtables := r.WriteBufferBytes * int64(r.MaxWriteBufferNumber)
+	return min(r.BlockCacheBytes, math.MaxInt64-memtables) + memtables
 }
 
 func checkBudget(r *v1alpha1.EffectiveRocksDB, limit int64) error {
@@ -153,7 +156,7 @@ func maxQuota(spec *v1alpha1.MetaStoreClusterSpec) int64 {
 	if spec.Engine == v1alpha1.EngineMemory {
 		return (v - min(v/4, maxHeadroomBytes)) / 2
 	}
-	return v - min(3*v/8, maxHeadroomBytes)
+	return v - min(3*min(v, 8*maxHeadroomBytes)/8, maxHeadroomBytes)
 }
 
 // Keep returns the quota of a cluster that may already have a larger default one, since

@@ -212,3 +212,16 @@ func TestWhatCannotFitIsRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestLargestQuantitiesDoNotOverflow(t *testing.T) {
+	const largest = "9223372036854775807"
+	s := spec(v1alpha1.EngineRocksDB, "4Ei", "1Gi", "")
+	s.Server = &v1alpha1.ServerSpec{QuotaBackendBytes: bytesOf(largest)}
+	if got, err := Derive(s); err != nil || got.QuotaBackendBytes != 4<<60-maxHeadroomBytes {
+		t.Errorf("the quota on a volume of 4Ei is %d (%v), want 2Gi less than the volume", got.QuotaBackendBytes, err)
+	}
+	s.RocksDB = &v1alpha1.RocksDBSpec{Profile: v1alpha1.RocksDBCustom, BlockCacheSize: bytesOf(largest)}
+	if _, err := Derive(s); err == nil {
+		t.Error("the largest block cache fits into 1Gi")
+	}
+}

@@ -45,3 +45,11 @@ func TestAScheduleDeletesOnlyTheBackupThatItObserved(t *testing.T) {
 		t.Errorf("the preconditions are %+v, want the UID of the observed backup", p)
 	}
 }
+
+func TestAHugeStartingDeadlineDoesNotOverflow(t *testing.T) {
+	seconds := int64(18446744074) // in nanoseconds, 2^64 plus 0.3 s
+	w, err := makeWorld(&v1alpha1.MetaStoreBackupSchedule{Spec: v1alpha1.MetaStoreBackupScheduleSpec{Schedule: "@daily", StartingDeadlineSeconds: &seconds}}, time.Now())
+	if err != nil || w.StartingDeadline < 10*365*24*time.Hour {
+		t.Errorf("the deadline is %s (%v), want many years", w.StartingDeadline, err)
+	}
+}

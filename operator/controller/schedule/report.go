@@ -3,6 +3,7 @@ package schedule
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -50,7 +51,7 @@ func makeWorld(s *v1alpha1.MetaStoreBackupSchedule, now time.Time) (backup.Sched
 	w := backup.ScheduleWorld{
 		Name: s.Name, Now: now, CreatedAt: s.CreationTimestamp.Time, Table: table,
 		Suspended: s.Spec.Suspend, Replace: s.Spec.ConcurrencyPolicy == v1alpha1.BackupReplace,
-		StartingDeadline: time.Duration(ptr.Deref(s.Spec.StartingDeadlineSeconds, 0)) * time.Second,
+		StartingDeadline: time.Duration(min(ptr.Deref(s.Spec.StartingDeadlineSeconds, 0), math.MaxInt32)) * time.Second, // must not overflow
 		Deadline:         time.Duration(resources.BackupDeadlineSeconds(&s.Spec.Template.Spec.BackupSettings)) * time.Second,
 		BackupNow:        s.Annotations[v1alpha1.AnnotationBackupNow], HandledBackupNow: s.Status.BackupNow,
 	}
