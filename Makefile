@@ -365,10 +365,15 @@ verify: lint $(CONTROLLER_GEN) ## format, vet, lint, tidy modules, generated fil
 
 ##@ Make
 
+# controller-gen's pattern for quantities accepts values that Go cannot parse, such as 1e0.5. This sed
+# command replaces it; operator/sanitize has the same limits.
+QUANTITY_PATTERN := s/(pattern: ).*KMGTPE.*/\1^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$$/
+
 .PHONY: generate
 generate: $(CONTROLLER_GEN) ## protobuf code, deep copies, CRDs, RBAC, the chart's copies of them and of alerts and dashboard, docs/reference.md, the images' certificate authorities
 	@$(CONTROLLER_GEN) object paths=./api/...
 	@$(CONTROLLER_GEN) crd paths=./api/... output:crd:artifacts:config=config/crd/bases
+	@sed -E -i.bak '$(QUANTITY_PATTERN)' config/crd/bases/*.yaml && rm config/crd/bases/*.bak
 	@$(CONTROLLER_GEN) rbac:roleName=metastore-operator 'paths=./operator/controller/...;./operator/cmd/...' output:rbac:artifacts:config=config/rbac
 	@rm -rf charts/metastore/files && mkdir -p charts/metastore/files/crds
 	@cp config/crd/bases/*.yaml charts/metastore/files/crds/

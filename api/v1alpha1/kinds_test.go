@@ -85,6 +85,8 @@ var otherKinds = []kindCase{
 	{backup, "tried too often", lines("backoffLimit: 21"), nil, lines("backoffLimit is 21; allowed is 0 to 20")},
 	{backup, "gone before it is there", lines("ttlSecondsAfterFinished: -1"), nil, lines("ttlSecondsAfterFinished is -1; allowed is 0 or more")},
 	{backup, "deleted strangely", lines("deletionPolicy: Burn"), nil, lines("deletionPolicy", `"Burn"`)},
+	{backup, "with a fractional exponent", lines("resources: {requests: {cpu: '1e0.5'}}"), nil, lines("spec.resources.requests.cpu", `"1e0.5"`, "should match")},
+	{backup, "with every form of quantity", lines("resources: {requests: {a: '+1.', b: '.5m', c: '1E', d: '12e-3', e: '1.5Gi'}}"), nil, nil},
 	{backup, "of another cluster", nil, lines("clusterRef.name: other"), lines("the spec of the backup of store cannot be changed; make another backup")},
 	{backup, "with a label", nil, lines("metadata.labels: {a: b}"), nil},
 

@@ -332,7 +332,7 @@ spec:
                                 - type: integer
                                 - type: string
                                 description: Size of the volume.
-                                pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                                pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                                 x-kubernetes-int-or-string: true
                                 x-kubernetes-validations:
                                 - messageExpression: '''create.size is %s; allowed
@@ -399,7 +399,7 @@ spec:
                           anyOf:
                           - type: integer
                           - type: string
-                          pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                          pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                           x-kubernetes-int-or-string: true
                         description: Limits are the most that the container may use.
                         maxProperties: 16
@@ -409,7 +409,7 @@ spec:
                           anyOf:
                           - type: integer
                           - type: string
-                          pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                          pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                           x-kubernetes-int-or-string: true
                         description: Requests are what Kubernetes reserves for the
                           container.
@@ -606,7 +606,7 @@ spec:
                         - type: integer
                         - type: string
                         description: Quota is the largest quota of a keyspace.
-                        pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                        pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - messageExpression: '''limits.quota is %s; allowed is 1Mi
@@ -2272,7 +2272,7 @@ spec:
                       anyOf:
                       - type: integer
                       - type: string
-                      pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                      pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                       x-kubernetes-int-or-string: true
                     description: Limits are the most that the container may use.
                     maxProperties: 16
@@ -2282,7 +2282,7 @@ spec:
                       anyOf:
                       - type: integer
                       - type: string
-                      pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                      pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                       x-kubernetes-int-or-string: true
                     description: Requests are what Kubernetes reserves for the container.
                     maxProperties: 16
@@ -2320,7 +2320,7 @@ spec:
                     description: |-
                       BlockCacheSize is the memory for uncompressed blocks, indexes and filters; a
                       quarter of the container's memory when left out.
-                    pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                    pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - messageExpression: '''rocksdb.blockCacheSize is %s; allowed
@@ -2343,7 +2343,7 @@ spec:
                     description: |-
                       BytesPerSync is how many bytes of a file are written before the kernel is asked to
                       start writing them out; 1Mi when left out, 0 leaves it to the kernel.
-                    pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                    pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - messageExpression: '''rocksdb.bytesPerSync is %s; allowed is
@@ -2430,7 +2430,7 @@ spec:
                     description: |-
                       WriteBufferSize is the size of one memtable. When left out, it is 1/32 of the
                       container's memory, but at least 4Mi and at most 64Mi.
-                    pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                    pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - messageExpression: '''rocksdb.writeBufferSize is %s; allowed
@@ -2534,7 +2534,7 @@ spec:
                       memory limit; with storage.autoGrow it is a third of the volume. The default grows
                       with the volume. Members use the new value from their next start. They are restarted
                       for it only if the old value has raised NOSPACE.
-                    pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                    pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - messageExpression: '''server.quotaBackendBytes is %s; allowed
@@ -2577,7 +2577,7 @@ spec:
                           They grow when a full volume has stopped a member. Unless server.quotaBackendBytes
                           is set, they also grow when the data have reached the quota and no space can be
                           freed.
-                        pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                        pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                         x-kubernetes-int-or-string: true
                     required:
                     - maxSize
@@ -2589,7 +2589,7 @@ spec:
                     description: |-
                       Size of each volume. It can be raised if the storage class allows expansion, but
                       not lowered.
-                    pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                    pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - messageExpression: '''storage.size is %s; allowed is 256Mi or
@@ -3063,7 +3063,7 @@ spec:
                                     - type: integer
                                     - type: string
                                     description: Size of the volume.
-                                    pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                                    pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                                     x-kubernetes-int-or-string: true
                                     x-kubernetes-validations:
                                     - messageExpression: '''create.size is %s; allowed
@@ -3131,7 +3131,7 @@ spec:
                               anyOf:
                               - type: integer
                               - type: string
-                              pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                              pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                               x-kubernetes-int-or-string: true
                             description: Limits are the most that the container may
                               use.
@@ -3142,7 +3142,7 @@ spec:
                               anyOf:
                               - type: integer
                               - type: string
-                              pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                              pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                               x-kubernetes-int-or-string: true
                             description: Requests are what Kubernetes reserves for
                               the container.

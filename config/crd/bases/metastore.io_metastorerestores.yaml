@@ -328,7 +328,7 @@ spec:
                             - type: integer
                             - type: string
                             description: Size of the volume.
-                            pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                            pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                             x-kubernetes-int-or-string: true
                             x-kubernetes-validations:
                             - messageExpression: '''create.size is %s; allowed is
@@ -572,7 +572,7 @@ spec:
                                     - type: integer
                                     - type: string
                                     description: Size of the volume.
-                                    pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                                    pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                                     x-kubernetes-int-or-string: true
                                     x-kubernetes-validations:
                                     - messageExpression: '''create.size is %s; allowed
@@ -826,7 +826,7 @@ spec:
                                     - type: integer
                                     - type: string
                                     description: Size of the volume.
-                                    pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                                    pattern: ^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$
                                     x-kubernetes-int-or-string: true
                                     x-kubernetes-validations:
                                     - messageExpression: '''create.size is %s; allowed
