@@ -30,6 +30,7 @@ import (
 	"metastore.io/metastore/operator/plan"
 	"metastore.io/metastore/operator/resources"
 	"metastore.io/metastore/operator/restore"
+	"metastore.io/metastore/operator/sanitize"
 )
 
 // options are the flags.
@@ -110,7 +111,7 @@ func run(o options) error {
 	if err != nil {
 		return err
 	}
-	mgr, err := ctrl.NewManager(config, managerOptions(o, lease))
+	mgr, err := ctrl.NewManager(sanitize.Config(config), managerOptions(o, lease))
 	if err != nil {
 		return fmt.Errorf("create manager: %w", err)
 	}

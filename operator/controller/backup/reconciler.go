@@ -69,6 +69,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	if err := r.Client.Get(ctx, req.NamespacedName, b); err != nil {
 		return ctrl.Result{}, client.IgnoreNotFound(err)
 	}
+	kube.WarnOfInvalidValues(r.Events, b)
 	o, err := r.observe(ctx, b)
 	if err != nil {
 		return ctrl.Result{}, fmt.Errorf("observe: %w", err)

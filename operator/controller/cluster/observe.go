@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"metastore.io/metastore/operator/member"
 	"metastore.io/metastore/operator/plan"
 	"metastore.io/metastore/operator/resources"
+	"metastore.io/metastore/operator/sanitize"
 	"metastore.io/metastore/operator/tuning"
 )
 
@@ -94,6 +96,7 @@ func (r *Reconciler) observe(ctx context.Context, reader client.Reader, cluster 
 	}
 	o.grown = o.withGrownVolumes()
 	o.tuning, o.invalid = tuning.Derive(&o.grown.Spec)
+	o.invalid = cmp.Or(sanitize.Err(cluster), o.invalid)
 	if had := cluster.Status.EffectiveTuning; had != nil {
 		o.tuning.QuotaBackendBytes = tuning.Keep(&o.grown.Spec, had.QuotaBackendBytes, o.tuning.QuotaBackendBytes)
 	}

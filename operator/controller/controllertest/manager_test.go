@@ -15,6 +15,7 @@ import (
 	metricsserver "sigs.k8s.io/controller-runtime/pkg/metrics/server"
 
 	"metastore.io/metastore/operator/controller"
+	"metastore.io/metastore/operator/sanitize"
 )
 
 // newManager creates a manager with the operator's cache options for one namespace. All managers of
@@ -29,7 +30,7 @@ func newManager(config *rest.Config, namespace string, change ...func(*ctrl.Opti
 	for _, fn := range change {
 		fn(&options)
 	}
-	mgr, err := ctrl.NewManager(config, options)
+	mgr, err := ctrl.NewManager(sanitize.Config(config), options)
 	Expect(err).NotTo(HaveOccurred())
 	return mgr
 }

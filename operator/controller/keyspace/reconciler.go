@@ -176,6 +176,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 		forgetMetrics(req.NamespacedName)
 		return ctrl.Result{}, client.IgnoreNotFound(err)
 	}
+	kube.WarnOfInvalidValues(r.Events, k)
 	o, err := r.observe(ctx, k)
 	if err != nil {
 		return ctrl.Result{}, fmt.Errorf("observe: %w", err)

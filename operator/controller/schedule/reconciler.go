@@ -91,6 +91,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 		r.contests.Forget(req.NamespacedName)
 		return ctrl.Result{}, client.IgnoreNotFound(err)
 	}
+	kube.WarnOfInvalidValues(r.Events, s)
 	changes := r.keepChanges(ctx, s)
 	w, err := makeWorld(s, r.Now())
 	if err != nil {

@@ -24,6 +24,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"metastore.io/metastore/api/v1alpha1"
+	"metastore.io/metastore/operator/sanitize"
 )
 
 const (
@@ -42,7 +43,7 @@ type Client struct {
 
 // New makes a client. It does not connect yet.
 func New(config *rest.Config) (*Client, error) {
-	config = dynamic.ConfigFor(config)
+	config = dynamic.ConfigFor(sanitize.Config(config))
 	config.QPS, config.Burst = 50, 100
 	raw, err := rest.UnversionedRESTClientFor(config)
 	if err != nil {

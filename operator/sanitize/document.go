@@ -1,0 +1,106 @@
+package sanitize
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	utilruntime "k8s.io/apimachinery/pkg/util/runtime"
+
+	"metastore.io/metastore/api/v1alpha1"
+)
+
+// annotation describes a value that was removed from the spec. It exists only in memory.
+const annotation = "metastore.io/invalid-value"
+
+// Err reports a value that had to be removed from the spec of o, or nil.
+func Err(o metav1.Object) error {
+	if text := o.GetAnnotations()[annotation]; text != "" {
+		return errors.New(text)
+	}
+	return nil
+}
+
+// kinds maps the name of each kind to its Go type.
+var kinds = sync.OnceValue(func() map[string]reflect.Type {
+	scheme := runtime.NewScheme()
+	utilruntime.Must(v1alpha1.AddToScheme(scheme))
+	return scheme.KnownTypes(v1alpha1.GroupVersion)
+})
+
+// sanitizeDocument sanitizes an object, a list or a watch event. A document that needs no change is
+// returned as it is.
+func sanitizeDocument(raw json.RawMessage) (out json.RawMessage, changed bool, err error) {
+	var doc struct {
+		Kind         string
+		Spec, Status any
+		Items        []json.RawMessage // of a list
+		Object       json.RawMessage   // of a watch event
+	}
+	if err := decode(raw, &doc); err != nil {
+		return nil, false, err
+	}
+	updates := map[string]any{}
+	for i, item := range doc.Items {
+		if doc.Items[i], changed, err = sanitizeDocument(item); err != nil {
+			return nil, false, err
+		} else if changed {
+			updates["items"] = doc.Items
+		}
+	}
+	if doc.Object != nil {
+		if doc.Object, changed, err = sanitizeDocument(doc.Object); err != nil {
+			return nil, false, err
+		} else if changed {
+			updates["object"] = doc.Object
+		}
+	}
+	var spec, status walker
+	if kind, ok := kinds()[doc.Kind]; ok {
+		if value, _ := spec.walk(doc.Spec, fieldsOf(kind)["spec"], "spec"); spec.changed {
+			updates["spec"] = value
+		}
+		// The operator rewrites the status, so nobody has to be told of a value that is removed from it.
+		if value, _ := status.walk(doc.Status, fieldsOf(kind)["status"], "status"); status.changed {
+			updates["status"] = value
+		}
+	}
+	if len(updates) == 0 {
+		return raw, false, nil
+	}
+	out, err = rewrite(raw, updates, spec.removed)
+	return out, true, err
+}
+
+// rewrite replaces top-level fields of a document, and records the removed values in the annotation.
+func rewrite(raw json.RawMessage, updates map[string]any, removed []string) (json.RawMessage, error) {
+	var doc map[string]any
+	if err := decode(raw, &doc); err != nil {
+		return nil, err
+	}
+	maps.Copy(doc, updates)
+	if metadata, ok := doc["metadata"].(map[string]any); ok && len(removed) > 0 {
+		annotations, ok := metadata["annotations"].(map[string]any)
+		if !ok {
+			annotations = map[string]any{}
+			metadata["annotations"] = annotations
+		}
+		slices.Sort(removed)
+		annotations[annotation] = strings.Join(removed, ". ")
+	}
+	return json.Marshal(doc)
+}
+
+// decode keeps numbers as text, because float64 cannot represent every int64.
+func decode(raw json.RawMessage, into any) error {
+	d := json.NewDecoder(bytes.NewReader(raw))
+	d.UseNumber()
+	return d.Decode(into)
+}

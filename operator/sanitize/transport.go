@@ -1,0 +1,73 @@
+// Package sanitize makes every stored MetaStore custom resource decodable.
+//
+// The API server validates a custom resource against its CRD's schema, which accepts values that
+// the Go types reject (the quantity "1e0.5", a time with a lower-case "z"), overflow on
+// ("10000000000G") or need hours to parse ("1e-999999999"). A list is decoded as a whole, so one such
+// object in any namespace would stop the informer of its kind. Stricter CRDs are not enough, because
+// they do not apply to objects that are already stored.
+//
+// The values are therefore corrected in the HTTP response, the one place that informers, uncached
+// reads and the plugin have in common. An UnmarshalJSON method on the API types would instead turn
+// off strict decoding for every user of api/v1alpha1. Stored objects are never changed: the operator
+// writes only merge patches of the fields that it owns.
+package sanitize
+
+import (
+	"bytes"
+	"encoding/json"
+	"io"
+	"net/http"
+	"strings"
+
+	"k8s.io/client-go/rest"
+
+	"metastore.io/metastore/api/v1alpha1"
+)
+
+// Config returns a copy of config whose clients receive sanitized custom resources.
+func Config(config *rest.Config) *rest.Config {
+	config = rest.CopyConfig(config)
+	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return transport{next} })
+	return config
+}
+
+type transport struct{ next http.RoundTripper }
+
+func (t transport) RoundTrip(req *http.Request) (*http.Response, error) {
+	resp, err := t.next.RoundTrip(req)
+	if err != nil || resp.StatusCode >= http.StatusMultipleChoices ||
+		!strings.Contains(req.URL.Path, "/apis/"+v1alpha1.GroupVersion.String()+"/") ||
+		!strings.HasPrefix(resp.Header.Get("Content-Type"), "application/json") {
+		return resp, err
+	}
+	resp.Body = &body{Closer: resp.Body, decoder: json.NewDecoder(resp.Body)}
+	resp.ContentLength = -1
+	resp.Header.Del("Content-Length")
+	return resp, nil
+}
+
+// WrappedRoundTripper lets client-go reach the underlying transport, for example to cancel a request.
+func (t transport) WrappedRoundTripper() http.RoundTripper { return t.next }
+
+// body sanitizes a response one JSON document at a time, so that the events of a watch are passed
+// on as they arrive.
+type body struct {
+	io.Closer
+	decoder *json.Decoder
+	unread  bytes.Reader
+}
+
+func (b *body) Read(p []byte) (int, error) {
+	if b.unread.Len() == 0 {
+		var document json.RawMessage
+		if err := b.decoder.Decode(&document); err != nil {
+			return 0, err
+		}
+		sanitized, _, err := sanitizeDocument(document)
+		if err != nil {
+			return 0, err
+		}
+		b.unread.Reset(sanitized)
+	}
+	return b.unread.Read(p)
+}
