@@ -88,6 +88,12 @@ func (a Access) Holds(data map[string][]byte) bool {
 	return maps.EqualFunc(a.Into(data), data, bytes.Equal)
 }
 
+// TrustedBy reports whether the Secret holds the key of a CA in the bundle that a keyspace trusts. A
+// certificate alone proves nothing, because every client has a copy.
+func (a Access) TrustedBy(trusted []byte, now time.Time) bool {
+	return usable(a.Authority, now) && pki.SignedBy(a.Authority.Cert, trusted)
+}
+
 // Renewed returns what the Secret of a keyspace is to have. members are the authorities of the
 // members' certificates, and trusted those that the keyspace trusts at present.
 //

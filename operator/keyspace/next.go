@@ -13,6 +13,8 @@ func Next(w World) Decision {
 		return w.releaseFirst(Decision{Action: DropFinalizer, Reason: "DataKept", Message: "the data will stay when the MetaStoreKeyspace is deleted"})
 	case w.Limited != nil && (w.SecretTaken || w.SecretDiffers || w.Refused != nil): // or a tenant could block its Secret to keep its limits
 		return Decision{Action: Limit, Reason: "LimitsDiffer", Message: fmt.Sprintf("the keyspace %s gets its limits", w.Name)}
+	case w.SecretAbandoned:
+		return Decision{Action: ReleaseSecret, Reason: "SecretLeftOver", Message: fmt.Sprintf("Secret %s of an earlier object of this name is released for deletion", w.SecretName)}
 	}
 	hindrances := []*Hindrance{w.Refused, w.Silent}
 	if !w.Created { // its members may not be ready for keyspaces
@@ -40,6 +42,12 @@ func serving(w *World) Decision {
 		return Decision{
 			Action: Begin, Reason: "DataFound", Warning: true,
 			Message: fmt.Sprintf("the keyspace %s has data already, perhaps of an earlier object of this name; the restore in spec.bootstrap does not replace them", w.Name),
+		}
+	case w.SecretUntrusted:
+		return Decision{
+			Reason: "SecretTaken", Stalled: true,
+			Message: fmt.Sprintf("Secret %s has no owner, and the keyspace does not trust its CA; replace it with the copy that matches the data, "+
+				"or delete it to get a new CA, which invalidates all client certificates", w.SecretName),
 		}
 	case w.SecretTaken:
 		return Decision{

@@ -38,6 +38,8 @@ func TestNext(t *testing.T) {
 		{"other limits, and the Secret is taken", World{Present: there(), Limited: &member.KeyspaceSettings{}, SecretTaken: true}, "LimitKeyspace LimitsDiffer"},
 		{"other limits, and the Secret may be immutable", World{Present: there(), Limited: &member.KeyspaceSettings{}, SecretDiffers: true}, "LimitKeyspace LimitsDiffer"},
 		{"other limits, and the Secret is left over", World{Present: there(), Limited: &member.KeyspaceSettings{}, Refused: &Hindrance{Reason: "SecretLeftOver"}}, "LimitKeyspace LimitsDiffer"},
+		{"a restored Secret with a replaced CA", World{Present: there(), SecretTaken: true, SecretUntrusted: true}, "- SecretTaken, stalled"},
+		{"a leftover Secret with the finalizer", World{SecretAbandoned: true, Refused: &Hindrance{Reason: "SecretLeftOver"}}, "ReleaseSecret SecretLeftOver"},
 		{"members do not answer", World{Silent: asleep}, "- Asleep"},
 		{"not admitted", World{Silent: asleep, Refused: &Hindrance{Reason: "NotAdmitted", Input: true}}, "- NotAdmitted, stalled"},
 		{"without a name at first", World{SecretDiffers: true, Unnamed: asleep}, "- Asleep"},

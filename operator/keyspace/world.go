@@ -63,6 +63,11 @@ type World struct {
 	MostQuota bool
 	// SecretTaken says that the Secret's name belongs to a Secret that is not this object's.
 	SecretTaken bool
+	// SecretUntrusted narrows SecretTaken: the Secret was written for this keyspace, which no longer trusts its CA.
+	SecretUntrusted bool
+	// SecretAbandoned is true if the Secret of an earlier object is left over and still has the finalizer,
+	// which only this object can remove.
+	SecretAbandoned bool
 	// SecretDiffers says that the Secret has to be written.
 	SecretDiffers bool
 }

@@ -110,6 +110,21 @@ var _ = Describe("A keyspace that is backed up before its deletion", Ordered, fu
 		Expect(f.secret("opened-keyspace").Finalizers).To(ConsistOf(v1alpha1.FinalizerKeyspace))
 	})
 
+	It("adopts its Secret when both are restored without UID, owner and status", func(ctx SpecContext) {
+		f.order("restored", savedFirst)
+		f.awaitKeyspace("restored")
+		k, s := f.keyspace("restored"), f.secret("restored-keyspace")
+		change(ctx, f.keyspace("restored"), func(k *v1alpha1.MetaStoreKeyspace) { k.Spec.DeletionPolicy = v1alpha1.KeyspaceRetain })
+		f.remove(ctx, "restored")
+		awaitDeleted(ctx, s)
+
+		Expect(kube.Create(ctx, &corev1.Secret{ObjectMeta: asRestored(s), Data: s.Data})).To(Succeed())
+		Expect(kube.Create(ctx, &v1alpha1.MetaStoreKeyspace{ObjectMeta: asRestored(k), Spec: k.Spec})).To(Succeed())
+		f.awaitKeyspace("restored")
+		Expect(f.opens(s, s)()).To(Succeed())
+		Expect(metav1.IsControlledBy(f.secret(s.Name), f.keyspace("restored"))).To(BeTrue())
+	})
+
 	It("says that a namespace which is being deleted takes no backup", func(ctx SpecContext) {
 		n := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "t-"}}
 		Expect(kube.Create(ctx, n)).To(Succeed())

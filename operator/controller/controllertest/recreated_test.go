@@ -1,6 +1,7 @@
 package controllertest
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"time"
@@ -8,11 +9,24 @@ import (
 	. "github.com/onsi/ginkgo/v2"
 	. "github.com/onsi/gomega"
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"metastore.io/metastore/operator/resources"
 )
+
+// asRestored returns the metadata with which tools such as Velero recreate an object.
+func asRestored(o client.Object) metav1.ObjectMeta {
+	return metav1.ObjectMeta{Namespace: o.GetNamespace(), Name: o.GetName(), Labels: o.GetLabels(), Annotations: o.GetAnnotations(), Finalizers: o.GetFinalizers()}
+}
+
+func awaitDeleted(ctx context.Context, o client.Object) {
+	GinkgoHelper()
+	Eventually(func() error {
+		return kube.Get(ctx, client.ObjectKeyFromObject(o), o.DeepCopyObject().(client.Object))
+	}).WithTimeout(patience).Should(MatchError(apierrors.IsNotFound, "IsNotFound"), "%T %s still exists", o, o.GetName())
+}
 
 var _ = Describe("A cluster that is deleted while its first member starts", func() {
 	// The member has served and may have data, but the operator has never reached it.

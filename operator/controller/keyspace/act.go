@@ -97,13 +97,17 @@ func held(k *v1alpha1.MetaStoreKeyspace) bool {
 // apply, which would take over a Secret that somebody has made meanwhile.
 func (r *Reconciler) writeSecret(ctx context.Context, o *observation) error {
 	if o.secret != nil {
-		if o.secret.DeletionTimestamp != nil { // perhaps with the object, which the cache may not know yet
+		adopt := !metav1.IsControlledBy(o.secret, o.object)
+		if adopt || o.secret.DeletionTimestamp != nil { // perhaps the object is being deleted, which the cache may not know yet
 			if err := r.checkCurrent(ctx, o.object); err != nil {
 				return err
 			}
 		}
 		updated := o.secret.DeepCopy()
 		updated.Data = o.access.Into(updated.Data)
+		if adopt {
+			updated.OwnerReferences = append(updated.OwnerReferences, controllerRef(o.object))
+		}
 		if o.holdsSecret() {
 			controllerutil.AddFinalizer(updated, v1alpha1.FinalizerKeyspace)
 		} else {
@@ -124,14 +128,10 @@ func (r *Reconciler) writeSecret(ctx context.Context, o *observation) error {
 func newSecret(o *observation) *corev1.Secret {
 	labels := resources.Labels(o.world.Name)
 	labels[kube.LabelComponent] = component
-	yes := true
 	s := &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{
 			Name: o.world.SecretName, Namespace: o.object.Namespace, Labels: labels,
-			OwnerReferences: []metav1.OwnerReference{{
-				APIVersion: v1alpha1.GroupVersion.String(), Kind: v1alpha1.KindMetaStoreKeyspace,
-				Name: o.object.Name, UID: o.object.UID, Controller: &yes, BlockOwnerDeletion: &yes,
-			}},
+			OwnerReferences: []metav1.OwnerReference{controllerRef(o.object)},
 		},
 		Type: corev1.SecretTypeOpaque, Data: o.access.Into(nil),
 	}

@@ -210,17 +210,11 @@ func (r *Reconciler) observeSecret(ctx context.Context, o *observation) (err err
 		return err
 	}
 	var data map[string][]byte
-	if s := o.secret; s != nil {
-		switch owner := metav1.GetControllerOf(s); {
-		case owner != nil && owner.UID == o.object.UID:
-			data = s.Data
-		case owner != nil && owner.Kind == v1alpha1.KindMetaStoreKeyspace && owner.Name == o.object.Name:
-			o.refuse(false, "SecretLeftOver", "Secret %s of an earlier object of this name is being deleted", s.Name)
-			return nil
-		default:
-			w.SecretTaken = true
+	if o.secret != nil {
+		if !o.observeOwnership() {
 			return nil
 		}
+		data = o.secret.Data
 	}
 	var trusted []byte
 	if w.Present != nil {
@@ -231,7 +225,8 @@ func (r *Reconciler) observeSecret(ctx context.Context, o *observation) (err err
 	if o.access, err = keyspace.ReadAccess(data).Renewed(w.Name, endpoint, o.members.Authorities, trusted, r.Certificates, o.now); err != nil {
 		return err
 	}
-	if w.SecretDiffers = o.secret == nil || !o.access.Holds(data); w.SecretDiffers && r.writes.contested(o.object.UID, o.now) {
+	w.SecretDiffers = o.secret == nil || !metav1.IsControlledBy(o.secret, o.object) || !o.access.Holds(data)
+	if w.SecretDiffers && r.writes.contested(o.object.UID, o.now) {
 		o.refuse(true, "SecretContested", "something changes Secret %s as often as the operator writes it; find out what does, and stop it", w.SecretName)
 	}
 	if o.closes() {

@@ -38,7 +38,8 @@ import (
 // +kubebuilder:rbac:groups=metastore.io,resources=metastorekeyspaces/status,verbs=get;patch
 // +kubebuilder:rbac:groups=metastore.io,resources=metastorekeyspaces/finalizers,verbs=update
 // +kubebuilder:rbac:groups=metastore.io,resources=metastorerestores,verbs=get
-// +kubebuilder:rbac:groups="",resources=secrets,verbs=get;list;watch;create;patch
+// The admission plugin OwnerReferencesPermissionEnforcement requires delete to change the owners of a Secret:
+// +kubebuilder:rbac:groups="",resources=secrets,verbs=get;list;watch;create;patch;delete
 // +kubebuilder:rbac:groups="",resources=namespaces,verbs=get
 // +kubebuilder:rbac:groups="",resources=configmaps,verbs=create
 // +kubebuilder:rbac:groups=metastore.io,resources=metastorebackups,verbs=list;create

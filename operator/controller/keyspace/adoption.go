@@ -1,0 +1,55 @@
+package keyspace
+
+import (
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"metastore.io/metastore/api/v1alpha1"
+	"metastore.io/metastore/operator/controller/kube"
+	"metastore.io/metastore/operator/keyspace"
+	"metastore.io/metastore/operator/resources"
+)
+
+// Tools such as Velero restore a Secret with its labels and finalizers, but without its owner. The
+// MetaStoreKeyspace adopts such a Secret, so that the certificates of its clients stay valid.
+
+// isPredecessors reports whether the operator wrote a Secret for an earlier MetaStoreKeyspace with this
+// namespace and name. The instance label holds the name of the keyspace, which is a hash of both.
+func (o *observation) isPredecessors(s *corev1.Secret) bool {
+	if owner := metav1.GetControllerOf(s); owner != nil {
+		return owner.Kind == v1alpha1.KindMetaStoreKeyspace && owner.Name == o.object.Name && owner.UID != o.object.UID
+	}
+	return s.Labels[kube.LabelManagedBy] == resources.FieldManager && s.Labels[kube.LabelComponent] == component &&
+		s.Labels[kube.LabelInstance] == o.world.Name
+}
+
+// trusts reports whether the keyspace trusts the CA in a Secret, or has no CA yet. Adopting any other
+// Secret would lock out the current clients, and could bring back a key that was replaced after a theft.
+func (o *observation) trusts(s *corev1.Secret) bool {
+	p := o.world.Present
+	return p == nil || len(p.Settings.ClientCA) == 0 || keyspace.ReadAccess(s.Data).TrustedBy(p.Settings.ClientCA, o.now)
+}
+
+// observeOwnership reports whether the existing Secret may be written. If not, it records the reason.
+func (o *observation) observeOwnership() bool {
+	s, w := o.secret, &o.world
+	switch {
+	case metav1.IsControlledBy(s, o.object):
+		return true
+	case !o.isPredecessors(s):
+		w.SecretTaken = true
+	case s.DeletionTimestamp != nil || metav1.GetControllerOf(s) != nil: // the garbage collector deletes it
+		w.SecretAbandoned = isHeld(s)
+		o.refuse(false, "SecretLeftOver", "Secret %s of an earlier object of this name is being deleted", s.Name)
+	case o.trusts(s):
+		return true
+	default:
+		w.SecretTaken, w.SecretUntrusted = true, true
+	}
+	return false
+}
+
+// controllerRef makes a MetaStoreKeyspace the owner of its Secret.
+func controllerRef(k *v1alpha1.MetaStoreKeyspace) metav1.OwnerReference {
+	return *metav1.NewControllerRef(k, v1alpha1.GroupVersion.WithKind(v1alpha1.KindMetaStoreKeyspace))
+}
