@@ -5,9 +5,13 @@ import (
 	"crypto/x509"
 	"fmt"
 	"maps"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"metastore.io/metastore/api/v1alpha1"
+	"metastore.io/metastore/operator/controller/kube"
 	"metastore.io/metastore/operator/pki"
 	"metastore.io/metastore/operator/resources"
 )
@@ -65,6 +69,40 @@ func (r *Reconciler) ownAuthority(ctx context.Context, o *observation, e resourc
 	next[e.AuthorityKey()], next[string(e)+"-ca.key"] = made.Cert, made.Key
 	o.wantSecret(r.builder(o).Secret(resources.AuthorityName(o.cluster.Name), corev1.SecretTypeOpaque, next, versionOf(t.authority)))
 	return pki.Pair{}, nil
+}
+
+// retainAuthority makes the cluster and each of its PVCs owners of the CA Secret. The garbage collector
+// deletes an object only after all its owners, so the CAs live as long as the data: a cluster that is
+// recreated on retained PVCs is still trusted by its clients.
+//
+// This is not a planner step, because an operator with an older role may be forbidden to change the owners
+// of a Secret, and that must block nothing.
+func (r *Reconciler) retainAuthority(ctx context.Context, o *observation) {
+	s := o.tls.authority
+	if s == nil || o.world.Deleting || o.world.Leftover != "" {
+		return
+	}
+	owners := slices.Clone(s.OwnerReferences)
+	add := func(ref metav1.OwnerReference) {
+		if !slices.ContainsFunc(owners, func(r metav1.OwnerReference) bool { return r.UID == ref.UID }) {
+			owners = append(owners, ref)
+		}
+	}
+	add(*metav1.NewControllerRef(o.cluster, v1alpha1.GroupVersion.WithKind(v1alpha1.KindMetaStoreCluster)))
+	for _, claim := range o.sortedClaims() {
+		if claim.DeletionTimestamp == nil {
+			add(metav1.OwnerReference{APIVersion: "v1", Kind: "PersistentVolumeClaim", Name: claim.Name, UID: claim.UID})
+		}
+	}
+	if len(owners) == len(s.OwnerReferences) {
+		return
+	}
+	// The list is replaced as a whole, so it must not have changed since.
+	err := kube.PatchObserved(ctx, r.Client, s, map[string]any{"metadata": map[string]any{"ownerReferences": owners, "resourceVersion": s.ResourceVersion}})
+	if err != nil && !kube.IsOutdated(err) {
+		r.Events.Eventf(o.cluster, nil, corev1.EventTypeWarning, "CANotRetained", "RetainCA",
+			"Secret %s may be deleted before the PVCs, because its owners cannot be set: %v", s.Name, err)
+	}
 }
 
 // clientPair is the certificate for clients, signed by the operator's own authority, with

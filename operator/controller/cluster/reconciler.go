@@ -3,8 +3,8 @@
 // and report writes the status from the same observation.
 //
 // A pass changes at most one thing, never sleeps, and reports even if its step has failed. Only
-// the NetworkPolicy and the names of keyspaces are changed beside the step, since no member
-// depends on them. Raft groups come after the last step. A pass writes nothing while nothing changes. An operator that is stopped between
+// the NetworkPolicy, the names of keyspaces and the owners of the CA Secret are changed beside the
+// step, since no member depends on them. Raft groups come after the last step. A pass writes nothing while nothing changes. An operator that is stopped between
 // any two calls goes on from what it finds.
 //
 // Package controller hands the Reconciler to the operator's main. Package restore uses the marks
@@ -158,6 +158,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	if errors.Is(actErr, member.ErrNotReady) && d.ReasonIfFailed == "" { // other steps have their own retry rules
 		d, actErr = o.world.Postpone(d, actErr.Error()), nil
 	}
+	r.retainAuthority(ctx, o)
 	r.changePolicy(ctx, o)
 	r.changeKeyspaces(ctx, o)
 	r.changeGroups(ctx, o, d)

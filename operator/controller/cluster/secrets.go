@@ -69,7 +69,7 @@ func (r *Reconciler) ownSecret(ctx context.Context, o *observation, name string,
 func (r *Reconciler) restoreLabels(o *observation, s *corev1.Secret) {
 	data, annotations := kube.OwnedSecret(s)
 	wanted := r.builder(o).Secret(s.Name, s.Type, data, s.ResourceVersion)
-	wanted.Annotations, wanted.OwnerReferences = annotations, s.OwnerReferences
+	wanted.Annotations, wanted.OwnerReferences = annotations, nil // whoever has set the owners, wantSecret keeps them
 	o.owners[s.Name] = s.OwnerReferences
 	if kube.LostField(wanted, s) != "" {
 		o.wantSecret(wanted)

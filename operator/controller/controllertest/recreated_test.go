@@ -88,3 +88,23 @@ var _ = Describe("A cluster that is made again while the volumes of the deleted 
 		Expect(f.claims()["data-x-0"].Annotations).NotTo(HaveKey(annotationMember))
 	})
 })
+
+var _ = Describe("The CA Secret", func() {
+	It("lives as long as the PVCs", func(ctx SpecContext) {
+		f := newFixture(ctx)
+		f.startOperator()
+		f.create(1, closed)
+		f.awaitReady()
+		ca, mounted := f.secret("x-ca"), f.secret("x-tls")
+		Expect(kube.Delete(ctx, f.cluster())).To(Succeed())
+		Eventually(f.left).WithTimeout(patience).Should(BeEmpty())
+		awaitDeleted(ctx, mounted)
+
+		f.create(1, closed, deletesVolumes)
+		f.awaitReady()
+		Expect(f.secret("x-tls").Data["client-ca.crt"]).To(Equal(mounted.Data["client-ca.crt"]))
+		Expect(metav1.IsControlledBy(f.secret("x-ca"), f.cluster())).To(BeTrue(), "the CA would be lost with the last PVC of a running cluster")
+		Expect(kube.Delete(ctx, f.cluster())).To(Succeed())
+		awaitDeleted(ctx, ca)
+	})
+})
