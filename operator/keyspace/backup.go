@@ -43,6 +43,15 @@ func (w *World) releaseFirst(d Decision) Decision {
 	return d
 }
 
+// warnOfClusterDeletion qualifies the advice of a wait to keep the data with Retain. This object may be all
+// that keeps the cluster's PVCs.
+func (w *World) warnOfClusterDeletion(d Decision) Decision {
+	if w.ClusterDeleting && w.BackupOwed && d.Reason != ReasonLastBackup {
+		d.Message += "; but the cluster is being deleted too, so Retain keeps the data only if its volumes are kept: read its Ready condition first"
+	}
+	return d
+}
+
 // lastBackup has the keyspace backed up before its data are deleted. done says that the last backup has
 // everything, or that none is asked for.
 func (w *World) lastBackup() (d Decision, done bool) {

@@ -114,13 +114,19 @@ func deleting(w *World) Decision {
 		return Decision{Action: DropFinalizer, Reason: "NeverServed", Message: "no cluster has served this MetaStoreKeyspace, so there are no data to delete"}
 	case !w.DeleteData:
 		return Decision{Action: DropFinalizer, Reason: "DataKept", Message: fmt.Sprintf("the cluster keeps the keyspace %s with its data", w.Name)}
+	case w.ClusterGone && w.BackupOwed:
+		return Decision{
+			Reason: "ClusterMissing", Stalled: true,
+			Message: fmt.Sprintf("the keyspace %s has no final backup, because its cluster no longer exists; recreate the cluster on its PVCs to take the backup, "+
+				"or set spec.deletionPolicy to Retain to delete this object without one", w.Name),
+		}
 	case w.ClusterGone:
 		return Decision{Action: DropFinalizer, Reason: "ClusterGone", Message: "there is no cluster that has the keyspace"}
 	case w.Silent != nil:
-		return Decision{Reason: w.Silent.Reason, Message: w.Silent.Message + "; to keep the data and let the object go, set spec.deletionPolicy to Retain"}
+		return w.warnOfClusterDeletion(Decision{Reason: w.Silent.Reason, Message: w.Silent.Message + "; to keep the data and let the object go, set spec.deletionPolicy to Retain"})
 	case w.Present != nil:
 		if d, done := w.lastBackup(); !done {
-			return d
+			return w.warnOfClusterDeletion(d)
 		}
 		return Decision{Action: Delete, Reason: "Deleting", Message: fmt.Sprintf("the keyspace %s is deleted with its data", w.Name)}
 	}

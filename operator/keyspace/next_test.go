@@ -81,6 +81,7 @@ func TestNext(t *testing.T) {
 		{"deleted, and never admitted", World{Deleting: true, Finalizer: true, DeleteData: true, NeverServed: true, Refused: asleep, Silent: asleep}, "DropFinalizer NeverServed"},
 		{"deleted with its data", World{Deleting: true, Finalizer: true, DeleteData: true}, "DropFinalizer DataDeleted"},
 		{"deleted while the cluster sleeps", World{Deleting: true, Finalizer: true, DeleteData: true, Silent: asleep}, "- Asleep"},
+		{"deleted after its cluster, without its final backup", World{Deleting: true, Finalizer: true, DeleteData: true, BackupOwed: true, ClusterGone: true, Silent: asleep}, "- ClusterMissing, stalled"},
 		{"deleted after its cluster", World{Deleting: true, Finalizer: true, DeleteData: true, ClusterGone: true, Silent: asleep}, "DropFinalizer ClusterGone"},
 	} {
 		if got := render(Next(c.w)); got != c.want {

@@ -15,6 +15,8 @@ type World struct {
 	SecretName string
 	// LastBackup has to be complete before the data are deleted; nil: none is asked for.
 	LastBackup *Backup
+	// BackupOwed is true if the spec asks for a final backup, and clients may have written data.
+	BackupOwed bool
 	// NamespaceDeleting says that the object's namespace is being deleted, so that no backup can be
 	// made in it. It is observed while a last backup is missing.
 	NamespaceDeleting bool
@@ -32,6 +34,8 @@ type World struct {
 	// ClusterGone says that the cluster does not exist, or cannot have keyspaces. So there is
 	// nothing to delete either.
 	ClusterGone bool
+	// ClusterDeleting is true while the cluster is being deleted, perhaps with its PVCs.
+	ClusterDeleting bool
 	// NeverServed says that the cluster does not serve this object, and never did. So nothing in the
 	// cluster is this object's, and nobody asks the members about it.
 	NeverServed bool

@@ -43,10 +43,10 @@ func (b *Backup) lacks() string {
 }
 
 // clusterFinalizer puts a finalizer on the cluster object if the spec asks for a deletion of
-// the volumes, and removes it otherwise. It has to be there before anybody deletes the
-// cluster. The spec at the time of the deletion then decides about the volumes.
+// the volumes or a keyspace needs a final backup, and removes it otherwise. It has to be there
+// before anybody deletes the cluster. The spec at the time of the deletion then decides about the volumes.
 func clusterFinalizer(w *World) *Decision {
-	wanted := w.Spec.BackupThenDelete || w.Spec.DeleteVolumes
+	wanted := w.Spec.BackupThenDelete || w.Spec.DeleteVolumes || w.KeyspaceBackups.needFinalizer(w.HasFinalizer)
 	for _, v := range w.Volumes {
 		wanted = wanted || v.Owned // by an older version of the operator
 	}
@@ -57,24 +57,26 @@ func clusterFinalizer(w *World) *Decision {
 		return act(setup, -1, step(ReleaseDeletion, -1), "DeletionPolicy", "the volumes stay when the cluster is deleted, so its deletion need not wait for the operator")
 	case w.Spec.BackupThenDelete:
 		return act(setup, -1, step(HoldDeletion, -1), "DeletionPolicy", "the cluster will be backed up before it is deleted")
+	case w.KeyspaceBackups.needFinalizer(false):
+		return act(setup, -1, step(HoldDeletion, -1), "DeletionPolicy", "the deletion of the cluster will wait for the final backups of its keyspaces")
 	}
 	return act(setup, -1, step(HoldDeletion, -1), "DeletionPolicy", "the deletion of the cluster will wait until the operator has seen to the volumes")
 }
 
 // volumeFinalizers puts finalizers on the volumes of a cluster that is backed up before its
-// deletion. Otherwise, the deletion of the namespace would delete them before a backup could
+// deletion, or that has such keyspaces. Otherwise, the deletion of the namespace would delete them before a backup could
 // begin. A volume that is deleted for another reason is released at once.
 func volumeFinalizers(w *World) *Decision {
 	for _, ordinal := range sorted(w.Volumes) {
 		switch v := w.Volumes[ordinal]; {
 		case v.Terminating && v.HasFinalizer && !w.NamespaceDeleting && !w.mustStay(ordinal):
 			return act(setup, ordinal, step(ReleaseVolume, ordinal), "VolumeGivenUp", "the volume of ordinal %d is given up", ordinal)
-		case v.Terminating || v.HasFinalizer == w.Spec.BackupThenDelete:
+		case v.Terminating || v.HasFinalizer == (w.Spec.BackupThenDelete || w.KeyspaceBackups.needFinalizer(v.HasFinalizer)):
 			continue
 		case v.HasFinalizer:
 			return w.releaseVolume(ordinal)
 		}
-		return act(setup, ordinal, step(HoldVolume, ordinal), "DeletionPolicy", "the volume of ordinal %d is kept until the cluster is backed up", ordinal)
+		return act(setup, ordinal, step(HoldVolume, ordinal), "DeletionPolicy", "the volume of ordinal %d is kept until its data are backed up", ordinal)
 	}
 	return nil
 }
@@ -86,6 +88,9 @@ func (w *World) releaseVolume(ordinal int) *Decision {
 // lastBackup handles a cluster that is being deleted and waits for a last backup. The cluster
 // is released without a backup if it has never served, or if the user chooses another policy.
 func lastBackup(w *World) *Decision {
+	if d := w.awaitKeyspaceBackups(); d != nil {
+		return d
+	}
 	b := w.LastBackup
 	switch {
 	case !w.Spec.BackupThenDelete || b == nil:

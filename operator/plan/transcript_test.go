@@ -70,6 +70,7 @@ var epoch = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 //	cluster of=2 (the one that answers; ours is 1) | restored | class-missing why
 //	restore phase=Stopped [above=9] [orphaned] | begins-with NAME | other-data | failed why | revision 12
 //	last-backup|update-backup name Running|Complete|Failed|Missing why [lacks=7] [lacks-others] [last] | held
+//	keyspace-backups [deleting=a/b,a/c] [live=a/d] [error=why] [since=1s] (the cluster's deletion)
 //	objects Service/x Service/y | settings-differ | deleting | namespace-ends | new | blind | invalid why | contested why | taken why | leftover Kind/x
 //	waited TYPE ordinal=1 reason=PodMissing since=30s
 //	2: pod=ready|starting|crash|pending ... vol=10 ... member=a2 ...
@@ -232,6 +233,11 @@ func (f fields) into(w *World) error {
 		w.LastBackup = f.backup()
 	case "update-backup":
 		w.UpdateBackup = f.backup()
+	case "keyspace-backups":
+		w.KeyspaceBackups = KeyspaceBackups{
+			Deleting: strings.Fields(strings.ReplaceAll(f.text("deleting", ""), ",", " ")), Live: strings.Fields(f.text("live", "")),
+			ListError: f.text("error", ""), ClusterDeletedAt: f.ago("since", time.Minute),
+		}
 	case "held":
 		w.HasFinalizer = true
 	case "namespace-ends":

@@ -108,6 +108,8 @@ type World struct {
 	// LastBackup has to be complete before the cluster is deleted, UpdateBackup before
 	// its members get another image. Each is nil if none is wanted.
 	LastBackup, UpdateBackup *Backup
+	// KeyspaceBackups are the keyspaces that need the cluster for a final backup.
+	KeyspaceBackups KeyspaceBackups
 	// Operation is the running operation, as last reported in the status. If it is lost, only
 	// the start of a wait is lost with it.
 	Operation Operation

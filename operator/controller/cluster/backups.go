@@ -111,7 +111,7 @@ func (r *Reconciler) checkBackups(ctx context.Context, o *observation) error {
 // cluster wait for a backup.
 func (r *Reconciler) namespaceFacts(ctx context.Context, o *observation) (err error) {
 	w := &o.world
-	waits := w.LastBackup != nil
+	waits := w.LastBackup != nil || w.Deleting && len(w.KeyspaceBackups.Deleting)+len(w.KeyspaceBackups.Live) > 0
 	for _, v := range w.Volumes {
 		waits = waits || v.HasFinalizer && v.Terminating
 	}

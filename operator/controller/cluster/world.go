@@ -71,6 +71,7 @@ func (r *Reconciler) makeWorld(ctx context.Context, o *observation) error {
 		return err
 	}
 	o.backupFacts()
+	w.KeyspaceBackups = r.keyspaceBackups(ctx, o)
 	if err := r.checkBackups(ctx, o); err != nil {
 		return err
 	}

@@ -158,4 +158,38 @@ var _ = Describe("A keyspace that is backed up before its deletion", Ordered, fu
 		Expect(f.passOnce(ctx, k)).To(Equal("patch blue-keyspace"), "the finalizer of the Secret")
 		Expect(f.passOnce(ctx, k)).To(Equal("patch blue"), "the finalizer")
 	})
+
+	It("is backed up before a cluster that is deleted along with it", func(ctx SpecContext) {
+		f.edit(deletesVolumes)
+		f.order("along", savedFirst)
+		f.awaitKeyspace("along")
+		claim := f.claims()["data-x-0"]
+		Expect(kube.Delete(ctx, f.cluster())).To(Succeed())
+		f.awaitReason("AwaitingKeyspaceBackups")
+		Expect(kube.DeleteAllOf(ctx, &v1alpha1.MetaStoreKeyspace{}, client.InNamespace(f.namespace))).To(Succeed())
+		awaitDeleted(ctx, &claim)
+		Expect(b.store.called()).To(ContainElement(HavePrefix("take " + resources.KeyspaceName(f.namespace, "along") + "-final-")))
+	})
+})
+
+var _ = Describe("A keyspace with BackupThenDelete in the namespace of its cluster", func() {
+	It("keeps the PVCs when the namespace is deleted, until the user follows the advice", func(ctx SpecContext) {
+		f := newStores(ctx)
+		f.order("blue", savedFirst)
+		f.awaitKeyspace("blue")
+		Eventually(func() []string { return f.cluster().Finalizers }).WithTimeout(patience).Should(ContainElement(v1alpha1.FinalizerBackup))
+		k, claim := f.keyspace("blue"), f.claims()["data-x-0"]
+		Expect(kube.Delete(ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: f.namespace}})).To(Succeed())
+		f.awaitReason("NamespaceDeleted")
+		Eventually(f.says("blue", v1alpha1.ConditionReady)).WithTimeout(patience).Should(ContainSubstring("the cluster is being deleted too"))
+		Expect(f.claims()["data-x-0"].Finalizers).To(ContainElement(v1alpha1.FinalizerBackup))
+
+		f.edit(func(c *v1alpha1.MetaStoreCluster) {
+			c.Spec.Keyspaces, c.Spec.DeletionPolicy = nil, v1alpha1.DeletionDelete
+		})
+		awaitDeleted(ctx, &claim)
+		Eventually(f.says("blue", v1alpha1.ConditionStalled)).WithTimeout(patience).Should(HavePrefix("True ClusterMissing"))
+		change(ctx, k, func(k *v1alpha1.MetaStoreKeyspace) { k.Spec.DeletionPolicy = v1alpha1.KeyspaceRetain })
+		awaitDeleted(ctx, k)
+	})
 })

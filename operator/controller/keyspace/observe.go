@@ -39,7 +39,7 @@ func (r *Reconciler) observe(ctx context.Context, k *v1alpha1.MetaStoreKeyspace)
 	o.world = keyspace.World{
 		Name: resources.KeyspaceName(k.Namespace, k.Name), SecretName: resources.KeyspaceSecretName(k),
 		DeleteData: k.Spec.DeletionPolicy == v1alpha1.KeyspaceDelete || wantsLastBackup(k), Finalizer: held(k), Deleting: k.DeletionTimestamp != nil,
-		Created: k.Status.Keyspace != "",
+		Created: k.Status.Keyspace != "", BackupOwed: wantsLastBackup(k) && k.Status.Keyspace != "" && cluster.HasBegun(k),
 	}
 	for _, look := range []func(context.Context, *observation) error{r.observeBootstrap, r.observeCluster, r.observeAdmission, r.observeKeyspace, observeLimits, r.observeSecret, r.observeHold, r.observeLastBackup} {
 		if err := look(ctx, o); err != nil {
@@ -91,8 +91,9 @@ func (r *Reconciler) observeCluster(ctx context.Context, o *observation) error {
 	}
 	c := o.cluster
 	available := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionAvailable)
+	o.world.ClusterDeleting = c.DeletionTimestamp != nil
 	switch {
-	case c.DeletionTimestamp != nil: // it may be taking its last backup
+	case o.world.ClusterDeleting && !(o.world.Deleting && wantsLastBackup(o.object)): // it waits for those backups, then may take its own
 		o.silent("ClusterDeleting", "MetaStoreCluster %s is being deleted", key)
 	case restoring(c): // what is written to a half restored cluster may be lost, or keep the restore from being undone
 		o.silent("ClusterRestoring", "MetaStoreCluster %s is being restored", key)
