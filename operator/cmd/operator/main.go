@@ -182,6 +182,8 @@ func setup(mgr ctrl.Manager, o options, users resources.Users) error {
 		Client: mgr.GetClient(), Live: mgr.GetAPIReader(), Events: mgr.GetEventRecorder("metastore-operator"),
 		ServerImage: o.serverImage, Users: users, Architectures: o.architectures, Limits: restore.DefaultLimits(), Pace: controller.DefaultPace(), Now: time.Now,
 		Concurrency: o.concurrency,
+		Connect:     r.Connect,
+		Records:     func(c member.Credentials) member.RestoreRecords { return members.With(c) },
 		HighestKeyspaceRevision: func(ctx context.Context, c *v1alpha1.MetaStoreCluster) (int64, error) {
 			to, err := r.Connect(ctx, c)
 			if err != nil {

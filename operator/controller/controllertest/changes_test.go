@@ -343,6 +343,14 @@ var _ = Describe("A restore to a moment", func() {
 		f.restore(v1alpha1.RestoreInPlace, ofSchedule(nil))
 		f.awaitRestore(v1alpha1.ConditionComplete)
 		Expect(f.restored().Status.Revision).To(BeNumerically(">", membersKeyspaceRevision))
+
+		By("not repeating it on new PVCs, although the raised bump would allow that")
+		f.awaitReady()
+		Expect(kube.Delete(f.ctx, f.restored())).To(Succeed())
+		f.awaitNoRestore()
+		f.forgetRestores()
+		f.restore(v1alpha1.RestoreInPlace, ofSchedule(nil))
+		Expect(f.awaitRestore(v1alpha1.ConditionFailed).Reason).To(Equal("CarriedOut"))
 	})
 
 	It("changes nothing if the moment cannot be reached", func() {

@@ -56,6 +56,7 @@ func newStores(ctx context.Context, change ...func(*v1alpha1.MetaStoreCluster)) 
 // startStores makes the cluster, its member, and the operator without the controller of keyspaces.
 func (f *stores) startStores(change ...func(*v1alpha1.MetaStoreCluster)) {
 	GinkgoHelper()
+	f.realMember = f.address
 	f.startOperator()
 	f.create(1, append(change, withKeyspaces)...)
 	f.awaitReady()
@@ -101,18 +102,26 @@ func (f *stores) keeper(c client.Client, live client.Reader) *controller.Keyspac
 	return &controller.KeyspaceReconciler{
 		Client: c, Live: live, Events: f.events, Namespace: f.namespace, Pace: pace, Now: time.Now,
 		Certificates: pki.Lifetimes{Authority: 1000 * time.Hour, Certificate: 90 * time.Hour},
-		Connect: func(ctx context.Context, c *v1alpha1.MetaStoreCluster) (*cluster.Connection, error) {
-			found, err := r.Connect(ctx, c)
-			if err == nil && len(found.Endpoints) > 0 {
-				scheme, _, _ := strings.Cut(found.Endpoints[0], ":")
-				_, port, _ := net.SplitHostPort(f.address)
-				found.Endpoints = []string{scheme + "://localhost:" + port} // which the members' certificate names
-			}
-			return found, err
-		},
-		Members: func(c member.Credentials) member.Keyspaces {
-			return member.NewEtcd(member.Options{LookTimeout: callTime, ChangeTimeout: callTime}).With(c)
-		},
+		Connect:      f.connector(c, live),
+		Members:      func(c member.Credentials) member.Keyspaces { return realMembers(c) },
+	}
+}
+
+func realMembers(c member.Credentials) *member.Etcd {
+	return member.NewEtcd(member.Options{LookTimeout: callTime, ChangeTimeout: callTime}).With(c)
+}
+
+// connector finds the cluster's members as the operator does, but redirects to the real member, if any.
+func (f *fixture) connector(c client.Client, live client.Reader) func(context.Context, *v1alpha1.MetaStoreCluster) (*cluster.Connection, error) {
+	r := f.reconciler(c, live, f.fake)
+	return func(ctx context.Context, c *v1alpha1.MetaStoreCluster) (*cluster.Connection, error) {
+		found, err := r.Connect(ctx, c)
+		if err == nil && len(found.Endpoints) > 0 && f.realMember != "" {
+			scheme, _, _ := strings.Cut(found.Endpoints[0], ":")
+			_, port, _ := net.SplitHostPort(f.realMember)
+			found.Endpoints = []string{scheme + "://localhost:" + port} // which the members' certificate names
+		}
+		return found, err
 	}
 }
 

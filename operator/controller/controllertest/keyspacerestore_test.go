@@ -151,8 +151,9 @@ var _ = Describe("The restore of a keyspace", Ordered, func() {
 		Expect(f.ends("back", v1alpha1.ConditionFailed)).To(HavePrefix("True CarriedOut"))
 		Expect(f.holds("old")).To(Equal("newer"))
 
-		By("the keyspace is made again, too, and continues with its data")
+		By("the keyspace is made again, too, and continues with its data on new PVCs")
 		f.deleteRestore("back")
+		f.forgetRestores()
 		Expect(kube.Delete(f.ctx, f.keyspace("old"))).To(Succeed())
 		f.awaitGone(f.ctx, "old")
 		f.order("old")

@@ -26,6 +26,7 @@ import (
 func (f *fixture) restorer(c client.Client, live client.Reader) *controller.RestoreReconciler {
 	pace := f.reconciler(c, live, f.fake).Pace
 	return &controller.RestoreReconciler{
+		Connect: f.connector(c, live), Records: f.restoreRecords,
 		Client: c, Live: live, Events: f.events, ServerImage: "registry.test/metastore:1", Pace: pace,
 		HighestKeyspaceRevision: func(context.Context, *v1alpha1.MetaStoreCluster) (int64, error) { return membersKeyspaceRevision, nil },
 		Now:                     func() time.Time { return time.Now().Add(time.Duration(f.ahead.Load())) },

@@ -43,6 +43,10 @@ type fixture struct {
 	kubelet   *kubelet
 	fake      *membertest.Fake
 	events    *eventLog
+	// realMember is the client address of the real member that has the keyspaces, if there is one.
+	realMember string
+	// records are the restore records of a cluster without a real member.
+	records fakeRecords
 	// ahead is how far the clock of its restores is ahead.
 	ahead atomic.Int64
 	// ran are the arguments of the Jobs of its restores, under the kubelet's lock.

@@ -74,7 +74,7 @@ func (r *Reconciler) observe(ctx context.Context, object *v1alpha1.MetaStoreRest
 	}
 	looks := []func(context.Context, *observation) error{r.observeClaims, r.observeCluster, r.observeClaim, r.observeSource, r.observeJobs, r.observeBackup, r.observeKeyspaceRevisions}
 	if s.Mode == v1alpha1.RestoreKeyspace {
-		looks = []func(context.Context, *observation) error{r.observeKeyspace, r.observeSource, r.observeJobs}
+		looks = []func(context.Context, *observation) error{r.observeKeyspace, r.observeSource, r.observeJobs, r.observeKeyspaceRecord}
 	}
 	for _, look := range looks {
 		if err := look(ctx, o); err != nil {

@@ -20,7 +20,9 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/predicate"
 
 	"metastore.io/metastore/api/v1alpha1"
+	"metastore.io/metastore/operator/controller/cluster"
 	"metastore.io/metastore/operator/controller/kube"
+	"metastore.io/metastore/operator/member"
 	"metastore.io/metastore/operator/resources"
 	"metastore.io/metastore/operator/restore"
 )
@@ -49,6 +51,9 @@ type Reconciler struct {
 	Events events.EventRecorder
 	// HighestKeyspaceRevision asks the members of a cluster for the highest revision of their keyspaces.
 	HighestKeyspaceRevision func(context.Context, *v1alpha1.MetaStoreCluster) (int64, error)
+	// Connect finds out how to reach the members of a cluster, and Records accesses their restore records.
+	Connect func(context.Context, *v1alpha1.MetaStoreCluster) (*cluster.Connection, error)
+	Records func(member.Credentials) member.RestoreRecords
 	// ServerImage is the image of Jobs where the cluster has none.
 	ServerImage string
 	// Architectures are the node architectures that ServerImage supports; see
@@ -82,7 +87,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 		return ctrl.Result{}, client.IgnoreNotFound(err)
 	}
 	if kube.RestoreFinished(object) && !held(object) {
-		return ctrl.Result{}, nil
+		return r.keepRecord(ctx, object)
 	}
 	if err := r.Live.Get(ctx, req.NamespacedName, object); err != nil {
 		return ctrl.Result{}, client.IgnoreNotFound(err)
@@ -102,7 +107,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	case actErr != nil:
 		return ctrl.Result{}, actErr
 	case d.Action == restore.Release:
-		return ctrl.Result{}, nil
+		return r.keepRecord(ctx, object)
 	case d.Action != restore.Nothing || d.Outcome != restore.Open:
 		return ctrl.Result{RequeueAfter: r.Pace.Step}, nil
 	}

@@ -13,13 +13,17 @@ import (
 
 // observeKeyspaceRevisions finds the highest keyspace revision before an in-place restore stops the members.
 // The members also know keyspaces without a MetaStoreKeyspace, and the MetaStoreKeyspaces remember revisions
-// that the members have lost.
+// that the members have lost. It also looks for the record of the restore, because raising the bump for
+// keyspaces would let a repetition pass.
 func (r *Reconciler) observeKeyspaceRevisions(ctx context.Context, o *observation) error {
 	w := &o.world
 	if w.Mode != v1alpha1.RestoreInPlace || w.Finished || w.Mark != nil || !w.Jobs[restore.Verify].Done || o.cluster == nil || o.cluster.Spec.Keyspaces == nil {
 		return nil
 	}
 	highest, err := r.HighestKeyspaceRevision(ctx, o.cluster)
+	if err == nil && !w.CarriedOut {
+		w.CarriedOut, err = r.isRecorded(ctx, o.cluster, o.restore)
+	}
 	if err != nil {
 		w.Cluster.KeyspacesUnknown = err.Error()
 	}

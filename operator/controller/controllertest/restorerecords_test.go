@@ -1,0 +1,43 @@
+package controllertest
+
+import (
+	"context"
+	"sync"
+
+	. "github.com/onsi/ginkgo/v2"
+	corev1 "k8s.io/api/core/v1"
+
+	"metastore.io/metastore/operator/member"
+)
+
+// fakeRecords keeps restore records in memory.
+type fakeRecords struct{ sync.Map }
+
+func (r *fakeRecords) HasRestore(_ context.Context, _ []string, keyspace, request string) (bool, error) {
+	_, found := r.Load([2]string{keyspace, request})
+	return found, nil
+}
+
+func (r *fakeRecords) RecordRestore(_ context.Context, _ []string, keyspace, request string) error {
+	r.Store([2]string{keyspace, request}, true)
+	return nil
+}
+
+func (f *fixture) restoreRecords(c member.Credentials) member.RestoreRecords {
+	if f.realMember != "" {
+		return realMembers(c)
+	}
+	return &f.records
+}
+
+// forgetRestores leaves the PVCs as disaster recovery creates them: with the data, but without the lists
+// of restores.
+func (f *fixture) forgetRestores() {
+	GinkgoHelper()
+	for _, claim := range f.claims() {
+		change(f.ctx, &claim, func(c *corev1.PersistentVolumeClaim) {
+			delete(c.Annotations, "metastore.io/carried-out")
+			delete(c.Annotations, "metastore.io/keyspaces-restored")
+		})
+	}
+}

@@ -1,0 +1,116 @@
+package restore
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+	ctrl "sigs.k8s.io/controller-runtime"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"metastore.io/metastore/api/v1alpha1"
+	"metastore.io/metastore/operator/controller/cluster"
+	"metastore.io/metastore/operator/controller/kube"
+	"metastore.io/metastore/operator/resources"
+	"metastore.io/metastore/operator/restore"
+)
+
+// The PVCs list the restores that were carried out, but disaster recovery begins with new PVCs while the old
+// MetaStoreRestores are still in Git. So the list is copied into the data; see member.RestoreRecords.
+//
+// Clusters without keyspaces get no records, because their one client may expect to own all keys. They
+// need none: the revision bump of an in-place restore makes its repetition fail with RevisionBehind.
+
+// recordInterval is how often the record of a finished restore is checked. An in-place restore of the
+// cluster may have removed it.
+const recordInterval = time.Hour
+
+// recordedAs returns the keyspace under which a restore is recorded.
+func recordedAs(r *v1alpha1.MetaStoreRestore) string {
+	if r.Spec.Mode == v1alpha1.RestoreKeyspace {
+		return resources.KeyspaceName(r.Namespace, r.Spec.KeyspaceName)
+	}
+	return "default"
+}
+
+// isRecorded reports whether the data of a cluster record a restore.
+func (r *Reconciler) isRecorded(ctx context.Context, c *v1alpha1.MetaStoreCluster, object *v1alpha1.MetaStoreRestore) (bool, error) {
+	to, err := r.Connect(ctx, c)
+	if err != nil {
+		return false, err
+	}
+	return r.Records(to.Credentials).HasRestore(ctx, to.Endpoints, recordedAs(object), cluster.RestoreRequest(object))
+}
+
+// observeKeyspaceRecord looks for the record of a keyspace restore that is about to start. The restore
+// waits while the members do not respond.
+func (r *Reconciler) observeKeyspaceRecord(ctx context.Context, o *observation) error {
+	w, k := &o.world, o.world.Keyspace
+	if _, begun := w.Jobs[restore.Load]; begun || w.Finished || w.CarriedOut || k == nil || k.Awaits || !k.Usable {
+		return nil
+	}
+	c := &v1alpha1.MetaStoreCluster{}
+	err := r.Live.Get(ctx, cluster.KeyOf(o.keyspace), c)
+	if err == nil {
+		w.CarriedOut, err = r.isRecorded(ctx, c, o.restore)
+	}
+	if err != nil {
+		k.Usable, k.Message = false, "it is unknown whether this restore was carried out before: "+err.Error()
+	}
+	return nil
+}
+
+// keepRecord records a finished restore, and schedules the next check. That also covers restores that
+// finished under an operator that wrote no records.
+func (r *Reconciler) keepRecord(ctx context.Context, object *v1alpha1.MetaStoreRestore) (ctrl.Result, error) {
+	if mode := object.Spec.Mode; mode != v1alpha1.RestoreKeyspace && mode != v1alpha1.RestoreInPlace {
+		return ctrl.Result{}, nil
+	}
+	if failed := meta.FindStatusCondition(object.Status.Conditions, v1alpha1.ConditionFailed); failed != nil && failed.Reason != "CarriedOut" {
+		return ctrl.Result{}, nil
+	}
+	c, err := r.restoredCluster(ctx, object)
+	switch {
+	case err != nil:
+		return ctrl.Result{}, err
+	case c == nil:
+		return ctrl.Result{RequeueAfter: recordInterval}, nil
+	case !meta.IsStatusConditionTrue(c.Status.Conditions, v1alpha1.ConditionAvailable):
+		return ctrl.Result{RequeueAfter: r.Pace.Steady}, nil
+	}
+	to, err := r.Connect(ctx, c)
+	if err != nil {
+		return ctrl.Result{}, fmt.Errorf("connect to MetaStoreCluster %s: %w", c.Name, err)
+	}
+	if err := r.Records(to.Credentials).RecordRestore(ctx, to.Endpoints, recordedAs(object), cluster.RestoreRequest(object)); err != nil {
+		return ctrl.Result{}, err
+	}
+	return ctrl.Result{RequeueAfter: recordInterval}, nil
+}
+
+// restoredCluster returns the cluster with keyspaces whose PVCs list a restore as carried out, or nil.
+func (r *Reconciler) restoredCluster(ctx context.Context, object *v1alpha1.MetaStoreRestore) (*v1alpha1.MetaStoreCluster, error) {
+	key := client.ObjectKey{Namespace: object.Namespace, Name: object.Spec.ClusterName}
+	ofKeyspace := object.Spec.Mode == v1alpha1.RestoreKeyspace
+	if ofKeyspace {
+		k, err := kube.Fetch(ctx, r.Live, object, object.Spec.KeyspaceName, &v1alpha1.MetaStoreKeyspace{})
+		if k == nil || k.Status.Keyspace == "" {
+			return nil, err
+		}
+		key = cluster.KeyOf(k)
+	}
+	c := &v1alpha1.MetaStoreCluster{}
+	if err := r.Live.Get(ctx, key, c); err != nil || c.Spec.Keyspaces == nil {
+		return nil, client.IgnoreNotFound(err)
+	}
+	claims, err := r.claimsOf(ctx, key)
+	if err != nil {
+		return nil, err
+	}
+	if ofKeyspace && cluster.KeyspaceRestored(object, claims) || !ofKeyspace && slices.Contains(cluster.Requests(claims...), cluster.RestoreRequest(object)) {
+		return c, nil
+	}
+	return nil, nil
+}

@@ -1,0 +1,83 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+)
+
+// RestoreRecords remembers completed restores in the cluster's data. Unlike annotations, the records are
+// part of every cluster backup, so they survive the loss of all Kubernetes objects and PVCs. All methods may
+// run concurrently.
+//
+// The records are keys of the default keyspace, where tenants cannot see or change them, and where the
+// restore of a keyspace does not replace them:
+//
+//	key    /metastore.io/v1/restores/KEYSPACE   ("default" for restores of the whole cluster)
+//	value  request IDs, oldest first, each followed by "\n"
+type RestoreRecords interface {
+	// HasRestore reports whether a request is recorded for a keyspace. The read is linearizable.
+	HasRestore(ctx context.Context, endpoints []string, keyspace, request string) (bool, error)
+	// RecordRestore records a request. It writes nothing if the request is recorded already.
+	RecordRestore(ctx context.Context, endpoints []string, keyspace, request string) error
+}
+
+const (
+	restoreRecordPrefix = "/metastore.io/v1/restores/"
+	// maxRestoreRecords is the limit per keyspace, so that one tenant cannot evict the records of another.
+	maxRestoreRecords = 100
+)
+
+var _ RestoreRecords = (*Etcd)(nil)
+
+// HasRestore implements RestoreRecords.
+func (e *Etcd) HasRestore(ctx context.Context, endpoints []string, keyspace, request string) (found bool, err error) {
+	err = e.administer(ctx, endpoints, func(ctx context.Context, c grpc.ClientConnInterface) error {
+		requests, _, err := readRestores(ctx, pb.NewKVClient(c), []byte(restoreRecordPrefix+keyspace))
+		found = slices.Contains(requests, request)
+		return err
+	})
+	if err != nil {
+		return false, fmt.Errorf("read the restores of keyspace %s: %w", keyspace, err)
+	}
+	return found, nil
+}
+
+// RecordRestore implements RestoreRecords.
+func (e *Etcd) RecordRestore(ctx context.Context, endpoints []string, keyspace, request string) error {
+	err := e.administer(ctx, endpoints, func(ctx context.Context, c grpc.ClientConnInterface) error {
+		kv, key := pb.NewKVClient(c), []byte(restoreRecordPrefix+keyspace)
+		requests, revision, err := readRestores(ctx, kv, key)
+		if err != nil || slices.Contains(requests, request) {
+			return err
+		}
+		requests = append(requests, request)
+		value := strings.Join(requests[max(0, len(requests)-maxRestoreRecords):], "\n") + "\n"
+		r, err := kv.Txn(ctx, &pb.TxnRequest{
+			Compare: []*pb.Compare{{Key: key, Target: pb.Compare_MOD, TargetUnion: &pb.Compare_ModRevision{ModRevision: revision}}},
+			Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key, Value: []byte(value)}}}},
+		})
+		if err == nil && !r.Succeeded {
+			return errors.New("the record was changed concurrently")
+		}
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("record a restore of keyspace %s: %w", keyspace, err)
+	}
+	return nil
+}
+
+// readRestores returns the requests in a record and its mod revision, which is 0 if there is no record.
+func readRestores(ctx context.Context, kv pb.KVClient, key []byte) (requests []string, revision int64, err error) {
+	r, err := kv.Range(ctx, &pb.RangeRequest{Key: key})
+	if err != nil || len(r.Kvs) == 0 {
+		return nil, 0, err
+	}
+	return strings.Fields(string(r.Kvs[0].Value)), r.Kvs[0].ModRevision, nil
+}
