@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
@@ -18,9 +17,9 @@ var ErrLargeRevision = errors.New("mvcc: revision is large")
 // AnySize allows History to read revisions of any size.
 const AnySize = math.MaxInt
 
-// History calls fn for each revision from..to in ascending order, with all of its
-// events in order, and returns the revision to go on with. It stops after about
-// maxBytes of rows and previous values, but not before it has read one revision, at the
+// History calls fn for each revision from..to that has wanted events, in ascending order, with all
+// of these events in order, and returns the revision to go on with. It stops after about
+// maxBytes of wanted rows and previous values, but not before it has read one revision, at the
 // newest revision, or when fn returns an error. Events share memory and must not be changed.
 //
 // If the first revision has several events, and takes more than both maxBytes and largeBytes,
@@ -49,11 +48,10 @@ func (s *Store) History(from, to int64, maxBytes, largeBytes int, wanted Wanted,
 		to = min(to, lacking-1)
 	}
 	h := history{store: s, wanted: wanted, next: to + 1, maxBytes: maxBytes, largeBytes: largeBytes}
-	start := appendMain(nil, s.prefix, max(from, 0))
-	if err := s.engine.Scan(engine.Revisions, start, appendMain(nil, s.prefix, to+1), h.row); err != nil {
-		return from, fmt.Errorf("scan revisions from %d: %w", from, err)
+	var evs []*mvccpb.Event
+	if err = h.read(from); err == nil {
+		evs, err = h.events()
 	}
-	evs, err := h.events()
 	// A compaction raises the compact revision before it removes anything. If from can
 	// still be read, all rows were there.
 	if from < s.CompactRev() {
@@ -70,15 +68,14 @@ func (s *Store) History(from, to int64, maxBytes, largeBytes int, wanted Wanted,
 
 // Wanted selects the events and previous values that History reads.
 type Wanted struct {
-	// Event tells whether the events of a key are wanted; nil wants all. Unwanted events may come
-	// as well, but not so many that they make a revision large.
-	Event func(key []byte) bool
+	// Keys are the keys whose events are wanted; nil wants all.
+	Keys *KeySet
 	// Prev tells whether the events of a key get a PrevKv; nil gives none. It is missing if the
 	// revision before the event is compacted.
 	Prev func(key []byte) bool
 }
 
-// EveryKey wants the events of all keys, or their previous values.
+// EveryKey wants the previous values of all keys.
 func EveryKey([]byte) bool { return true }
 
 // history is the progress of a call of History.
@@ -88,13 +85,13 @@ type history struct {
 	// rows are copies, in the order of their revisions.
 	rows   []historyRow
 	copies copier
-	// bytes is the length of the kept rows, and later of their previous values. scanned is the
-	// length of all rows that were scanned, and last the revision of the last of them.
-	bytes, scanned int
-	last           int64
-	// filtering is set once unwanted rows are dropped, see filter.
-	filtering            bool
+	// bytes is the length of the rows, and later of their previous values.
+	bytes                int
 	maxBytes, largeBytes int
+	// skipBudget is what the scan may still spend on unwanted rows. lookupFrom is the revision at
+	// which the budget ran out, or 0. See lookupCost.
+	skipBudget int
+	lookupFrom int64
 	// next is the revision to go on with.
 	next int64
 	// large says that next was left out because it is large.
@@ -109,51 +106,71 @@ type historyRow struct {
 // eventBytes is about the memory that an event takes beside its row and previous value.
 const eventBytes = 256
 
-// row adds a row of the scan.
-func (h *history) row(key, row []byte) (bool, error) {
+// read collects the wanted rows of one step.
+func (h *history) read(from int64) error {
+	s := h.store
+	if h.wanted.Keys != nil {
+		h.skipBudget = s.lookupCost(h.wanted.Keys)
+	}
+	if err := s.engine.Scan(engine.Revisions, appendMain(nil, s.prefix, max(from, 0)), appendMain(nil, s.prefix, h.next), h.scanRow); err != nil {
+		return fmt.Errorf("scan revisions from %d: %w", from, err)
+	}
+	if h.lookupFrom == 0 {
+		return nil
+	}
+	h.dropRevision(h.lookupFrom)
+	return h.lookUp(h.lookupFrom)
+}
+
+// scanRow adds a row of the scan if it is wanted.
+func (h *history) scanRow(key, row []byte) (more bool, err error) {
 	at, err := parseRowKey(key)
-	if err != nil {
+	if err != nil || h.endsBefore(at) {
 		return false, err
 	}
-	full := h.last > 0 && h.scanned >= h.maxBytes
-	if full && h.last != at.Main {
-		h.next = at.Main
-		return false, nil
+	if h.wanted.Keys == nil {
+		return h.add(at, row), nil
 	}
-	h.last, h.scanned = at.Main, h.scanned+len(row)
-	if full {
-		if wanted, err := h.filter(row); err != nil || !wanted {
-			return err == nil, err
-		}
-		if n := len(h.rows); n > 0 && h.bytes >= h.maxBytes && h.rows[n-1].at.Main == at.Main && h.leavesOut(n) {
-			return false, nil
-		}
+	var kv mvccpb.KeyValue
+	if err := DecodeRow(row, &kv); err != nil {
+		return false, fmt.Errorf("revision %d.%d: %w", at.Main, at.Sub, err)
+	}
+	if h.wanted.Keys.Contains(kv.Key) {
+		return h.add(at, row), nil
+	}
+	if h.skipBudget -= scanRowCost + len(row); h.skipBudget < 0 {
+		h.lookupFrom = at.Main
+	}
+	return h.lookupFrom == 0, nil
+}
+
+// endsBefore ends the step, and returns true, if the step is full and at begins another revision.
+func (h *history) endsBefore(at Revision) bool {
+	if n := len(h.rows); n == 0 || h.bytes < h.maxBytes || h.rows[n-1].at.Main == at.Main {
+		return false
+	}
+	h.next = at.Main
+	return true
+}
+
+// add copies a row into the step. It returns false if the row's revision is left out as large.
+func (h *history) add(at Revision, row []byte) bool {
+	if n := len(h.rows); n > 0 && h.bytes >= h.maxBytes && h.leavesOut(n) {
+		return false
 	}
 	h.rows = append(h.rows, historyRow{at, h.copies.copy(row)})
 	h.bytes += len(row)
-	return true, nil
+	return true
 }
 
-// filter tells whether a row of a revision that may be large is wanted. The first call also drops
-// the unwanted rows before it.
-func (h *history) filter(row []byte) (wanted bool, err error) {
-	if h.wanted.Event == nil {
-		return true, nil
+// dropRevision removes the rows from the revision main on.
+func (h *history) dropRevision(main int64) {
+	n := len(h.rows)
+	for ; n > 0 && h.rows[n-1].at.Main >= main; n-- {
+		h.bytes -= len(h.rows[n-1].data)
 	}
-	wants := func(row []byte) bool {
-		var kv mvccpb.KeyValue
-		err = errors.Join(err, DecodeRow(row, &kv))
-		return err == nil && h.wanted.Event(kv.Key)
-	}
-	if !h.filtering {
-		h.filtering = true
-		h.rows = slices.DeleteFunc(h.rows, func(r historyRow) bool { return !wants(r.data) })
-		h.bytes = 0
-		for _, r := range h.rows {
-			h.bytes += len(r.data)
-		}
-	}
-	return wants(row), err
+	clear(h.rows[n:])
+	h.rows = h.rows[:n]
 }
 
 // leavesOut checks how much memory the first n rows take. If it is too much, it removes the
@@ -163,11 +180,7 @@ func (h *history) leavesOut(n int) bool {
 		return false
 	}
 	h.next, h.large = h.rows[n-1].at.Main, true
-	for n > 0 && h.rows[n-1].at.Main == h.next {
-		n--
-	}
-	clear(h.rows[n:])
-	h.rows = h.rows[:n]
+	h.dropRevision(h.next)
 	return true
 }
 

@@ -54,12 +54,9 @@ func TestHistoryCountsPreviousValues(t *testing.T) {
 func TestLargeRevisions(t *testing.T) {
 	for name, c := range map[string]struct {
 		keys, valueBytes int
-		// forOneKey is how many events come if a single key is wanted. They may include a few
-		// events of other keys.
-		forOneKey int
 	}{
-		"previous values": {100, 100 << 10, 100},
-		"events":          {40_000, 1, 1},
+		"previous values": {100, 100 << 10},
+		"events":          {40_000, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := openStore(t, openEngine(t, t.TempDir()))
@@ -80,10 +77,10 @@ func TestLargeRevisions(t *testing.T) {
 				t.Errorf("the large one: %+v, next %d, %v", step, next, err)
 			}
 			// It is not large for a watcher of one key.
-			one := func(key []byte) bool { return string(key) == "k7" || string(key) == "a" }
+			one := NewKeySet(KeyRange{[]byte("k7"), []byte("k7\x00")})
 			step = replayed{}
-			next, err = s.History(large, large, 128<<10, 4<<20, Wanted{Event: one, Prev: one}, step.add)
-			if err != nil || next != large+1 || step != (replayed{1, c.forOneKey, c.valueBytes}) {
+			next, err = s.History(large, large, 128<<10, 4<<20, Wanted{Keys: one, Prev: EveryKey}, step.add)
+			if err != nil || next != large+1 || step != (replayed{1, 1, c.valueBytes}) {
 				t.Errorf("one key of the large one: %+v, next %d, %v", step, next, err)
 			}
 			for _, largeBytes := range []int{16 << 20, AnySize} {

@@ -177,6 +177,7 @@ func (r *modelRun) step() {
 		r.compare("reader", key, end, o, got, want, err, wantErr)
 	}
 	r.history()
+	r.historyOfKeys()
 }
 
 func (r *modelRun) key() string {
@@ -351,6 +352,46 @@ func (r *modelRun) history() {
 	}
 	if err != nil || from <= min(to, r.m.rev) && next != max(last, 1)+1 && from > 1 {
 		r.t.Fatalf("history %d..%d ended at %d: next %d, %v", from, to, last, next, err)
+	}
+}
+
+// historyOfKeys replays random ranges in small steps, which switch from the scan to the index at random rows.
+func (r *modelRun) historyOfKeys() {
+	var ranges []KeyRange
+	for range 1 + r.rnd.IntN(3) {
+		key := r.key()
+		to := UpperBound([]byte(cmp.Or(r.ends(key), key+"\x00")))
+		if to == nil || key < string(to) {
+			ranges = append(ranges, KeyRange{[]byte(key), to})
+		}
+	}
+	unwanted := func(ev *mvccpb.Event) bool {
+		return !slices.ContainsFunc(ranges, func(k KeyRange) bool {
+			return string(ev.Kv.Key) >= string(k.From) && (k.To == nil || string(ev.Kv.Key) < string(k.To))
+		})
+	}
+	wanted := Wanted{Keys: NewKeySet(slices.Clone(ranges)...), Prev: EveryKey}
+	for from := max(r.m.compacted, 1, r.m.rev-r.rnd.Int64N(40)); from <= r.m.rev; {
+		got, last := map[int64][]*mvccpb.Event{}, from-1
+		next, err := r.s.History(from, r.m.rev, r.rnd.IntN(1500), AnySize, wanted, func(rev int64, evs []*mvccpb.Event) error {
+			if rev <= last {
+				r.t.Fatalf("history of %q: revision %d after %d", ranges, rev, last)
+			}
+			got[rev], last = evs, rev
+			return nil
+		})
+		if err != nil || next <= max(from, last) {
+			r.t.Fatalf("history of %q from %d ended at %d: next %d, %v", ranges, from, last, next, err)
+		}
+		for ; from < next; from++ {
+			evs, want := got[from], slices.DeleteFunc(slices.Clone(r.m.events[from]), unwanted)
+			if from == r.m.compacted {
+				want, evs = lastOfEach(want), lastOfEach(evs)
+			}
+			if showEvents(evs) != showEvents(want) {
+				r.t.Fatalf("history of %q at %d:\n%swant\n%s", ranges, from, showEvents(evs), showEvents(want))
+			}
+		}
 	}
 }
 

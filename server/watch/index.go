@@ -82,12 +82,6 @@ func (x *index) find(w *watcher) *group {
 	return nil
 }
 
-// wantsEvent tells whether any watcher watches a key.
-func (x *index) wantsEvent(key []byte) (wanted bool) {
-	x.match(key, func(*group) { wanted = true })
-	return wanted
-}
-
 // wantsPrev returns a function that tells whether any watcher wants the previous value of a key;
 // nil: none wants any.
 func (x *index) wantsPrev() func(key []byte) bool {

@@ -319,10 +319,13 @@ func (s *Stream) nextGroup() (group []*watcher, src Source, to int64) {
 // not change the watchers' next.
 func (s *Stream) read(src Source, list []*watcher, from, to int64, maxBytes, largeBytes int) (int64, error) {
 	x := newIndex()
-	for _, w := range list {
+	ranges := make([]mvcc.KeyRange, len(list))
+	for i, w := range list {
 		x.add(w)
+		ranges[i] = w.keyRange()
 	}
-	next, err := src.History(from, to, maxBytes, largeBytes, mvcc.Wanted{Event: x.wantsEvent, Prev: x.wantsPrev()}, func(rev int64, evs []*mvccpb.Event) error {
+	wanted := mvcc.Wanted{Keys: mvcc.NewKeySet(ranges...), Prev: x.wantsPrev()}
+	next, err := src.History(from, to, maxBytes, largeBytes, wanted, func(rev int64, evs []*mvccpb.Event) error {
 		r := run{withPrevs: evs}
 		for i, ev := range evs {
 			x.match(ev.Kv.Key, func(g *group) {

@@ -2,6 +2,9 @@ package watch
 
 import (
 	"bytes"
+	"slices"
+
+	"metastore.io/metastore/server/mvcc"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
@@ -57,6 +60,14 @@ func (w *watcher) Range() (key, end []byte) {
 		return w.key, []byte{0}
 	}
 	return w.key, w.end
+}
+
+// keyRange returns the watched keys in the form of package mvcc.
+func (w *watcher) keyRange() mvcc.KeyRange {
+	if w.single {
+		return mvcc.KeyRange{From: w.key, To: append(slices.Clip(w.key), 0)}
+	}
+	return mvcc.KeyRange{From: w.key, To: w.end}
 }
 
 // variants is the number of different event sets that watchers of the same keys may want.

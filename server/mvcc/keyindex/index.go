@@ -1,6 +1,9 @@
 package keyindex
 
-import "hash/maphash"
+import (
+	"cmp"
+	"hash/maphash"
+)
 
 // MaxSub is the greatest sub revision.
 const MaxSub = tombstoneBit - 1
@@ -18,6 +21,11 @@ type Revision struct {
 // Before tells whether a is older than b.
 func (a Revision) Before(b Revision) bool {
 	return a.Main < b.Main || a.Main == b.Main && a.Sub < b.Sub
+}
+
+// Compare orders revisions from the oldest to the newest.
+func (a Revision) Compare(b Revision) int {
+	return cmp.Or(cmp.Compare(a.Main, b.Main), cmp.Compare(a.Sub, b.Sub))
 }
 
 // Same tells whether a and b have the same numbers.
@@ -92,6 +100,15 @@ func (x *Index) Generation(id ID) (created, version int64) { return x.keys.gener
 // Revision is the i-th revision of a key, from the oldest.
 func (x *Index) Revision(id ID, i int) Revision { return x.keys.revision(x.record(id), i) }
 
+// RevisionsSince returns the positions first <= i < end of a key's revisions from rev on, see Revision.
+func (x *Index) RevisionsSince(id ID, rev int64) (first, end int) {
+	r := x.record(id)
+	if r.main < rev {
+		return 0, 0
+	}
+	return x.keys.upTo(r, rev-1), x.keys.revisions(r)
+}
+
 // Visible is the revision of a key that a read at rev finds, and whether it finds
 // any.
 func (x *Index) Visible(id ID, rev int64) (Revision, bool) {
@@ -149,6 +166,12 @@ func (x *Index) Ascend(from, to []byte, fn func(id ID, live bool) bool) { x.tree
 
 // Count is how many keys of from <= key < to are live, staged changes included.
 func (x *Index) Count(from, to []byte) int64 { return x.tree.count(from, to, now) }
+
+// EstimateLen estimates how many keys Ascend visits, deleted ones included. Of each lowest branch
+// of the tree, it reads only two leaves.
+func (x *Index) EstimateLen(from, to []byte) int {
+	return x.tree.estimateUnder(x.tree.root, x.tree.height, from, to)
+}
 
 // CountPublished is Count without the changes since the last Publish.
 func (x *Index) CountPublished(from, to []byte) int64 { return x.tree.count(from, to, published) }

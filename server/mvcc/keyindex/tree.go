@@ -16,6 +16,8 @@ const (
 	// of order.
 	spillBelow = fanout * 3 / 4
 	lateKeys   = 4
+	// typicalLeafKeys is the assumed size of a leaf in estimates.
+	typicalLeafKeys = fanout * 3 / 4
 )
 
 // leaf is the lowest level: records in the order of their keys.
@@ -157,6 +159,32 @@ func (t *tree) liveUnder(node uint32, height int, at moment) uint32 {
 		n += c
 	}
 	return n
+}
+
+// estimateUnder estimates the number of keys in from <= key < to under a node; nil is unbounded.
+func (t *tree) estimateUnder(node uint32, height int, from, to []byte) (n int) {
+	if height == 0 {
+		return bits.OnesCount64(t.slotsIn(t.leaves.at(node), from, to))
+	}
+	b := t.branches.at(node)
+	first, last := 0, int(b.n)-1
+	if from != nil {
+		first = t.slot(b, from)
+	}
+	if to != nil {
+		last = t.slot(b, to)
+	}
+	if first >= last {
+		return t.estimateUnder(b.children[first], height-1, from, to)
+	}
+	if height == 1 {
+		n = (last - first - 1) * typicalLeafKeys
+	} else {
+		for _, child := range b.children[first+1 : last] {
+			n += t.estimateUnder(child, height-1, nil, nil)
+		}
+	}
+	return n + t.estimateUnder(b.children[first], height-1, from, nil) + t.estimateUnder(b.children[last], height-1, nil, to)
 }
 
 func (t *tree) firstUnder(node uint32, height int) ID {
