@@ -34,6 +34,7 @@ func TestLargeDeleteIsReplayed(t *testing.T) {
 		"a range in it":    {Request{Key: []byte("b"), End: []byte("c")}, "0@4 b=1/2 -b/3 b=2/4"},
 		"a range around":   {Request{Key: []byte("a1"), End: []byte("cc")}, all},
 		"all keys":         {Request{End: []byte{0}}, "0@4 b=1/2 c=1/2 -b/3 -c/3 d=1/3 b=2/4"},
+		"no deletes":       {Request{Key: []byte("c"), NoDelete: true}, "0@2 c=1/2"},
 		"the key after it": {Request{Key: []byte("d")}, "0@3 d=1/3"},
 		"a range after it": {Request{Key: []byte("d"), End: []byte{0}}, "0@3 d=1/3"},
 	} {
@@ -49,7 +50,7 @@ func TestLargeDeleteIsReplayed(t *testing.T) {
 			large = state.RevisionEvents{Rev: large.Rev, Events: large.Events[2:], Deletions: []mvcc.Deletion{{From: []byte("b"), To: []byte("d"), Keys: 2}}}
 			publish(h, before, large, st.write(put("b", "2")))
 			client.want(c.want)
-			if replayed := st.refusals.Load() < 3; replayed == (string(c.r.Key) == "d") {
+			if replayed := st.refusals.Load() < 3; replayed == (string(c.r.Key) == "d" || c.r.NoDelete) {
 				t.Errorf("the watcher has replayed: %v", replayed)
 			}
 			if n := h.Stats().Deletes; n != 2 {

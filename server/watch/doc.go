@@ -10,10 +10,13 @@
 // A watcher is live or lagging. A live watcher is in the hub's index, and Publish puts
 // its events into the outbox of its stream. If the outbox is full, the watcher leaves
 // the index and lags: the goroutine that runs its stream replays history, from the
-// first revision that did not fit. Once the watcher has everything that was published,
-// it returns to the index. That happens under the lock that Publish holds, so no
-// revision is lost or sent twice. A large delete is published without its events, so the
-// watchers of its keys lag, too.
+// first revision that did not fit. Near the end of the replay, Publish buffers the watcher's
+// new events in a tail. Once the replay has reached the tail, the watcher is live again. That
+// happens under the lock that Publish holds, so no revision is lost or sent twice. A large
+// delete is published without its events, so the watchers of its keys lag, too.
+//
+// Only a few streams read history at a time (Options.Readers). A replay that is far behind
+// also pauses in favor of requests, but only while it gains on the writers.
 //
 // Revisions that are committed together are published together, as a run. All events
 // that wait in an outbox for one watcher are sent as one response, so that a client

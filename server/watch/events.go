@@ -97,27 +97,19 @@ func newRun(revs []state.RevisionEvents) *run {
 	return r
 }
 
-// offer puts the events for a watcher of the group into its stream's outbox. It returns
+// offer puts the events for a watcher of the group into its stream's outbox, or into its tail. It returns
 // false if there is no room.
 func (r *run) offer(g *group, w *watcher) bool {
-	out := r.eventsFor(g, w)
-	return out == nil || w.stream.offer(w, out)
-}
-
-// eventsFor returns the events for a watcher of the group; nil: there are none.
-func (r *run) eventsFor(g *group, w *watcher) *Events {
-	out := g.shared[w.variant()]
-	if out == nil {
-		out = r.share(w.filter(g.matches.selectFrom(r.allFor(w))))
-		g.shared[w.variant()] = out
+	evs := g.shared[w.variant()]
+	if evs == nil {
+		evs = r.share(w.filter(g.matches.selectFrom(r.allFor(w))))
+		g.shared[w.variant()] = evs
 	}
-	if w.next > r.first {
-		out = r.share(since(out.List, w.next))
+	if w.tail != nil {
+		return w.stream.hub.appendTail(w, evs)
 	}
-	if len(out.List) == 0 {
-		return nil
-	}
-	return out
+	evs = evs.since(w.next)
+	return len(evs.List) == 0 || w.stream.offer(w, evs)
 }
 
 // share makes Events of a list, for all watchers that want the same.
@@ -126,11 +118,15 @@ func (r *run) share(list []*mvccpb.Event) *Events {
 }
 
 // since returns the events from a revision on.
-func since(list []*mvccpb.Event, rev int64) []*mvccpb.Event {
+func (e *Events) since(rev int64) *Events {
+	list := e.List
 	for len(list) > 0 && list[0].Kv.ModRevision < rev {
 		list = list[1:]
 	}
-	return list
+	if len(list) == len(e.List) {
+		return e
+	}
+	return &Events{List: list, bytes: sizeBytes(list), memory: e.memory}
 }
 
 // allFor returns all events of the run, with previous values if the watcher wants them.

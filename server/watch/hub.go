@@ -3,6 +3,7 @@ package watch
 import (
 	"errors"
 	"math/rand/v2"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,7 +23,7 @@ type Source interface {
 	// Rev is the newest readable revision, CompactRev the newest compacted one.
 	Rev() int64
 	CompactRev() int64
-	// History calls fn for each revision between from and to, both included, in order.
+	// History calls fn for each revision between from and to, both included, that has wanted events, in order.
 	// It stops after about maxBytes, and returns the next revision to read. fn may keep the
 	// events. If the first revision has more than largeBytes of wanted events, the error may be
 	// mvcc.ErrLargeRevision, and next is that revision. After mvcc.ErrDeleting, a later call succeeds.
@@ -45,6 +46,10 @@ type Options struct {
 	// MiB.
 	ReplayBytes  int
 	ReplaysBytes int64
+	// Readers is how many streams of all hubs read history at a time. The others wait without
+	// using a CPU, so that replays cannot starve Raft and requests. Default: half of the
+	// CPUs, at least one.
+	Readers int
 	// After ProgressInterval without events, a watcher gets a progress notification if
 	// it wants any. Up to a tenth is added at random, so that watchers that were
 	// created together are not notified together. Default: 10 minutes; at
@@ -58,6 +63,9 @@ const (
 	// A run takes at most 1/runShare of an outbox, unless it is a single revision.
 	runShare = 8
 )
+
+// defaultReaders is computed at startup, because package processors lowers GOMAXPROCS later.
+var defaultReaders = max(runtime.GOMAXPROCS(0)/2, 1)
 
 func (o Options) withDefaults() Options {
 	if o.OutboxBytes <= 0 {
@@ -74,6 +82,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.ReplaysBytes <= 0 {
 		o.ReplaysBytes = 128 << 20
+	}
+	if o.Readers <= 0 {
+		o.Readers = defaultReaders
 	}
 	if o.ProgressInterval <= 0 {
 		o.ProgressInterval = 10 * time.Minute
@@ -113,7 +124,7 @@ type Hub struct {
 	rev int64
 	// held: see Hold.
 	held bool
-	// live holds exactly the live watchers.
+	// live holds exactly the live watchers, and the lagging ones that have a tail.
 	live    *index
 	streams map[*Stream]struct{}
 	// progressRequests has the streams whose client asked for a progress response, and
@@ -127,22 +138,26 @@ type Hub struct {
 	*load
 	// ownUnsent is this hub's part of load.unsent.
 	ownUnsent atomic.Int64
-	// turn is for the streams of this hub, see Stream.awaitTurn.
-	turn turn
+	// turn and readers are for the streams of this hub, see load.
+	turn, readers semaphore
 	// matched has the groups that want events of the current run. Publish reuses it.
 	matched []*group
 }
 
 // load sums up the memory that the streams of several hubs use. unsent is the size of the runs
 // that have unsent events in any stream. replaying counts the streams that hold replayed
-// events in memory. turn is for large revisions, see Stream.awaitTurn.
+// events in memory. turn is for large revisions, see Stream.awaitTurn. readers is for other steps,
+// see Options.Readers.
 type load struct {
 	unsent, replaying atomic.Int64
-	turn              turn
+	turn, readers     semaphore
 }
 
 // NewHub starts at the newest revision of the source.
-func NewHub(src Source, o Options) *Hub { return newHub(src, o, &load{turn: newTurn()}) }
+func NewHub(src Source, o Options) *Hub {
+	o = o.withDefaults()
+	return newHub(src, o, &load{turn: make(semaphore, 1), readers: make(semaphore, o.Readers)})
+}
 
 // Beside returns a hub for another store, which shares the limits for all streams together.
 func (h *Hub) Beside(src Source) *Hub { return newHub(src, h.o, h.load) }
@@ -150,8 +165,9 @@ func (h *Hub) Beside(src Source) *Hub { return newHub(src, h.o, h.load) }
 func newHub(src Source, o Options, l *load) *Hub {
 	return &Hub{
 		load:             l,
-		turn:             newTurn(),
-		o:                o.withDefaults(),
+		turn:             make(semaphore, 1),
+		readers:          make(semaphore, o.Readers),
+		o:                o,
 		src:              src,
 		rev:              src.Rev(),
 		live:             newIndex(),
@@ -247,7 +263,7 @@ func (h *Hub) publish(revs []state.RevisionEvents) {
 		h.matched[i] = nil
 		for w := range g.watchers {
 			if w.prevKV && r.lacksPrevs || !r.offer(g, w) {
-				h.startLagging(w, max(w.next, r.first)) // takes it out of the group
+				h.miss(w, r.first) // takes it out of the group
 			}
 		}
 		g.matches, g.shared = positions{}, [variants]*Events{}
@@ -264,18 +280,27 @@ func (h *Hub) publishDeletion(d mvcc.Deletion, first int64) {
 	h.live.matchRange(d.From, d.To, func(g *group) { groups = append(groups, g) })
 	for _, g := range groups {
 		for w := range g.watchers {
-			h.startLagging(w, max(w.next, first)) // takes it out of the group
+			if !w.noDelete {
+				h.miss(w, first) // takes it out of the group
+			}
 		}
+	}
+}
+
+// miss removes a watcher from the index because Publish cannot give it the events from rev on. The caller
+// holds h.mu.
+func (h *Hub) miss(w *watcher, rev int64) {
+	if w.state == live {
+		h.startLagging(w, max(w.next, rev))
+	} else {
+		h.dropTail(w)
 	}
 }
 
 // startLagging makes a live watcher replay history from next on. The caller holds h.mu.
 func (h *Hub) startLagging(w *watcher, next int64) {
 	h.live.remove(w)
-	w.state = lagging
-	w.next = next
-	h.stats.Lagging++
-	w.stream.addLagging(w)
+	w.stream.addLagging(w, next)
 }
 
 // Hold keeps watchers from replaying history until the next Reset. It is for a source that is
@@ -311,9 +336,7 @@ func (h *Hub) Reset(src Source) {
 	for s := range h.streams {
 		s.signal()
 		for _, w := range s.watchers {
-			if w.state == live {
-				h.startLagging(w, max(w.next, old+1))
-			}
+			h.miss(w, old+1)
 		}
 	}
 }

@@ -23,10 +23,8 @@ func largeBytes(share int64) int {
 	return int(min(max(share, minLargeBytes), maxLargeBytes))
 }
 
-// turn holds a token while a stream has a large revision in memory.
-type turn chan struct{}
-
-func newTurn() turn { return make(turn, 1) }
+// semaphore holds a token for each stream that has entered. Streams enter in the order of their arrival.
+type semaphore chan struct{}
 
 // awaitTurn sets aside the watchers that need a large revision next, and returns the others. The
 // watchers set aside wait until no other stream has a large revision in memory. A large revision
@@ -74,15 +72,15 @@ func (s *Stream) enterAtOnce() (end func()) {
 	}
 }
 
-// leave returns the function that ends a turn.
-func leave(own, all turn) func() { return sync.OnceFunc(func() { <-all; <-own }) }
+// leave returns the function that leaves both semaphores.
+func leave(own, all semaphore) func() { return sync.OnceFunc(func() { <-all; <-own }) }
 
 // offerTurn waits for the turn and passes it to Run, as the function that ends it. It runs on a
 // goroutine of its own, so that the stream keeps its place in the queue while Run does other work.
 // If Run waits for a client that does not read, the stream loses the turn: offerTurn closes turn,
 // and Run later asks for a new turn.
 func (s *Stream) offerTurn(ctx context.Context, turn chan<- func()) {
-	end, err := s.enterBoth(ctx)
+	end, err := s.enterBoth(ctx, s.hub.turn, s.hub.load.turn)
 	if err != nil {
 		return
 	}
@@ -96,16 +94,16 @@ func (s *Stream) offerTurn(ctx context.Context, turn chan<- func()) {
 	}
 }
 
-// takeTurn makes the watchers that were set aside the next ones to replay.
-func (s *Stream) takeTurn() {
+// takeTurn begins a step for the watchers that were set aside. endTurn is nil if the turn was lost.
+func (s *Stream) takeTurn(ctx context.Context, endTurn func()) {
 	s.lagging = append(s.aside, s.lagging...)
 	s.aside, s.turn = nil, nil
+	s.beginStep(ctx, endTurn)
 }
 
-// enterBoth waits for the turn of the hub, and of the stream in it. It fails only if the stream
-// has ended.
-func (s *Stream) enterBoth(ctx context.Context) (end func(), err error) {
-	own, all := s.hub.turn, s.hub.load.turn
+// enterBoth enters the semaphore of the stream's hub, and then the one that all hubs share. So a hub
+// with many streams does not delay the others. It fails only if the stream has ended.
+func (s *Stream) enterBoth(ctx context.Context, own, all semaphore) (end func(), err error) {
 	if err := s.enter(ctx, own); err != nil {
 		return nil, err
 	}
@@ -116,7 +114,7 @@ func (s *Stream) enterBoth(ctx context.Context) (end func(), err error) {
 	return leave(own, all), nil
 }
 
-func (s *Stream) enter(ctx context.Context, t turn) error {
+func (s *Stream) enter(ctx context.Context, t semaphore) error {
 	select {
 	case t <- struct{}{}:
 		return nil

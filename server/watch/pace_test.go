@@ -2,6 +2,7 @@ package watch
 
 import (
 	"context"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -67,5 +68,38 @@ func TestReplayRestsWhileOthersAreServed(t *testing.T) {
 		if most := time.Duration(nearSteps+10) * sending; nearSteps < 5 || near > most {
 			t.Errorf("%d steps from near took %v, want at most %v", nearSteps, near, most)
 		}
+	})
+}
+
+// Writers are faster than a replay with pauses, but slower than one without. The watcher catches up
+// before they have written as much again as it was behind.
+func TestReplayGainsOnWriters(t *testing.T) {
+	const behind, sending, writesPerSending = 2 * farRevisions, time.Millisecond, 200
+	synctest.Test(t, func(t *testing.T) {
+		st := newStore()
+		for range behind {
+			st.write(put("k", "v"))
+		}
+		h := NewHub(st, Options{})
+		s := h.NewStream()
+		if err := s.Create(t.Context(), Request{Key: []byte("k"), StartRevision: 2}); err != nil {
+			t.Fatal(err)
+		}
+		var running sync.WaitGroup
+		running.Go(func() {
+			pacer := pace.New(0.05, func() uint64 { return uint64(st.Rev()) })
+			_ = s.Run(t.Context(), pacer, func(Response) error { time.Sleep(sending); return nil })
+		})
+		for h.Stats().Lagging > 0 && st.Rev() < 2*behind {
+			for range writesPerSending {
+				publish(h, st.write(put("k", "v")))
+			}
+			time.Sleep(sending)
+		}
+		if h.Stats().Lagging > 0 {
+			t.Errorf("the watcher still lags at revision %d", st.Rev())
+		}
+		s.Close()
+		running.Wait()
 	})
 }

@@ -2,29 +2,17 @@ package watch
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"runtime"
 	"time"
 
-	"metastore.io/metastore/server/mvcc"
 	"metastore.io/metastore/server/pace"
-	"metastore.io/metastore/server/state"
-
-	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
 const (
-	// joinRevisions is how many revisions apart watchers may be to replay history
-	// together.
-	joinRevisions = 1024
 	// joinedBytes limits the events that are joined into a single response.
 	joinedBytes = 256 << 10
 	// keepItems is the largest outbox that is reused.
 	keepItems = 256
-	// farRevisions is how far behind a watcher must be for its replay to be slowed down
-	// in favor of requests. Others catch up as fast as they can.
-	farRevisions = 10_000
 )
 
 // Run sends the stream's responses, in order, until ctx ends, send fails, the hub is closed,
@@ -33,6 +21,7 @@ const (
 // nil: no slowdown.
 func (s *Stream) Run(ctx context.Context, pacer *pace.Pacer, send func(Response) error) error {
 	defer s.asking.Wait()
+	defer s.abandonStep()
 	defer s.Close()
 	c := clock{progress: time.NewTimer(s.hub.o.progressInterval()), pacer: pacer}
 	defer c.progress.Stop()
@@ -41,24 +30,20 @@ func (s *Stream) Run(ctx context.Context, pacer *pace.Pacer, send func(Response)
 		if err := s.deliverAll(items, send); err != nil {
 			return err
 		}
-		// The events that these watchers got while they were live have been sent: take
+		// The events that the lagging watchers got while they were live have been sent: take
 		// returned them together with the watchers.
-		if len(s.lagging) > 0 && !c.paused {
-			if err := s.replay(ctx, &c, nil, send); err != nil {
-				return err
+		if s.step == nil {
+			select {
+			case endTurn := <-s.turn: // before all else, since others wait for it
+				s.takeTurn(ctx, endTurn)
+			default:
+				if len(s.lagging) > 0 && !c.paused {
+					s.beginStep(ctx, nil)
+				}
 			}
 		}
-		idle := len(items) == 0 && (len(s.lagging) == 0 || c.paused || s.hub.Held())
-		endTurn, err := s.wait(ctx, &c, idle)
-		if err != nil {
+		if err := s.wait(ctx, &c, len(items) == 0, send); err != nil {
 			return err
-		}
-		if endTurn != nil {
-			err := s.replay(ctx, &c, endTurn, send)
-			endTurn()
-			if err != nil {
-				return err
-			}
 		}
 	}
 }
@@ -72,46 +57,41 @@ type clock struct {
 	paused bool // the replay waits for that
 }
 
-// pauseReplay pauses the replay after a step that has taken some time.
-func (c *clock) pauseReplay(step time.Duration) {
-	if d := c.pacer.After(step); d > 0 {
-		c.replay, c.paused = time.After(d), true
-	}
-}
+// pause delays the next step of the replay.
+func (c *clock) pause(d time.Duration) { c.replay, c.paused = time.After(d), true }
 
-// wait returns an error if the stream has to end, and handles timers. If the stream is
-// idle, it waits until there is work. endTurn is set if it is the stream's turn to replay a large
-// revision.
-func (s *Stream) wait(ctx context.Context, c *clock, idle bool) (endTurn func(), err error) {
-	select {
-	case endTurn = <-s.turn: // before all else, since others wait for it
-		s.takeTurn()
-		return endTurn, nil
-	default:
-	}
-	wake := s.wake
+// wait handles a timer, a turn or the end of a step, and returns an error if the stream has to end.
+// If the stream is idle, it waits until there is work.
+func (s *Stream) wait(ctx context.Context, c *clock, idle bool, send func(Response) error) error {
+	wake, turn := s.wake, s.turn
 	if !idle {
 		wake = workToDo
 	}
+	var stepDone <-chan struct{}
+	if s.step != nil {
+		stepDone, turn = s.step.done, nil
+	}
 	select {
 	case <-s.hub.done:
-		return nil, ErrClosed
+		return ErrClosed
 	case <-s.done:
-		return nil, ErrClosed
+		return ErrClosed
 	case <-ctx.Done():
-		return nil, ctx.Err()
+		return ctx.Err()
 	case <-c.progress.C:
 		s.progressTick()
 		c.progress.Reset(s.hub.o.progressInterval())
-	case endTurn = <-s.turn:
-		s.takeTurn()
+	case endTurn := <-turn:
+		s.takeTurn(ctx, endTurn)
+	case <-stepDone:
+		return s.finishStep(ctx, c, send)
 	case <-c.replay:
 		c.paused = false
 	case <-wake:
 		// Let others run first, so that there is more to send at once.
 		runtime.Gosched()
 	}
-	return endTurn, nil
+	return nil
 }
 
 // workToDo is always ready. A stream that has work uses it in place of wake.
@@ -204,6 +184,7 @@ func (s *Stream) deliver(items []item, at int, send func(Response) error) error 
 		r.Canceled = it.err != nil
 	case canceledItem:
 		r.Canceled = true
+		it.w.dropped = true // a step may be reading events for it
 	}
 	return send(r)
 }
@@ -216,162 +197,4 @@ func (s *Stream) sendEvents(w *watcher, rev int64, parts []*Events, send func(Re
 	r := Response{WatchID: w.id, Watcher: w, Revision: rev, Parts: parts, Fragment: w.fragment}
 	s.sent.Add(uint64(r.Count()))
 	return send(r)
-}
-
-// replay sends a step of history to some of the lagging watchers. Watchers that need a large
-// revision wait for a turn, unless the stream has it: then endTurn ends it.
-func (s *Stream) replay(ctx context.Context, c *clock, endTurn func(), send func(Response) error) error {
-	begin := time.Now()
-	group, src, to := s.nextGroup()
-	if len(group) == 0 {
-		return nil
-	}
-	defer func() { s.lagging = append(s.lagging, group...) }()
-	from := group[0].next
-	for _, w := range group {
-		from = min(from, w.next)
-	}
-	h := s.hub
-	defer h.replaying.Add(-1)
-	share := max(h.o.ReplaysBytes/h.replaying.Add(1), minReplayBytes)
-	step, large := int(min(share, int64(h.o.ReplayBytes))), largeBytes(share)
-	if endTurn != nil {
-		large = mvcc.AnySize
-	}
-	next, err := s.read(src, group, from, to, step, large)
-	if endTurn != nil {
-		defer time.AfterFunc(turnTime, endTurn).Stop()
-	}
-	replaced := !h.has(src) // then it may have lacked rows
-	if err != nil || replaced {
-		for _, w := range group {
-			w.replayed = nil
-		}
-	}
-	switch {
-	case replaced:
-		return nil
-	case errors.Is(err, mvcc.ErrDeleting):
-		c.replay, c.paused = time.After(state.DeletePause), true
-		return nil
-	case errors.Is(err, mvcc.ErrLargeRevision):
-		for _, w := range group { // nothing before it is wanted
-			w.next = max(w.next, next)
-		}
-		group = s.awaitTurn(ctx, group, next)
-		return nil
-	case err != nil:
-		return s.replayFailed(group, src, from, err, send)
-	}
-	for _, w := range group {
-		evs := w.replayed
-		w.replayed = nil
-		w.next = max(w.next, next)
-		if len(evs) == 0 {
-			continue
-		}
-		if err := s.sendEvents(w, next-1, []*Events{{List: evs}}, send); err != nil {
-			return err
-		}
-	}
-	if to-next > farRevisions {
-		c.pauseReplay(time.Since(begin))
-	}
-	return nil
-}
-
-// nextGroup first makes all watchers live that have caught up with the published events. It holds
-// the lock of Publish, so that such a watcher has replayed all earlier events and gets all later
-// ones. Then nextGroup removes the next lagging watcher from the queue, with others that are
-// about as far behind. Watchers of a single key, such as locks, are not grouped with watchers of
-// a range, because those may have to wait for a turn.
-func (s *Stream) nextGroup() (group []*watcher, src Source, to int64) {
-	h := s.hub
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.held {
-		return nil, nil, 0
-	}
-	rest := s.lagging[:0]
-	for _, w := range s.lagging {
-		switch {
-		case w.state != lagging:
-		case w.next > h.rev:
-			w.state = live
-			h.stats.Lagging--
-			h.live.add(w)
-		case len(group) == 0 || w.single == group[0].single && w.next >= group[0].next && w.next <= group[0].next+joinRevisions:
-			group = append(group, w)
-		default:
-			rest = append(rest, w)
-		}
-	}
-	clear(s.lagging[len(rest):])
-	s.lagging = rest
-	if rev, ok := h.progressRequests[s]; ok {
-		h.answerProgress(s, rev)
-	}
-	return group, h.src, h.rev
-}
-
-// read collects the events between two revisions for some watchers, up to
-// about maxBytes, and returns the next revision to read, as Source.History does. It does
-// not change the watchers' next.
-func (s *Stream) read(src Source, list []*watcher, from, to int64, maxBytes, largeBytes int) (int64, error) {
-	x := newIndex()
-	ranges := make([]mvcc.KeyRange, len(list))
-	for i, w := range list {
-		x.add(w)
-		ranges[i] = w.keyRange()
-	}
-	wanted := mvcc.Wanted{Keys: mvcc.NewKeySet(ranges...), Prev: x.wantsPrev()}
-	next, err := src.History(from, to, maxBytes, largeBytes, wanted, func(rev int64, evs []*mvccpb.Event) error {
-		r := run{withPrevs: evs}
-		for i, ev := range evs {
-			x.match(ev.Kv.Key, func(g *group) {
-				for w := range g.watchers {
-					if rev >= w.next && !w.filtered(ev) {
-						w.replayed = append(w.replayed, r.allFor(w)[i])
-					}
-				}
-			})
-		}
-		return nil
-	})
-	if err != nil {
-		return next, err
-	}
-	if next <= from {
-		return 0, fmt.Errorf("watch: history from revision %d did not advance", from)
-	}
-	return next, nil
-}
-
-// replayFailed ends the watchers whose next revision is compacted. It returns other errors.
-func (s *Stream) replayFailed(group []*watcher, src Source, from int64, err error, send func(Response) error) error {
-	h := s.hub
-	h.mu.Lock()
-	if !errors.Is(err, mvcc.ErrCompacted) {
-		h.mu.Unlock()
-		return fmt.Errorf("replay events from revision %d: %w", from, err)
-	}
-	var ended []*watcher
-	for _, w := range group {
-		if w.next == from && w.state == lagging {
-			w.state = compacted
-			h.stats.Lagging--
-			ended = append(ended, w)
-		}
-	}
-	compact, rev := src.CompactRev(), h.rev
-	h.mu.Unlock()
-	for _, w := range ended {
-		if w.dropped {
-			continue
-		}
-		if err := send(Response{WatchID: w.id, Revision: rev, Canceled: true, CompactRevision: compact}); err != nil {
-			return err
-		}
-	}
-	return nil
 }

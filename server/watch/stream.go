@@ -95,7 +95,7 @@ type item struct {
 	kind itemKind
 	id   int64
 	rev  int64
-	w    *watcher // of an eventsItem, or one that was created
+	w    *watcher // of an eventsItem, or one that was created or canceled
 	evs  *Events  // of an eventsItem; released once they are sent
 	err  error    // of a createdItem: why the watcher was not created
 	// joined counts the later items whose events are sent with this one. last is the
@@ -114,6 +114,8 @@ type Stream struct {
 	watchers map[int64]*watcher
 	nextID   int64
 	sent     atomic.Uint64
+	// tailEvents and tailBytes are the size of all tails of the watchers, guarded by Hub.mu.
+	tailEvents, tailBytes int
 
 	// mu guards the fields up to newLagging. It is held only for a few instructions.
 	mu sync.Mutex
@@ -138,6 +140,7 @@ type Stream struct {
 	// Run owns the fields below.
 	spare     []item     // the last outbox, empty, for reuse
 	lagging   []*watcher // the watchers that replay, in turn
+	step      *step      // the running step; its watchers are not in lagging
 	joinRound uint64     // see join
 	// aside has the lagging watchers that wait for a turn, see awaitTurn. The turn comes through
 	// the channel turn; nil: none wait. asking waits for the goroutine that offers it.
@@ -190,9 +193,7 @@ func (s *Stream) Create(ctx context.Context, r Request) error {
 		h.live.add(w)
 		return nil
 	}
-	w.state = lagging
-	h.stats.Lagging++
-	s.addLagging(w)
+	s.addLagging(w, w.start)
 	return nil
 }
 
@@ -265,7 +266,7 @@ func (s *Stream) Cancel(ctx context.Context, id int64) error {
 	delete(s.watchers, id)
 	h.stats.Watchers--
 	h.end(w)
-	s.reply(item{kind: canceledItem, id: id, rev: max(h.rev, h.src.Rev())})
+	s.reply(item{kind: canceledItem, id: id, rev: max(h.rev, h.src.Rev()), w: w})
 	return nil
 }
 
@@ -289,6 +290,7 @@ func (h *Hub) end(w *watcher) {
 	case live:
 		h.live.remove(w)
 	case lagging:
+		h.dropTail(w)
 		h.stats.Lagging--
 	}
 	w.state = gone
@@ -428,8 +430,11 @@ func (s *Stream) reply(it item) {
 	s.signal()
 }
 
-// addLagging makes Run replay history for a watcher. The caller holds Hub.mu.
-func (s *Stream) addLagging(w *watcher) {
+// addLagging makes Run replay history for a watcher from next on. The caller holds Hub.mu.
+func (s *Stream) addLagging(w *watcher, next int64) {
+	w.state, w.next = lagging, next
+	w.lagFrom, w.lagHubRev = next, s.hub.rev
+	s.hub.stats.Lagging++
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.newLagging = append(s.newLagging, w)

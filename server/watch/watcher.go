@@ -36,16 +36,21 @@ type watcher struct {
 	// belongs to the stream's goroutine. While it is live, next is guarded by Hub.mu
 	// and may be too low, since the watcher has everything up to Hub.rev.
 	next int64
+	// lagFrom and lagHubRev are next and Hub.rev at the time when the watcher last began to lag. They
+	// are guarded like next.
+	lagFrom, lagHubRev int64
+	// tail is guarded by Hub.mu. Only a lagging watcher may have one.
+	tail *tail
 
 	// The stream's goroutine owns the fields below.
 
 	// Note is free for the function that Run calls.
 	Note any
-	// dropped: End was called.
+	// dropped: End was called, or the response to Cancel was sent.
 	dropped bool
 	// busy: events were sent since the last progress notification was due.
 	busy bool
-	// replayed has the events of the current replay step.
+	// replayed has the events of the current replay step, and belongs to that step until it is done.
 	replayed []*mvccpb.Event
 	// joinInto is the item that Stream.join adds the watcher's later events to. It is
 	// valid in the round joinRound.

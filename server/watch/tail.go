@@ -1,0 +1,76 @@
+package watch
+
+// tail buffers the events that are published for a lagging watcher while it replays the revisions before
+// them. Without it, a watcher could become live only if nothing was published between two steps
+// of its replay, and that never happens on a busy member with many replays.
+//
+// A watcher with a tail is in the hub's index. The tails of a stream together have the limits of
+// an outbox; a tail that exceeds them is dropped, and the next step starts a new one. Hub.mu guards
+// tails, and the callers of all functions in this file hold it.
+type tail struct {
+	// from is the first revision that the tail covers. It has all events of the watcher from there to Hub.rev.
+	from int64
+	runs []*Events
+}
+
+// startTail makes Publish buffer all later events of a lagging watcher.
+func (h *Hub) startTail(w *watcher) {
+	w.tail = &tail{from: h.rev + 1}
+	h.live.add(w)
+}
+
+// appendTail buffers the events of a run. It returns false if there is no room.
+func (h *Hub) appendTail(w *watcher, evs *Events) bool {
+	if len(evs.List) == 0 {
+		return true
+	}
+	s := w.stream
+	if s.tailEvents+len(evs.List) > h.o.OutboxEvents || s.tailBytes+evs.bytes > h.o.OutboxBytes || h.isFull() {
+		return false
+	}
+	evs.memory.hold()
+	s.tailEvents += len(evs.List)
+	s.tailBytes += evs.bytes
+	w.tail.runs = append(w.tail.runs, evs)
+	return true
+}
+
+// dropTail discards the tail of a watcher, if it has one.
+func (h *Hub) dropTail(w *watcher) {
+	if w.tail != nil {
+		h.live.remove(w)
+		w.releaseTail()
+	}
+}
+
+// hasCaughtUp reports whether a lagging watcher needs nothing more from the history.
+func (h *Hub) hasCaughtUp(w *watcher) bool {
+	return w.next > h.rev || w.tail != nil && w.next >= w.tail.from
+}
+
+// makeLive ends the replay of a watcher that has caught up, and moves its tail to the outbox.
+// If the outbox is full, the watcher lags again.
+func (h *Hub) makeLive(w *watcher) {
+	w.state = live
+	h.stats.Lagging--
+	if w.tail == nil {
+		h.live.add(w)
+		return
+	}
+	defer w.releaseTail()
+	for _, evs := range w.tail.runs {
+		if evs = evs.since(w.next); len(evs.List) > 0 && !w.stream.offer(w, evs) {
+			h.startLagging(w, evs.List[0].Kv.ModRevision)
+			return
+		}
+	}
+}
+
+func (w *watcher) releaseTail() {
+	for _, evs := range w.tail.runs {
+		w.stream.tailEvents -= len(evs.List)
+		w.stream.tailBytes -= evs.bytes
+		evs.memory.release()
+	}
+	w.tail = nil
+}
