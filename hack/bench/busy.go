@@ -74,7 +74,7 @@ func busyStore(ctx context.Context, c *cluster) (figures []figure, err error) {
 			_, err := kv.Compact(ctx, &pb.CompactionRequest{Revision: rev, Physical: true})
 			return err
 		}},
-		{"new keys with one lease", func() error { return putLeased(ctx, conn, lease) }},
+		{"new keys with one lease", func() error { return putLeased(ctx, conn, lease, leasedKeys, unorderedKey) }},
 		{"the end of their lease", func() error {
 			_, err := pb.NewLeaseClient(conn).LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: lease})
 			for isTimeout(err) { // etcd is still at work
@@ -96,15 +96,15 @@ func busyStore(ctx context.Context, c *cluster) (figures []figure, err error) {
 	return figures, nil
 }
 
-// putLeased grants a lease, and puts leasedKeys keys with it.
-func putLeased(ctx context.Context, conn *grpc.ClientConn, lease int64) error {
+func unorderedKey(n int) []byte { return fmt.Appendf(nil, "leased/%08x", bits.Reverse32(uint32(n))) }
+
+// putLeased grants a lease, and puts keys with it. Their number is a multiple of 100.
+func putLeased(ctx context.Context, conn *grpc.ClientConn, lease int64, keys int, key func(int) []byte) error {
 	_, err := pb.NewLeaseClient(conn).LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: lease, TTL: 3600})
-	for n := uint32(0); n < leasedKeys && err == nil; {
+	for n := 0; n < keys && err == nil; n += 100 {
 		txn := &pb.TxnRequest{}
-		for range 100 {
-			n++
-			key := fmt.Appendf(nil, "leased/%08x", bits.Reverse32(n)) // not in order
-			txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key, Lease: lease}}})
+		for i := range 100 {
+			txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key(n + i), Lease: lease}}})
 		}
 		_, err = pb.NewKVClient(conn).Txn(ctx, txn)
 	}

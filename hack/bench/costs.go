@@ -159,7 +159,11 @@ func openWatchers(ctx context.Context, m *member) (func() error, error) {
 
 // watchOne adds a watcher of the key with a number.
 func watchOne(s pb.Watch_WatchClient, number int) error {
-	create := &pb.WatchCreateRequest{Key: fmt.Appendf(nil, "watched-%d", number)}
+	return createWatch(s, &pb.WatchCreateRequest{Key: fmt.Appendf(nil, "watched-%d", number)})
+}
+
+// createWatch adds a watcher to a stream, and waits for the response.
+func createWatch(s pb.Watch_WatchClient, create *pb.WatchCreateRequest) error {
 	if err := s.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}); err != nil {
 		return err
 	}

@@ -35,6 +35,7 @@ var workloads = []workload{
 	{"watch-lag-500k", false, "watch-lag --in-flight=64 --connections=8 --behind=500000"},
 	{"snapshot-1m", false, "snapshot --in-flight=64 --connections=8 --key-space=1000000"},
 	{"busy-1m", false, "range --in-flight=1 --key-space=1000000 --range-size=1 --count=1"},
+	{"delete-watched", false, "put --in-flight=1 --count=100"},
 	{"lease-grant", false, "lease-grant --in-flight=64 --connections=8"},
 	{"lease-keepalive", true, "lease-keepalive --in-flight=256 --connections=16"},
 	{"lease-expiry", false, "lease-expiry --leases=10000 --ttl=20"},
@@ -58,6 +59,8 @@ func behind(workload string) func(context.Context, *cluster) ([]figure, error) {
 		return restart
 	case workload == "busy-1m":
 		return busyStore
+	case workload == "delete-watched":
+		return deleteWatched
 	case workload == "idle":
 		return idle
 	case workload == "failover":

@@ -1,0 +1,139 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
+
+	"metastore.io/metastore/server/rpc/metastorepb"
+)
+
+const (
+	watchedKeys = 50_000
+	// watchedTimeout bounds one case, so that a server whose watchers never catch up fails the run.
+	watchedTimeout = 3 * time.Minute
+)
+
+// watchedDelete is one case of deleteWatched. Each watcher has a stream of its own, and watches
+// keysEach of the deleted keys.
+type watchedDelete struct {
+	watchers, keysEach int
+	prevKV, byLease    bool
+}
+
+// deleteWatched deletes watchedKeys keys that have watchers, while another client writes.
+func deleteWatched(ctx context.Context, c *cluster) (figures []figure, err error) {
+	conn, err := c.members[0].dial()
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	if c.server.keyspaces { // older binaries write large deletes in steps only after this
+		if _, err := metastorepb.NewUpgradesClient(conn).Finish(ctx, &metastorepb.UpgradeFinishRequest{}); err != nil {
+			return nil, err
+		}
+	}
+	for i, d := range []watchedDelete{
+		{},
+		{watchers: 1000, keysEach: 1},
+		{watchers: 1000, keysEach: 1, prevKV: true},
+		{watchers: 1000, keysEach: 1, byLease: true},
+		{watchers: 300, keysEach: 500},
+		{watchers: 300, keysEach: 3000},
+		{watchers: 10, keysEach: watchedKeys, prevKV: true},
+	} {
+		more, err := d.measure(ctx, c.members[0], conn, int64(i+1))
+		if err != nil {
+			return nil, fmt.Errorf("%v: %w", d, err)
+		}
+		figures = append(figures, more...)
+	}
+	return figures, nil
+}
+
+func (d watchedDelete) String() string {
+	s := fmt.Sprintf("%d watchers of %d keys", d.watchers, d.keysEach)
+	if d.prevKV {
+		s += ", prev_kv"
+	}
+	if d.byLease {
+		s += ", lease"
+	}
+	return s
+}
+
+// measure returns the time until all watchers have their events, the server's CPU time until
+// apartTime later, and the longest put. id is the lease of the keys, and a part of their prefix.
+func (d watchedDelete) measure(ctx context.Context, m *member, conn *grpc.ClientConn, id int64) ([]figure, error) {
+	ctx, cancel := context.WithTimeout(ctx, watchedTimeout)
+	defer cancel()
+	key := func(i int) []byte { return fmt.Appendf(nil, "watched/%d/%06d", id, i) }
+	if err := putLeased(ctx, conn, id, watchedKeys, key); err != nil {
+		return nil, err
+	}
+	watchConn, err := m.dial() // the puts must not queue behind events
+	if err != nil {
+		return nil, err
+	}
+	defer watchConn.Close()
+	var watchers errgroup.Group
+	for i := range d.watchers {
+		first := i * (watchedKeys - d.keysEach) / d.watchers
+		r := &pb.WatchCreateRequest{Key: key(first), PrevKv: d.prevKV}
+		if d.keysEach > 1 {
+			r.RangeEnd = key(first + d.keysEach)
+		}
+		s, err := pb.NewWatchClient(watchConn).Watch(ctx, grpc.MaxCallRecvMsgSize(1<<30))
+		if err == nil {
+			err = createWatch(s, r)
+		}
+		if err != nil {
+			cancel()
+			return nil, errors.Join(err, watchers.Wait())
+		}
+		watchers.Go(func() error { return d.receive(s) })
+	}
+	time.Sleep(apartTime)
+	var delivered time.Duration
+	_, cpuBefore, errBefore := m.usage()
+	took, err := probeDuring(ctx, conn, grpc.EmptyCallOption{}, func() (err error) {
+		defer time.Sleep(apartTime)
+		begin := time.Now()
+		if d.byLease {
+			_, err = pb.NewLeaseClient(conn).LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: id})
+		} else {
+			_, err = pb.NewKVClient(conn).DeleteRange(ctx, &pb.DeleteRangeRequest{Key: key(0), RangeEnd: key(watchedKeys)})
+		}
+		if isTimeout(err) { // the server is still at work
+			err = nil
+		} else if err != nil {
+			cancel()
+		}
+		err = errors.Join(err, watchers.Wait())
+		delivered = time.Since(begin)
+		return err
+	})
+	_, cpuAfter, errAfter := m.usage()
+	if err := errors.Join(err, errBefore, errAfter); err != nil {
+		return nil, err
+	}
+	return []figure{
+		{"all events after, " + d.String(), float64(delivered.Milliseconds()), "ms"},
+		{"server CPU, " + d.String(), 1000 * (cpuAfter - cpuBefore), "ms"},
+		longest(d.String(), took),
+	}, nil
+}
+
+// receive checks that a watcher gets all its events in one response, since they are one revision.
+func (d watchedDelete) receive(s pb.Watch_WatchClient) error {
+	r, err := s.Recv()
+	if err == nil && (len(r.Events) != d.keysEach || (r.Events[0].PrevKv != nil) != d.prevKV) {
+		err = fmt.Errorf("unexpected response with %d events", len(r.Events))
+	}
+	return err
+}
