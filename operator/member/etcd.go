@@ -223,6 +223,10 @@ func (e *Etcd) change(ctx context.Context, endpoints []string, fn func(context.C
 	return translate(fn(e.sessions.of(e.credentials).with(ctx), c))
 }
 
+// maxResponseBytes replaces gRPC's default of 4 MiB. Lists grow with the number of keyspaces, and
+// those of older members include every CA bundle.
+const maxResponseBytes = 256 << 20
+
 func (e *Etcd) dial(ctx context.Context, endpoints ...string) (*clientv3.Client, error) {
 	if len(endpoints) == 0 {
 		return nil, errors.New("no endpoint to ask")
@@ -234,6 +238,7 @@ func (e *Etcd) dial(ctx context.Context, endpoints ...string) (*clientv3.Client,
 		Logger:    zap.NewNop(),
 		// Calls are single attempts; the reconcile loop is the retry.
 		MaxUnaryRetries: 1,
+		DialOptions:     []grpc.DialOption{grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxResponseBytes))},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("dial %v: %w", endpoints, err)

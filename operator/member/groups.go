@@ -85,7 +85,7 @@ func (e *Etcd) Work(ctx context.Context, endpoints map[ID]string) (Work, error) 
 		if err != nil {
 			return err
 		}
-		keyspaces, err := metastorepb.NewKeyspacesClient(c).List(ctx, &metastorepb.KeyspaceListRequest{})
+		keyspaces, err := metastorepb.NewKeyspacesClient(c).List(ctx, &metastorepb.KeyspaceListRequest{OmitClientCa: true})
 		if err != nil {
 			return err
 		}

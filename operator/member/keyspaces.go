@@ -132,14 +132,11 @@ func (e *Etcd) Keyspace(ctx context.Context, endpoints []string, name string) (K
 	return out, nil
 }
 
-// maxKeyspaceListBytes limits the list of keyspaces, in which each one may have CA certificates.
-const maxKeyspaceListBytes = 256 << 20
-
 // HighestKeyspaceRevision returns the highest revision of the keyspaces other than the default one; 0 if
 // there are none. A member without a quorum responds, too.
 func (e *Etcd) HighestKeyspaceRevision(ctx context.Context, endpoints []string) (highest int64, err error) {
 	err = e.manage(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
-		r, err := c.List(ctx, &metastorepb.KeyspaceListRequest{Serializable: true}, grpc.MaxCallRecvMsgSize(maxKeyspaceListBytes))
+		r, err := c.List(ctx, &metastorepb.KeyspaceListRequest{Serializable: true, OmitClientCa: true})
 		for _, k := range r.GetKeyspaces() {
 			highest = max(highest, k.GetRevision())
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 
@@ -81,12 +82,14 @@ func (h *hosting) List(context.Context, *metastorepb.KeyspaceListRequest) (*meta
 
 // ErrNoKeyspace makes the operator create an empty keyspace, so it requires proof that none is recoverable.
 func TestMissingKeyspaceMayBeRecoverable(t *testing.T) {
+	many := slices.Repeat([]*metastorepb.DeletedKeyspace{{Name: strings.Repeat("b", 63)}}, 70_000) // above gRPC's default limit
 	for name, c := range map[string]struct {
 		member           *hosting
 		missing, deleted bool
 	}{
 		"another keyspace is deleted": {&hosting{deleted: []*metastorepb.DeletedKeyspace{{Name: "b"}}}, true, false},
 		"this keyspace is deleted":    {&hosting{deleted: []*metastorepb.DeletedKeyspace{{Name: "a"}}}, true, true},
+		"many others are deleted too": {&hosting{deleted: append(many, &metastorepb.DeletedKeyspace{Name: "a"})}, true, true},
 		"the listing fails":           {&hosting{listErr: grpcstatus.Error(codes.Unavailable, "etcdserver: leader changed")}, false, false},
 	} {
 		server := grpc.NewServer()

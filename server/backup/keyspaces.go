@@ -45,7 +45,7 @@ func (t *taker) takeKeyspacesFrom(ctx context.Context, s *source) error {
 	mostBytes := int64(tarBytes)
 	for _, k := range all {
 		// Pages of a snapshot are at least half full, and JSON may escape the certificates.
-		mostBytes += 2*k.SizeBytes + emptySnapshotBytes + tarBytes + 2*int64(len(k.GetSettings().GetClientCa()))
+		mostBytes += 2*k.SizeBytes + emptySnapshotBytes + tarBytes + 2*max(k.ClientCaBytes, int64(len(k.GetSettings().GetClientCa())))
 	}
 	receiving, stop := context.WithCancel(ctx)
 	archive := pipe(func(w io.Writer) error { return e.pack(receiving, w, all) })
@@ -80,7 +80,7 @@ type exporter struct {
 // list returns the keyspaces that can be exported.
 func (e *exporter) list(ctx context.Context) ([]*metastorepb.Keyspace, error) {
 	// A member without a leader cannot tell whether it has heard of all keyspaces.
-	r, err := e.client.List(ctx, &metastorepb.KeyspaceListRequest{Serializable: !e.hasLeader})
+	r, err := e.client.List(ctx, &metastorepb.KeyspaceListRequest{Serializable: !e.hasLeader, OmitClientCa: true})
 	if err != nil && !withoutKeyspaces(err) {
 		return nil, err
 	}
@@ -96,7 +96,11 @@ func (e *exporter) list(ctx context.Context) ([]*metastorepb.Keyspace, error) {
 func (e *exporter) pack(ctx context.Context, w io.Writer, all []*metastorepb.Keyspace) error {
 	archive := tar.NewWriter(w)
 	for _, k := range all {
-		in, err := e.export(ctx, k.Name)
+		var in *incoming
+		settings, err := e.settings(ctx, k)
+		if err == nil {
+			in, err = e.export(ctx, k.Name)
+		}
 		if status.Code(err) == codes.NotFound {
 			e.o.Logger.Info("a keyspace was deleted meanwhile", "keyspace", k.Name)
 			continue
@@ -107,7 +111,7 @@ func (e *exporter) pack(ctx context.Context, w io.Writer, all []*metastorepb.Key
 		if err := e.copyIfWanted(in, e.fileOf(k.Name)); err != nil {
 			return err
 		}
-		info := keyspaceOf(k.Name, k.Id, k.GetSettings())
+		info := keyspaceOf(k.Name, k.Id, settings)
 		info.Revision, info.CompactRevision = max(in.Revision, 1), max(in.Compaction.Scheduled, 0)
 		if err := errors.Join(info.pack(archive, in), in.close()); err != nil {
 			return err
@@ -118,6 +122,15 @@ func (e *exporter) pack(ctx context.Context, w io.Writer, all []*metastorepb.Key
 		return errNoKeyspaces
 	}
 	return archive.Close()
+}
+
+// settings returns the settings of a listed keyspace, including the CA bundle that the list omits.
+func (e *exporter) settings(ctx context.Context, k *metastorepb.Keyspace) (*metastorepb.KeyspaceSettings, error) {
+	if k.ClientCaBytes == 0 { // it has no bundle, or an older member has listed the bundle too
+		return k.Settings, nil
+	}
+	r, err := e.client.Get(ctx, &metastorepb.KeyspaceGetRequest{Name: k.Name, Serializable: !e.hasLeader})
+	return r.GetKeyspace().GetSettings(), err
 }
 
 func keyspaceOf(name string, id uint32, s *metastorepb.KeyspaceSettings) keyspace {
@@ -160,7 +173,7 @@ func fromKeyspace(err error) bool {
 func (s *source) isKeyspace(ctx context.Context) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	_, err := metastorepb.NewKeyspacesClient(s.client.ActiveConnection()).List(ctx, &metastorepb.KeyspaceListRequest{Serializable: true})
+	_, err := metastorepb.NewKeyspacesClient(s.client.ActiveConnection()).List(ctx, &metastorepb.KeyspaceListRequest{Serializable: true, OmitClientCa: true})
 	switch {
 	case fromKeyspace(err):
 		return true, nil

@@ -22,6 +22,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+
+	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
 const (
@@ -115,7 +117,7 @@ func newCluster(m Members, logger *slog.Logger) (*cluster, error) {
 }
 
 func (c *cluster) connect(ctx context.Context, endpoint, user string) (*clientv3.Client, error) {
-	dial := slices.Clone(c.members.dial)
+	dial := append(slices.Clone(c.members.dial), metastorepb.WithLargeResponses())
 	if c.members.NoProxy {
 		dial = append(dial, grpc.WithNoProxy())
 	}

@@ -186,7 +186,7 @@ func (s *surveyor) listKeyspaces(ctx context.Context, v *survey) {
 	defer cancel()
 	groups, err := metastorepb.NewGroupsClient(v.source.conn).List(ctx, &metastorepb.GroupListRequest{})
 	v.note("The Raft groups", err)
-	keyspaces, err := metastorepb.NewKeyspacesClient(v.source.conn).List(ctx, &metastorepb.KeyspaceListRequest{Serializable: true})
+	keyspaces, err := metastorepb.NewKeyspacesClient(v.source.conn).List(ctx, &metastorepb.KeyspaceListRequest{Serializable: true, OmitClientCa: true})
 	v.note("The keyspaces", err)
 	v.groups, v.keyspaces = groups.GetGroups(), keyspaces.GetKeyspaces()
 }

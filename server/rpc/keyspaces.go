@@ -37,7 +37,7 @@ func (s *keyspacesServer) create(ctx context.Context, name string, wanted *metas
 	if err := state.CheckKeyspaceName(name); err != nil {
 		return nil, wireError(err)
 	}
-	settings, err := settingsChange(wanted)
+	settings, err := settingsChange(wanted, state.KeyspaceSettings{})
 	if err != nil {
 		return nil, err
 	}
@@ -83,9 +83,12 @@ func (s *keyspacesServer) find(name string) (*state.Keyspace, error) {
 }
 
 // settingsChange returns the settings that a request changes.
-func settingsChange(r *metastorepb.KeyspaceSettings) (c state.SettingsChange, err error) {
+func settingsChange(r *metastorepb.KeyspaceSettings, present state.KeyspaceSettings) (c state.SettingsChange, err error) {
 	if r == nil {
 		return c, nil
+	}
+	if limit := metastorepb.MaxClientCABytes; len(r.ClientCa) > limit && len(present.ClientCA) <= limit {
+		return c, status.Errorf(codes.InvalidArgument, "client_ca has %d bytes, and the limit is %d", len(r.ClientCa), limit)
 	}
 	if certs, err := access.ParseCertificates(r.ClientCa); err != nil || len(certs) == 0 && len(r.ClientCa) > 0 {
 		return c, status.Error(codes.InvalidArgument, "client_ca is not valid: certificates in PEM are allowed, or nothing")
@@ -102,14 +105,14 @@ func (s *keyspacesServer) checkHistory(c state.SettingsChange) error {
 }
 
 func (s *keyspacesServer) Get(ctx context.Context, r *metastorepb.KeyspaceGetRequest) (*metastorepb.KeyspaceGetResponse, error) {
-	if _, err := s.readable(ctx, false); err != nil {
+	if _, err := s.readable(ctx, r.Serializable); err != nil {
 		return nil, err
 	}
 	k, err := s.find(r.Name)
 	if err != nil {
 		return nil, err
 	}
-	if k.Ready() { // this member may lag behind in the keyspace's own group
+	if k.Ready() && !r.Serializable { // this member may lag behind in the keyspace's own group
 		b := s.router.of(k).server.b
 		if err := b.ReadBarrier(ctx); err != nil {
 			return nil, wireError(err)
@@ -130,7 +133,11 @@ func (s *keyspacesServer) List(ctx context.Context, r *metastorepb.KeyspaceListR
 	}
 	resp := &metastorepb.KeyspaceListResponse{}
 	for _, k := range s.o.Keyspaces.Keyspaces() {
-		resp.Keyspaces = append(resp.Keyspaces, s.describe(k))
+		d := s.describe(k)
+		if r.OmitClientCa {
+			d.Settings.ClientCa = nil
+		}
+		resp.Keyspaces = append(resp.Keyspaces, d)
 	}
 	return resp, nil
 }
@@ -144,7 +151,7 @@ func (s *keyspacesServer) Set(ctx context.Context, r *metastorepb.KeyspaceSetReq
 	if err != nil {
 		return nil, err
 	}
-	change, err := settingsChange(r.Settings)
+	change, err := settingsChange(r.Settings, s.o.Keyspaces.InfoOf(k).Settings)
 	if err == nil {
 		err = s.checkHistory(change)
 	}
@@ -223,6 +230,7 @@ func (s *keyspacesServer) describe(k *state.Keyspace) *metastorepb.Keyspace {
 	i := s.o.Keyspaces.InfoOf(k)
 	out := &metastorepb.Keyspace{
 		Name: i.Name, Id: uint32(i.ID), Importing: i.Filling, Group: uint32(max(i.Group, state.FirstGroup)),
+		ClientCaBytes: int64(len(i.Settings.ClientCA)),
 		Settings: &metastorepb.KeyspaceSettings{
 			QuotaBytes: &i.Settings.QuotaBytes, RequestsPerSecond: &i.Settings.RequestsPerSecond, Watchers: &i.Settings.Watchers,
 			ClientCa: i.Settings.ClientCA, HistorySeconds: &i.Settings.HistorySeconds,

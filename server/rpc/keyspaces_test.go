@@ -1,9 +1,13 @@
 package rpc
 
 import (
+	"bytes"
 	"context"
+	"encoding/pem"
 	"errors"
 	"fmt"
+	"net/http/httptest"
+	"slices"
 	"testing"
 	"time"
 
@@ -14,6 +18,8 @@ import (
 	"metastore.io/metastore/server/watch"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -212,5 +218,43 @@ func TestGetCatchesUpWithTheKeyspace(t *testing.T) {
 	group.missing = []state.Command{{Keyspace: group.Keyspace().ID(), Kind: state.KindPut, Body: body, By: root}}
 	if now := get(); now.Revision != first.Revision+1 {
 		t.Errorf("revision %d after a put, and %d before", now.Revision, first.Revision)
+	}
+}
+
+// A bundle that predates the limit can still be changed, until it fits.
+func TestClientCALimit(t *testing.T) {
+	server := httptest.NewTLSServer(nil)
+	server.Close()
+	one := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
+	fits := bytes.Repeat(one, metastorepb.MaxClientCABytes/len(one))
+	large := slices.Concat(fits, one)
+	b := newMember(t, watch.Options{})
+	if _, err := b.FinishUpgrade(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if r, _, err := b.Propose(t.Context(), state.CreateKeyspace("a", state.KeyspaceSettings{ClientCA: large}, false)); err != nil || r.Err != nil {
+		t.Fatal(err, r.Err)
+	}
+	base, err := New(b, Options{Keyspaces: catalogued{oneKeyspace{b: b}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &keyspacesServer{Server: base}
+	for i, c := range []struct {
+		bundle []byte
+		want   codes.Code
+	}{{nil, codes.OK}, {slices.Concat(large, one), codes.OK}, {fits, codes.OK}, {large, codes.InvalidArgument}} {
+		if _, err := s.Set(t.Context(), &metastorepb.KeyspaceSetRequest{Name: "a", Settings: &metastorepb.KeyspaceSettings{ClientCa: c.bundle}}); status.Code(err) != c.want {
+			t.Errorf("change %d: got %v, want %v", i, err, c.want)
+		}
+	}
+	if _, err := s.Create(t.Context(), &metastorepb.KeyspaceCreateRequest{Name: "b", Settings: &metastorepb.KeyspaceSettings{ClientCa: large}}); status.Code(err) != codes.InvalidArgument {
+		t.Errorf("create: got %v", err)
+	}
+	for omit, want := range map[bool][]byte{false: fits, true: nil} {
+		r, err := s.List(t.Context(), &metastorepb.KeyspaceListRequest{OmitClientCa: omit})
+		if err != nil || !bytes.Equal(r.Keyspaces[0].Settings.ClientCa, want) || r.Keyspaces[0].ClientCaBytes != int64(len(fits)) {
+			t.Errorf("list with omit_client_ca=%t: wrong bundle or size, or %v", omit, err)
+		}
 	}
 }

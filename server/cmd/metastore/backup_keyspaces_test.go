@@ -1,7 +1,9 @@
 package main
 
 import (
+	"bytes"
 	"context"
+	"encoding/base64"
 	"fmt"
 	"net"
 	"os"
@@ -155,5 +157,31 @@ func TestSoakBackupWithoutQuorum(t *testing.T) {
 	}
 	if status.Code(err) != codes.Unavailable {
 		t.Errorf("without a quorum, a linearizable export ends with %v", err)
+	}
+}
+
+// The CA bundles together exceed gRPC's default receive limit.
+func TestSoakLargeCABundlesAreListedAndBackedUp(t *testing.T) {
+	t.Parallel()
+	const count = 66
+	ca, err := os.ReadFile(filepath.Join(member.Certificates(t), "ca.pem"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	settings := &metastorepb.KeyspaceSettings{ClientCa: bytes.Repeat(ca, metastorepb.MaxClientCABytes/len(ca))}
+	m := member.StartCluster(t, "memory", 1, keyspaceFlag)[0]
+	keyspaces := metastorepb.NewKeyspacesClient(member.Connect(t, m).ActiveConnection())
+	for i := range count {
+		if _, err := keyspaces.Create(t.Context(), &metastorepb.KeyspaceCreateRequest{Name: fmt.Sprint("tenant-", i), Settings: settings}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	dest, restored := t.TempDir(), member.NewCluster(t, "memory", 1, keyspaceFlag)[0]
+	mustBackup(t, "take", "all", "--to", dest, "--endpoints", m.ClientURL())
+	mustBackup(t, restoreArgs(restored, "all", dest)...)
+	restored.Start()
+	restored.WaitServing()
+	if got := strings.Count(onKeyspaces(t, restored, "list", "--json"), base64.StdEncoding.EncodeToString(settings.ClientCa)); got != count {
+		t.Errorf("%d of %d restored keyspaces have their bundle", got, count)
 	}
 }

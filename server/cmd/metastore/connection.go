@@ -19,9 +19,11 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"golang.org/x/term"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
 	"metastore.io/metastore/server/exit"
+	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
 const (
@@ -71,6 +73,7 @@ func (c *connection) config(in io.Reader) (config clientv3.Config, err error) {
 		}
 	}
 	config = clientv3.Config{Endpoints: c.endpoints, DialTimeout: cmp.Or(c.timeout, defaultTimeout), Logger: zap.NewNop()}
+	config.DialOptions = []grpc.DialOption{metastorepb.WithLargeResponses()}
 	if strings.HasPrefix(c.endpoints[0], "https://") || c.tls.TrustedCAFile != "" {
 		if config.TLS, err = c.tls.ClientConfig(); err != nil {
 			return config, usage(fmt.Errorf("--cacert, --cert or --key: %w", err))

@@ -174,7 +174,7 @@ func (c *connection) listKeyspaces() *cobra.Command {
 	var asJSON, deleted bool
 	cmd := c.onKeyspaces("list", "List all keyspaces but the default one", 0,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, _ []string) error {
-			r, err := s.List(ctx, &metastorepb.KeyspaceListRequest{Deleted: deleted})
+			r, err := s.List(ctx, &metastorepb.KeyspaceListRequest{Deleted: deleted, OmitClientCa: !asJSON})
 			if err != nil {
 				return err
 			}

@@ -32,7 +32,7 @@ type KeyspaceSettings struct {
 	// How many watchers each member serves.
 	Watchers *int64 `protobuf:"varint,3,opt,name=watchers,proto3,oneof" json:"watchers,omitempty"`
 	// Certificates in PEM of the authorities that vouch for its clients. With any, only clients
-	// whose certificates they have signed reach the keyspace.
+	// whose certificates they have signed reach the keyspace. The limit is 64 KiB.
 	ClientCa []byte `protobuf:"bytes,4,opt,name=client_ca,json=clientCa,proto3,oneof" json:"client_ca,omitempty"`
 	// How long overwritten and deleted values are kept, in seconds. By default that is what the members
 	// keep of the default keyspace, or ten minutes if they keep all of it.
@@ -130,6 +130,8 @@ type Keyspace struct {
 	// It changes with every change of users and roles, and when users are switched on or off.
 	// revision does not show this.
 	UsersRevision uint64 `protobuf:"varint,14,opt,name=users_revision,json=usersRevision,proto3" json:"users_revision,omitempty"`
+	// The size of settings.client_ca, even if the response omits it. Older members report 0.
+	ClientCaBytes int64 `protobuf:"varint,15,opt,name=client_ca_bytes,json=clientCaBytes,proto3" json:"client_ca_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -262,6 +264,13 @@ func (x *Keyspace) GetUsersRevision() uint64 {
 	return 0
 }
 
+func (x *Keyspace) GetClientCaBytes() int64 {
+	if x != nil {
+		return x.ClientCaBytes
+	}
+	return 0
+}
+
 type KeyspaceCreateRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Up to 63 of a to z, 0 to 9 and -.
@@ -360,8 +369,10 @@ func (x *KeyspaceCreateResponse) GetKeyspace() *Keyspace {
 }
 
 type KeyspaceGetRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The member responds from its local state, even without a quorum.
+	Serializable  bool `protobuf:"varint,2,opt,name=serializable,proto3" json:"serializable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -401,6 +412,13 @@ func (x *KeyspaceGetRequest) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *KeyspaceGetRequest) GetSerializable() bool {
+	if x != nil {
+		return x.Serializable
+	}
+	return false
 }
 
 type KeyspaceGetResponse struct {
@@ -452,7 +470,10 @@ type KeyspaceListRequest struct {
 	// The member answers with what it has, also without a quorum.
 	Serializable bool `protobuf:"varint,1,opt,name=serializable,proto3" json:"serializable,omitempty"`
 	// The answer has the deleted keyspaces that can come back, in place of the others.
-	Deleted       bool `protobuf:"varint,2,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	Deleted bool `protobuf:"varint,2,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	// The response omits settings.client_ca, which can make up most of its size. Get returns it.
+	// Older members ignore this field.
+	OmitClientCa  bool `protobuf:"varint,3,opt,name=omit_client_ca,json=omitClientCa,proto3" json:"omit_client_ca,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -497,6 +518,13 @@ func (x *KeyspaceListRequest) GetSerializable() bool {
 func (x *KeyspaceListRequest) GetDeleted() bool {
 	if x != nil {
 		return x.Deleted
+	}
+	return false
+}
+
+func (x *KeyspaceListRequest) GetOmitClientCa() bool {
+	if x != nil {
+		return x.OmitClientCa
 	}
 	return false
 }
@@ -1483,7 +1511,7 @@ const file_metastorepb_keyspaces_proto_rawDesc = "" +
 	"\t_watchersB\f\n" +
 	"\n" +
 	"_client_caB\x12\n" +
-	"\x10_history_seconds\"\xac\x03\n" +
+	"\x10_history_seconds\"\xd4\x03\n" +
 	"\bKeyspace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\rR\x02id\x12:\n" +
@@ -1501,19 +1529,22 @@ const file_metastorepb_keyspaces_proto_rawDesc = "" +
 	"\bwatchers\x18\v \x01(\x03R\bwatchers\x12\x16\n" +
 	"\x06alarms\x18\f \x03(\tR\x06alarms\x12\x14\n" +
 	"\x05group\x18\r \x01(\rR\x05group\x12%\n" +
-	"\x0eusers_revision\x18\x0e \x01(\x04R\rusersRevision\"g\n" +
+	"\x0eusers_revision\x18\x0e \x01(\x04R\rusersRevision\x12&\n" +
+	"\x0fclient_ca_bytes\x18\x0f \x01(\x03R\rclientCaBytes\"g\n" +
 	"\x15KeyspaceCreateRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12:\n" +
 	"\bsettings\x18\x02 \x01(\v2\x1e.metastore.v1.KeyspaceSettingsR\bsettings\"L\n" +
 	"\x16KeyspaceCreateResponse\x122\n" +
-	"\bkeyspace\x18\x01 \x01(\v2\x16.metastore.v1.KeyspaceR\bkeyspace\"(\n" +
+	"\bkeyspace\x18\x01 \x01(\v2\x16.metastore.v1.KeyspaceR\bkeyspace\"L\n" +
 	"\x12KeyspaceGetRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"I\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\"\n" +
+	"\fserializable\x18\x02 \x01(\bR\fserializable\"I\n" +
 	"\x13KeyspaceGetResponse\x122\n" +
-	"\bkeyspace\x18\x01 \x01(\v2\x16.metastore.v1.KeyspaceR\bkeyspace\"S\n" +
+	"\bkeyspace\x18\x01 \x01(\v2\x16.metastore.v1.KeyspaceR\bkeyspace\"y\n" +
 	"\x13KeyspaceListRequest\x12\"\n" +
 	"\fserializable\x18\x01 \x01(\bR\fserializable\x12\x18\n" +
-	"\adeleted\x18\x02 \x01(\bR\adeleted\"\x85\x01\n" +
+	"\adeleted\x18\x02 \x01(\bR\adeleted\x12$\n" +
+	"\x0eomit_client_ca\x18\x03 \x01(\bR\fomitClientCa\"\x85\x01\n" +
 	"\x14KeyspaceListResponse\x124\n" +
 	"\tkeyspaces\x18\x01 \x03(\v2\x16.metastore.v1.KeyspaceR\tkeyspaces\x127\n" +
 	"\adeleted\x18\x02 \x03(\v2\x1d.metastore.v1.DeletedKeyspaceR\adeleted\"\x92\x01\n" +
