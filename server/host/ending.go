@@ -2,6 +2,7 @@ package host
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -86,7 +87,7 @@ func (g *Groups) isMakingRoom() bool {
 		if m.Purging() {
 			return true
 		}
-		for _, k := range m.Retired() {
+		for _, k := range slices.Concat(m.Retired(), m.Keyspaces()) {
 			if home.Deleted(k.ID()) { // its group is about to hear of that
 				return true
 			}

@@ -54,7 +54,7 @@ type callAnswer struct {
 // recognizes them there.
 var forwardable = []error{
 	lease.ErrNotFound, state.ErrKeyspaceNotFound, state.ErrKeyspaceMoving, state.ErrGroupNotFound, state.ErrIDExists, state.ErrIDRemoved, state.ErrMemberNotFound,
-	state.ErrPeerURLExists, state.ErrNotLearner, state.ErrTooManyLearners, state.ErrLastVoter,
+	state.ErrPeerURLExists, state.ErrNotLearner, state.ErrTooManyLearners, state.ErrLastVoter, state.ErrNoCopySpace,
 	replica.ErrLearnerNotReady, replica.ErrUnhealthy, replica.ErrNotEnoughStarted,
 	replica.ErrTimeout, replica.ErrNoLeader, replica.ErrTooManyRequests, replica.ErrStopped,
 }
@@ -159,6 +159,11 @@ func (h *Host) answer(ctx context.Context, kind string, body []byte) callAnswer 
 		var r moveRequest
 		if err = json.Unmarshal(body, &r); err == nil {
 			err = h.beginMove(ctx, r)
+		}
+	case callMoveFailure:
+		var source state.KeyspaceID
+		if err = json.Unmarshal(body, &source); err == nil {
+			err = h.c.Groups.moves.failure(source)
 		}
 	case callClock:
 		a.UnixMillis = h.c.Runtime.Now().UnixMilli()

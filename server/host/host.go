@@ -106,6 +106,9 @@ type Config struct {
 	// CheckRoom fails if the volume has no room for that many more bytes of a received
 	// snapshot; nil: never.
 	CheckRoom func(bytes int64) error
+	// QuotaBytes returns the member's quota, which copies of keyspaces stay below; nil or
+	// negative: there is none.
+	QuotaBytes func() int64
 	// LogRoom is how many more bytes the log may take for members that catch up after a
 	// snapshot; negative: it takes too many. nil: there is no limit.
 	LogRoom func() int64

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -16,6 +17,9 @@ const (
 	// callMove tells the leader of the first group to move a keyspace. Its body is a
 	// moveRequest.
 	callMove = "keyspace/move"
+	// callMoveFailure asks that leader for the error of a keyspace's last move. Its body is the
+	// keyspace's ID.
+	callMoveFailure = "keyspace/move-failure"
 	// movePartBytes is the approximate size of a command that copies rows.
 	movePartBytes = 32 << 10
 	// moveRestBytes is about how much may be left to copy while nobody can write.
@@ -31,7 +35,7 @@ var moveShares = [...]float64{0.25, 0.5}
 
 var (
 	// ErrMoveFailed: the keyspace stays in its old group.
-	ErrMoveFailed = errors.New("the keyspace could not be moved; the log of the first group's leader says why")
+	ErrMoveFailed = errors.New("the keyspace could not be moved; the members' logs say why")
 
 	errTooBusy = errors.New("it changes faster than it can be copied; move it while its clients write less")
 )
@@ -41,18 +45,21 @@ var (
 type moves struct {
 	mu     sync.Mutex
 	active map[state.KeyspaceID]bool
+	// failed has the error of each keyspace whose last move failed.
+	failed map[state.KeyspaceID]error
 }
 
 func (m *moves) begin(source state.KeyspaceID) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.active == nil {
-		m.active = map[state.KeyspaceID]bool{}
+		m.active, m.failed = map[state.KeyspaceID]bool{}, map[state.KeyspaceID]error{}
 	}
 	if m.active[source] {
 		return false
 	}
 	m.active[source] = true
+	delete(m.failed, source)
 	return true
 }
 
@@ -66,6 +73,18 @@ func (m *moves) isActive(source state.KeyspaceID) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.active[source]
+}
+
+func (m *moves) fail(source state.KeyspaceID, err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.failed[source] = err
+}
+
+func (m *moves) failure(source state.KeyspaceID) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.failed[source]
 }
 
 type moveRequest struct {
@@ -112,10 +131,19 @@ func (g *Groups) Move(ctx context.Context, by auth.Identity, name string, to sta
 				return err
 			}
 			if c := g.Machine().Current(origin); c != nil && c.ID() == source && g.Machine().Target(source) == nil {
-				return ErrMoveFailed
+				return first.moveFailure(ctx, source)
 			}
 		}
 	}
+}
+
+// moveFailure returns the error for a move that was given up. The leader may be another one by now,
+// or too old to know the request.
+func (h *Host) moveFailure(ctx context.Context, source state.KeyspaceID) error {
+	if _, err := h.onLeader(ctx, callMoveFailure, fmt.Append(nil, uint32(source))); errors.Is(err, state.ErrNoCopySpace) {
+		return err
+	}
+	return ErrMoveFailed
 }
 
 // beginMove runs on the leader of the first group. It returns once the target is there.
@@ -167,6 +195,7 @@ func (m *move) run(ctx context.Context) (err error) {
 	m.from, m.to = m.g.hostOf(m.source), m.g.hostOf(m.target)
 	defer func() {
 		if err != nil && ctx.Err() == nil { // a member that stops cannot carry it out
+			m.g.moves.fail(m.source.ID(), err)
 			// If this fails, the next leader does it. That ends the freeze, too.
 			err = errors.Join(err, m.g.First().do(ctx, state.AbandonKeyspace(m.target.ID())))
 		}
@@ -299,6 +328,9 @@ func (r *copyRounds) ended(bytes int) (more bool, err error) {
 func (m *move) put(ctx context.Context) func(state.Filling) error {
 	now := m.to.c.Runtime.Now
 	return func(f state.Filling) error {
+		if err := m.g.checkCopySpace(writerMarginPercent); err != nil {
+			return err
+		}
 		began := now()
 		if err := m.apply(ctx, state.FillKeyspace(m.target.ID(), f)); err != nil {
 			return err

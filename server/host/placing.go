@@ -188,6 +188,9 @@ func (g *Groups) ProposeFor(ctx context.Context, by auth.Identity, k *state.Keys
 	if h == nil {
 		return replica.ErrNoLeader
 	}
+	if err := g.checkCopySpace(writerMarginPercent); err != nil {
+		return err
+	}
 	c.By = by
 	return h.do(ctx, c)
 }

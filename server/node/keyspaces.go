@@ -53,7 +53,7 @@ const spaceReturnTime = time.Minute
 // needsRoom tells whether a member is almost full, so that the next deleted keyspace has to go. A negative quota
 // is none. isVolumeFull: the volume has hardly any free space. The last keyspace has gone some time ago.
 func needsRoom(size engine.Size, quotaBytes int64, isVolumeFull bool, ago time.Duration) bool {
-	most := quotaBytes / 10 * 9
+	most := quotaBytes / 10 * (host.PurgePercent / 10)
 	if quotaBytes >= 0 && size.UsedBytes >= most {
 		return true
 	}
@@ -85,7 +85,11 @@ func (n *Node) runImports(ctx context.Context) {
 		if deleted = n.groups.Retired(); anyEnded(before, deleted) {
 			lastEnded = time.Now() // another member may have ended it
 		}
+		if len(deleted) > 0 && n.groups.Copying() {
+			lastEnded = time.Now() // if the copy is aborted, the engine needs time to reclaim its space
+		}
 		full := needsRoom(n.host.Machine().Size(), n.shares.QuotaBytes(), n.shares.CheckRoom(0) != nil, time.Since(lastEnded))
+		full = full && !n.groups.Copying() // copies are aborted first, see runNoSpace
 		if _, err := n.groups.EndRetired(ctx, full); err != nil {
 			n.c.Logger.Debug("a deleted keyspace still holds its data", "error", err)
 		}

@@ -216,6 +216,7 @@ func (n *Node) hostConfig(id state.GroupID, engines *replica.Engines, m *state.M
 		WarnApplyAfter: n.c.WarnApplyAfter, MaxPendingBytes: n.shares.PendingBytes(groups),
 		RequestTimeout: n.c.RequestTimeout(),
 		CheckRoom:      n.shares.CheckRoom,
+		QuotaBytes:     n.shares.QuotaBytes,
 		LogRoom:        func() int64 { return n.shares.LogRoom(n.storage.Log.SizeBytes()) },
 		OnGroups: func() {
 			select {

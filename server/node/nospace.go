@@ -40,6 +40,9 @@ func (n *Node) runNoSpace(ctx context.Context) {
 	tick := time.NewTicker(fullnessInterval)
 	defer tick.Stop()
 	for n.next(ctx, tick) {
+		if err := n.groups.AbortCopiesIfFull(ctx); err != nil {
+			n.c.Logger.Debug("a copy of a keyspace that does not fit is still there", "error", err)
+		}
 		m := n.host.Machine()
 		if f.quotaBytes >= 0 && f.reached(m.Size().CountedBytes(), rowBytesOf(n.sizes()), m.HasAlarm(pb.AlarmType_NOSPACE)) {
 			id := n.host.Status().ID

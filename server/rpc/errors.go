@@ -77,7 +77,7 @@ func wireError(err error) error {
 		return status.FromContextError(err).Err()
 	case errors.Is(err, replica.ErrTimeout) && errors.Is(err, replica.ErrNoLeader):
 		return rpctypes.ErrGRPCTimeoutDueToLeaderFail
-	case errors.Is(err, state.ErrNoRoom), errors.Is(err, state.ErrNoAnswer):
+	case errors.Is(err, state.ErrNoRoom), errors.Is(err, state.ErrNoAnswer), errors.Is(err, state.ErrNoCopySpace):
 		return status.Error(codes.ResourceExhausted, err.Error())
 	case errors.Is(err, state.ErrKeyspaceNotFound):
 		return status.Error(codes.NotFound, state.ErrKeyspaceNotFound.Error())

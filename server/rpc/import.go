@@ -308,6 +308,9 @@ func (s *keyspacesServer) applyTo(ctx context.Context, k *state.Keyspace, c stat
 	if err == nil {
 		err = s.o.Keyspaces.ProposeFor(ctx, by, k, c)
 	}
+	if s.own != nil && errors.Is(err, state.ErrNoCopySpace) { // a tenant can only try again later
+		return errNoRoomNow
+	}
 	if err != nil {
 		return wireError(err)
 	}

@@ -52,6 +52,8 @@ var (
 	ErrTooManyKeyspaces = errors.New("no more keyspaces can be created")
 	// ErrKeyspaceMoving: the keyspace is moving to another group, or being imported.
 	ErrKeyspaceMoving = errors.New("the keyspace is moving")
+	// ErrNoCopySpace aborts a move, an import or a restore. It is never the result of a command.
+	ErrNoCopySpace = errors.New("not enough space for a copy of the keyspace; raise the members' quota, delete data, or purge deleted keyspaces")
 	// ErrNotLeaving: the member has to be removed from the other groups first, see
 	// LeaveMember.
 	ErrNotLeaving = errors.New("the member is still in other groups")

@@ -1,0 +1,71 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"metastore.io/metastore/server/state"
+)
+
+// A move, an import and a restore each write a copy of a keyspace. A copy that does not fit is
+// aborted before it raises NOSPACE for all tenants or causes recoverable keyspaces to be purged.
+//
+// The size of a copy is not predicted, because the quota counts compressed bytes and keyspaces
+// compress differently. Instead, the member that writes the copy checks its own size before each
+// part. All members also check periodically, since their quotas and volumes can differ.
+
+const (
+	// PurgePercent is the share of the quota from which a member purges deleted keyspaces early.
+	PurgePercent = 90
+	// writerMarginPercent is the share of the quota that the writer of a copy keeps free below the
+	// next limit. The periodic check has a smaller margin, so that normally the writer notices first
+	// and can tell its client.
+	writerMarginPercent, periodicMarginPercent = 5, 3
+	// maxVolumeMarginBytes limits the margin on the volume, which may be smaller than the quota.
+	maxVolumeMarginBytes = 64 << 20
+)
+
+// checkCopySpace returns state.ErrNoCopySpace if this member has no space for more of a copy.
+func (g *Groups) checkCopySpace(marginPercent int64) error {
+	c, m := &g.First().c, g.Machine()
+	marginBytes := int64(0)
+	if c.QuotaBytes != nil && c.QuotaBytes() >= 0 {
+		quota, used := c.QuotaBytes(), m.Size().CountedBytes()
+		marginBytes = quota / 100 * marginPercent
+		if used >= quota-marginBytes || used >= quota/100*PurgePercent-marginBytes && len(m.Retired()) > 0 {
+			return fmt.Errorf("%w (%d of %d bytes are in use)", state.ErrNoCopySpace, used, quota)
+		}
+	}
+	if c.CheckRoom != nil && c.CheckRoom(min(marginBytes, maxVolumeMarginBytes)) != nil {
+		return fmt.Errorf("%w (the volume is almost full)", state.ErrNoCopySpace)
+	}
+	return nil
+}
+
+// AbortCopiesIfFull aborts all copies if this member has no space for them. It is called periodically.
+func (g *Groups) AbortCopiesIfFull(ctx context.Context) error {
+	full := g.checkCopySpace(periodicMarginPercent)
+	if full == nil || g.Machine().Level() < state.GroupsLevel { // older feature levels lack the command
+		return nil
+	}
+	for _, k := range g.Machine().Keyspaces() {
+		if !isCopy(k) {
+			continue
+		}
+		err := g.First().do(ctx, state.AbandonKeyspace(k.ID()))
+		if err == nil {
+			g.First().c.Logger.Warn("aborted the move, import or restore of a keyspace", "keyspace", k.Info().Name, "error", full)
+		} else if !errors.Is(err, state.ErrKeyspaceNotFound) { // otherwise it is complete or already aborted
+			return fmt.Errorf("abort the copy of keyspace %s: %w", k.Info().Name, err)
+		}
+	}
+	return nil
+}
+
+// Copying reports whether a move, an import or a restore is in progress.
+func (g *Groups) Copying() bool { return slices.ContainsFunc(g.Machine().Keyspaces(), isCopy) }
+
+// isCopy reports whether a keyspace of the first group's catalog is an unfinished copy.
+func isCopy(k *state.Keyspace) bool { return k.Info().Filling || k.Info().From != 0 }

@@ -1,0 +1,86 @@
+package node
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"metastore.io/metastore/server/auth"
+	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/state"
+)
+
+// startWithLargeKeyspace starts a member with two groups and a quota of 4 MiB. The keyspace "large" is in
+// the first group, and has parts of 32 KiB.
+func startWithLargeKeyspace(t *testing.T, parts int) *Node {
+	t.Helper()
+	c := defaultConfig(t)
+	c.KeyspaceDomain, c.QuotaBackendBytes = keyspaceDomain, 4<<20
+	n := startReady(t, c)[0]
+	createKeyspaces(t, n, "large", "other")
+	setKeyspace(t, n, "large", &metastorepb.KeyspaceSettings{QuotaBytes: ptr(-1)})
+	for i := range parts {
+		putIn(t, n, "large", fmt.Sprint(i), strings.Repeat("x", 32<<10))
+	}
+	if _, err := n.groups.AddGroup(t.Context(), auth.Identity{}); err != nil {
+		t.Fatal(err)
+	}
+	return n
+}
+
+func TestCopyThatDoesNotFitIsAborted(t *testing.T) {
+	t.Parallel()
+	move := func(t *testing.T, n *Node) error {
+		_, err := keyspacesOf(t, n).Move(t.Context(), &metastorepb.KeyspaceMoveRequest{Name: "large", Group: 2})
+		return err
+	}
+	restore := func(t *testing.T, n *Node) error {
+		return sendFile(t, n, &metastorepb.KeyspaceImportRequest{Name: "large", Restore: true}, exported(t, n, "large"))
+	}
+	for name, c := range map[string]struct {
+		copy           func(*testing.T, *Node) error
+		parts, deleted int
+		want           codes.Code
+	}{
+		"a move would raise NOSPACE": {move, 70, 0, codes.ResourceExhausted},
+		"a move would purge":         {move, 58, 1, codes.ResourceExhausted},
+		"a move fits":                {move, 58, 0, codes.OK},
+		"a restore would purge":      {restore, 58, 1, codes.ResourceExhausted},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			n := startWithLargeKeyspace(t, c.parts)
+			if c.deleted > 0 {
+				deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: "other"})
+			}
+			if err := c.copy(t, n); status.Code(err) != c.want || err != nil && !strings.Contains(err.Error(), state.ErrNoCopySpace.Error()) {
+				t.Fatalf("got %v, want %v", err, c.want)
+			}
+			until(t, "one copy is left", func() bool { return n.host.Machine().Size().UsedBytes < 3<<20 })
+			putIn(t, n, "large", "k", "v")
+			if alarm, deleted := n.host.Machine().HasAlarm(pb.AlarmType_NOSPACE), len(n.groups.Retired()); alarm || deleted != c.deleted {
+				t.Errorf("NOSPACE: %t; %d deleted keyspaces are recoverable", alarm, deleted)
+			}
+		})
+	}
+}
+
+// A member that fills up aborts copies that it does not write itself.
+func TestFullMemberAbortsCopies(t *testing.T) {
+	t.Parallel()
+	n := startWithLargeKeyspace(t, 100)
+	deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: "other"})
+	defer n.groups.BeginImport("copy")()
+	if _, err := n.groups.Create(t.Context(), auth.Identity{}, state.KeyspaceInfo{Name: "copy", Filling: true}); err != nil {
+		t.Fatal(err)
+	}
+	putIn(t, n, "large", "k", strings.Repeat("x", 400<<10)) // 88% of the quota
+	until(t, "the copy is aborted", func() bool { return n.groups.Find("copy") == nil })
+	if len(n.groups.Retired()) != 1 {
+		t.Error("the deleted keyspace was purged")
+	}
+}
