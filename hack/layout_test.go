@@ -26,6 +26,7 @@ var rooms = map[string][]string{
 	"server/disk":              {},
 	"server/pace":              {},
 	"server/crl":               {},
+	"server/crash":             {},
 	"server/goheap":            {},
 	"server/processors":        {"server/pace"},
 	"server/engine":            {"server/disk"},

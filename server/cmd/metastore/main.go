@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"metastore.io/metastore/server/crash"
 	"metastore.io/metastore/server/disk"
 	"metastore.io/metastore/server/engine/rocksdb"
 	"metastore.io/metastore/server/exit"
@@ -27,6 +28,7 @@ import (
 func main() { os.Exit(run(os.Args[1:])) }
 
 func run(args []string) int {
+	crash.Handle()
 	defer syncOutputs()
 	err := execute(args)
 	if err == nil {
