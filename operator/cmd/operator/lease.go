@@ -7,6 +7,7 @@ import (
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	coordinationv1client "k8s.io/client-go/kubernetes/typed/coordination/v1"
 	"k8s.io/client-go/rest"
@@ -51,6 +52,9 @@ func newLease(config *rest.Config, o options) (resourcelock.Interface, error) {
 // Get implements resourcelock.Interface. It is called before any try to lead.
 func (l ownLease) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
 	shared, err := l.shared.Get(ctx, sharedLease, metav1.GetOptions{})
+	if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsForbidden(err) { // a role may cover only its own lease
+		return nil, nil, fmt.Errorf("get the lease %s: %w", sharedLease, err)
+	}
 	if err == nil && l.heldBeside(shared) {
 		return nil, nil, fmt.Errorf("%s still holds the lease %s", *shared.Spec.HolderIdentity, sharedLease)
 	}

@@ -6,8 +6,11 @@ import (
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes/fake"
+	clienttesting "k8s.io/client-go/testing"
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 )
 
@@ -38,6 +41,20 @@ func TestAnUpgradedOperatorWaitsForTheOneThatItReplaces(t *testing.T) {
 		l := ownLease{Interface: free{}, shared: client.CoordinationV1().Leases("ns"), now: func() time.Time { return now }}
 		if _, _, err := l.Get(t.Context()); (err == nil) != c.free {
 			t.Errorf("%s: %v", c.name, err)
+		}
+	}
+}
+
+func TestAnUnreadableSharedLeaseIsNotFree(t *testing.T) {
+	for failure, isFree := range map[error]bool{
+		apierrors.NewNotFound(coordinationv1.Resource("leases"), sharedLease): true,
+		apierrors.NewServiceUnavailable("overloaded"):                         false,
+	} {
+		client := fake.NewClientset()
+		client.PrependReactor("get", "leases", func(clienttesting.Action) (bool, runtime.Object, error) { return true, nil, failure })
+		l := ownLease{Interface: free{}, shared: client.CoordinationV1().Leases("ns"), now: time.Now}
+		if _, _, err := l.Get(t.Context()); (err == nil) != isFree {
+			t.Errorf("%v: got %v", failure, err)
 		}
 	}
 }
