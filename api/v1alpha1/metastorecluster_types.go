@@ -213,6 +213,17 @@ type MetaStoreClusterSpec struct {
 	// +optional
 	DeletionBackup *BackupSettings `json:"deletionBackup,omitempty"`
 
+	// RequiredSpread requires that no node (Nodes) or no zone (Zones) runs so many members that
+	// its failure loses quorum: at most 1 of 3, 2 of 5, or 3 of 7. That takes three nodes or zones.
+	// A pod that does not fit stays Pending. Left out, spreading is only preferred.
+	//
+	// It applies in addition to the rules in podTemplate, but replaces a DoNotSchedule constraint
+	// with the same topologyKey. A change causes a rolling restart, and so does scaling to or from
+	// 5 or 7 members while it is set.
+	//
+	// +optional
+	RequiredSpread Spread `json:"requiredSpread,omitempty"`
+
 	// PodTemplate changes the pods of the members. A change restarts them one after the
 	// other.
 	//

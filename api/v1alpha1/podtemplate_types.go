@@ -2,6 +2,18 @@ package v1alpha1
 
 import corev1 "k8s.io/api/core/v1"
 
+// Spread is the kind of failure domain that members must be spread over.
+//
+// +kubebuilder:validation:Enum=Nodes;Zones
+type Spread string
+
+const (
+	// SpreadNodes spreads members by the node label kubernetes.io/hostname.
+	SpreadNodes Spread = "Nodes"
+	// SpreadZones spreads members by the node label topology.kubernetes.io/zone.
+	SpreadZones Spread = "Zones"
+)
+
 // PodTemplateOverlay is what users may change of the members' pods. What keeps a
 // member correct (command, volumes, ports, what its probes ask) and safe (non-root,
 // read-only root file system, no capabilities) is not in here.
@@ -88,7 +100,8 @@ type PodSpecOverlay struct {
 	// +optional
 	Affinity *corev1.Affinity `json:"affinity,omitempty"`
 	// TopologySpreadConstraints replace the operator's defaults, which spread members over
-	// nodes and zones where possible. An empty list turns spreading off.
+	// nodes and zones where possible. An empty list turns those off. Neither affects
+	// spec.requiredSpread.
 	//
 	// +optional
 	// +listType=atomic

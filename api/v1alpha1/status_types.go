@@ -19,6 +19,9 @@ const (
 	ConditionAllMembersReady = "AllMembersReady"
 	// ConditionUpToDate is True when every pod runs the newest revision of its template.
 	ConditionUpToDate = "UpToDate"
+	// ConditionMembersSpread is False while one node runs a majority of the members, so that its
+	// failure loses quorum. It does not affect Ready, and is absent for a single member.
+	ConditionMembersSpread = "MembersSpread"
 	// ConditionTLSReady is True when members have the TLS modes of spec.tls and valid
 	// certificates; absent without TLS.
 	ConditionTLSReady = "TLSReady"

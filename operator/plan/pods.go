@@ -105,7 +105,8 @@ func podsOnDeletedNodes(w *World) *Decision {
 
 // maySuffice says that an outdated pod may work again by itself, and that the newest revision
 // has not shown yet that it runs. A new pod that has trouble with its data says nothing about
-// the revision. One that no node takes only keeps pods that run.
+// the revision. One that no node takes only keeps pods that run, unless it violates a spread
+// constraint: the next pod, whose volume may be bound to the same node, could then fare no better.
 func (w *World) maySuffice(old Pod) bool {
 	if !old.WasReady {
 		return false
@@ -117,7 +118,7 @@ func (w *World) maySuffice(old Pod) bool {
 			return true
 		case p.Terminating, w.outdated(p), dataFailure(p, w.Volumes[ordinal]) != "", startObstacle(p) != "":
 		case p.Unscheduled:
-			if old.Running {
+			if old.Running || p.ViolatesSpread {
 				return true
 			}
 		case !p.Running, w.Now.Before(p.StartedAt.Add(w.Limits.SilentGrace)):

@@ -268,7 +268,8 @@ func (f fields) intoOrdinal(w *World, ordinal int) {
 		w.Pods[ordinal] = Pod{
 			Revision: f.text("rev", "a"), CreatedAt: f.ago("age", 10*time.Minute),
 			Ready: state == "ready", ReadyChangedAt: f.ago("for", time.Minute), WasReady: f.has("was-ready"), Unscheduled: f.has("unscheduled"),
-			Running: state == "ready" || state == "starting", StartedAt: f.ago("started", 0), ExitCode: f.number("exit", 0), Waiting: f.text("waiting", ""),
+			ViolatesSpread: f.has("violates-spread"),
+			Running:        state == "ready" || state == "starting", StartedAt: f.ago("started", 0), ExitCode: f.number("exit", 0), Waiting: f.text("waiting", ""),
 			Terminating: f.has("ending"), TerminatingAt: f.ago("ending", 0),
 			NeedsRestart: map[string]Restart{"": ToRaiseQuota, "grow": ToGrow, "grow-unused": ToGrowUnused, "no": ""}[f.text("restart", "no")], Kept: f.has("kept"), Refused: f.text("refused", ""), NodeGone: f.text("node", "") == "gone", NodeDown: f.text("node", "") == "down",
 			Modes: f.modes(),

@@ -271,9 +271,11 @@ type Pod struct {
 	// scheduler; empty if it does.
 	Waiting string
 	// Unscheduled says that no node takes the pod.
-	Unscheduled   bool
-	Terminating   bool
-	TerminatingAt time.Time
+	Unscheduled bool
+	// ViolatesSpread says that a topology spread constraint is among the reasons for that.
+	ViolatesSpread bool
+	Terminating    bool
+	TerminatingAt  time.Time
 	// NodeGone says that the pod's Node object does not exist any more, NodeDown that it
 	// exists but the node has not responded for a while.
 	NodeGone, NodeDown bool

@@ -46,6 +46,10 @@ func summary(f *advice.Facts) (t table) {
 	t.add("Cluster", fmt.Sprintf("%s in namespace %s, engine %s, version %s", c.Name, c.Namespace, c.Spec.Engine, cmp.Or(c.Status.Version, "not known")))
 	t.add("State", state(f))
 	t.add("Leader", cmp.Or(c.Status.Leader, "none"))
+	// This is no finding: on a single node, as in development, there is nothing to do about it.
+	if spread := f.Condition(v1alpha1.ConditionMembersSpread); spread.Status == metav1.ConditionFalse {
+		t.add("Placement", "AT RISK: "+spread.Message)
+	}
 	t.add("Data", data(&c.Status))
 	t.add("Alarms", alarms(f))
 	t.add("Certificates", certificates(c.Status.TLS))

@@ -4,7 +4,6 @@ import (
 	"strconv"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"metastore.io/metastore/api/v1alpha1"
@@ -36,7 +35,7 @@ func MainContainer(pod *corev1.PodSpec) string {
 	return pod.Containers[0].Name
 }
 
-func (b Builder) podSpec() corev1.PodSpec {
+func (b Builder) podSpec(replicas int) corev1.PodSpec {
 	user := v1alpha1.PodSpecOverlay{}
 	if t := b.cluster.Spec.PodTemplate; t != nil && t.Spec != nil {
 		user = *t.Spec
@@ -58,7 +57,7 @@ func (b Builder) podSpec() corev1.PodSpec {
 		NodeSelector:              user.NodeSelector,
 		Tolerations:               user.Tolerations,
 		Affinity:                  onArchitectures(b.architectures, user, b.affinity(user.Affinity)),
-		TopologySpreadConstraints: b.spread(user.TopologySpreadConstraints),
+		TopologySpreadConstraints: b.spread(user.TopologySpreadConstraints, replicas),
 		PriorityClassName:         user.PriorityClassName,
 		ServiceAccountName:        user.ServiceAccountName,
 		ImagePullSecrets:          user.ImagePullSecrets,
@@ -170,35 +169,4 @@ func containerSecurity() *corev1.SecurityContext {
 		RunAsNonRoot:             &yes,
 		Capabilities:             &corev1.Capabilities{Drop: []corev1.Capability{"ALL"}},
 	}
-}
-
-// affinity prefers nodes without another member. It is not a strict rule, and
-// neither is spread: a member on a shared node is better than one that cannot run.
-func (b Builder) affinity(user *corev1.Affinity) *corev1.Affinity {
-	if user != nil {
-		return user
-	}
-	return &corev1.Affinity{PodAntiAffinity: &corev1.PodAntiAffinity{
-		PreferredDuringSchedulingIgnoredDuringExecution: []corev1.WeightedPodAffinityTerm{{
-			Weight: 100,
-			PodAffinityTerm: corev1.PodAffinityTerm{
-				TopologyKey:   corev1.LabelHostname,
-				LabelSelector: &metav1.LabelSelector{MatchLabels: SelectorLabels(b.cluster.Name)},
-			},
-		}},
-	}}
-}
-
-func (b Builder) spread(user *[]corev1.TopologySpreadConstraint) []corev1.TopologySpreadConstraint {
-	if user != nil {
-		return *user
-	}
-	out := make([]corev1.TopologySpreadConstraint, 0, 2)
-	for _, key := range []string{corev1.LabelHostname, corev1.LabelTopologyZone} {
-		out = append(out, corev1.TopologySpreadConstraint{
-			MaxSkew: 1, TopologyKey: key, WhenUnsatisfiable: corev1.ScheduleAnyway,
-			LabelSelector: &metav1.LabelSelector{MatchLabels: SelectorLabels(b.cluster.Name)},
-		})
-	}
-	return out
 }

@@ -33,7 +33,7 @@ func (b Builder) StatefulSet(replicas int) *appsv1.StatefulSet {
 				WhenDeleted: appsv1.RetainPersistentVolumeClaimRetentionPolicyType,
 				WhenScaled:  appsv1.RetainPersistentVolumeClaimRetentionPolicyType,
 			},
-			Template:             b.podTemplate(),
+			Template:             b.podTemplate(replicas),
 			VolumeClaimTemplates: []corev1.PersistentVolumeClaim{b.claim()},
 		},
 	}
@@ -79,7 +79,7 @@ func (b Builder) annotations() map[string]string {
 	return own
 }
 
-func (b Builder) podTemplate() corev1.PodTemplateSpec {
+func (b Builder) podTemplate(replicas int) corev1.PodTemplateSpec {
 	user := v1alpha1.PodMetadata{}
 	if t := b.cluster.Spec.PodTemplate; t != nil && t.Metadata != nil {
 		user = *t.Metadata
@@ -89,6 +89,6 @@ func (b Builder) podTemplate() corev1.PodTemplateSpec {
 			Labels:      merged(user.Labels, Labels(b.cluster.Name)),
 			Annotations: merged(user.Annotations, b.annotations()),
 		},
-		Spec: b.podSpec(),
+		Spec: b.podSpec(replicas),
 	}
 }

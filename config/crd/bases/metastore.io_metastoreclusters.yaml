@@ -2030,7 +2030,8 @@ spec:
                       topologySpreadConstraints:
                         description: |-
                           TopologySpreadConstraints replace the operator's defaults, which spread members over
-                          nodes and zones where possible. An empty list turns spreading off.
+                          nodes and zones where possible. An empty list turns those off. Neither affects
+                          spec.requiredSpread.
                         items:
                           description: TopologySpreadConstraint specifies how to spread
                             matching pods among the given topology.
@@ -2261,6 +2262,19 @@ spec:
                 x-kubernetes-validations:
                 - messageExpression: '''replicas is %s; allowed are 1, 3, 5 and 7''.format([self])'
                   rule: self in [1, 3, 5, 7]
+              requiredSpread:
+                description: |-
+                  RequiredSpread requires that no node (Nodes) or no zone (Zones) runs so many members that
+                  its failure loses quorum: at most 1 of 3, 2 of 5, or 3 of 7. That takes three nodes or zones.
+                  A pod that does not fit stays Pending. Left out, spreading is only preferred.
+
+                  It applies in addition to the rules in podTemplate, but replaces a DoNotSchedule constraint
+                  with the same topologyKey. A change causes a rolling restart, and so does scaling to or from
+                  5 or 7 members while it is set.
+                enum:
+                - Nodes
+                - Zones
+                type: string
               resources:
                 description: |-
                   Resources are the requests and limits of each member's container. RocksDB's memory

@@ -28,6 +28,11 @@ func (r *Reconciler) conditions(o *observation, d plan.Decision, actErr error) [
 	set(v1alpha1.ConditionAllMembersReady, members)
 	set(v1alpha1.ConditionUpToDate, upToDate)
 	set(v1alpha1.ConditionConfigValid, o.configValid())
+	if v, ok := o.membersSpread(); ok {
+		set(v1alpha1.ConditionMembersSpread, v)
+	} else {
+		meta.RemoveStatusCondition(&all, v1alpha1.ConditionMembersSpread)
+	}
 	if v, ok := o.tlsReady(); ok {
 		set(v1alpha1.ConditionTLSReady, v)
 	} else {

@@ -52,6 +52,7 @@ func podFacts(p *corev1.Pod) plan.Pod {
 	}
 	if c := kube.PodCondition(p, corev1.PodScheduled); c != nil {
 		f.Unscheduled = c.Status == corev1.ConditionFalse
+		f.ViolatesSpread = violatesSpread(c)
 	}
 	if p.DeletionTimestamp != nil {
 		// Kubernetes sets the timestamp to the end of the grace period.
@@ -125,9 +126,19 @@ func waiting(p *corev1.Pod) string {
 		return ""
 	}
 	if c := kube.PodCondition(p, corev1.PodScheduled); c != nil && c.Status == corev1.ConditionFalse {
-		return fmt.Sprintf("no node takes it (%s); make room, or change spec.resources or spec.podTemplate", strings.TrimSuffix(c.Message, "."))
+		next := "make room, or change spec.resources or spec.podTemplate"
+		if violatesSpread(c) {
+			next = "add a node or zone, delete the pod's PVC if its volume cannot move there, or change spec.requiredSpread or spec.podTemplate"
+		}
+		return fmt.Sprintf("no node takes it (%s); %s", strings.TrimSuffix(c.Message, "."), next)
 	}
 	return ""
+}
+
+// violatesSpread reports whether the scheduler has rejected a node because of a topology spread
+// constraint. Only the message of the condition PodScheduled says so.
+func violatesSpread(scheduled *corev1.PodCondition) bool {
+	return strings.Contains(scheduled.Message, "topology spread constraints")
 }
 
 // nodeFacts looks at the node of a pod that is not ready or is being deleted. If nodes may not

@@ -70,6 +70,10 @@ func TestTheSchedulerSaysWhyAPodWaits(t *testing.T) {
 	if got := podFacts(pod).Waiting; !strings.HasPrefix(got, "no node takes it (0/3 nodes are available: 3 Insufficient memory); ") {
 		t.Error(got)
 	}
+	pod.Status.Conditions[0].Message = "0/3 nodes are available: 1 node(s) didn't match pod topology spread constraints, 2 node(s) had volume node affinity conflict."
+	if got := podFacts(pod); !got.ViolatesSpread || !strings.Contains(got.Waiting, "spec.requiredSpread") {
+		t.Errorf("%+v", got)
+	}
 }
 
 func TestMembersAreJoinedByPeerURL(t *testing.T) {

@@ -57,7 +57,8 @@ var _ = Describe("A cluster", func() {
 		Expect(status.ClusterID).To(Equal(formatID(f.fake.ClusterID())))
 		Expect(status.Leader).To(Equal("x-0"))
 		Expect(status.Operation).To(BeNil())
-		Expect(conditionTypes(status.Conditions)).To(ConsistOf("Ready", "Available", "AllMembersReady", "UpToDate", "ConfigValid", "StorageHealthy"))
+		Expect(conditionTypes(status.Conditions)).To(ConsistOf("Ready", "Available", "AllMembersReady", "UpToDate", "ConfigValid", "StorageHealthy", "MembersSpread"))
+		Expect(f.condition(v1alpha1.ConditionMembersSpread)).To(HavePrefix("False MajorityOnOneNode: node " + nodeName + " runs 3 of 3 members"))
 		settings := &corev1.ConfigMap{}
 		Expect(kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: resources.MembersName(f.name)}, settings)).To(Succeed())
 		Expect(settings.Data).To(HaveLen(3))
@@ -101,6 +102,7 @@ var _ = Describe("A cluster", func() {
 		before := len(f.events.actions())
 		f.edit(func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.Server = &v1alpha1.ServerSpec{SnapshotCount: ptr.To(int64(5000))}
+			c.Spec.RequiredSpread = v1alpha1.SpreadZones
 		})
 		Eventually(func() bool {
 			p := f.pods()["x-0"]
@@ -109,6 +111,7 @@ var _ = Describe("A cluster", func() {
 		f.awaitReady()
 		for name, p := range f.pods() {
 			Expect(p.UID).NotTo(Equal(old[name].UID))
+			Expect(p.Spec.TopologySpreadConstraints).To(ContainElement(HaveField("WhenUnsatisfiable", corev1.DoNotSchedule)))
 		}
 		Expect(restarts(f.events.actions()[before:])).To(Equal([]string{
 			"DeletePod pod 2", "DeletePod pod 1", "MoveLeader member 0", "DeletePod pod 0",

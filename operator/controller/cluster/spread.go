@@ -1,0 +1,38 @@
+package cluster
+
+import (
+	"fmt"
+	"strings"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"metastore.io/metastore/operator/controller/kube"
+)
+
+// membersSpread is the condition MembersSpread; ok is false for a single member. It needs only
+// the pods, since the operator may lack permission to read Nodes, and so says nothing about zones.
+// While the cluster is scaled, it describes the members that the spec asks for.
+func (o *observation) membersSpread() (c metav1.Condition, ok bool) {
+	members := int(o.cluster.Spec.Replicas)
+	if members == 1 {
+		return c, false
+	}
+	byNode, scheduled, fullest := map[string][]string{}, 0, ""
+	for ordinal := range members {
+		if p := o.pods[ordinal]; p != nil && p.Spec.NodeName != "" {
+			scheduled++
+			byNode[p.Spec.NodeName] = append(byNode[p.Spec.NodeName], p.Name)
+			if len(byNode[p.Spec.NodeName]) > len(byNode[fullest]) {
+				fullest = p.Spec.NodeName
+			}
+		}
+	}
+	switch pods := byNode[fullest]; {
+	case len(pods) > members/2:
+		return kube.False("MajorityOnOneNode", fmt.Sprintf("node %s runs %d of %d members (%s), so quorum is lost if it fails; see spec.requiredSpread",
+			fullest, len(pods), members, strings.Join(pods, ", "))), true
+	case scheduled < members:
+		return kube.Unknown("MembersNotScheduled", fmt.Sprintf("%d of %d members are scheduled", scheduled, members)), true
+	}
+	return kube.True("NoMajorityOnOneNode", "quorum survives the failure of any one node"), true
+}

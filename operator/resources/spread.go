@@ -1,0 +1,73 @@
+package resources
+
+import (
+	"math"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"metastore.io/metastore/api/v1alpha1"
+)
+
+// affinity prefers nodes without another member. By default neither affinity nor spread is a
+// strict rule: a member on a shared node is better than one that cannot run.
+func (b Builder) affinity(user *corev1.Affinity) *corev1.Affinity {
+	if user != nil {
+		return user
+	}
+	return &corev1.Affinity{PodAntiAffinity: &corev1.PodAntiAffinity{
+		PreferredDuringSchedulingIgnoredDuringExecution: []corev1.WeightedPodAffinityTerm{{
+			Weight:          100,
+			PodAffinityTerm: corev1.PodAffinityTerm{TopologyKey: corev1.LabelHostname, LabelSelector: b.memberSelector()},
+		}},
+	}}
+}
+
+// spread returns the user's or the default constraints, and the one for spec.requiredSpread.
+func (b Builder) spread(user *[]corev1.TopologySpreadConstraint, replicas int) []corev1.TopologySpreadConstraint {
+	var out []corev1.TopologySpreadConstraint
+	if user != nil {
+		out = slices.Clone(*user)
+	} else {
+		for _, key := range []string{corev1.LabelHostname, corev1.LabelTopologyZone} {
+			out = append(out, corev1.TopologySpreadConstraint{
+				MaxSkew: 1, TopologyKey: key, WhenUnsatisfiable: corev1.ScheduleAnyway, LabelSelector: b.memberSelector(),
+			})
+		}
+	}
+	if b.cluster.Spec.RequiredSpread == "" {
+		return out
+	}
+	required := b.requiredSpread(replicas)
+	// The API server accepts only one constraint for each topologyKey and whenUnsatisfiable.
+	out = slices.DeleteFunc(out, func(c corev1.TopologySpreadConstraint) bool {
+		return c.TopologyKey == required.TopologyKey && c.WhenUnsatisfiable == required.WhenUnsatisfiable
+	})
+	return append(out, required)
+}
+
+// requiredSpread limits each node or zone to as many members as the cluster can lose. With fewer
+// domains than minDomains, the scheduler measures the skew from zero, which turns maxSkew into an
+// absolute limit: https://kubernetes.io/docs/concepts/scheduling-eviction/topology-spread-constraints/
+//
+// Required anti-affinity would not fit five members into three zones. A plain maxSkew of 1 would,
+// but while one zone is down and empty, a recreated pod could not return to the zone that it shares
+// with another member, and that may cost the quorum.
+//
+// The members that a scale-in has yet to remove count too, or they would not fit after a restart.
+func (b Builder) requiredSpread(replicas int) corev1.TopologySpreadConstraint {
+	key := corev1.LabelHostname
+	if b.cluster.Spec.RequiredSpread == v1alpha1.SpreadZones {
+		key = corev1.LabelTopologyZone
+	}
+	members := max(b.cluster.Spec.Replicas, int32(replicas))
+	return corev1.TopologySpreadConstraint{
+		MaxSkew: max(1, members/2), MinDomains: new(int32(math.MaxInt32)),
+		TopologyKey: key, WhenUnsatisfiable: corev1.DoNotSchedule, LabelSelector: b.memberSelector(),
+	}
+}
+
+func (b Builder) memberSelector() *metav1.LabelSelector {
+	return &metav1.LabelSelector{MatchLabels: SelectorLabels(b.cluster.Name)}
+}
