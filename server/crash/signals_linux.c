@@ -1,6 +1,7 @@
 // The package comment in crash.go explains these handlers.
 
 #include <errno.h>
+#include <poll.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdint.h>
@@ -9,7 +10,8 @@
 #include <unistd.h>
 
 // Shells and container runtimes report death by a signal as signal_base plus its number.
-enum { signal_base = 128, max_traceback_bytes = 1 << 20 };
+enum { signal_base = 128 };
+enum { max_traceback_bytes = 1 << 20, max_silence_millis = 1000 };
 
 static int core_dumps;
 
@@ -62,11 +64,14 @@ __attribute__((constructor)) static void install_all(void) {
   install(SIGFPE, faulted);
 }
 
-// count_traceback exits the process once the file descriptor has delivered max_traceback_bytes.
+// count_traceback exits the process once the traceback on a file descriptor is too long or has ended.
+// After a signal, the runtime would wait up to 10 seconds for threads that never print their stacks.
 static void *count_traceback(void *fd) {
+  struct pollfd output = {.fd = (int)(intptr_t)fd, .events = POLLIN};
   char buffer[4096];
   for (ssize_t total = 0, n; total < max_traceback_bytes; total += n > 0 ? n : 0) {
-    n = read((int)(intptr_t)fd, buffer, sizeof buffer);
+    if (total > 0 && poll(&output, 1, max_silence_millis) == 0) crashed(SIGABRT);
+    n = read(output.fd, buffer, sizeof buffer);
     if (n == 0 || (n < 0 && errno != EINTR)) return NULL;
   }
   say("\ntraceback truncated; set GOTRACEBACK=all to get all goroutines\n");
