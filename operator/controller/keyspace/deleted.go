@@ -27,7 +27,7 @@ func (r *Reconciler) observeDeleted(ctx context.Context, o *observation) error {
 		return nil
 	}
 	s, err := kube.Fetch(ctx, r.Live, o.object, w.SecretName, &corev1.Secret{})
-	if s != nil && s.DeletionTimestamp == nil && metav1.GetControllerOf(s) == nil && s.Labels[kube.LabelInstance] == w.Name {
+	if s != nil && s.DeletionTimestamp == nil && metav1.GetControllerOf(s) == nil && o.isPredecessors(s) {
 		o.refuse(true, "KeyspaceDeleted", recoverable+"delete Secret %[2]s", w.Name, s.Name)
 	}
 	return err
