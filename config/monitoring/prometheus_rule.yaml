@@ -23,9 +23,12 @@ spec:
         summary: "{{ $labels.namespace }}/{{ $labels.cluster }} has no leader: writes fail."
         description: "Check that more than half of the members run, and that they reach each other at port 2380."
         runbook_url: https://metastore.io/docs/monitoring.md#metastorenoleader
+    # A Pending pod is no target, so only the operator can count it.
     - alert: MetaStoreQuorumLost
       expr: |-
         sum by (namespace, cluster) (up{job="metastore"}) < (count by (namespace, cluster) (up{job="metastore"}) + 1) / 2
+        or
+        max by (namespace, cluster) (metastore_operator_quorum_lost) > 0
       for: 2m
       labels:
         severity: critical
@@ -148,6 +151,7 @@ spec:
     - alert: MetaStoreNotReady
       expr: |-
         time() - metastore_operator_condition_since_timestamp_seconds{condition="Ready", status!="True"} > 900
+        unless on (namespace, cluster) max_over_time(metastore_operator_hibernated[15m]) > 0
       for: 1m
       labels:
         severity: warning
@@ -218,6 +222,7 @@ spec:
     - alert: MetaStoreBackupOld
       expr: |-
         metastore_operator_condition_since_timestamp_seconds{condition="BackupCurrent", status="False"} > 0
+        unless on (namespace, cluster) max_over_time(metastore_operator_hibernated[15m]) > 0
       for: 15m
       labels:
         severity: warning
@@ -233,6 +238,7 @@ spec:
           metastore_operator_backups_total{outcome="Failed"} > 0
           unless metastore_operator_backups_total{outcome="Failed"} offset 1h
         ) > 0
+        unless on (namespace, cluster) max_over_time(metastore_operator_hibernated[1h]) > 0
       for: 1m
       labels:
         severity: warning

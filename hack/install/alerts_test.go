@@ -115,6 +115,73 @@ tests:
       summary: 2 MetaStoreKeyspaces of n have not been Ready for a quarter of an hour.,
       description: kubectl -n n get metastorekeyspaces says why.,
       runbook_url: 'https://metastore.io/docs/monitoring.md#metastorekeyspacenotready'}}]
+- name: all members are Pending from minute 10 to 20, so that there are no targets
+  interval: 1m
+  input_series:
+  - {series: 'up{job="metastore", namespace="n", cluster="c", pod="c-0"}', values: '1x9 stale _x9 1x9'}
+  - {series: 'metastore_operator_quorum_lost{namespace="n", cluster="c", pod="operator"}', values: '0x9 1x9 0x9'}
+  alert_rule_test:
+  - {eval_time: 11m, alertname: MetaStoreQuorumLost, exp_alerts: []}
+  - &quorumLost
+    eval_time: 13m
+    alertname: MetaStoreQuorumLost
+    exp_alerts: [{exp_labels: {severity: critical, namespace: n, cluster: c}, exp_annotations: {
+      summary: Too few members of n/c answer for a quorum.,
+      description: Bring their pods or nodes back. No acknowledged write is lost meanwhile.,
+      runbook_url: 'https://metastore.io/docs/monitoring.md#metastorequorumlost'}}]
+  - {eval_time: 21m, alertname: MetaStoreQuorumLost, exp_alerts: []}
+- name: members and operator report the same loss, which is one alert that outlasts the operator
+  interval: 1m
+  input_series:
+  - {series: 'up{job="metastore", namespace="n", cluster="c", pod="c-0"}', values: '1x30'}
+  - {series: 'up{job="metastore", namespace="n", cluster="c", pod="c-1"}', values: '1x9 0x20'}
+  - {series: 'up{job="metastore", namespace="n", cluster="c", pod="c-2"}', values: '1x9 0x20'}
+  - {series: 'metastore_operator_quorum_lost{namespace="n", cluster="c", pod="operator"}', values: '0x9 1x9 stale'}
+  alert_rule_test:
+  - *quorumLost
+  - {<<: *quorumLost, eval_time: 21m}
+- name: members without an operator lose one of three, and then another
+  interval: 1m
+  input_series:
+  - {series: 'up{job="metastore", namespace="n", cluster="c", pod="c-0"}', values: '1x30'}
+  - {series: 'up{job="metastore", namespace="n", cluster="c", pod="c-1"}', values: '1x9 0x20'}
+  - {series: 'up{job="metastore", namespace="n", cluster="c", pod="c-2"}', values: '0x30'}
+  alert_rule_test:
+  - {eval_time: 9m, alertname: MetaStoreQuorumLost, exp_alerts: []}
+  - *quorumLost
+- name: the operator goes down while a cluster is hibernated, and only that alerts
+  interval: 1m
+  input_series:
+  - {series: 'controller_runtime_max_concurrent_reconciles{controller="metastorecluster"}', values: '4x30 stale'}
+  - {series: 'metastore_operator_hibernated{namespace="n", cluster="c"}', values: '1x30 stale'}
+  - {series: 'metastore_operator_quorum_lost{namespace="n", cluster="c"}', values: '0x30 stale'}
+  - {series: 'metastore_operator_condition_since_timestamp_seconds{namespace="n", cluster="c", condition="Ready", status="False"}', values: '1x30 stale'}
+  promql_expr_test:
+  - {expr: ALERTS, eval_time: 30m, exp_samples: []}
+  - expr: count by (alertname) (ALERTS{alertstate="firing"})
+    eval_time: 60m
+    exp_samples: [{labels: '{alertname="MetaStoreOperatorAbsent"}', value: 1}]
+- name: a cluster with a backup schedule is hibernated for an hour and then fails to wake; another is not hibernated
+  interval: 1m
+  input_series:
+  - {series: 'metastore_operator_hibernated{namespace="n", cluster="c"}', values: '1x60 0x60'}
+  - {series: 'metastore_operator_condition_since_timestamp_seconds{namespace="n", cluster="c", condition="Ready", status="False"}', values: '1x120'}
+  - {series: 'metastore_operator_condition_since_timestamp_seconds{namespace="n", cluster="c", condition="BackupCurrent", status="False"}', values: '1x120'}
+  - {series: 'metastore_operator_backups_total{namespace="n", cluster="c", outcome="Failed"}', values: '0x30 1x90'}
+  - {series: 'metastore_operator_hibernated{namespace="n", cluster="d"}', values: '0x120'}
+  - {series: 'metastore_operator_condition_since_timestamp_seconds{namespace="n", cluster="d", condition="Ready", status="False"}', values: '1x120'}
+  promql_expr_test:
+  - &onlyTheOther
+    expr: &firing count by (alertname, cluster) (ALERTS{alertstate="firing", namespace="n"})
+    eval_time: 55m
+    exp_samples: [{labels: '{alertname="MetaStoreNotReady", cluster="d"}', value: 1}]
+  - {<<: *onlyTheOther, eval_time: 70m}
+  - expr: *firing
+    eval_time: 100m
+    exp_samples:
+    - {labels: '{alertname="MetaStoreNotReady", cluster="c"}', value: 1}
+    - {labels: '{alertname="MetaStoreBackupOld", cluster="c"}', value: 1}
+    - {labels: '{alertname="MetaStoreNotReady", cluster="d"}', value: 1}
 `
 
 func TestAlertsFire(t *testing.T) {

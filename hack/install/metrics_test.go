@@ -128,7 +128,7 @@ var (
 	grouping = regexp.MustCompile(`\b(by|without|on|ignoring)\s*\([^)]*\)`)
 	ranges   = regexp.MustCompile(`\[[^\]]*\]|\boffset\s+\w+`)
 	names    = regexp.MustCompile(`[a-zA-Z_][a-zA-Z0-9_]*`)
-	ofPromQL = []string{"sum", "max", "min", "count", "rate", "increase", "histogram_quantile", "time", "absent", "and", "or", "unless"}
+	ofPromQL = []string{"sum", "max", "max_over_time", "min", "count", "rate", "increase", "histogram_quantile", "time", "absent", "and", "or", "unless"}
 )
 
 // metricsIn returns the names in an expression that do not belong to PromQL.

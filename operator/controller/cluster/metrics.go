@@ -36,6 +36,16 @@ var (
 		Name: "metastore_operator_operation_since_timestamp_seconds",
 		Help: "When the present step of the running operation began, in seconds since 1970; absent while there is none.",
 	}, []string{"namespace", "cluster", "operation"})
+	// The members' own metrics cannot tell these two states apart: in both, Prometheus may have no
+	// targets at all.
+	quorumLost = prometheus.NewGaugeVec(prometheus.GaugeOpts{
+		Name: "metastore_operator_quorum_lost",
+		Help: "1 while a cluster that has served has no quorum, unless it is hibernated, being restored or being deleted; 0 otherwise.",
+	}, []string{"namespace", "cluster"})
+	hibernated = prometheus.NewGaugeVec(prometheus.GaugeOpts{
+		Name: "metastore_operator_hibernated",
+		Help: "1 while a cluster is hibernated; 0 otherwise.",
+	}, []string{"namespace", "cluster"})
 	// These two follow the cluster's status, so that they outlive the operator.
 	lastBackupTime = prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "metastore_operator_last_backup_timestamp_seconds",
@@ -53,7 +63,7 @@ type perCluster interface {
 }
 
 var perClusterMetrics = []perCluster{
-	certificateEnds, steps, repairs, rolledPods, conditionSince, operationSince, lastBackupTime, lastBackupBytes,
+	certificateEnds, steps, repairs, rolledPods, conditionSince, operationSince, quorumLost, hibernated, lastBackupTime, lastBackupBytes,
 }
 
 func init() {
@@ -93,6 +103,7 @@ func (o *observation) countStep(d plan.Decision, err error) {
 // longer hold are deleted, since somebody may read the metrics at the same time.
 func (o *observation) setMetrics(s *v1alpha1.MetaStoreClusterStatus) {
 	o.setBackupMetrics(s)
+	o.setAvailabilityMetrics()
 	ns, name := o.cluster.Namespace, o.cluster.Name
 	for _, t := range []string{
 		v1alpha1.ConditionStalled, v1alpha1.ConditionReconciling, v1alpha1.ConditionTLSReady, v1alpha1.ConditionAuthReady, v1alpha1.ConditionBackupCurrent,
@@ -114,4 +125,21 @@ func (o *observation) setMetrics(s *v1alpha1.MetaStoreClusterStatus) {
 	if op := s.Operation; op != nil && op.StartedAt != nil {
 		operationSince.WithLabelValues(ns, name, string(op.Type)).Set(float64(op.StartedAt.Unix()))
 	}
+}
+
+func (o *observation) setAvailabilityMetrics() {
+	w, available := &o.world, o.available()
+	// spec.hibernated alone is not enough: the members of a paused cluster keep running.
+	isHibernated := w.Spec.Hibernated && (w.StatefulSet == nil || w.StatefulSet.Replicas == 0)
+	stoppedOnPurpose := isHibernated || w.Restore != nil || w.Deleting
+	isLost := available.Reason == plan.ReasonQuorumLost || available.Reason == plan.ReasonDataLost
+	hibernated.WithLabelValues(o.cluster.Namespace, o.cluster.Name).Set(gaugeValue(isHibernated))
+	quorumLost.WithLabelValues(o.cluster.Namespace, o.cluster.Name).Set(gaugeValue(isLost && !stoppedOnPurpose))
+}
+
+func gaugeValue(b bool) float64 {
+	if b {
+		return 1
+	}
+	return 0
 }

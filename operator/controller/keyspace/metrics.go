@@ -12,15 +12,16 @@ import (
 // notReady has a series only for keyspaces with problems, since there may be thousands.
 var notReady = prometheus.NewGaugeVec(prometheus.GaugeOpts{
 	Name: "metastore_operator_keyspace_not_ready_since_timestamp_seconds",
-	Help: "Since when a MetaStoreKeyspace is not ready, in seconds since 1970; absent while it is.",
+	Help: "Since when a MetaStoreKeyspace is not ready, in seconds since 1970; absent while it is, or while its cluster is hibernated.",
 }, []string{"namespace", "keyspace"})
 
 func init() { metrics.Registry.MustRegister(notReady) }
 
-// setMetrics follows the status of a MetaStoreKeyspace.
-func setMetrics(k *v1alpha1.MetaStoreKeyspace) {
+// setMetrics follows the status of a MetaStoreKeyspace. c is its cluster, or nil. An alert cannot
+// leave out hibernated clusters by itself, since the series does not name the cluster.
+func setMetrics(k *v1alpha1.MetaStoreKeyspace, c *v1alpha1.MetaStoreCluster) {
 	ready := meta.FindStatusCondition(k.Status.Conditions, v1alpha1.ConditionReady)
-	if ready == nil || meta.IsStatusConditionTrue(k.Status.Conditions, v1alpha1.ConditionReady) {
+	if ready == nil || meta.IsStatusConditionTrue(k.Status.Conditions, v1alpha1.ConditionReady) || c != nil && c.Spec.Hibernated {
 		forgetMetrics(types.NamespacedName{Namespace: k.Namespace, Name: k.Name})
 		return
 	}

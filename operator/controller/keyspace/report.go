@@ -43,7 +43,7 @@ func (r *Reconciler) report(ctx context.Context, o *observation, d keyspace.Deci
 		s.SizeBytes, s.QuotaBytes = sizeToReport(s.SizeBytes, p), max(0, p.QuotaBytes)
 	}
 	o.setConditions(s, d, actErr)
-	setMetrics(updated)
+	setMetrics(updated, o.cluster)
 	changed := !equality.Semantic.DeepEqual(o.object.Status, *s)
 	if p := o.world.Present; p != nil && p.Revision != s.Revision && (changed || !o.now.Before(lastReport(o.object).Add(revisionPause))) {
 		s.Revision, changed = p.Revision, true

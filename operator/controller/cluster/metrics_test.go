@@ -1,0 +1,37 @@
+package cluster
+
+import (
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus/testutil"
+
+	"metastore.io/metastore/api/v1alpha1"
+	"metastore.io/metastore/operator/plan"
+)
+
+func TestAvailabilityMetrics(t *testing.T) {
+	for name, c := range map[string]struct {
+		change                   func(*plan.World)
+		wantLost, wantHibernated float64
+	}{
+		"all pods are Pending":         {func(*plan.World) {}, 1, 0},
+		"a quorum serves":              {func(w *plan.World) { w.ListKnown = true }, 0, 0},
+		"only the operator is cut off": {func(w *plan.World) { w.Pods[0], w.Pods[1] = plan.Pod{Ready: true}, plan.Pod{Ready: true} }, 0, 0},
+		"the first start":              {func(w *plan.World) { w.Bootstrapped = false }, 0, 0},
+		"a restore":                    {func(w *plan.World) { w.Restore = &plan.Restore{} }, 0, 0},
+		"a deletion":                   {func(w *plan.World) { w.Deleting = true }, 0, 0},
+		"hibernation begins":           {func(w *plan.World) { w.Spec.Hibernated, w.StatefulSet.Replicas = true, 0 }, 0, 1},
+		"hibernated":                   {func(w *plan.World) { w.Spec.Hibernated, w.StatefulSet.Replicas, w.Pods = true, 0, nil }, 0, 1},
+		"paused before it hibernates":  {func(w *plan.World) { w.Spec.Hibernated, w.Spec.Paused = true, true }, 1, 0},
+	} {
+		o := &observation{cluster: testCluster(), world: plan.World{
+			Bootstrapped: true, StatefulSet: &plan.StatefulSet{Replicas: 3}, Pods: map[int]plan.Pod{0: {}, 1: {}, 2: {}},
+		}}
+		c.change(&o.world)
+		o.setMetrics(&v1alpha1.MetaStoreClusterStatus{})
+		gotLost, gotHibernated := testutil.ToFloat64(quorumLost.WithLabelValues("ns", "x")), testutil.ToFloat64(hibernated.WithLabelValues("ns", "x"))
+		if gotLost != c.wantLost || gotHibernated != c.wantHibernated {
+			t.Errorf("%s: quorum_lost is %v, hibernated is %v", name, gotLost, gotHibernated)
+		}
+	}
+}
