@@ -60,7 +60,9 @@ func TestCopyThatDoesNotFitIsAborted(t *testing.T) {
 			if err := c.copy(t, n); status.Code(err) != c.want || err != nil && !strings.Contains(err.Error(), state.ErrNoCopySpace.Error()) {
 				t.Fatalf("got %v, want %v", err, c.want)
 			}
-			until(t, "one copy is left", func() bool { return n.host.Machine().Size().UsedBytes < 3<<20 })
+			if c.want != codes.OK {
+				until(t, "the aborted copy is removed", func() bool { return n.host.Machine().Size().UsedBytes < 3<<20 })
+			}
 			putIn(t, n, "large", "k", "v")
 			if alarm, deleted := n.host.Machine().HasAlarm(pb.AlarmType_NOSPACE), len(n.groups.Retired()); alarm || deleted != c.deleted {
 				t.Errorf("NOSPACE: %t; %d deleted keyspaces are recoverable", alarm, deleted)
