@@ -170,6 +170,7 @@ func (h *Host) answer(ctx context.Context, kind string, body []byte) callAnswer 
 	case callReady:
 		var id uint64
 		if err = json.Unmarshal(body, &id); err == nil {
+			h.awaitLearner(ctx, id)
 			err = checkReady(h.replica.Status(), id)
 		}
 	default:

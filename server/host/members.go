@@ -12,8 +12,14 @@ import (
 	"metastore.io/metastore/server/state"
 )
 
-// healthyFor is how long a member must be connected to count as healthy.
-const healthyFor = 5 * time.Second
+const (
+	// healthyFor is how long a member must be connected to count as healthy.
+	healthyFor = 5 * time.Second
+	// learnerWait is how long a promotion waits for a connected learner to catch up, and
+	// learnerPollInterval how often it checks the learner's progress.
+	learnerWait         = time.Second
+	learnerPollInterval = 5 * time.Millisecond
+)
 
 // ChangeMembers makes the leader check and propose a membership change. Once the change
 // is applied here, it returns the new members.
@@ -66,6 +72,7 @@ var errMoved = errors.New("host: leadership has moved")
 func (h *Host) changeMembers(ctx context.Context, c state.MemberChange) (answer callAnswer, err error) {
 	if c.Kind == state.Promote {
 		defer func() { h.c.Observer.Promoted(err) }()
+		h.awaitLearner(ctx, c.Member.ID)
 	}
 	h.changing.Lock()
 	defer h.changing.Unlock()
@@ -109,6 +116,19 @@ func (h *Host) changeMembers(ctx context.Context, c state.MemberChange) (answer 
 		return callAnswer{}, r.Change.Err
 	}
 	return callAnswer{Members: h.machine.Load().Members(), Index: r.Index}, nil
+}
+
+// awaitLearner gives a connected learner up to learnerWait to catch up. A learner applies committed
+// entries while it still syncs them to its WAL, so it can report that it is ready before the leader
+// has its acknowledgment. In a short log, one such entry is more than readyPercent allows.
+func (h *Host) awaitLearner(ctx context.Context, id uint64) {
+	ctx, cancel := context.WithTimeout(ctx, learnerWait)
+	defer cancel()
+	for errors.Is(checkReady(h.replica.Status(), id), replica.ErrLearnerNotReady) && !h.peers.Connected(id).IsZero() {
+		if h.pause(ctx, learnerPollInterval) != nil {
+			return
+		}
+	}
 }
 
 // readyInOthers refuses a learner that lacks the log of another group.

@@ -179,3 +179,20 @@ func TestSnapshotDuringAChange(t *testing.T) {
 		t.Errorf("the snapshot is not installed after the change: %v", err)
 	}
 }
+
+// The leader's status shows a learner's acknowledgment at once, although it commits nothing.
+func TestStatusHasLearnerProgress(t *testing.T) {
+	g := newGroup(t, 1)
+	g.startApplying()
+	r := g.members[0]
+	learner, _ := newReplicaAndLog(t, func(c *Config) { c.ID = 2 }, 1)
+	g.members, g.cut[learner] = append(g.members, learner), true
+	addLearner(t, r, 2)
+	g.settle()
+	s := r.Status()
+	last := s.Progress[1]
+	err := r.Step(&raftpb.Message{Type: raftpb.MsgAppResp.Enum(), From: proto.Uint64(2), To: proto.Uint64(1), Term: &s.Term, Index: &last})
+	if got := r.Status().Progress[2]; err != nil || got != last || last == 0 {
+		t.Errorf("the learner has acknowledged index %d, and the status shows %d (%v)", last, got, err)
+	}
+}

@@ -192,6 +192,9 @@ func (r *Replica) Step(m *raftpb.Message) error {
 	if errors.Is(err, raft.ErrStepPeerNotFound) {
 		return nil // a response of a member that was removed meanwhile
 	}
+	if m.GetType() == raftpb.MsgAppResp && r.storage.machine.Load().IsLearner(m.GetFrom()) {
+		r.publishStatus() // a learner's response commits nothing, so no Ready would publish its progress
+	}
 	return err
 }
 
