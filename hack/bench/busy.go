@@ -15,8 +15,6 @@ import (
 	"google.golang.org/grpc/encoding/proto"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
-
-	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
 const (
@@ -34,11 +32,6 @@ func busyStore(ctx context.Context, c *cluster) (figures []figure, err error) {
 		return nil, err
 	}
 	defer conn.Close()
-	if c.server.keyspaces { // large deletes are written in steps only after this
-		if _, err := metastorepb.NewUpgradesClient(conn).Finish(ctx, &metastorepb.UpgradeFinishRequest{}); err != nil {
-			return nil, err
-		}
-	}
 	kv, maintenance := pb.NewKVClient(conn), pb.NewMaintenanceClient(conn)
 	all := &pb.RangeRequest{Key: []byte("bench/"), RangeEnd: []byte("bench0")}
 	var rev int64

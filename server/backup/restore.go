@@ -13,6 +13,7 @@ import (
 	"metastore.io/metastore/server/disk"
 	"metastore.io/metastore/server/etcdfile"
 	"metastore.io/metastore/server/exit"
+	"metastore.io/metastore/server/state"
 	"metastore.io/metastore/server/storage"
 )
 
@@ -36,6 +37,8 @@ type RestoreOptions struct {
 	// BumpRevision, if it is not 0, is added to the revision, and everything up to there
 	// is marked as compacted.
 	BumpRevision uint64
+	// MaxLevel is storage.RestoreOptions.MaxLevel.
+	MaxLevel state.Level
 	// Once is the name that the caller gives this restore. With it the data dir may exist
 	// already. A restore with the name of a completed one does nothing, and fails if it asks for
 	// something else or its source was replaced.
@@ -151,7 +154,7 @@ func (r *restorer) buildFrom(ctx context.Context, file string, check etcdfile.Ha
 	}
 	done.Revision = max(c.Revision, 1) + int64(r.o.BumpRevision)
 	err = storage.Restore(ctx, r.o.Member, storage.RestoreOptions{
-		File: file, Check: etcdfile.HashVerified, BumpRevision: r.o.BumpRevision, Keyspaces: restored(r.keyspaces),
+		File: file, Check: etcdfile.HashVerified, BumpRevision: r.o.BumpRevision, Keyspaces: restored(r.keyspaces), MaxLevel: r.o.MaxLevel,
 	})
 	if err != nil {
 		return r.failure(err)

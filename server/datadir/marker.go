@@ -37,6 +37,11 @@ type Marker struct {
 	// milliseconds since 1970. A member that joins inherits it. An archiver learns from it that the
 	// history may have changed. Earlier releases drop it.
 	SinceMillis int64 `json:"since_millis,omitempty"`
+	// InitialLevel is the highest feature level that the cluster may reach without an explicit
+	// upgrade: the newest level of the version that bootstrapped or restored this directory, or less
+	// if another founding member supports less. A member that joins inherits it. Earlier releases
+	// neither write nor keep it, and 0 stands for the first level.
+	InitialLevel state.Level `json:"initial_level,omitempty"`
 	// Ready: the first state is written. A dir whose first start was cut off
 	// before that holds nothing and begins anew.
 	Ready bool `json:"ready"`

@@ -93,3 +93,16 @@ func FuzzMarkerDamage(f *testing.F) {
 		}
 	})
 }
+
+// A marker keeps its initial feature level. One of an earlier release has none.
+func TestMarkerInitialLevel(t *testing.T) {
+	for text, want := range map[string]state.Level{
+		`{"format":1,"engine":"memory","cluster_id":"c1","member_id":"a1","starts":1,"initial_level":9,"ready":true}`: 9,
+		`{"format":1,"engine":"memory","cluster_id":"c1","member_id":"a1","starts":1,"ready":true}`:                   0,
+	} {
+		d := fuzzDataDir(t, withSum([]byte(text)))
+		if err := d.readMarker(); err != nil || d.Marker().InitialLevel != want {
+			t.Errorf("%s: initial level %d, %v", text, d.Marker().InitialLevel, err)
+		}
+	}
+}

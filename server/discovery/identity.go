@@ -21,6 +21,8 @@ type Identity struct {
 	Members []state.Member
 	// Level is the level of the cluster that this member joins.
 	Level state.Level
+	// InitialLevel is this member's datadir.Marker.InitialLevel.
+	InitialLevel state.Level
 	// SinceMillis is datadir.Marker.SinceMillis of the cluster that this member joins.
 	SinceMillis int64
 }
@@ -96,7 +98,7 @@ func NewCluster(ctx context.Context, c *config.Config) (Identity, error) {
 }
 
 func newCluster(c *config.Config, initial map[string][]string) Identity {
-	var id Identity
+	id := Identity{InitialLevel: state.NewestLevel}
 	var ids []uint64
 	for name, urls := range initial {
 		m := state.Member{ID: memberID(urls, c.Token()), PeerURLs: urls, Name: name}

@@ -13,6 +13,7 @@ import (
 	"metastore.io/metastore/server/datadir"
 	"metastore.io/metastore/server/exit"
 	"metastore.io/metastore/server/peer"
+	"metastore.io/metastore/server/state"
 )
 
 const (
@@ -113,7 +114,10 @@ func findSelf(c *config.Config, info peer.ClusterInfo) (Identity, error) {
 		if err1 != nil || err2 != nil {
 			return Identity{}, fmt.Errorf("the cluster answers with the IDs %q and %q", info.ClusterID, m.ID)
 		}
-		return Identity{ClusterID: cluster, MemberID: member, Level: info.Level, SinceMillis: info.SinceMillis}, nil
+		return Identity{
+			ClusterID: cluster, MemberID: member, SinceMillis: info.SinceMillis,
+			Level: info.Level, InitialLevel: min(info.InitialLevel, state.NewestLevel),
+		}, nil
 	}
 	return Identity{}, fmt.Errorf("no member of cluster %s has the peer URLs %s; add this member first, with metastore ctl member add", info.ClusterID, strings.Join(own, ","))
 }

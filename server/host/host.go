@@ -143,6 +143,8 @@ type Config struct {
 	// PrepareLevel prevents versions that do not know a level from starting on this member's
 	// data.
 	PrepareLevel func(state.Level) error
+	// InitialLevel is datadir.Marker.InitialLevel, which this member reports to its peers.
+	InitialLevel state.Level
 	// OnGroups is called when the cluster has more groups than before. It must not block.
 	OnGroups func()
 	// OnRemoved is called once, after peers said that this member was removed.

@@ -28,6 +28,8 @@ type levelRequest struct {
 type levelAnswer struct {
 	Level   state.Level `json:"level"`
 	Version string      `json:"version"`
+	// Initial is Config.InitialLevel; older versions omit it.
+	Initial state.Level `json:"initial,omitempty"`
 	Error   string      `json:"error,omitempty"`
 }
 
@@ -48,7 +50,7 @@ func (h *Host) askLevels(ctx context.Context, r levelRequest) []state.MemberLeve
 	for i, m := range members {
 		asked.Go(func() {
 			a, err := h.askLevel(ctx, m.ID, r)
-			out[i] = state.MemberLevel{Member: m, Version: a.Version, Level: a.Level, Err: err}
+			out[i] = state.MemberLevel{Member: m, Version: a.Version, Level: a.Level, Initial: a.Initial, Err: err}
 		})
 	}
 	asked.Wait()
@@ -84,7 +86,7 @@ func (h *Host) askLevel(ctx context.Context, id uint64, r levelRequest) (levelAn
 // answerLevel prepares for the level before it answers, because the cluster may switch to the
 // level at any time after the answer.
 func (h *Host) answerLevel(body []byte) levelAnswer {
-	a := levelAnswer{Level: state.NewestLevel, Version: h.c.Version}
+	a := levelAnswer{Level: state.NewestLevel, Version: h.c.Version, Initial: h.c.InitialLevel}
 	var r levelRequest
 	err := json.Unmarshal(body, &r)
 	switch {
@@ -103,31 +105,53 @@ func (h *Host) answerLevel(body []byte) levelAnswer {
 // FinishUpgrade brings the cluster to the newest level that this version knows, and returns
 // it. All members have to answer that they know it, and prepare for it.
 func (h *Host) FinishUpgrade(ctx context.Context) (state.Level, error) {
+	return h.raiseLevel(ctx, func([]state.MemberLevel) state.Level { return state.NewestLevel })
+}
+
+// RaiseToInitialLevel brings the cluster to the lowest Config.InitialLevel of its members, and
+// returns the feature level in use. It fails unless all members respond. The levels that they
+// support now do not count: a member that was upgraded since must be able to roll back.
+func (h *Host) RaiseToInitialLevel(ctx context.Context) (state.Level, error) {
+	return h.raiseLevel(ctx, func(members []state.MemberLevel) state.Level {
+		lowest := state.NewestLevel
+		for _, m := range members {
+			lowest = min(lowest, m.Initial)
+		}
+		return lowest
+	})
+}
+
+// raiseLevel brings the cluster to the feature level that choose derives from the members'
+// responses, unless it is there already, and returns the level in use.
+func (h *Host) raiseLevel(ctx context.Context, choose func([]state.MemberLevel) state.Level) (state.Level, error) {
 	for {
 		if err := h.ReadBarrier(ctx); err != nil {
 			return 0, err
 		}
-		if used := h.machine.Load().Level(); used >= state.NewestLevel {
+		if used := h.Level(); used >= state.NewestLevel {
 			return used, nil
 		}
 		// Nobody prepares before all have said that they can: a member that has prepared
 		// cannot go back to an older version.
+		levels := h.MemberLevels(ctx)
+		to := choose(levels)
+		if err := notUpgraded(levels, to); err != nil {
+			return 0, err
+		}
+		if used := h.Level(); used >= to {
+			return used, nil
+		}
+		if err := notUpgraded(h.askLevels(ctx, levelRequest{Prepare: to}), to); err != nil {
+			return 0, err
+		}
 		var ids []uint64
-		for _, r := range []levelRequest{{}, {Prepare: state.NewestLevel}} {
-			levels := h.askLevels(ctx, r)
-			if err := notUpgraded(levels, state.NewestLevel); err != nil {
-				return 0, err
-			}
-			ids = ids[:0]
-			for _, l := range levels {
-				ids = append(ids, l.Member.ID)
-			}
+		for _, l := range levels {
+			ids = append(ids, l.Member.ID)
 		}
-		r, _, err := h.Propose(ctx, state.RaiseLevel(state.NewestLevel, ids))
-		if err == nil {
-			err = r.Err
-		}
-		if err != nil && !errors.Is(err, state.ErrMembersChanged) {
+		switch err := h.do(ctx, state.RaiseLevel(to, ids)); {
+		case err == nil:
+			return h.Level(), nil
+		case !errors.Is(err, state.ErrMembersChanged):
 			return 0, err
 		}
 	}

@@ -87,7 +87,7 @@ func (n *Node) firstStart(ctx context.Context, dialer peer.Dialer) error {
 	m := datadir.Marker{
 		Format: int(max(state.FirstLevel, id.Level)), Engine: n.c.StorageEngine, Token: n.c.Token(),
 		ClusterID: strconv.FormatUint(id.ClusterID, 16), MemberID: strconv.FormatUint(id.MemberID, 16),
-		Alone: len(id.Members) == 1, SinceMillis: id.SinceMillis,
+		Alone: len(id.Members) == 1, SinceMillis: id.SinceMillis, InitialLevel: id.InitialLevel,
 	}
 	if id.Members != nil {
 		m.SinceMillis = time.Now().UnixMilli()

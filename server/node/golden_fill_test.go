@@ -31,9 +31,6 @@ import (
 func fillGolden(t *testing.T, n *Node) (removed []uint64) {
 	t.Helper()
 	<-n.Ready()
-	if _, err := n.host.FinishUpgrade(t.Context()); err != nil {
-		t.Fatal(err)
-	}
 	g := &goldenFiller{t: t, c: n.client(t, "", "")}
 	g.groups(n)
 	g.keyspaces(n, "one", "two", "retired", "deleted")

@@ -43,9 +43,6 @@ func engineConfigs(t *testing.T, engine string) []config.Config {
 // the name g2, for example, and a key k with the value v.
 func addGroups(t *testing.T, n *Node, count int) {
 	t.Helper()
-	if _, err := n.host.FinishUpgrade(t.Context()); err != nil {
-		t.Fatal(err)
-	}
 	for len(n.host.Machine().Groups())+1 < count {
 		if _, err := n.groups.AddGroup(t.Context(), auth.Identity{}); err != nil {
 			t.Fatal(err)

@@ -32,9 +32,6 @@ func testImpatientClients(t *testing.T, duration time.Duration) {
 			configs[i].StorageEngine, configs[i].KeyspaceDomain = engine, keyspaceDomain
 		}
 		nodes := startReady(t, configs...)
-		if _, err := nodes[0].host.FinishUpgrade(t.Context()); err != nil {
-			t.Fatal(err)
-		}
 		createKeyspaces(t, nodes[0], "a")
 		ctx, stop := context.WithTimeout(t.Context(), duration)
 		defer stop()

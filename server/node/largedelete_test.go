@@ -2,7 +2,6 @@ package node
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"net/url"
 	"slices"
@@ -128,9 +127,8 @@ func TestLargeAnswersAndLeases(t *testing.T) {
 		config.ListenClientURLs = []url.URL{freeURL()}
 		n := startReady(t, config)[0]
 		c, ctx := clientFor(t, n, "127.0.0.1"), t.Context()
-		_, err := n.host.FinishUpgrade(ctx)
-		lease, grantErr := c.Grant(ctx, 3600)
-		if err := errors.Join(err, grantErr); err != nil {
+		lease, err := c.Grant(ctx, 3600)
+		if err != nil {
 			t.Fatal(err)
 		}
 		value := strings.Repeat("v", 1000)

@@ -112,6 +112,11 @@ func startReady(t *testing.T, configs ...config.Config) []*Node {
 			t.Fatalf("%s is not ready", n.c.Name)
 		}
 	}
+	for _, n := range nodes { // the last one to be ready has raised the feature level
+		if err := n.host.ReadBarrier(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
 	return nodes
 }
 

@@ -25,8 +25,9 @@ func (n *Node) serveMembers(w http.ResponseWriter, r *http.Request) {
 	if peer.RefusesOlder(w, r, n.host.Level()) {
 		return
 	}
+	marker := n.dir.Marker()
 	info := peer.ClusterInfo{
-		ClusterID: strconv.FormatUint(status.ClusterID, 16), Level: n.host.Level(), SinceMillis: n.dir.Marker().SinceMillis,
+		ClusterID: strconv.FormatUint(status.ClusterID, 16), Level: n.host.Level(), InitialLevel: marker.InitialLevel, SinceMillis: marker.SinceMillis,
 		Answerer: &peer.Answerer{ID: strconv.FormatUint(status.ID, 16), Empty: a.Empty, Leads: a.Leads, Term: a.Term},
 	}
 	for _, m := range n.host.Machine().Members() {

@@ -28,9 +28,6 @@ func threeGroups(t *testing.T) []*Node {
 		configs[i].ElectionMillis = 10_000 // a new leader gives up a move, and ends calls
 	}
 	nodes := startReady(t, configs...)
-	if _, err := nodes[0].host.FinishUpgrade(t.Context()); err != nil {
-		t.Fatal(err)
-	}
 	for range 2 {
 		if _, err := nodes[0].groups.AddGroup(t.Context(), auth.Identity{}); err != nil {
 			t.Fatal(err)

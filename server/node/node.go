@@ -225,7 +225,7 @@ func (n *Node) hostConfig(id state.GroupID, engines *replica.Engines, m *state.M
 			}
 		},
 		OnRemoved: func() { close(n.removed) },
-		Version:   rpc.Version, PrepareLevel: n.storage.PrepareLevel,
+		Version:   rpc.Version, PrepareLevel: n.storage.PrepareLevel, InitialLevel: marker.InitialLevel,
 	}
 }
 

@@ -14,8 +14,8 @@ import (
 
 const publishRetry = 100 * time.Millisecond
 
-// publish tells the cluster this member's name and client URLs, and sets the version of a new
-// cluster. It repeats this until it is applied.
+// publish tells the cluster this member's name and client URLs, and sets the version and the
+// feature level of a new cluster. It repeats this until it is applied.
 func (n *Node) publish(ctx context.Context) {
 	select {
 	case <-n.host.BecomesCurrent(): // only then this member knows what it has published before
@@ -40,8 +40,16 @@ func (n *Node) publish(ctx context.Context) {
 		}
 	}
 	n.c.Logger.Info("told the cluster the name and client URLs of this member", "name", n.c.Name, "client-urls", config.URLStrings(n.c.AdvertiseClientURLs))
+	// The last founder raises the level before it is ready, so that the first client of a new cluster
+	// has all features. The others do not delay their readiness by asking a member that is not up.
+	settled := n.allStarted() && n.settleInitialLevel(ctx)
 	close(n.ready)
 	n.c.Logger.Info("ready to serve client requests")
+	tick := time.NewTicker(initialLevelInterval)
+	defer tick.Stop()
+	for !settled && n.next(ctx, tick) {
+		settled = n.settleInitialLevel(ctx)
+	}
 }
 
 func (n *Node) published() bool {

@@ -20,6 +20,8 @@ type ClusterInfo struct {
 	Members   []MemberInfo `json:"members"`
 	// Level is the level that the cluster uses; 0 stands for the first one.
 	Level state.Level `json:"level,omitempty"`
+	// InitialLevel is datadir.Marker.InitialLevel, which a new member inherits.
+	InitialLevel state.Level `json:"initialLevel,omitempty"`
 	// SinceMillis is datadir.Marker.SinceMillis, which a new member inherits.
 	SinceMillis int64 `json:"sinceMillis,omitempty"`
 	// Answerer is the member that answers; nil: its version does not say so.

@@ -63,7 +63,10 @@ type MemberLevel struct {
 	// Level is the newest level that the member knows. It is 0 if the member did not
 	// answer; Err says why.
 	Level Level
-	Err   error
+	// Initial is the highest level that the member accepts without an explicit upgrade; 0 stands
+	// for FirstLevel.
+	Initial Level
+	Err     error
 }
 
 // RaiseLevel is the command that brings the cluster to a level. members are all that were

@@ -31,8 +31,8 @@ func FoundKeyspaces(e engine.Engine, g GroupID, all []RestoredKeyspace, lowestRe
 	if lowestRev != 0 {
 		putLowestRev(b, g.Prefix(), lowestRev)
 	}
-	// Without other keyspaces, the cluster begins at the first level, so that older versions can open it. They
-	// refuse a row with the last ID at that level. So new keyspaces then get the IDs from the first one on.
+	// Without other keyspaces, the members agree on the feature level when they start, and it may be the first one.
+	// Older versions refuse a row with the last ID at that level. So new keyspaces then get the IDs from the first one on.
 	if len(all) > 0 {
 		last, err := putRestored(b, g, all)
 		if err != nil {

@@ -68,7 +68,9 @@ func (s *Storage) PrepareLevel(l state.Level) error {
 	return s.Dir.Change(func(m *datadir.Marker) error {
 		if m.Format < int(l) {
 			m.Format = int(l)
-			s.o.Config.Logger.Info("older versions cannot use this data dir any more", "format", m.Format)
+			if l > m.InitialLevel { // a new cluster has no older version to roll back to
+				s.o.Config.Logger.Info("older versions cannot use this data dir any more", "format", m.Format)
+			}
 		}
 		return nil
 	})

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strconv"
@@ -30,6 +31,9 @@ type RestoreOptions struct {
 	BumpRevision uint64
 	// Keyspaces are restored in addition to the default one.
 	Keyspaces []RestoredKeyspace
+	// MaxLevel limits the feature level at which the new cluster starts; 0 is no limit. It has no
+	// effect with Keyspaces, which are restored at the newest level.
+	MaxLevel state.Level
 }
 
 // Restore makes a data dir with the keys, the history and the leases of a snapshot. It is for one
@@ -86,7 +90,7 @@ func (s *Storage) restore(ctx context.Context, file *etcdfile.File, o RestoreOpt
 	m := datadir.Marker{
 		Format: int(state.FirstLevel), Engine: s.o.Config.StorageEngine, Token: s.o.Config.InitialClusterToken,
 		ClusterID: strconv.FormatUint(id.ClusterID, 16), MemberID: strconv.FormatUint(id.MemberID, 16),
-		Restoring: true,
+		Restoring: true, InitialLevel: min(id.InitialLevel, cmp.Or(o.MaxLevel, id.InitialLevel)),
 	}
 	if len(o.Keyspaces) > 0 {
 		m.Format = int(state.NewestLevel)

@@ -4,11 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 
 	"github.com/spf13/cobra"
 
 	"metastore.io/metastore/server/backup"
 	"metastore.io/metastore/server/config"
+)
+
+const (
+	maxLevelFlag     = "max-feature-level"
+	maxLevelVariable = "METASTORE_MAX_FEATURE_LEVEL"
 )
 
 func (f *backupFlags) restore() *cobra.Command {
@@ -31,11 +37,18 @@ func (f *backupFlags) restore() *cobra.Command {
 	fs.BoolVar(&markCompacted, "mark-compacted", false, "Mark the newest revision as compacted; goes with --bump-revision.")
 	fs.StringVar(&o.Once, "once", "", "Word of this restore: the data dir may exist and is kept beside; repeating it with the same arguments is safe.")
 	fs.BoolVar(&o.EtcdSnapshot, "etcd-snapshot", false, "NAME is a bare snapshot file of etcd or MetaStore.")
+	fs.Uint32Var((*uint32)(&o.MaxLevel), maxLevelFlag, 0, "Highest feature level at which the new cluster starts, so that it can roll back to an older version; also "+maxLevelVariable+".")
 	untilFlags(fs, &o.Until)
 	fs.StringVar(&o.Keyspace, "keyspace", "", "Keyspace of --until-revision; default when not given.")
 	c.RunE = f.run(1, func(ctx context.Context, cmd *cobra.Command, args []string) (_ *backupResult, err error) {
 		if markCompacted != (o.BumpRevision > 0) {
 			return nil, usage(errors.New("--mark-compacted and a --bump-revision above 0 go together: give both or none"))
+		}
+		// The operator uses the variable, because older versions would reject the flag.
+		if v := os.Getenv(maxLevelVariable); v != "" && !fs.Changed(maxLevelFlag) {
+			if err := fs.Set(maxLevelFlag, v); err != nil {
+				return nil, usage(fmt.Errorf("%s: %w", maxLevelVariable, err))
+			}
 		}
 		if m.AdvertisePeerURLs, err = config.ParseURLs("initial-advertise-peer-urls", peerURLs); err != nil {
 			return nil, usage(err)

@@ -15,7 +15,8 @@ import (
 const upgradeLong = `End a rolling upgrade. While members of two versions serve a cluster, it uses only
 what both know, and each member can go back. When all have been upgraded,
 "metastore upgrade finish" lets the cluster use the new version's features. After
-that no member can go back to the older version.
+that no member can go back to the older version. A new cluster needs no "finish":
+it starts at the newest feature level that all its founding members support.
 
 In a member's container, endpoint and certificates come from the member's own
 settings. Elsewhere the endpoint is 127.0.0.1:2379.`
@@ -61,13 +62,14 @@ func (c *connection) run(do func(context.Context, io.Writer, metastorepb.Upgrade
 func printUpgrade(out io.Writer, s *metastorepb.UpgradeStatusResponse) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "MEMBER\tNAME\tVERSION\tFEATURES") // Flush has the error
-	old := false
+	old, missing := false, false
 	for _, m := range s.Members {
 		features := fmt.Sprintf("level %d", m.Level)
 		if m.Error != "" {
 			features = "does not answer: " + m.Error
 		}
-		old = old || m.Level < s.NewestLevel
+		old = old || m.Error == "" && m.Level < s.NewestLevel
+		missing = missing || m.Error != ""
 		fmt.Fprintf(w, "%x\t%s\t%s\t%s\n", m.Id, m.Name, m.Version, features)
 	}
 	if err := w.Flush(); err != nil {
@@ -77,6 +79,8 @@ func printUpgrade(out io.Writer, s *metastorepb.UpgradeStatusResponse) error {
 	switch {
 	case s.Level < s.NewestLevel && old:
 		text = fmt.Sprintf("The cluster uses level %d. It can use level %d when all members have been upgraded.", s.Level, s.NewestLevel)
+	case s.Level < s.NewestLevel && missing:
+		text = fmt.Sprintf("The cluster uses level %d. It cannot use level %d until all members respond.", s.Level, s.NewestLevel)
 	case s.Level < s.NewestLevel:
 		text = fmt.Sprintf("The cluster uses level %d, all members know level %d. \"metastore upgrade finish\" brings it there; then no member can go back to an older version.", s.Level, s.NewestLevel)
 	}

@@ -1,0 +1,42 @@
+package main
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"metastore.io/metastore/server/datadir"
+	"metastore.io/metastore/server/disk"
+	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/state"
+)
+
+// A new cluster that waits for a founder is not told to upgrade.
+func TestUpgradeStatusWithMissingFounder(t *testing.T) {
+	var out strings.Builder
+	err := printUpgrade(&out, &metastorepb.UpgradeStatusResponse{
+		Level: 1, NewestLevel: 9, Members: []*metastorepb.MemberLevel{{Level: 9}, {Error: "connection refused"}},
+	})
+	if got := out.String(); err != nil || !strings.Contains(got, "until all members respond") || strings.Contains(got, "upgrade") {
+		t.Errorf("%v:\n%s", err, got)
+	}
+}
+
+// The operator limits the feature level of a restore in place through the environment.
+func TestBackupRestoreLimitsFeatureLevel(t *testing.T) {
+	for value, want := range map[string]state.Level{"": state.NewestLevel, "1": state.FirstLevel} {
+		t.Setenv("METASTORE_MAX_FEATURE_LEVEL", value)
+		dir := filepath.Join(t.TempDir(), "data")
+		mustBackup(t, "restore", "etcd-v3.6.16.db.gz", "--etcd-snapshot", "--from=testdata", "--data-dir", dir)
+		d, err := datadir.Open(disk.OS(), dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := d.Marker().InitialLevel; got != want {
+			t.Errorf("with the limit %q, the cluster starts at feature level %d, want %d", value, got, want)
+		}
+		if err := d.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
