@@ -77,6 +77,7 @@ var _ = Describe("an upgrade from the released version", Ordered, Serial, func()
 		c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) { object.Spec.Image = env.serverImage })
 		c.untilReady(ctx)
 		k.expectNoFailure("an upgrade of the members")
+		c.untilReason(ctx, v1alpha1.ConditionUpgradeFinished, "RollbackPossible")
 		changesOperator(ctx, released, 2)
 		rolls(ctx, 30000)
 		k.expectNoFailure("a change of settings by the old operator")
@@ -84,4 +85,13 @@ var _ = Describe("an upgrade from the released version", Ordered, Serial, func()
 		k.end()
 		c.expectSameData(ctx, replicas)
 	}, NodeTimeout(4*readyTimeout))
+
+	It("finishes the upgrade when the spec says so", func(ctx context.Context) {
+		changesOperator(ctx, this, 3)
+		version := c.untilReady(ctx).Status.Version
+		c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) {
+			object.Spec.Update = &v1alpha1.UpdateSpec{FinishUpgrade: version}
+		})
+		c.untilReason(ctx, v1alpha1.ConditionUpgradeFinished, "Finished")
+	}, NodeTimeout(2*readyTimeout))
 })

@@ -34,6 +34,15 @@ type UpdateSpec struct {
 	//
 	// +optional
 	PreUpdateBackup *BackupSettings `json:"preUpdateBackup,omitempty"`
+
+	// FinishUpgrade is the version whose upgrade the operator finishes once all members run it,
+	// as in status.version. The cluster then uses that version's features, and cannot be rolled
+	// back. The field has no effect on any other version, so it can stay in the manifest: the next
+	// upgrade can be rolled back until you change it.
+	//
+	// +optional
+	// +kubebuilder:validation:MaxLength=128
+	FinishUpgrade string `json:"finishUpgrade,omitempty"`
 }
 
 // FinalizerBackup keeps a MetaStoreCluster with deletionPolicy Delete or BackupThenDelete

@@ -22,6 +22,9 @@ const (
 	// ConditionMembersSpread is False while one node runs a majority of the members, so that its
 	// failure loses quorum. It does not affect Ready, and is absent for a single member.
 	ConditionMembersSpread = "MembersSpread"
+	// ConditionUpgradeFinished is True when the cluster uses the newest feature level that its
+	// members support, and False while an upgrade can be rolled back. It does not affect Ready.
+	ConditionUpgradeFinished = "UpgradeFinished"
 	// ConditionTLSReady is True when members have the TLS modes of spec.tls and valid
 	// certificates; absent without TLS.
 	ConditionTLSReady = "TLSReady"
@@ -131,6 +134,12 @@ type MetaStoreClusterStatus struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=128
 	Version string `json:"version,omitempty"`
+
+	// FeatureLevel is the feature level that the cluster uses. Versions that do not support it
+	// cannot run its members. The condition UpgradeFinished says whether a higher one is available.
+	//
+	// +optional
+	FeatureLevel int32 `json:"featureLevel,omitempty"`
 
 	// Image is the server image of new pods.
 	//

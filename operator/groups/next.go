@@ -167,7 +167,7 @@ func (w *World) add(all []work) (d Decision, ok bool) {
 	case w.choose(most.ID, most.writes) == nil:
 		return Decision{Reason: reasonStuck, Message: fmt.Sprintf("the leader of Raft group %d has much to do, but no keyspace of the group can move", most.ID)}, true
 	case !w.Load.Upgraded:
-		return Decision{Reason: reasonUpgrade, Message: "another Raft group would help, and can be added once you have run: metastore upgrade finish"}, true
+		return Decision{Reason: reasonUpgrade, Message: "another Raft group would help, and can be added once the upgrade is finished: set spec.update.finishUpgrade"}, true
 	}
 	return Decision{
 		Action: AddGroup, From: most.ID, Reason: reasonBusy,

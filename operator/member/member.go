@@ -169,6 +169,7 @@ func (v View) Written() string {
 type Access interface {
 	Users
 	Groups
+	Upgrades
 	// Look asks every endpoint at once.
 	Look(ctx context.Context, endpoints []string) View
 	// AddLearner returns when the change is committed.

@@ -45,6 +45,9 @@ func summary(f *advice.Facts) (t table) {
 	c := f.Cluster
 	t.add("Cluster", fmt.Sprintf("%s in namespace %s, engine %s, version %s", c.Name, c.Namespace, c.Spec.Engine, cmp.Or(c.Status.Version, "not known")))
 	t.add("State", state(f))
+	if upgrade := f.Condition(v1alpha1.ConditionUpgradeFinished); upgrade.Status == metav1.ConditionFalse {
+		t.add("Upgrade", "not finished: "+upgrade.Message)
+	}
 	t.add("Leader", cmp.Or(c.Status.Leader, "none"))
 	// This is no finding: on a single node, as in development, there is nothing to do about it.
 	if spread := f.Condition(v1alpha1.ConditionMembersSpread); spread.Status == metav1.ConditionFalse {

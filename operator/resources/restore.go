@@ -100,7 +100,12 @@ func (b RestoreJobs) Fill(name string, s Source, f Filling) *batchv1.Job {
 	if f.Bump > 0 {
 		args = append(args, "--bump-revision="+strconv.FormatInt(f.Bump, 10), "--mark-compacted")
 	}
-	job := b.job(name, []string{"restore", s.nameArg()}, s.parts().And(b.seed(), JobParts{Args: args}))
+	parts := JobParts{Args: args}
+	if level := b.cluster.Status.FeatureLevel; level > 0 {
+		// A restore in place must not finish an upgrade. Older images ignore the variable.
+		parts.Env = []corev1.EnvVar{{Name: "METASTORE_MAX_FEATURE_LEVEL", Value: strconv.Itoa(int(level))}}
+	}
+	job := b.job(name, []string{"restore", s.nameArg()}, s.parts().And(b.seed(), parts))
 	if t := b.cluster.Spec.PodTemplate; t != nil && t.Spec != nil {
 		affinity := affinityBeside(t.Spec.Affinity, SelectorLabels(b.cluster.Name), job.Spec.Template.Labels)
 		job.Spec.Template.Spec.Affinity = onArchitectures(b.architectures, *t.Spec, affinity)

@@ -1,6 +1,7 @@
 package resources
 
 import (
+	"slices"
 	"testing"
 
 	batchv1 "k8s.io/api/batch/v1"
@@ -100,5 +101,16 @@ func TestTheKubeletDoesNotExpandAFileName(t *testing.T) {
 		if args := pod.Containers[0].Args; args[2] != "14:03-$$(HOME).db" {
 			t.Errorf("got %q", args)
 		}
+	}
+}
+
+// A restore in place keeps the cluster's feature level, so that an upgrade can still be rolled back.
+func TestRestoreKeepsFeatureLevel(t *testing.T) {
+	c := one()
+	c.Status.FeatureLevel = 1
+	jobs := RestoreJobs{Builder: builder(t, c), Restore: &v1alpha1.MetaStoreRestore{}}
+	env := jobs.Fill("fill", Source{}, Filling{}).Spec.Template.Spec.Containers[0].Env
+	if !slices.Contains(env, corev1.EnvVar{Name: "METASTORE_MAX_FEATURE_LEVEL", Value: "1"}) {
+		t.Errorf("the Job's environment is %v", env)
 	}
 }

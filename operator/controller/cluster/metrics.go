@@ -107,7 +107,7 @@ func (o *observation) setMetrics(s *v1alpha1.MetaStoreClusterStatus) {
 	ns, name := o.cluster.Namespace, o.cluster.Name
 	for _, t := range []string{
 		v1alpha1.ConditionStalled, v1alpha1.ConditionReconciling, v1alpha1.ConditionTLSReady, v1alpha1.ConditionAuthReady, v1alpha1.ConditionBackupCurrent,
-		v1alpha1.ConditionMembersSpread, v1alpha1.ConditionNetworkPolicyReady, v1alpha1.ConditionKeyspacesReady,
+		v1alpha1.ConditionMembersSpread, v1alpha1.ConditionNetworkPolicyReady, v1alpha1.ConditionKeyspacesReady, v1alpha1.ConditionUpgradeFinished,
 	} {
 		if meta.FindStatusCondition(s.Conditions, t) == nil {
 			conditionSince.DeletePartialMatch(prometheus.Labels{"namespace": ns, "cluster": name, "condition": t})

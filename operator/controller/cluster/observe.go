@@ -49,6 +49,7 @@ type observation struct {
 	auth      authFacts
 	policy    policyFacts
 	keyspaces keyspaceFacts
+	upgrade   upgradeFacts
 	// groups is what the status says of the Raft groups; nil where the operator does not look after them.
 	groups *v1alpha1.GroupsStatus
 	// modes are the TLS modes that the pod template is to have now.

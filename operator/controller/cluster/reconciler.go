@@ -4,7 +4,8 @@
 //
 // A pass changes at most one thing, never sleeps, and reports even if its step has failed. Only
 // the NetworkPolicy, the names of keyspaces and the owners of the CA Secret are changed beside the
-// step, since no member depends on them. Raft groups come after the last step. A pass writes nothing while nothing changes. An operator that is stopped between
+// step, since no member depends on them. Finishing an upgrade and Raft groups come after the last step.
+// A pass writes nothing while nothing changes. An operator that is stopped between
 // any two calls goes on from what it finds.
 //
 // Package controller hands the Reconciler to the operator's main. Package restore uses the marks
@@ -161,6 +162,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	r.retainAuthority(ctx, o)
 	r.changePolicy(ctx, o)
 	r.changeKeyspaces(ctx, o)
+	o.upgrade = r.finishUpgrade(ctx, o, d)
 	r.changeGroups(ctx, o, d)
 	if err := r.report(ctx, o, d, actErr); err != nil {
 		return ctrl.Result{}, fmt.Errorf("report: %w", err)

@@ -28,6 +28,7 @@ func (r *Reconciler) report(ctx context.Context, o *observation, d plan.Decision
 	updated.Status.DefaultImage = r.nextDefaultImage(o)
 	updated.Status.Architectures = r.reportedArchitectures(o)
 	r.reportCertificates(o, updated)
+	o.reportUpgrade(&updated.Status)
 	o.setMetrics(&updated.Status)
 	if equality.Semantic.DeepEqual(o.cluster.Status, updated.Status) {
 		return nil

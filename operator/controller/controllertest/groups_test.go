@@ -69,10 +69,10 @@ var _ = Describe("The Raft groups of a cluster", func() {
 		everywhere := func(a, b, c, d uint32) map[string]uint32 { return map[string]uint32{"a": a, "b": b, "c": c, "d": d} }
 
 		By("leaving an upgrade to its owner")
-		f.fake.FinishUpgrade(false)
+		f.fake.SetUpgradeFinished(false)
 		Expect(after(5 * time.Minute).Reason).To(Equal("UpgradeUnfinished"))
 		Expect(after(time.Minute).Reason).To(Equal("UpgradeUnfinished"), "while the next measurement runs")
-		f.fake.FinishUpgrade(true)
+		f.fake.SetUpgradeFinished(true)
 
 		By("adding a group")
 		status := after(4 * time.Minute)
@@ -136,6 +136,10 @@ var _ = Describe("A member", func() {
 		Expect(before.Processors[1].Seconds).To(BeNumerically(">", 0))
 		Expect(before.Processors[1].Count).To(BeNumerically(">=", 1))
 		Expect(before.Upgraded).To(BeTrue())
+		upgrades := keyspaces.(member.Upgrades)
+		level, err := upgrades.FinishUpgrade(ctx, endpoints)
+		Expect(err).NotTo(HaveOccurred())
+		Expect(upgrades.FeatureLevels(ctx, endpoints)).To(Equal(member.FeatureLevels{Used: level, Supported: level}))
 
 		Expect(members.AddGroup(ctx, endpoints)).To(BeEquivalentTo(2))
 		Eventually(func() error { return members.MoveKeyspace(ctx, endpoints, name, 2) }).WithTimeout(patience).Should(Succeed())

@@ -57,7 +57,7 @@ var _ = Describe("A cluster", func() {
 		Expect(status.ClusterID).To(Equal(formatID(f.fake.ClusterID())))
 		Expect(status.Leader).To(Equal("x-0"))
 		Expect(status.Operation).To(BeNil())
-		Expect(conditionTypes(status.Conditions)).To(ConsistOf("Ready", "Available", "AllMembersReady", "UpToDate", "ConfigValid", "StorageHealthy", "MembersSpread"))
+		Expect(conditionTypes(status.Conditions)).To(ConsistOf("Ready", "Available", "AllMembersReady", "UpToDate", "ConfigValid", "StorageHealthy", "MembersSpread", "UpgradeFinished"))
 		Expect(f.condition(v1alpha1.ConditionMembersSpread)).To(HavePrefix("False MajorityOnOneNode: node " + nodeName + " runs 3 of 3 members"))
 		settings := &corev1.ConfigMap{}
 		Expect(kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: resources.MembersName(f.name)}, settings)).To(Succeed())

@@ -50,9 +50,11 @@ type Fake struct {
 	fail    func(call string) error
 	users   users
 	groups  groups
-	changes []string
-	ports   map[string]peerPort
-	cutOff  []string
+	// upgradeUnfinished says that the cluster is below the feature level of its members.
+	upgradeUnfinished bool
+	changes           []string
+	ports             map[string]peerPort
+	cutOff            []string
 }
 
 var _ member.Access = (*Fake)(nil)

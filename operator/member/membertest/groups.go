@@ -16,9 +16,8 @@ type groups struct {
 	further   int
 	keyspaces []member.PlacedKeyspace
 	// writes has the writes per second of each keyspace.
-	writes     map[string]int64
-	seconds    map[member.ID]float64
-	unfinished bool
+	writes  map[string]int64
+	seconds map[member.ID]float64
 	// slow is how often a move says that it is still under way.
 	slow int
 }
@@ -47,13 +46,6 @@ func (f *Fake) Serve(d time.Duration) {
 		k.Revision += n
 		f.groups.seconds[f.leaderOf(k.Group)] += float64(n) / fullLeader
 	}
-}
-
-// FinishUpgrade says whether the upgrade of the cluster is finished. At first, it is.
-func (f *Fake) FinishUpgrade(finished bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.groups.unfinished = !finished
 }
 
 // MoveSlowly makes the next move take so many calls more.
@@ -88,7 +80,7 @@ func (f *Fake) Work(_ context.Context, endpoints map[member.ID]string) (member.W
 	if err := f.may("work"); err != nil {
 		return member.Work{}, err
 	}
-	out := member.Work{Upgraded: !f.groups.unfinished, Keyspaces: slices.Clone(f.groups.keyspaces), Processors: map[member.ID]member.Processors{}}
+	out := member.Work{Upgraded: !f.upgradeUnfinished, Keyspaces: slices.Clone(f.groups.keyspaces), Processors: map[member.ID]member.Processors{}}
 	for id := range uint32(f.groups.further + 1) {
 		out.Groups = append(out.Groups, member.Group{ID: member.FirstGroup + id, Leader: f.leaderOf(member.FirstGroup + id)})
 	}

@@ -2848,6 +2848,14 @@ spec:
               update:
                 description: Update says how a change reaches the running members.
                 properties:
+                  finishUpgrade:
+                    description: |-
+                      FinishUpgrade is the version whose upgrade the operator finishes once all members run it,
+                      as in status.version. The cluster then uses that version's features, and cannot be rolled
+                      back. The field has no effect on any other version, so it can stay in the manifest: the next
+                      upgrade can be rolled back until you change it.
+                    maxLength: 128
+                    type: string
                   minReadySeconds:
                     description: |-
                       MinReadySeconds is how long a restarted member must have been ready before
@@ -3454,6 +3462,12 @@ spec:
                     - writeBufferBytes
                     type: object
                 type: object
+              featureLevel:
+                description: |-
+                  FeatureLevel is the feature level that the cluster uses. Versions that do not support it
+                  cannot run its members. The condition UpgradeFinished says whether a higher one is available.
+                format: int32
+                type: integer
               groups:
                 description: |-
                   Groups says how the load is spread over Raft groups; absent unless spec.keyspaces.maxGroups is 2 or

@@ -1,0 +1,84 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	ctrl "sigs.k8s.io/controller-runtime"
+
+	"metastore.io/metastore/api/v1alpha1"
+	"metastore.io/metastore/operator/controller/kube"
+	"metastore.io/metastore/operator/plan"
+)
+
+// Reasons of the condition UpgradeFinished.
+const (
+	reasonUpgradeFinished  = "Finished"
+	reasonRollbackPossible = "RollbackPossible"
+	reasonMixedVersions    = "MixedVersions"
+	reasonLevelUnknown     = "FeatureLevelUnknown"
+)
+
+// upgradeFacts is what a reconcile found out about the feature level. A field that is zero leaves
+// the status as it is.
+type upgradeFacts struct {
+	level     uint32
+	condition metav1.Condition
+}
+
+// finishUpgrade reads the cluster's feature level, and raises it if spec.update.finishUpgrade names
+// the version of all members. Raising it cannot be undone, so it waits until the planner has nothing
+// left to do: a rollback that was just requested takes precedence.
+func (r *Reconciler) finishUpgrade(ctx context.Context, o *observation, d plan.Decision) upgradeFacts {
+	if versions := slices.Compact(o.versions()); len(versions) > 1 {
+		return upgradeFacts{condition: kube.False(reasonMixedVersions, "the members run the versions "+strings.Join(versions, ", "))}
+	}
+	if d.Reason != plan.ReasonSteady || len(d.Blocked) > 0 ||
+		o.upToDate().Status != metav1.ConditionTrue || o.allMembersReady().Status != metav1.ConditionTrue {
+		return upgradeFacts{}
+	}
+	levels, err := o.access.FeatureLevels(ctx, o.voterEndpoints())
+	if err != nil {
+		return upgradeFacts{condition: kube.Unknown(reasonLevelUnknown, err.Error())}
+	}
+	if levels.Used >= levels.Supported {
+		return upgradeFinished(levels.Used)
+	}
+	version := o.newestVersion()
+	if !approvesUpgrade(o.cluster.Spec.Update, version) {
+		return upgradeFacts{levels.Used, kube.False(reasonRollbackPossible, fmt.Sprintf(
+			"the cluster uses feature level %d of %d, and can still be rolled back; to finish the upgrade, set spec.update.finishUpgrade to %s",
+			levels.Used, levels.Supported, version))}
+	}
+	level, err := o.access.FinishUpgrade(ctx, o.voterEndpoints())
+	if err != nil { // the request may have taken effect; the next reconcile finds out
+		return upgradeFacts{levels.Used, kube.Unknown("ActionFailed", err.Error())}
+	}
+	ctrl.LoggerFrom(ctx).Info("upgrade finished", "version", version, "featureLevel", level)
+	r.Events.Eventf(o.cluster, nil, corev1.EventTypeNormal, v1alpha1.ConditionUpgradeFinished, "FinishUpgrade",
+		"finished the upgrade to %s at feature level %d; members can no longer be rolled back", version, level)
+	return upgradeFinished(level)
+}
+
+func approvesUpgrade(u *v1alpha1.UpdateSpec, version string) bool {
+	return u != nil && u.FinishUpgrade != "" && strings.TrimPrefix(u.FinishUpgrade, "v") == strings.TrimPrefix(version, "v")
+}
+
+func upgradeFinished(level uint32) upgradeFacts {
+	return upgradeFacts{level, kube.True(reasonUpgradeFinished, fmt.Sprintf("the cluster uses feature level %d, the newest that its members support", level))}
+}
+
+// reportUpgrade adds the feature level and the condition UpgradeFinished to a status.
+func (o *observation) reportUpgrade(s *v1alpha1.MetaStoreClusterStatus) {
+	s.FeatureLevel = o.cluster.Status.FeatureLevel
+	if o.upgrade.level != 0 {
+		s.FeatureLevel = int32(o.upgrade.level)
+	}
+	if o.upgrade.condition.Status != "" {
+		kube.SetCondition(&s.Conditions, o.cluster, o.now, v1alpha1.ConditionUpgradeFinished, o.upgrade.condition)
+	}
+}

@@ -1,0 +1,70 @@
+package controllertest
+
+import (
+	"context"
+	"errors"
+
+	. "github.com/onsi/ginkgo/v2"
+	. "github.com/onsi/gomega"
+
+	"metastore.io/metastore/api/v1alpha1"
+	"metastore.io/metastore/operator/member"
+	"metastore.io/metastore/operator/member/membertest"
+)
+
+func (c countedMembers) FeatureLevels(ctx context.Context, e []string) (member.FeatureLevels, error) {
+	return c.n.members.FeatureLevels(ctx, e)
+}
+
+func (c countedMembers) FinishUpgrade(ctx context.Context, e []string) (uint32, error) {
+	level, err := c.n.members.FinishUpgrade(ctx, e)
+	return level, c.n.count("finish upgrade", "", err)
+}
+
+var _ = Describe("An upgrade", func() {
+	It("is finished only for the version that the spec names", func(ctx SpecContext) {
+		f := newFixture(ctx)
+		f.bootstrap(1)
+		r := f.reconciler(kube, kube, f.fake)
+		reconcile := func() string {
+			GinkgoHelper()
+			_, err := r.Reconcile(ctx, request(f))
+			Expect(err).NotTo(HaveOccurred())
+			return f.condition(v1alpha1.ConditionUpgradeFinished)
+		}
+		approve := func(version string, paused bool) {
+			f.edit(func(c *v1alpha1.MetaStoreCluster) {
+				c.Spec.Update, c.Spec.Paused = &v1alpha1.UpdateSpec{FinishUpgrade: version}, paused
+			})
+		}
+		Expect(reconcile()).To(HavePrefix("True Finished"))
+
+		By("ignoring the approval of an earlier upgrade")
+		approve("1.3.0", false)
+		f.fake.SetUpgradeFinished(false)
+		Expect(reconcile()).To(And(HavePrefix("False RollbackPossible"), HaveSuffix("spec.update.finishUpgrade to "+membertest.Version)))
+		Expect(f.cluster().Status.FeatureLevel).To(BeEquivalentTo(membertest.NewestLevel - 1))
+		Expect(f.condition(v1alpha1.ConditionReady)).To(HavePrefix("True"))
+
+		By("waiting while the cluster is paused")
+		approve("v"+membertest.Version, true)
+		Expect(reconcile()).To(HavePrefix("False RollbackPossible"))
+		Expect(f.cluster().Status.FeatureLevel).To(BeEquivalentTo(membertest.NewestLevel - 1))
+
+		By("reporting a failure")
+		f.fake.Fail(func(call string) error {
+			if call == "finish upgrade" {
+				return errors.New("permission denied")
+			}
+			return nil
+		})
+		approve("v"+membertest.Version, false)
+		Expect(reconcile()).To(Equal("Unknown ActionFailed: permission denied"))
+
+		By("finishing it")
+		f.fake.Fail(nil)
+		Expect(reconcile()).To(HavePrefix("True Finished"))
+		Expect(f.cluster().Status.FeatureLevel).To(BeEquivalentTo(membertest.NewestLevel))
+		Expect(f.events.actions()).To(ContainElement(HavePrefix("Normal FinishUpgrade UpgradeFinished")))
+	})
+})

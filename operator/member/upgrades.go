@@ -1,0 +1,65 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"google.golang.org/grpc"
+
+	"metastore.io/metastore/server/rpc/metastorepb"
+)
+
+// firstLevel is the feature level of the first release, which has no Upgrades service.
+const firstLevel = 1
+
+// Upgrades reads and raises the feature level of a cluster, as the administrator of the default
+// keyspace.
+type Upgrades interface {
+	// FeatureLevels fails unless every member responds.
+	FeatureLevels(ctx context.Context, endpoints []string) (FeatureLevels, error)
+	// FinishUpgrade raises the cluster to the newest feature level of its members, and returns that
+	// level. It is idempotent, and cannot be undone.
+	FinishUpgrade(ctx context.Context, endpoints []string) (uint32, error)
+}
+
+// FeatureLevels compares the feature level of a cluster with what its members support.
+type FeatureLevels struct {
+	// Used is the cluster's level, and Supported the newest level that any member supports.
+	Used, Supported uint32
+}
+
+// FeatureLevels implements Upgrades.
+func (e *Etcd) FeatureLevels(ctx context.Context, endpoints []string) (FeatureLevels, error) {
+	var r *metastorepb.UpgradeStatusResponse
+	err := e.administer(ctx, endpoints, func(ctx context.Context, c grpc.ClientConnInterface) (err error) {
+		r, err = metastorepb.NewUpgradesClient(c).Status(ctx, &metastorepb.UpgradeStatusRequest{})
+		return err
+	})
+	if errors.Is(err, ErrNoKeyspaces) { // administer's error for any service that is not implemented
+		return FeatureLevels{Used: firstLevel, Supported: firstLevel}, nil
+	}
+	if err != nil {
+		return FeatureLevels{}, fmt.Errorf("get the feature level: %w", err)
+	}
+	for _, m := range r.GetMembers() {
+		if m.GetError() != "" {
+			return FeatureLevels{}, fmt.Errorf("get the feature level of member %s: %s", m.GetName(), m.GetError())
+		}
+	}
+	return FeatureLevels{Used: r.GetLevel(), Supported: r.GetNewestLevel()}, nil
+}
+
+// FinishUpgrade implements Upgrades.
+func (e *Etcd) FinishUpgrade(ctx context.Context, endpoints []string) (uint32, error) {
+	var level uint32
+	err := e.administer(ctx, endpoints, func(ctx context.Context, c grpc.ClientConnInterface) error {
+		r, err := metastorepb.NewUpgradesClient(c).Finish(ctx, &metastorepb.UpgradeFinishRequest{})
+		level = r.GetLevel()
+		return err
+	})
+	if err != nil {
+		return 0, fmt.Errorf("finish the upgrade: %w", err)
+	}
+	return level, nil
+}
