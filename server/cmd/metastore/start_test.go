@@ -12,6 +12,7 @@ import (
 	"metastore.io/metastore/server/config"
 	"metastore.io/metastore/server/engine/rocksdb"
 	"metastore.io/metastore/server/exit"
+	"metastore.io/metastore/server/state"
 	"metastore.io/metastore/server/systemtest/member"
 )
 
@@ -136,7 +137,7 @@ func TestDataDir(t *testing.T) {
 			m.Flags = []string{"--initial-cluster-token=other"}
 		}, exit.Foreign, `belongs to the cluster with the token "etcd-cluster"`},
 		{"newer format", func(t *testing.T, m *member.Member) {
-			rewriteMarker(t, m, `"format":1`, `"format":99`)
+			rewriteMarker(t, m, fmt.Sprint(`"format":`, state.NewestLevel), fmt.Sprint(`"format":`, state.NewestLevel+1))
 		}, exit.Newer, "run a newer version"},
 		{"damaged marker", func(t *testing.T, m *member.Member) {
 			damage(t, filepath.Join(m.Dir, "MARKER"), 20)
