@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"fmt"
 	"net"
+	"time"
 
 	. "github.com/onsi/ginkgo/v2"
 	. "github.com/onsi/gomega"
@@ -24,8 +25,10 @@ var _ = Describe("a keyspace", func() {
 	BeforeEach(func(ctx context.Context) { namespace = env.namespace(ctx) })
 	JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })
 
-	It("is backed up, restored in place and into another cluster, and saved before its deletion", func(ctx context.Context) {
-		here := createCluster(ctx, namespace, "here", v1alpha1.EngineRocksDB, 1, forTenants)
+	It("is backed up, restored in place and into another cluster, saved before its deletion, and survives the recreation of all objects", func(ctx context.Context) {
+		here := createCluster(ctx, namespace, "here", v1alpha1.EngineRocksDB, 1, forTenants, func(c *v1alpha1.MetaStoreCluster) {
+			c.Spec.DeletionPolicy = v1alpha1.DeletionDelete
+		})
 		there := createCluster(ctx, namespace, "there", v1alpha1.EngineRocksDB, 1, forTenants)
 		blue := here.createKeyspace(ctx, "blue", v1alpha1.MetaStoreKeyspaceSpec{
 			DeletionPolicy: v1alpha1.KeyspaceBackup, DeletionBackup: &v1alpha1.BackupSettings{Destination: toBackups("last")},
@@ -42,26 +45,94 @@ var _ = Describe("a keyspace", func() {
 		Expect(keys).To(Equal(saved))
 		Expect(after).To(BeNumerically(">", before), "its revision went back")
 
-		By("deleting it after a last backup")
+		By("backing up its cluster and all objects")
 		putKeys(ctx, etcd, "last/")
 		all, _ := keysOf(ctx, etcd, "")
-		Expect(env.client.Delete(ctx, blue)).To(Succeed())
-		env.untilGone(ctx, blue)
+		here.backup(ctx, "last-night")
+		here.untilComplete(ctx, "last-night")
+		objects := here.exportObjects(ctx, "blue", "blue-back")
+
+		By("deleting the cluster with its PVCs, and then the keyspace, which still takes its final backup")
+		_, err := env.kube(ctx, "", "-n", namespace, "delete", "--wait=false", "metastorecluster/here", "metastorekeyspace/blue", "metastorerestore/blue-back")
+		Expect(err).NotTo(HaveOccurred())
+		for _, o := range append(objects, &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "data-here-0"}}) {
+			env.untilGone(ctx, o.DeepCopyObject().(client.Object))
+		}
 		last := &v1alpha1.MetaStoreBackupList{}
 		Expect(env.client.List(ctx, last, client.InNamespace(namespace), client.HasLabels{v1alpha1.LabelPurpose})).To(Succeed())
 		Expect(last.Items).To(HaveLen(1))
 
-		By("beginning a keyspace of another cluster with that backup")
+		By("recreating all objects without UID, owner or status, with the cluster's backup on new PVCs")
+		for _, o := range objects {
+			if c, ok := o.(*v1alpha1.MetaStoreCluster); ok {
+				c.Spec.Bootstrap = &v1alpha1.BootstrapSpec{Restore: "recovery"}
+			}
+			Expect(env.client.Create(ctx, o)).To(Succeed())
+		}
+		here.restore(ctx, "recovery", v1alpha1.MetaStoreRestoreSpec{Mode: v1alpha1.RestoreNewCluster, ClusterName: "here", Source: fromBackup("last-night")})
+
+		By("meanwhile, beginning a keyspace of another cluster with the final backup")
 		green := there.createKeyspace(ctx, "green", v1alpha1.MetaStoreKeyspaceSpec{Bootstrap: &v1alpha1.KeyspaceBootstrap{Restore: "move"}})
 		there.untilReady(ctx)
 		there.restore(ctx, "move", v1alpha1.MetaStoreRestoreSpec{
 			Mode: v1alpha1.RestoreKeyspace, KeyspaceName: "green", Source: fromBackup(last.Items[0].Name),
 		})
 		there.untilRestored(ctx, "move", v1alpha1.ConditionComplete)
-		keys, _ = keysOf(ctx, there.openKeyspace(ctx, green), "")
-		Expect(keys).To(Equal(all))
+		moved := there.openKeyspace(ctx, green)
+		expectAllKeys(ctx, moved, all)
+
+		By("recreating that cluster on its retained PVCs, without its Secrets")
+		object, err := there.get(ctx)
+		Expect(err).NotTo(HaveOccurred())
+		pod := there.pod(ctx, 0)
+		Expect(env.client.Delete(ctx, object)).To(Succeed())
+		env.untilGone(ctx, &pod)
+		Expect(env.client.Create(ctx, &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "there"}, Spec: object.Spec})).To(Succeed())
+
+		By("using the clients of before, with their certificates")
+		repeated := here.untilRestored(ctx, "blue-back", v1alpha1.ConditionFailed)
+		Expect(meta.FindStatusCondition(repeated.Status.Conditions, v1alpha1.ConditionFailed).Reason).To(Equal("CarriedOut"))
+		expectAllKeys(ctx, here.openKeyspace(ctx, blue), all)
+		expectAllKeys(ctx, etcd, all)
+		there.untilReady(ctx)
+		expectAllKeys(ctx, moved, all)
 	}, NodeTimeout(2*readyTimeout))
 })
+
+// exportObjects returns the cluster's Secrets, the cluster, a keyspace and a restore as tools such as Velero
+// restore them: in this order, and without UID, owner and status. The custom resources also lack their
+// annotations, as in Git.
+func (c *cluster) exportObjects(ctx context.Context, keyspace, restore string) (objects []client.Object) {
+	GinkgoHelper()
+	get := func(name string, into client.Object) metav1.ObjectMeta {
+		Expect(env.client.Get(ctx, client.ObjectKey{Namespace: c.key.Namespace, Name: name}, into)).To(Succeed())
+		return metav1.ObjectMeta{Namespace: c.key.Namespace, Name: name, Labels: into.GetLabels(), Finalizers: into.GetFinalizers()}
+	}
+	for _, name := range []string{c.key.Name + "-ca", c.key.Name + "-tls", c.key.Name + "-client-tls", keyspace + "-keyspace"} {
+		s := &corev1.Secret{}
+		metadata := get(name, s)
+		metadata.Annotations = s.Annotations
+		s.ObjectMeta = metadata
+		objects = append(objects, s)
+	}
+	object, k, r := &v1alpha1.MetaStoreCluster{}, &v1alpha1.MetaStoreKeyspace{}, &v1alpha1.MetaStoreRestore{}
+	object.ObjectMeta, k.ObjectMeta, r.ObjectMeta = get(c.key.Name, object), get(keyspace, k), get(restore, r)
+	return append(objects, object, k, r) // the API server ignores the status of a new object
+}
+
+// expectAllKeys waits until a client has reconnected, and compares all keys.
+func expectAllKeys(ctx context.Context, etcd *clientv3.Client, want map[string]string) {
+	GinkgoHelper()
+	Eventually(func(ctx context.Context) error {
+		etcd.ActiveConnection().ResetConnectBackoff()
+		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+		defer cancel()
+		_, err := etcd.Get(ctx, "any")
+		return err
+	}).WithContext(ctx).WithTimeout(progressTimeout).Should(Succeed())
+	keys, _ := keysOf(ctx, etcd, "")
+	Expect(keys).To(Equal(want))
+}
 
 // forTenants gives a cluster keyspaces, and the TLS of config/samples/keyspace.yaml.
 func forTenants(c *v1alpha1.MetaStoreCluster) {

@@ -344,7 +344,7 @@ var _ = Describe("A restore to a moment", func() {
 		f.awaitRestore(v1alpha1.ConditionComplete)
 		Expect(f.restored().Status.Revision).To(BeNumerically(">", membersKeyspaceRevision))
 
-		By("not repeating it on new PVCs, although the raised bump would allow that")
+		By("not repeating it on new PVCs")
 		f.awaitReady()
 		Expect(kube.Delete(f.ctx, f.restored())).To(Succeed())
 		f.awaitNoRestore()
