@@ -29,20 +29,21 @@ const (
 // observeBackups lists the backups and the schedules of the cluster.
 func (r *Reconciler) observeBackups(ctx context.Context, o *observation) error {
 	backups, schedules := &v1alpha1.MetaStoreBackupList{}, &v1alpha1.MetaStoreBackupScheduleList{}
-	if err := o.reader.List(ctx, backups, client.InNamespace(o.cluster.Namespace)); err != nil {
+	// The namespace may have thousands that belong to keyspaces, so only the cluster's own are copied.
+	if err := o.reader.List(ctx, backups, client.InNamespace(o.cluster.Namespace), client.UnsafeDisableDeepCopy); err != nil {
 		return fmt.Errorf("list backups: %w", err)
 	}
-	if err := o.reader.List(ctx, schedules, client.InNamespace(o.cluster.Namespace)); err != nil {
+	if err := o.reader.List(ctx, schedules, client.InNamespace(o.cluster.Namespace), client.UnsafeDisableDeepCopy); err != nil {
 		return fmt.Errorf("list schedules: %w", err)
 	}
 	for _, b := range backups.Items {
 		if b.Spec.ClusterRef.Name == o.cluster.Name {
-			o.backups = append(o.backups, b)
+			o.backups = append(o.backups, *b.DeepCopy())
 		}
 	}
 	for _, s := range schedules.Items {
 		if s.Spec.Template.Spec.ClusterRef.Name == o.cluster.Name {
-			o.schedules = append(o.schedules, s)
+			o.schedules = append(o.schedules, *s.DeepCopy())
 		}
 	}
 	return nil
