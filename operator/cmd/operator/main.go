@@ -19,6 +19,7 @@ import (
 	clientgoscheme "k8s.io/client-go/kubernetes/scheme"
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 	ctrl "sigs.k8s.io/controller-runtime"
+	ctrlconfig "sigs.k8s.io/controller-runtime/pkg/config"
 	"sigs.k8s.io/controller-runtime/pkg/healthz"
 	metricsserver "sigs.k8s.io/controller-runtime/pkg/metrics/server"
 
@@ -32,6 +33,11 @@ import (
 	"metastore.io/metastore/operator/restore"
 	"metastore.io/metastore/operator/sanitize"
 )
+
+// cacheSyncTimeout is how long the operator waits for its caches at the start, before it exits. A busy
+// API server can take more than the default of 2 minutes to send thousands of backups, and a restart
+// only requests them all again.
+const cacheSyncTimeout = 15 * time.Minute
 
 // options are the flags.
 type options struct {
@@ -141,6 +147,7 @@ func managerOptions(o options, lease resourcelock.Interface) ctrl.Options {
 	return ctrl.Options{
 		Scheme:                        scheme,
 		Cache:                         controller.CacheOptions(o.namespace),
+		Controller:                    ctrlconfig.Controller{CacheSyncTimeout: cacheSyncTimeout},
 		Metrics:                       metricsserver.Options{BindAddress: o.metricsAddr},
 		HealthProbeBindAddress:        o.probeAddr,
 		LeaderElection:                o.leaderElect,
