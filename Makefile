@@ -290,6 +290,12 @@ large: packages ## KEYS keys (10,000,000) in a member with MIB MiB (1024), Rocks
 	@$(WITH_ROCKSDB) go test -tags $(ROCKSDB_TAGS) ./server/systemtest -run 'TestLarge' -v -timeout 0 -count=1 \
 	  -large.keys=$(or $(KEYS),10000000) -overload.mib=$(or $(MIB),1024) -overload.cgroup=$(CGROUP) -member.engine=$(or $(STORAGE_ENGINE),rocksdb)
 
+.PHONY: operator-scale
+operator-scale: build-operator test-tools ## the operator's memory and API requests with CLUSTERS clusters (200) of MEMBERS members (3), KEYSPACES keyspaces (2000) and their backups; OPERATORS= compares binaries
+	@$(WITH_ENVTEST) GOGC=400 go test -tags $(GO_TAGS) ./operator/controller/controllertest -run 'TestSoakController$$' -v -count=1 -timeout 3h \
+	  -ginkgo.focus='An operator at scale' -scale.clusters=$(or $(CLUSTERS),200) -scale.members=$(or $(MEMBERS),3) \
+	  -scale.keyspaces=$(or $(KEYSPACES),2000) -scale.operators='$(or $(OPERATORS),$(CURDIR)/bin/metastore-operator)'
+
 .PHONY: etcd-snapshots
 etcd-snapshots: go-is-there ## build older versions of etcd and record snapshots of them as test data
 	@GO_TAGS=$(GO_TAGS) hack/etcd-snapshots.sh $(OLD_ETCD)

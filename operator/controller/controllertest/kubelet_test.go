@@ -46,6 +46,8 @@ type kubelet struct {
 	client client.Client
 	// live reads from the API server, client from a cache.
 	live client.Reader
+	// stop stops the kubelet before the spec ends. Its fake servers continue to run.
+	stop func()
 
 	// steps is locked for reading during each step for a member's pod, so that hold can wait for it.
 	steps sync.RWMutex
@@ -94,7 +96,7 @@ func startKubelet(namespace string) *kubelet {
 	k.client, k.live = mgr.GetClient(), mgr.GetAPIReader()
 	Expect(ctrl.NewControllerManagedBy(mgr).Named("kubelet").For(&corev1.Pod{}).
 		WithOptions(controller.Options{MaxConcurrentReconciles: 4}).Complete(k)).To(Succeed())
-	startManager(mgr)
+	k.stop = startManager(mgr)
 	return k
 }
 

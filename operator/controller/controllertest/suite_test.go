@@ -42,6 +42,8 @@ var (
 	nodeName string
 	// serverBinary is the path of the MetaStore server, which the specs of keyspaces run.
 	serverBinary string
+	// etcdURL is the store of the API server. Only the first process knows it.
+	etcdURL string
 )
 
 // Files of the repository that the API server gets.
@@ -137,6 +139,7 @@ var _ = SynchronizedBeforeSuite(func(ctx SpecContext) []byte {
 	DeferCleanup(env.Stop) // also when only a part of it starts
 	_, err := env.Start()
 	Expect(err).NotTo(HaveOccurred())
+	etcdURL = env.ControlPlane.Etcd.URL.String()
 
 	u := shared{Admin: kubeconfig(env.Config, adminToken), Shipped: kubeconfig(env.Config, shippedToken), ServerBinary: buildServer()}
 	startControllers(u.Admin)

@@ -1,0 +1,200 @@
+package membertest
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/operator/member"
+	"metastore.io/metastore/server/rpc/metastorepb"
+)
+
+// Proxy serves fake members over gRPC and TLS to an operator in another process. That process names
+// the Proxy in HTTPS_PROXY, so the host names of members need no DNS. It implements only the RPCs
+// that create clusters and keyspaces and observe them.
+type Proxy struct {
+	// Cluster returns the fake and the serving certificate for the host name of a member.
+	Cluster func(host string) (*Fake, *tls.Certificate, error)
+	// Busy makes the revision of a cluster or keyspace grow between any two observations.
+	Busy atomic.Bool
+
+	mu sync.Mutex
+	// keyspaces is guarded by mu. The operator's names for keyspaces are unique across clusters.
+	keyspaces map[string]*metastorepb.Keyspace
+}
+
+// Serve accepts CONNECT requests until the listener is closed.
+func (p *Proxy) Serve(l net.Listener) {
+	p.keyspaces = map[string]*metastorepb.Keyspace{}
+	server := grpc.NewServer(grpc.Creds(credentials.NewTLS(&tls.Config{
+		ClientAuth: tls.RequestClientCert,
+		GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+			_, certificate, err := p.Cluster(hello.ServerName)
+			return certificate, err
+		},
+	})))
+	pb.RegisterMaintenanceServer(server, &etcdServices{proxy: p})
+	pb.RegisterClusterServer(server, &etcdServices{proxy: p})
+	pb.RegisterAuthServer(server, &etcdServices{proxy: p})
+	metastorepb.RegisterKeyspacesServer(server, &keyspaceService{proxy: p})
+	defer server.Stop()
+	_ = server.Serve(tunnels{l}) // fails when the listener is closed
+}
+
+// CopyKeyspace adds a keyspace with the settings of an existing one.
+func (p *Proxy) CopyKeyspace(from, to string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.keyspaces[to] = proto.CloneOf(p.keyspaces[from])
+	p.keyspaces[to].Name = to
+}
+
+// tunnels is a listener that answers the CONNECT request at the start of each connection.
+type tunnels struct{ net.Listener }
+
+func (t tunnels) Accept() (net.Conn, error) {
+	for {
+		c, err := t.Listener.Accept()
+		if err != nil {
+			return nil, err
+		}
+		if openTunnel(c) == nil {
+			return c, nil
+		}
+		_ = c.Close() // the client has given up
+	}
+}
+
+func openTunnel(c net.Conn) error {
+	if err := c.SetDeadline(time.Now().Add(10 * time.Second)); err != nil {
+		return err
+	}
+	// The client sends nothing more before the response, so the buffer swallows nothing.
+	if _, err := http.ReadRequest(bufio.NewReader(c)); err != nil {
+		return err
+	}
+	_, err := io.WriteString(c, "HTTP/1.1 200 OK\r\n\r\n")
+	return errors.Join(err, c.SetDeadline(time.Time{}))
+}
+
+type etcdServices struct {
+	pb.UnimplementedMaintenanceServer
+	pb.UnimplementedClusterServer
+	pb.UnimplementedAuthServer
+	proxy *Proxy
+}
+
+// member returns the cluster and the endpoint that a request was sent to.
+func (s *etcdServices) member(ctx context.Context) (f *Fake, endpoint string, err error) {
+	client, _ := peer.FromContext(ctx)
+	name := client.AuthInfo.(credentials.TLSInfo).State.ServerName
+	f, _, err = s.proxy.Cluster(name)
+	return f, "https://" + name + ":2379", err
+}
+
+func (s *etcdServices) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
+	f, endpoint, err := s.member(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if s.proxy.Busy.Load() {
+		f.Write(1)
+	}
+	view := f.Look(ctx, []string{endpoint})
+	is, ok := view.Status[endpoint]
+	if !ok {
+		return nil, view.Errs[endpoint]
+	}
+	return &pb.StatusResponse{
+		Header: &pb.ResponseHeader{ClusterId: is.ClusterID, MemberId: uint64(is.ID), Revision: is.Revision},
+		Leader: uint64(is.Leader), IsLearner: is.Learner, RaftIndex: is.RaftIndex, RaftAppliedIndex: is.AppliedIndex, RaftTerm: is.RaftTerm,
+		DbSize: is.DBSizeBytes, DbSizeInUse: is.DBUsedBytes, DbSizeQuota: is.QuotaBytes,
+	}, grpc.SetHeader(ctx, metadata.Pairs("metastore-version", is.Version))
+}
+
+func (s *etcdServices) MemberList(ctx context.Context, _ *pb.MemberListRequest) (*pb.MemberListResponse, error) {
+	f, endpoint, err := s.member(ctx)
+	if err != nil {
+		return nil, err
+	}
+	view := f.Look(ctx, []string{endpoint})
+	r := &pb.MemberListResponse{Header: &pb.ResponseHeader{ClusterId: view.ClusterID}}
+	for _, m := range view.Members {
+		r.Members = append(r.Members, &pb.Member{ID: uint64(m.ID), Name: m.Name, PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs, IsLearner: m.Learner})
+	}
+	return r, view.ListErr
+}
+
+func (s *etcdServices) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) (*pb.MemberAddResponse, error) {
+	f, _, err := s.member(ctx)
+	if err != nil {
+		return nil, err
+	}
+	id, err := f.AddLearner(ctx, nil, r.GetPeerURLs()[0])
+	return &pb.MemberAddResponse{Member: &pb.Member{ID: uint64(id)}}, err
+}
+
+func (s *etcdServices) MemberPromote(ctx context.Context, r *pb.MemberPromoteRequest) (*pb.MemberPromoteResponse, error) {
+	f, _, err := s.member(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &pb.MemberPromoteResponse{}, f.Promote(ctx, nil, member.ID(r.GetID()))
+}
+
+func (s *etcdServices) AuthStatus(context.Context, *pb.AuthStatusRequest) (*pb.AuthStatusResponse, error) {
+	return &pb.AuthStatusResponse{}, nil
+}
+
+type keyspaceService struct {
+	metastorepb.UnimplementedKeyspacesServer
+	proxy *Proxy
+}
+
+func (s *keyspaceService) Create(_ context.Context, r *metastorepb.KeyspaceCreateRequest) (*metastorepb.KeyspaceCreateResponse, error) {
+	s.proxy.mu.Lock()
+	defer s.proxy.mu.Unlock()
+	s.proxy.keyspaces[r.GetName()] = &metastorepb.Keyspace{Name: r.GetName(), Settings: r.GetSettings(), Revision: 1}
+	return &metastorepb.KeyspaceCreateResponse{}, nil
+}
+
+func (s *keyspaceService) Get(_ context.Context, r *metastorepb.KeyspaceGetRequest) (*metastorepb.KeyspaceGetResponse, error) {
+	s.proxy.mu.Lock()
+	defer s.proxy.mu.Unlock()
+	k := s.proxy.keyspaces[r.GetName()]
+	if k == nil {
+		return nil, status.Error(codes.NotFound, "no such keyspace")
+	}
+	if s.proxy.Busy.Load() {
+		k.Revision++
+	}
+	return &metastorepb.KeyspaceGetResponse{Keyspace: proto.CloneOf(k)}, nil
+}
+
+func (s *keyspaceService) Set(_ context.Context, r *metastorepb.KeyspaceSetRequest) (*metastorepb.KeyspaceSetResponse, error) {
+	s.proxy.mu.Lock()
+	defer s.proxy.mu.Unlock()
+	proto.Merge(s.proxy.keyspaces[r.GetName()].GetSettings(), r.GetSettings())
+	return &metastorepb.KeyspaceSetResponse{}, nil
+}
+
+// List serves only the list of deleted keyspaces, which is empty.
+func (s *keyspaceService) List(context.Context, *metastorepb.KeyspaceListRequest) (*metastorepb.KeyspaceListResponse, error) {
+	return &metastorepb.KeyspaceListResponse{}, nil
+}
