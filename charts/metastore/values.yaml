@@ -51,7 +51,7 @@ resources:
     cpu: 50m
     memory: 64Mi
   limits:
-    memory: 256Mi
+    memory: 512Mi
 
 nodeSelector: {}
 tolerations: []
