@@ -42,38 +42,11 @@ func (s *Stream) awaitTurn(ctx context.Context, group []*watcher, large int64) (
 	if s.turn != nil {
 		return others
 	}
-	if end := s.enterAtOnce(); end != nil { // Run takes it right after this
-		turn := make(chan func(), 1)
-		turn <- end
-		s.turn = turn
-		return others
-	}
 	turn := make(chan func())
 	s.turn = turn
 	s.asking.Go(func() { s.offerTurn(ctx, turn) })
 	return others
 }
-
-// enterAtOnce takes the turn and returns the function that ends it; nil: another stream has
-// the turn.
-func (s *Stream) enterAtOnce() (end func()) {
-	own, all := s.hub.turn, s.hub.load.turn
-	select {
-	case own <- struct{}{}:
-	default:
-		return nil
-	}
-	select {
-	case all <- struct{}{}:
-		return leave(own, all)
-	default:
-		<-own
-		return nil
-	}
-}
-
-// leave returns the function that leaves both semaphores.
-func leave(own, all semaphore) func() { return sync.OnceFunc(func() { <-all; <-own }) }
 
 // offerTurn waits for the turn and passes it to Run, as the function that ends it. It runs on a
 // goroutine of its own, so that the stream keeps its place in the queue while Run does other work.
@@ -111,7 +84,7 @@ func (s *Stream) enterBoth(ctx context.Context, own, all semaphore) (end func(),
 		<-own
 		return nil, err
 	}
-	return leave(own, all), nil
+	return sync.OnceFunc(func() { <-all; <-own }), nil
 }
 
 func (s *Stream) enter(ctx context.Context, t semaphore) error {

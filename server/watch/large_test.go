@@ -191,3 +191,38 @@ func TestLostTurns(t *testing.T) {
 		}
 	})
 }
+
+// A stream finds a large revision, and then blocks while it sends live events. Whether its client stalls
+// or disconnects, other streams still get their turn.
+func TestBlockedStreamDoesNotKeepTheTurn(t *testing.T) {
+	for name, disconnect := range map[string]bool{"stalled": false, "disconnected": true} {
+		t.Run(name, func(t *testing.T) {
+			for range 20 { // Run chooses at random between the finished step and the next event
+				synctest.Test(t, func(t *testing.T) {
+					st := newStore()
+					st.large, st.gate = st.write(put("k", "v")).Rev, make(chan struct{})
+					h := NewHub(st, Options{})
+					k := Request{Key: []byte("k"), StartRevision: 2}
+					blocked := connect(t, h)
+					blocked.create(k)
+					blocked.create(Request{Key: []byte("new")})
+					blocked.want("0@2 created", "1@2 created")
+					for _, value := range []string{"1", "2"} {
+						publish(h, st.write(put("new", value)))
+						synctest.Wait()
+					}
+					close(st.gate)
+					synctest.Wait()
+					blocked.want("1@3 new=1/3")
+					synctest.Wait()
+					if disconnect {
+						blocked.close()
+					}
+					other := connect(t, h.Beside(st))
+					other.create(k)
+					other.want("0@4 created", "0@4 k=v/2")
+				})
+			}
+		})
+	}
+}
