@@ -35,26 +35,18 @@ var kinds = sync.OnceValue(func() map[string]reflect.Type {
 	return scheme.KnownTypes(v1alpha1.GroupVersion)
 })
 
-// sanitizeDocument sanitizes an object, a list or a watch event. A document that needs no change is
+// sanitizeDocument sanitizes an object or a watch event. A document that needs no change is
 // returned as it is.
 func sanitizeDocument(raw json.RawMessage) (out json.RawMessage, changed bool, err error) {
 	var doc struct {
 		Kind         string
 		Spec, Status any
-		Items        []json.RawMessage // of a list
-		Object       json.RawMessage   // of a watch event
+		Object       json.RawMessage // of a watch event
 	}
 	if err := decode(raw, &doc); err != nil {
 		return nil, false, err
 	}
 	updates := map[string]any{}
-	for i, item := range doc.Items {
-		if doc.Items[i], changed, err = sanitizeDocument(item); err != nil {
-			return nil, false, err
-		} else if changed {
-			updates["items"] = doc.Items
-		}
-	}
 	if doc.Object != nil {
 		if doc.Object, changed, err = sanitizeDocument(doc.Object); err != nil {
 			return nil, false, err

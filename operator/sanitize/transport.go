@@ -13,9 +13,7 @@
 package sanitize
 
 import (
-	"bytes"
 	"encoding/json"
-	"io"
 	"net/http"
 	"strings"
 
@@ -48,26 +46,3 @@ func (t transport) RoundTrip(req *http.Request) (*http.Response, error) {
 
 // WrappedRoundTripper lets client-go reach the underlying transport, for example to cancel a request.
 func (t transport) WrappedRoundTripper() http.RoundTripper { return t.next }
-
-// body sanitizes a response one JSON document at a time, so that the events of a watch are passed
-// on as they arrive.
-type body struct {
-	io.Closer
-	decoder *json.Decoder
-	unread  bytes.Reader
-}
-
-func (b *body) Read(p []byte) (int, error) {
-	if b.unread.Len() == 0 {
-		var document json.RawMessage
-		if err := b.decoder.Decode(&document); err != nil {
-			return 0, err
-		}
-		sanitized, _, err := sanitizeDocument(document)
-		if err != nil {
-			return 0, err
-		}
-		b.unread.Reset(sanitized)
-	}
-	return b.unread.Read(p)
-}

@@ -96,6 +96,40 @@ func TestInvalidStatusValuesAreRemovedSilently(t *testing.T) {
 	}
 }
 
+// A list of thousands of backups has tens of megabytes, so a few copies of it exceed the operator's
+// memory limit.
+func TestListsAreSanitizedOneItemAtATime(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		fmt.Fprintf(w, `{"apiVersion":"metastore.io/v1alpha1","items":[%s,{"kind":`, keyspace("odd", `"quota":"1e999"`, ""))
+	}))
+	defer server.Close()
+	c, err := rest.HTTPClientFor(sanitize.Config(&rest.Config{Host: server.URL}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	resp, err := c.Get(server.URL + "/apis/metastore.io/v1alpha1/metastorekeyspaces")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if got, err := io.ReadAll(resp.Body); err == nil || !strings.Contains(string(got), `"quota":"9223372036854775807"`) {
+		t.Errorf("a truncated list yields %q and %v, want its first item and an error", got, err)
+	}
+}
+
+func TestFieldsAroundTheItemsAreKept(t *testing.T) {
+	for items, want := range map[string]int{`null`: 0, `[]`: 0, `[ ` + keyspace("a", "", "") + ` ]`: 1} {
+		c := clientOf(t, func(w http.ResponseWriter, _ *http.Request) {
+			fmt.Fprintf(w, `{"apiVersion":"metastore.io/v1alpha1","items":%s,"kind":"MetaStoreKeyspaceList","metadata":{"continue":"next"}}`+"\n", items)
+		})
+		list := &v1alpha1.MetaStoreKeyspaceList{}
+		if err := c.List(t.Context(), list); err != nil || len(list.Items) != want || list.Continue != "next" {
+			t.Errorf("items %s: got %+v, %v", items, list, err)
+		}
+	}
+}
+
 func TestWatchEventsArriveWhileTheResponseIsOpen(t *testing.T) {
 	events := make(chan string, 1)
 	defer close(events)
