@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -99,6 +100,9 @@ const (
 	ChangesCurrent ChangesState = "Current"
 	// ChangesPaused means that the user has asked for something that stops the archiver.
 	ChangesPaused ChangesState = "Paused"
+	// ChangesWaiting means that no archiver has started, because its cluster or keyspace does not
+	// serve yet. That is normal when they are created together, and their own status reports a problem.
+	ChangesWaiting ChangesState = "Waiting"
 	// ChangesStarting means that they are expected to become current soon.
 	ChangesStarting ChangesState = "Starting"
 	// ChangesHindered means that something is wrong.
@@ -165,6 +169,9 @@ func (w *ChangesWorld) stop() (v ChangesVerdict, stops bool) {
 	return ChangesVerdict{}, false
 }
 
+// notServing are the hindrances that every cluster or keyspace causes while it starts.
+var notServing = []string{"ClusterNotAvailable", "CertificatesMissing", "KeyspaceNotReady"}
+
 // judge says whether changes are current, and otherwise names the most likely cause.
 func (w *ChangesWorld) judge(starting ChangesVerdict) ChangesVerdict {
 	const upToDate = "changes are stored at most 30 seconds after they are made"
@@ -177,6 +184,8 @@ func (w *ChangesWorld) judge(starting ChangesVerdict) ChangesVerdict {
 		return ChangesVerdict{ChangesHindered, h.Reason, h.Message + "; the archiver still runs, but cannot be updated or restarted"}
 	case current:
 		return ChangesVerdict{ChangesCurrent, "Current", upToDate + ", but the archiver cannot be updated now: " + h.Message}
+	case h != nil && !w.Exists && !h.Input && slices.Contains(notServing, h.Reason):
+		return ChangesVerdict{ChangesWaiting, h.Reason, h.Message}
 	case h != nil:
 		return hindered(h)
 	case p == nil && w.Trouble != nil:

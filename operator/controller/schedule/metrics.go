@@ -38,7 +38,7 @@ func setMetrics(s *v1alpha1.MetaStoreBackupSchedule, v backup.ChangesVerdict) {
 		return
 	}
 	var behindSince *metav1.Time
-	if v.State == backup.ChangesStarting || v.State == backup.ChangesHindered {
+	if v.State == backup.ChangesWaiting || v.State == backup.ChangesStarting || v.State == backup.ChangesHindered {
 		behindSince = &meta.FindStatusCondition(s.Status.Conditions, v1alpha1.ConditionChangesCurrent).LastTransitionTime
 	}
 	for g, at := range map[*prometheus.GaugeVec]*metav1.Time{changesFrom: status.From, changesUntil: status.Until, changesBehind: behindSince, lastGap: status.LastGap} {
