@@ -23,12 +23,13 @@ spec:
         summary: "{{ $labels.namespace }}/{{ $labels.cluster }} has no leader: writes fail."
         description: "Check that more than half of the members run, and that they reach each other at port 2380."
         runbook_url: https://metastore.io/docs/monitoring.md#metastorenoleader
-    # A Pending pod is no target, so only the operator can count it.
+    # A Pending pod is no target, so only the operator can count it. A cluster that wakes may wait for new nodes.
     - alert: MetaStoreQuorumLost
       expr: |-
         sum by (namespace, cluster) (up{job="metastore"}) < (count by (namespace, cluster) (up{job="metastore"}) + 1) / 2
         or
         max by (namespace, cluster) (metastore_operator_quorum_lost) > 0
+        unless on (namespace, cluster) max_over_time(metastore_operator_hibernated[10m]) > 0
       for: 2m
       labels:
         severity: critical

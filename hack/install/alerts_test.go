@@ -130,6 +130,14 @@ tests:
       description: Bring their pods or nodes back. No acknowledged write is lost meanwhile.,
       runbook_url: 'https://metastore.io/docs/monitoring.md#metastorequorumlost'}}]
   - {eval_time: 21m, alertname: MetaStoreQuorumLost, exp_alerts: []}
+- name: a cluster wakes at minute 10, and its pods stay Pending
+  interval: 1m
+  input_series:
+  - {series: 'metastore_operator_hibernated{namespace="n", cluster="c"}', values: '1x9 0x20'}
+  - {series: 'metastore_operator_quorum_lost{namespace="n", cluster="c"}', values: '0x9 1x20'}
+  alert_rule_test:
+  - {eval_time: 15m, alertname: MetaStoreQuorumLost, exp_alerts: []}
+  - {<<: *quorumLost, eval_time: 22m}
 - name: members and operator report the same loss, which is one alert that outlasts the operator
   interval: 1m
   input_series:
