@@ -115,11 +115,21 @@ func (s *keyspacesServer) importFile(ctx context.Context, path string, r *metast
 	if err == nil {
 		err = s.fill(ctx, k, file)
 	}
-	if err != nil && k != nil && s.abandon(ctx, k, r.Restore) != nil {
+	if err == nil || k == nil {
+		return file.Leaseless(), err
+	}
+	abandonErr := s.abandon(ctx, k, r.Restore)
+	if status.Code(err) == codes.NotFound && (!r.Restore || s.o.Keyspaces.Find(r.Name) != nil) { // only the copy is gone
+		return 0, errCopyAborted
+	}
+	if abandonErr != nil {
 		return 0, status.Errorf(status.Code(err), "%s; %s", status.Convert(err).Message(), mayHaveEnded(r.Restore))
 	}
-	return file.Leaseless(), err
+	return 0, err
 }
+
+var errCopyAborted = status.Error(codes.Aborted,
+	"the cluster aborted the copy of the keyspace, usually because a member has not enough space for it; the members' logs say why")
 
 // mayHaveEnded says what may have become of an import whose end is not known.
 func mayHaveEnded(restore bool) string {
@@ -234,7 +244,8 @@ func (s *keyspacesServer) fill(ctx context.Context, k *state.Keyspace, file *etc
 	own := uint64(0) // entries of the import itself in the first group
 	pacer := pace.New(importShare, func() uint64 { return s.served() - own })
 	heard := time.Now()
-	quota, size, count := access.Quota(k.Info().Settings, s.o.QuotaBytes), int64(0), 0
+	settings := s.o.Keyspaces.InfoOf(k).Settings // only the first group has them
+	quota, size, count := access.Quota(settings, s.o.QuotaBytes), int64(0), 0
 	err := file.Fill(state.KeyspacePrefix(k.ID()), func(revisions []mvcc.Row, others *engine.Batch) error {
 		for _, r := range revisions {
 			size += int64(len(r.Key) + len(r.Value))
@@ -307,9 +318,6 @@ func (s *keyspacesServer) applyTo(ctx context.Context, k *state.Keyspace, c stat
 	by, err := s.importer(ctx)
 	if err == nil {
 		err = s.o.Keyspaces.ProposeFor(ctx, by, k, c)
-	}
-	if s.own != nil && errors.Is(err, state.ErrNoCopySpace) { // a tenant can only try again later
-		return errNoRoomNow
 	}
 	if err != nil {
 		return wireError(err)

@@ -246,3 +246,26 @@ func TestOwnRestoreLeavesRoomForPuts(t *testing.T) {
 		t.Errorf("after %d commands: %v", g.commands, err)
 	}
 }
+
+// aborting is a cluster in which another member aborts each copy as soon as it exists.
+type aborting struct{ *importing }
+
+func (a aborting) Create(context.Context, auth.Identity, state.KeyspaceInfo) (*state.Keyspace, error) {
+	return a.Server.b.Keyspace(), nil
+}
+
+func (aborting) ProposeFor(context.Context, auth.Identity, *state.Keyspace, state.Command) error {
+	return state.ErrKeyspaceNotFound
+}
+
+func (aborting) Delete(context.Context, auth.Identity, state.KeyspaceID) error {
+	return state.ErrKeyspaceNotFound
+}
+
+func TestImportAbortedByAnotherMember(t *testing.T) {
+	i := newImporting(t)
+	i.o.Keyspaces = aborting{i}
+	if err := i.upload(t.Context(), func() {}); status.Code(err) != codes.Aborted || strings.Contains(err.Error(), "all the same") {
+		t.Errorf("got %v", err)
+	}
+}
