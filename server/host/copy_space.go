@@ -10,7 +10,11 @@ import (
 )
 
 // A move, an import and a restore each write a copy of a keyspace. A copy that does not fit is
-// aborted before it raises NOSPACE for all tenants or causes recoverable keyspaces to be purged.
+// aborted before it raises NOSPACE for all tenants.
+//
+// A move or an import is also aborted before it causes recoverable keyspaces to be purged. A restore
+// is not: it is urgent, and a tenant cannot purge the keyspaces of others. Members defer the purge
+// until the replaced contents are gone, see Copying.
 //
 // The size of a copy is not predicted, because the quota counts compressed bytes and keyspaces
 // compress differently. Instead, the member that writes the copy checks its own size before each
@@ -27,14 +31,15 @@ const (
 	maxVolumeMarginBytes = 64 << 20
 )
 
-// checkCopySpace returns state.ErrNoCopySpace if this member has no space for more of a copy.
-func (g *Groups) checkCopySpace(marginPercent int64) error {
+// checkCopySpace returns state.ErrNoCopySpace if this member has no space for more of the copy k.
+func (g *Groups) checkCopySpace(k *state.Keyspace, marginPercent int64) error {
 	c, m := &g.First().c, g.Machine()
 	marginBytes := int64(0)
 	if c.QuotaBytes != nil && c.QuotaBytes() >= 0 {
 		quota, used := c.QuotaBytes(), m.Size().CountedBytes()
 		marginBytes = quota / 100 * marginPercent
-		if used >= quota-marginBytes || used >= quota/100*PurgePercent-marginBytes && len(m.Retired()) > 0 {
+		nearPurge := used >= quota/100*PurgePercent-marginBytes && len(m.Retired()) > 0
+		if used >= quota-marginBytes || nearPurge && !m.ReplacesByRestore(k) {
 			return fmt.Errorf("%w (%d of %d bytes are in use)", state.ErrNoCopySpace, used, quota)
 		}
 	}
@@ -44,14 +49,17 @@ func (g *Groups) checkCopySpace(marginPercent int64) error {
 	return nil
 }
 
-// AbortCopiesIfFull aborts all copies if this member has no space for them. It is called periodically.
+// AbortCopiesIfFull aborts the copies that this member has no space for. It is called periodically.
 func (g *Groups) AbortCopiesIfFull(ctx context.Context) error {
-	full := g.checkCopySpace(periodicMarginPercent)
-	if full == nil || g.Machine().Level() < state.GroupsLevel { // older feature levels lack the command
+	if g.Machine().Level() < state.GroupsLevel { // older feature levels lack the command
 		return nil
 	}
 	for _, k := range g.Machine().Keyspaces() {
 		if !isCopy(k) {
+			continue
+		}
+		full := g.checkCopySpace(k, periodicMarginPercent)
+		if full == nil {
 			continue
 		}
 		err := g.First().do(ctx, state.AbandonKeyspace(k.ID()))
@@ -64,8 +72,15 @@ func (g *Groups) AbortCopiesIfFull(ctx context.Context) error {
 	return nil
 }
 
-// Copying reports whether a move, an import or a restore is in progress.
-func (g *Groups) Copying() bool { return slices.ContainsFunc(g.Machine().Keyspaces(), isCopy) }
+// Copying reports whether a move, an import or a restore is in progress, or the first group still has
+// the contents that one has replaced.
+func (g *Groups) Copying() bool {
+	return slices.ContainsFunc(g.Machine().Keyspaces(), func(k *state.Keyspace) bool { return k.Info().Filling || k.Info().From != 0 })
+}
 
-// isCopy reports whether a keyspace of the first group's catalog is an unfinished copy.
-func isCopy(k *state.Keyspace) bool { return k.Info().Filling || k.Info().From != 0 }
+// isCopy reports whether a keyspace of the first group's catalog is an unfinished copy. A replaced
+// keyspace has its own ID in From, and stays for movedTime.
+func isCopy(k *state.Keyspace) bool {
+	i := k.Info()
+	return i.Filling || i.From != 0 && i.From != i.ID
+}

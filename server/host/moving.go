@@ -328,7 +328,7 @@ func (r *copyRounds) ended(bytes int) (more bool, err error) {
 func (m *move) put(ctx context.Context) func(state.Filling) error {
 	now := m.to.c.Runtime.Now
 	return func(f state.Filling) error {
-		if err := m.g.checkCopySpace(writerMarginPercent); err != nil {
+		if err := m.g.checkCopySpace(m.target, writerMarginPercent); err != nil {
 			return err
 		}
 		began := now()

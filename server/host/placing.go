@@ -188,7 +188,7 @@ func (g *Groups) ProposeFor(ctx context.Context, by auth.Identity, k *state.Keys
 	if h == nil {
 		return replica.ErrNoLeader
 	}
-	if err := g.checkCopySpace(writerMarginPercent); err != nil {
+	if err := g.checkCopySpace(k, writerMarginPercent); err != nil {
 		return err
 	}
 	c.By = by

@@ -41,6 +41,9 @@ func TestCopyThatDoesNotFitIsAborted(t *testing.T) {
 	restore := func(t *testing.T, n *Node) error {
 		return sendFile(t, n, &metastorepb.KeyspaceImportRequest{Name: "large", Restore: true}, exported(t, n, "large"))
 	}
+	importCopy := func(t *testing.T, n *Node) error {
+		return sendFile(t, n, &metastorepb.KeyspaceImportRequest{Name: "copy", Settings: &metastorepb.KeyspaceSettings{QuotaBytes: ptr(-1)}}, exported(t, n, "large"))
+	}
 	for name, c := range map[string]struct {
 		copy           func(*testing.T, *Node) error
 		parts, deleted int
@@ -49,7 +52,8 @@ func TestCopyThatDoesNotFitIsAborted(t *testing.T) {
 		"a move would raise NOSPACE": {move, 70, 0, codes.ResourceExhausted},
 		"a move would purge":         {move, 58, 1, codes.ResourceExhausted},
 		"a move fits":                {move, 58, 0, codes.OK},
-		"a restore would purge":      {restore, 58, 1, codes.ResourceExhausted},
+		"an import would purge":      {importCopy, 58, 1, codes.ResourceExhausted},
+		"a restore defers the purge": {restore, 58, 1, codes.OK},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -68,6 +72,43 @@ func TestCopyThatDoesNotFitIsAborted(t *testing.T) {
 				t.Errorf("NOSPACE: %t; %d deleted keyspaces are recoverable", alarm, deleted)
 			}
 		})
+	}
+}
+
+// A tenant cannot purge the deleted keyspaces of others, so they must not block its restore.
+func TestDeletedKeyspacesDoNotBlockATenantsRestore(t *testing.T) {
+	t.Parallel()
+	n := startWithLargeKeyspace(t, 112) // 88% of the quota
+	createKeyspaces(t, n, "small")
+	putIn(t, n, "small", "k", "v")
+	deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: "other"})
+	tenant := clientFor(t, n, "small."+keyspaceDomain)
+	if _, err := restoreAt(t.Context(), tenant, &metastorepb.KeyspaceImportRequest{Restore: true}, exported(t, n, "small")); err != nil {
+		t.Fatal(err)
+	}
+	defer n.groups.BeginImport("small")()
+	target, err := n.groups.BeginRestore(t.Context(), auth.Identity{}, "small")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := n.groups.AbortCopiesIfFull(t.Context()); err != nil || n.host.Machine().FindID(target.ID()) == nil {
+		t.Fatalf("the periodic check has aborted the restore, or %v", err)
+	}
+	putIn(t, n, "large", "k", strings.Repeat("x", 420<<10)) // 98% of the quota
+	until(t, "the restore is aborted", func() bool { return n.host.Machine().FindID(target.ID()) == nil })
+}
+
+// The source of a finished move stays until all members can have heard of the move. It is not a copy.
+func TestFullMemberKeepsTheSourceOfAMove(t *testing.T) {
+	t.Parallel()
+	n := startWithLargeKeyspace(t, 56)
+	source := n.groups.Find("large").ID()
+	if err := n.groups.Move(t.Context(), auth.Identity{}, "large", 2); err != nil {
+		t.Fatal(err)
+	}
+	deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: "other"}) // at 88% of the quota
+	if err := n.groups.AbortCopiesIfFull(t.Context()); err != nil || n.host.Machine().FindID(source) == nil {
+		t.Errorf("the source is gone, or %v", err)
 	}
 }
 
