@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -75,10 +76,17 @@ func (r *Reconciler) keepRecord(ctx context.Context, object *v1alpha1.MetaStoreR
 	switch {
 	case err != nil:
 		return ctrl.Result{}, err
-	case c == nil:
+	case c == nil, c.Spec.Hibernated:
 		return ctrl.Result{RequeueAfter: recordInterval}, nil
 	case !meta.IsStatusConditionTrue(c.Status.Conditions, v1alpha1.ConditionAvailable):
 		return ctrl.Result{RequeueAfter: r.Pace.Steady}, nil
+	}
+	claims, err := r.claimsOf(ctx, client.ObjectKeyFromObject(c))
+	if err != nil {
+		return ctrl.Result{}, err
+	}
+	if !isListed(object, claims) {
+		return ctrl.Result{RequeueAfter: recordInterval}, nil
 	}
 	to, err := r.Connect(ctx, c)
 	if err != nil {
@@ -90,11 +98,11 @@ func (r *Reconciler) keepRecord(ctx context.Context, object *v1alpha1.MetaStoreR
 	return ctrl.Result{RequeueAfter: recordInterval}, nil
 }
 
-// restoredCluster returns the cluster with keyspaces whose PVCs list a restore as carried out, or nil.
+// restoredCluster returns the cluster of a restore if it has keyspaces, or nil. The cluster comes from the
+// cache, because all its finished restores poll it while it is unavailable.
 func (r *Reconciler) restoredCluster(ctx context.Context, object *v1alpha1.MetaStoreRestore) (*v1alpha1.MetaStoreCluster, error) {
 	key := client.ObjectKey{Namespace: object.Namespace, Name: object.Spec.ClusterName}
-	ofKeyspace := object.Spec.Mode == v1alpha1.RestoreKeyspace
-	if ofKeyspace {
+	if object.Spec.Mode == v1alpha1.RestoreKeyspace {
 		k, err := kube.Fetch(ctx, r.Live, object, object.Spec.KeyspaceName, &v1alpha1.MetaStoreKeyspace{})
 		if k == nil || k.Status.Keyspace == "" {
 			return nil, err
@@ -102,15 +110,16 @@ func (r *Reconciler) restoredCluster(ctx context.Context, object *v1alpha1.MetaS
 		key = cluster.KeyOf(k)
 	}
 	c := &v1alpha1.MetaStoreCluster{}
-	if err := r.Live.Get(ctx, key, c); err != nil || c.Spec.Keyspaces == nil {
+	if err := r.Client.Get(ctx, key, c); err != nil || c.Spec.Keyspaces == nil {
 		return nil, client.IgnoreNotFound(err)
 	}
-	claims, err := r.claimsOf(ctx, key)
-	if err != nil {
-		return nil, err
+	return c, nil
+}
+
+// isListed reports whether a cluster's PVCs list a restore as carried out.
+func isListed(r *v1alpha1.MetaStoreRestore, claims []*corev1.PersistentVolumeClaim) bool {
+	if r.Spec.Mode == v1alpha1.RestoreKeyspace {
+		return cluster.KeyspaceRestored(r, claims)
 	}
-	if ofKeyspace && cluster.KeyspaceRestored(object, claims) || !ofKeyspace && slices.Contains(cluster.Requests(claims...), cluster.RestoreRequest(object)) {
-		return c, nil
-	}
-	return nil, nil
+	return slices.Contains(cluster.Requests(claims...), cluster.RestoreRequest(r))
 }
