@@ -148,7 +148,8 @@ func (w *World) precondition() *Decision {
 	case w.OtherMark != "":
 		return wait(0, "OtherRestore", "restore "+w.OtherMark+" of the same cluster goes on")
 	case w.Mode == v1alpha1.RestoreInPlace && c.BootstrapRestore != "" && !c.HasServed && !w.Claim: // GitOps applies old restores along with the new one
-		return wait(w.Limits.MissingTimeout, "OtherRestore", "the cluster is first bootstrapped by restore "+c.BootstrapRestore+", which spec.bootstrap names")
+		return wait(w.Limits.MissingTimeout, "OtherRestore", "the cluster is first bootstrapped by restore "+c.BootstrapRestore+", which spec.bootstrap names; "+
+			"if that restore is gone or has failed, recreate it with mode NewCluster and the backup that you want")
 	case w.Mode == v1alpha1.RestoreNewCluster && w.Claim:
 		return fail("ClusterHasData", "the volume of the first member exists already; delete its claim if nobody needs what it holds, or use mode InPlace")
 	case c.Paused:
