@@ -43,6 +43,9 @@ func (t *Transport) checked(next func(http.ResponseWriter, *http.Request, uint64
 		case t.c.Handler.Refuses(from):
 			http.Error(w, fmt.Sprintf("member %x was removed", from), http.StatusGone)
 		case RefusesOlder(w, r, t.c.Handler.Level()):
+			// This member may be the one at fault: it lost its data, and started a new cluster at
+			// the newest level. The first release sends no URLs, but its request shows that, too.
+			t.c.Handler.LearnURLs(from, strings.FieldsFunc(r.Header.Get(headerURLs), func(c rune) bool { return c == ',' }))
 		default:
 			if urls := r.Header.Get(headerURLs); urls != "" {
 				t.c.Handler.LearnURLs(from, strings.Split(urls, ","))

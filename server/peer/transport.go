@@ -101,7 +101,8 @@ type Handler interface {
 	Level() state.Level
 	// RemovedByPeers tells that, according to a peer, this member was removed.
 	RemovedByPeers()
-	// LearnURLs tells the peer URLs of a peer that has sent a request.
+	// LearnURLs tells the peer URLs of a peer that has sent a request. They may be empty if the
+	// request was refused because the peer's version is too old.
 	LearnURLs(id uint64, urls []string)
 }
 

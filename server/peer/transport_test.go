@@ -138,7 +138,7 @@ func newSide(t *testing.T, id, cluster uint64) *side {
 
 func newSideAt(t *testing.T, id, cluster uint64, l net.Listener, url string) *side {
 	t.Helper()
-	s := &side{url: url, received: make(chan *raftpb.Message, 1000), removed: map[uint64]bool{}}
+	s := &side{url: url, received: make(chan *raftpb.Message, 1000), removed: map[uint64]bool{}, met: map[uint64][]string{}}
 	s.Transport = New(Config{ID: id, ClusterID: cluster, Handler: s, Logger: slog.New(slog.DiscardHandler)})
 	mux := http.NewServeMux()
 	s.Routes(mux)
@@ -288,6 +288,22 @@ func TestMembersOfOlderVersionsAreRefused(t *testing.T) {
 	if _, err := a.Transport.Call(ctx, 2, "x", nil); !errors.As(err, &refused) || refused.Status != http.StatusUpgradeRequired || !strings.Contains(refused.Text, "run a newer version") {
 		t.Errorf("a call of an older version: %v", err)
 	}
+}
+
+// A member that lost its data and started a new cluster at the newest feature level must still
+// notice the older members of its real cluster.
+func TestRefusedOlderMemberIsReported(t *testing.T) {
+	a, b := newSide(t, 1, 7), newSide(t, 2, 7)
+	b.mu.Lock()
+	b.level = state.NewestLevel + 1
+	b.mu.Unlock()
+	a.knows(b)
+	waitFor(t, "the report of the refused member", func() bool {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		_, ok := b.met[1]
+		return ok
+	})
 }
 
 // A peer that comes back is connected to again, and what is sent then arrives.
