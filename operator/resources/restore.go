@@ -101,8 +101,10 @@ func (b RestoreJobs) Fill(name string, s Source, f Filling) *batchv1.Job {
 		args = append(args, "--bump-revision="+strconv.FormatInt(f.Bump, 10), "--mark-compacted")
 	}
 	parts := JobParts{Args: args}
-	if level := b.cluster.Status.FeatureLevel; level > 0 {
-		// A restore in place must not finish an upgrade. Older images ignore the variable.
+	if b.Restore.Spec.Mode == v1alpha1.RestoreInPlace {
+		// A restore in place must not finish an upgrade, which cannot be undone. So an unknown level
+		// counts as the first one. Older images ignore the variable.
+		level := max(b.cluster.Status.FeatureLevel, 1)
 		parts.Env = []corev1.EnvVar{{Name: "METASTORE_MAX_FEATURE_LEVEL", Value: strconv.Itoa(int(level))}}
 	}
 	job := b.job(name, []string{"restore", s.nameArg()}, s.parts().And(b.seed(), parts))

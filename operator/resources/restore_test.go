@@ -1,7 +1,6 @@
 package resources
 
 import (
-	"slices"
 	"testing"
 
 	batchv1 "k8s.io/api/batch/v1"
@@ -106,11 +105,26 @@ func TestTheKubeletDoesNotExpandAFileName(t *testing.T) {
 
 // A restore in place keeps the cluster's feature level, so that an upgrade can still be rolled back.
 func TestRestoreKeepsFeatureLevel(t *testing.T) {
-	c := one()
-	c.Status.FeatureLevel = 1
-	jobs := RestoreJobs{Builder: builder(t, c), Restore: &v1alpha1.MetaStoreRestore{}}
-	env := jobs.Fill("fill", Source{}, Filling{}).Spec.Template.Spec.Containers[0].Env
-	if !slices.Contains(env, corev1.EnvVar{Name: "METASTORE_MAX_FEATURE_LEVEL", Value: "1"}) {
-		t.Errorf("the Job's environment is %v", env)
+	for name, tc := range map[string]struct {
+		mode     v1alpha1.RestoreMode
+		reported int32
+		want     string
+	}{
+		"in place":                {v1alpha1.RestoreInPlace, 7, "7"},
+		"in place, level unknown": {v1alpha1.RestoreInPlace, 0, "1"},
+		"new cluster":             {v1alpha1.RestoreNewCluster, 0, ""},
+	} {
+		c := one()
+		c.Status.FeatureLevel = tc.reported
+		jobs := RestoreJobs{Builder: builder(t, c), Restore: &v1alpha1.MetaStoreRestore{Spec: v1alpha1.MetaStoreRestoreSpec{Mode: tc.mode}}}
+		got := ""
+		for _, v := range jobs.Fill("fill", Source{}, Filling{}).Spec.Template.Spec.Containers[0].Env {
+			if v.Name == "METASTORE_MAX_FEATURE_LEVEL" {
+				got = v.Value
+			}
+		}
+		if got != tc.want {
+			t.Errorf("%s: the feature level is limited to %q, want %q", name, got, tc.want)
+		}
 	}
 }
