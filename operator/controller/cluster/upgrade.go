@@ -12,6 +12,7 @@ import (
 
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/controller/kube"
+	"metastore.io/metastore/operator/member"
 	"metastore.io/metastore/operator/plan"
 )
 
@@ -37,22 +38,25 @@ func (r *Reconciler) finishUpgrade(ctx context.Context, o *observation, d plan.D
 	if versions := slices.Compact(o.versions()); len(versions) > 1 {
 		return upgradeFacts{condition: kube.False(reasonMixedVersions, "the members run the versions "+strings.Join(versions, ", "))}
 	}
-	if d.Reason != plan.ReasonSteady || len(d.Blocked) > 0 ||
-		o.upToDate().Status != metav1.ConditionTrue || o.allMembersReady().Status != metav1.ConditionTrue {
+	if d.Step.Action != plan.Nothing || o.allMembersReady().Status != metav1.ConditionTrue {
 		return upgradeFacts{}
 	}
+	steady := d.Reason == plan.ReasonSteady && o.upToDate().Status == metav1.ConditionTrue
 	levels, err := o.access.FeatureLevels(ctx, o.voterEndpoints())
-	if err != nil {
+	switch {
+	case !steady && (err != nil || levels.Used >= levels.Supported):
+		return upgradeFacts{level: levels.Used} // the members may be about to run another version
+	case err != nil:
 		return upgradeFacts{condition: kube.Unknown(reasonLevelUnknown, err.Error())}
-	}
-	if levels.Used >= levels.Supported {
+	case levels.Used >= levels.Supported:
 		return upgradeFinished(levels.Used)
 	}
 	version := o.newestVersion()
-	if !approvesUpgrade(o.cluster.Spec.Update, version) {
-		return upgradeFacts{levels.Used, kube.False(reasonRollbackPossible, fmt.Sprintf(
-			"the cluster uses feature level %d of %d, and can still be rolled back; to finish the upgrade, set spec.update.finishUpgrade to %s",
-			levels.Used, levels.Supported, version))}
+	switch {
+	case !approvesUpgrade(o.cluster.Spec.Update, version):
+		return rollbackPossible(levels, "to finish the upgrade, set spec.update.finishUpgrade to "+version)
+	case !steady || len(d.Blocked) > 0:
+		return rollbackPossible(levels, "the upgrade is approved, and waits until the cluster is up to date and neither paused, reconciling nor stalled")
 	}
 	level, err := o.access.FinishUpgrade(ctx, o.voterEndpoints())
 	if err != nil { // the request may have taken effect; the next reconcile finds out
@@ -66,6 +70,11 @@ func (r *Reconciler) finishUpgrade(ctx context.Context, o *observation, d plan.D
 
 func approvesUpgrade(u *v1alpha1.UpdateSpec, version string) bool {
 	return u != nil && u.FinishUpgrade != "" && strings.TrimPrefix(u.FinishUpgrade, "v") == strings.TrimPrefix(version, "v")
+}
+
+func rollbackPossible(l member.FeatureLevels, next string) upgradeFacts {
+	return upgradeFacts{l.Used, kube.False(reasonRollbackPossible,
+		fmt.Sprintf("the cluster uses feature level %d of %d, and can still be rolled back; %s", l.Used, l.Supported, next))}
 }
 
 func upgradeFinished(level uint32) upgradeFacts {

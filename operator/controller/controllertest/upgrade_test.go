@@ -39,16 +39,20 @@ var _ = Describe("An upgrade", func() {
 		}
 		Expect(reconcile()).To(HavePrefix("True Finished"))
 
+		By("reporting the feature level although the planner is not steady")
+		approve("", true)
+		f.fake.SetUpgradeFinished(false)
+		Expect(reconcile()).To(HavePrefix("False RollbackPossible"))
+
 		By("ignoring the approval of an earlier upgrade")
 		approve("1.3.0", false)
-		f.fake.SetUpgradeFinished(false)
 		Expect(reconcile()).To(And(HavePrefix("False RollbackPossible"), HaveSuffix("spec.update.finishUpgrade to "+membertest.Version)))
 		Expect(f.cluster().Status.FeatureLevel).To(BeEquivalentTo(membertest.NewestLevel - 1))
 		Expect(f.condition(v1alpha1.ConditionReady)).To(HavePrefix("True"))
 
 		By("waiting while the cluster is paused")
 		approve("v"+membertest.Version, true)
-		Expect(reconcile()).To(HavePrefix("False RollbackPossible"))
+		Expect(reconcile()).To(And(HavePrefix("False RollbackPossible"), ContainSubstring("the upgrade is approved")))
 		Expect(f.cluster().Status.FeatureLevel).To(BeEquivalentTo(membertest.NewestLevel - 1))
 
 		By("reporting a failure")
