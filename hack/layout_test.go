@@ -100,7 +100,7 @@ var rooms = map[string][]string{
 	"operator/controller/schedule": {"operator/controller/kube", "operator/controller/inputs", "operator/backup", "operator/resources", "api"},
 	"operator/controller/cluster": {"operator/controller/kube", "operator/controller/backup", "operator/controller/schedule",
 		"operator/sanitize", "operator/plan", "operator/restore", "operator/groups", "operator/resources", "operator/member", "operator/tuning", "operator/pki", "api"},
-	"operator/controller/restore":    {"operator/controller/kube", "operator/controller/cluster", "operator/plan", "operator/restore", "operator/resources", "api"},
+	"operator/controller/restore":    {"operator/controller/kube", "operator/controller/cluster", "operator/plan", "operator/restore", "operator/resources", "operator/member", "api"},
 	"operator/controller/keyspace":   {"operator/controller/kube", "operator/controller/cluster", "operator/keyspace", "operator/resources", "operator/member", "operator/pki", "api"},
 	"operator/plugin":                {"operator/plugin/advice", "operator/plugin/bundle", "operator/plugin/kubeapi", "operator/plan", "operator/resources", "api"},
 	"operator/plugin/advice":         {"operator/plan", "operator/resources", "operator/tuning", "api"},
