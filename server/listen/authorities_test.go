@@ -119,7 +119,12 @@ func TestPeerAddressWithAndWithoutTLS(t *testing.T) {
 	secure := &http.Client{Transport: &http.Transport{TLSClientConfig: a.client(&cert)}}
 	for _, m := range members {
 		for client, u := range map[*http.Client]string{secure: "https://", http.DefaultClient: "http://"} {
-			resp, err := client.Get(u + m.config.ListenPeerURLs[0].Host + peer.PathMembers)
+			req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, u+m.config.ListenPeerURLs[0].Host+peer.PathMembers, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			req.Header.Set("User-Agent", "curl/8") // a tool, which is served at any feature level
+			resp, err := client.Do(req)
 			if err != nil {
 				t.Errorf("%s: %v", u, err)
 				continue

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
+	"strings"
 
 	"metastore.io/metastore/server/state"
 )
@@ -22,7 +23,13 @@ func tellLevel(r *http.Request) {
 
 // RefusesOlder refuses the request of a member that is too old for the level of the cluster,
 // and tells whether it did so.
+//
+// Tools such as curl may list the members at any feature level. They send no level, like the first
+// release, whose requests differ from theirs only by Go's default User-Agent.
 func RefusesOlder(w http.ResponseWriter, r *http.Request, used state.Level) bool {
+	if r.URL.Path == PathMembers && !strings.HasPrefix(r.UserAgent(), "Go-http-client/") {
+		return false
+	}
 	known, err := strconv.ParseUint(r.Header.Get(headerLevel), 10, 32)
 	if err != nil {
 		known = uint64(state.FirstLevel)

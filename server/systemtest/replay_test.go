@@ -45,7 +45,12 @@ func TestNoMembersFromThePast(t *testing.T) {
 	members[0].Start()
 	member.Eventually(t, member.StartPatience, func() error {
 		client := http.Client{Timeout: 3 * time.Second}
-		r, err := client.Get("http://" + members[0].PeerAddr + peer.PathMembers)
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+members[0].PeerAddr+peer.PathMembers, nil)
+		if err != nil {
+			return err
+		}
+		req.Header.Set("User-Agent", "curl/8") // Go's default would pass for a member of the first release
+		r, err := client.Do(req)
 		if err != nil {
 			return err
 		}
