@@ -36,6 +36,7 @@ var _ = Describe("Extreme values", func() {
 	It("in any field of any CRD are refused, or decoded and reconciled without affecting other objects", func(ctx SpecContext) {
 		const maxQuotaBytes = 1 << 20
 		f := &stores{fixture: newFixture(ctx), address: freeport.On("127.0.0.1")}
+		f.realMember = f.address
 		f.bootstrap(1, withKeyspaces, func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.Keyspaces.Limits = &v1alpha1.KeyspaceLimits{Quota: resource.NewQuantity(maxQuotaBytes, resource.BinarySI)}
 		})

@@ -54,7 +54,7 @@ var _ = Describe("The limits of a cluster for its keyspaces", func() {
 		f.awaitKeyspace("blue")
 		before, err := f.kept("blue")
 		Expect(err).NotTo(HaveOccurred())
-		change(ctx, f.secret("blue-keyspace"), func(s *corev1.Secret) { s.OwnerReferences = nil })
+		change(ctx, f.secret("blue-keyspace"), func(s *corev1.Secret) { s.OwnerReferences, s.Labels = nil, nil }) // with its labels, it would be adopted
 		Eventually(f.says("blue", v1alpha1.ConditionStalled)).WithTimeout(patience).Should(HavePrefix("True SecretTaken"))
 		Expect(f.keyspace("blue").Status.SecretName).To(BeEmpty())
 
