@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"fmt"
 	"strings"
 
 	. "github.com/onsi/ginkgo/v2"
@@ -116,18 +117,23 @@ func (e *environment) holder(ctx context.Context) string {
 	return name
 }
 
-// leader is the ordinal of the leading member.
-func (c *cluster) leader(ctx context.Context) int {
+// leader waits until the status names a leader, and returns its ordinal. The status names none during
+// an election, or after the members were too slow to respond.
+func (c *cluster) leader(ctx context.Context) (ordinal int) {
 	GinkgoHelper()
-	object, err := c.get(ctx)
-	Expect(err).NotTo(HaveOccurred())
-	for ordinal := range int(object.Spec.Replicas) {
-		if object.Status.Leader == c.podName(ordinal) {
-			return ordinal
+	Eventually(func(ctx context.Context) error {
+		object, err := c.get(ctx)
+		if err != nil {
+			return err
 		}
-	}
-	Fail("no leader in status: " + object.Status.Leader)
-	return -1
+		for ordinal = range int(object.Spec.Replicas) {
+			if object.Status.Leader == c.podName(ordinal) {
+				return nil
+			}
+		}
+		return fmt.Errorf("the leader in the status is %q", object.Status.Leader)
+	}).WithContext(ctx).WithTimeout(progressTimeout).Should(Succeed())
+	return ordinal
 }
 
 func (c *cluster) set(ctx context.Context) *appsv1.StatefulSet {
