@@ -95,7 +95,7 @@ func TestCommandsOfThePagesExist(t *testing.T) {
 				}
 			case "kubectl", "helm", "sed":
 				filesExist(t, b.page, words)
-			case "metastore", "docker", "etcdctl", "echo", "export", "go", "gpgv", "mkdir", "sha256sum", "skopeo", "sudo", "zstd":
+			case "metastore", "docker", "etcdctl", "echo", "export", "go", "gpgv", "mkdir", "openssl", "sha256sum", "skopeo", "sudo", "zstd":
 			default:
 				t.Errorf("%s: unknown command %q", b.page, line)
 			}
