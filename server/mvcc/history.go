@@ -18,7 +18,7 @@ var ErrLargeRevision = errors.New("mvcc: revision is large")
 const AnySize = math.MaxInt
 
 // History calls fn for each revision from..to that has wanted events, in ascending order, with all
-// of these events in order, and returns the revision to go on with. It stops after about
+// of these events in order, and returns the next revision to read. It stops after about
 // maxBytes of wanted rows and previous values, but not before it has read one revision, at the
 // newest revision, or when fn returns an error. Events share memory and must not be changed.
 //
@@ -92,7 +92,7 @@ type history struct {
 	// which the budget ran out, or 0. See lookupCost.
 	skipBudget int
 	lookupFrom int64
-	// next is the revision to go on with.
+	// next is the next revision to read.
 	next int64
 	// large says that next was left out because it is large.
 	large bool

@@ -98,7 +98,7 @@ func newRun(revs []state.RevisionEvents) *run {
 }
 
 // offer puts the events for a watcher of the group into its stream's outbox, or into its tail. It returns
-// false if there is no room.
+// false if that buffer is full.
 func (r *run) offer(g *group, w *watcher) bool {
 	evs := g.shared[w.variant()]
 	if evs == nil {

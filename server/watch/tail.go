@@ -19,7 +19,7 @@ func (h *Hub) startTail(w *watcher) {
 	h.live.add(w)
 }
 
-// appendTail buffers the events of a run. It returns false if there is no room.
+// appendTail buffers the events of a run. It returns false if the buffer is full.
 func (h *Hub) appendTail(w *watcher, evs *Events) bool {
 	if len(evs.List) == 0 {
 		return true
