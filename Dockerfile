@@ -10,7 +10,7 @@ COPY hack hack
 ENV GOFLAGS=-trimpath
 
 FROM source AS server-build
-COPY server/engine/rocksdb/include server/engine/rocksdb/include
+COPY server/store/engine/rocksdb/include server/store/engine/rocksdb/include
 RUN make static-packages
 COPY server server
 RUN make server-image-files

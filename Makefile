@@ -129,14 +129,14 @@ SOAK_TESTS    := ^TestSoak
 QUICK_TESTS    = $(RUN_TESTS) -skip '$(SOAK_TESTS)|$(S3_TESTS)'
 # go test starts packages in the order given, so the slowest ones come first.
 PROGRAM_PACKAGES := ./operator/controller/controllertest ./server/cmd/metastore ./operator/... ./api/... ./hack
-SERVER_PACKAGES   = ./server/node ./server/difftest ./server/backup \
-  $$(go list ./server/... ./hack/... | grep -vE '/(server/systemtest|server/cmd/metastore|hack|hack/install)$$')
+SERVER_PACKAGES   = ./server/node ./server/test/differential ./server/backup \
+  $$(go list ./server/... ./hack/... | grep -vE '/(server/test/system|server/cmd/metastore|hack|hack/install)$$')
 
 .PHONY: test-stages
 test-stages: test-tools $(GOTESTSUM)
 	@echo 'With an empty build cache, the first results appear after a few minutes of compiling.'
 	@$(STAGE) 'test: all packages, with $(strip $(ENGINES))' $(QUICK_TESTS) $(PROGRAM_PACKAGES) $(SERVER_PACKAGES)
-	@$(STAGE) 'test: a build without RocksDB' env CGO_ENABLED=0 $(GO_TEST) -tags $(GO_TAGS) $(TEST_FLAGS) ./server/engine/rocksdb
+	@$(STAGE) 'test: a build without RocksDB' env CGO_ENABLED=0 $(GO_TEST) -tags $(GO_TAGS) $(TEST_FLAGS) ./server/store/engine/rocksdb
 
 .PHONY: test-server
 test-server: packages $(GOTESTSUM)
@@ -206,13 +206,13 @@ S3_TESTS := TestBackup.*S3
 
 .PHONY: test-members
 test-members: test-packages kube-assets $(GOTESTSUM)
-	@$(STAGE) 'test: whole systems under faults' env KUBEBUILDER_ASSETS=$(METASTORE_CACHE)/kubernetes/assets $(WITH_ROCKSDB) $(GO_TEST) -tags $(ROCKSDB_TAGS) $(TEST_FLAGS) -count=1 ./server/systemtest/... \
+	@$(STAGE) 'test: whole systems under faults' env KUBEBUILDER_ASSETS=$(METASTORE_CACHE)/kubernetes/assets $(WITH_ROCKSDB) $(GO_TEST) -tags $(ROCKSDB_TAGS) $(TEST_FLAGS) -count=1 ./server/test/system/... \
 	  -upgrade.from="$$(ls $(RELEASED_SERVER) 2>/dev/null)"
 
 .PHONY: test-emulated
 test-emulated: static-packages ## engines, log and stored data on a processor of the other architecture, arm64 or amd64, which is emulated
 	@hack/apt.sh qemu-user-static
-	@$(STAGE) 'test: engines and log on $(EMULATED)' $(GO_TEST_EMULATED) ./server/engine/... ./server/raftlog
+	@$(STAGE) 'test: engines and log on $(EMULATED)' $(GO_TEST_EMULATED) ./server/store/engine/... ./server/raft/wal
 	@$(STAGE) 'test: stored data on $(EMULATED)' $(GO_TEST_EMULATED) -run 'Test(Soak)?Golden$$' ./server/node
 EMULATED         := $(if $(filter arm64,$(HOST_ARCH)),amd64,arm64)
 # This leaves out a test that starts itself: the system would have to know the emulator.
@@ -224,7 +224,7 @@ upgrade-test: upgrade-server-test upgrade-operator-test ## from the released ver
 
 .PHONY: upgrade-server-test
 upgrade-server-test: test-packages $(RELEASED_SERVER)
-	@$(WITH_ROCKSDB) go test -tags $(ROCKSDB_TAGS) ./server/systemtest -run 'TestRollingUpgrade|TestFinishUpgrade' -v -timeout 30m -count=$(or $(ROUNDS),5) \
+	@$(WITH_ROCKSDB) go test -tags $(ROCKSDB_TAGS) ./server/test/system -run 'TestRollingUpgrade|TestFinishUpgrade' -v -timeout 30m -count=$(or $(ROUNDS),5) \
 	  -upgrade.from=$(RELEASED_SERVER) -member.engine=$(STORAGE_ENGINE)
 
 .PHONY: upgrade-operator-test
@@ -267,12 +267,12 @@ clients: build ## etcd's clients of v3.4 to today and two of Python, each a walk
 
 .PHONY: sim
 sim: go-is-there ## simulate SEEDS clusters under faults; a failure prints the seed that replays it
-	@go test -tags $(GO_TAGS) ./server/sim -run 'TestSim$$' -v -sim.seeds=$(SEEDS) -timeout 0
+	@go test -tags $(GO_TAGS) ./server/test/sim -run 'TestSim$$' -v -sim.seeds=$(SEEDS) -timeout 0
 SEEDS ?= 1000
 
 .PHONY: faults
 faults: test-packages ## CYCLES kills of real members, power cuts, partitions, bad disks, a member REVISIONS behind; STORAGE_ENGINE= for one engine
-	@$(WITH_ROCKSDB) go test -tags $(ROCKSDB_TAGS) ./server/systemtest -run 'TestFaults|TestVolume' -v -timeout 0 -count=1 -parallel 2 \
+	@$(WITH_ROCKSDB) go test -tags $(ROCKSDB_TAGS) ./server/test/system -run 'TestFaults|TestVolume' -v -timeout 0 -count=1 -parallel 2 \
 	  -faults.cycles=$(CYCLES) -faults.revisions=$(REVISIONS) -member.engine=$(STORAGE_ENGINE)
 CYCLES         ?= 500
 REVISIONS      ?= 1000000
@@ -280,14 +280,14 @@ STORAGE_ENGINE ?=
 
 .PHONY: overload
 overload: packages ## 10,000 connections, 1,000 watches and 20 clients that read nothing, 100 MB/s of puts, within 1 GiB; CGROUP=/sys/fs/cgroup makes a cgroup there
-	@$(WITH_ROCKSDB) go test -tags $(ROCKSDB_TAGS) ./server/systemtest -run 'TestOverload' -v -timeout 0 -count=1 \
+	@$(WITH_ROCKSDB) go test -tags $(ROCKSDB_TAGS) ./server/test/system -run 'TestOverload' -v -timeout 0 -count=1 \
 	  -overload.conns=10000 -overload.watches=1000 -overload.stalled=20 -overload.mbps=100 -overload.for=30s \
 	  -overload.cgroup=$(CGROUP) -member.engine=rocksdb
 CGROUP ?=
 
 .PHONY: large
 large: packages ## KEYS keys (10,000,000) in a member with MIB MiB (1024), RocksDB unless STORAGE_ENGINE=: loaded, compacted, read, scanned, started again; CGROUP= as for overload
-	@$(WITH_ROCKSDB) go test -tags $(ROCKSDB_TAGS) ./server/systemtest -run 'TestLarge' -v -timeout 0 -count=1 \
+	@$(WITH_ROCKSDB) go test -tags $(ROCKSDB_TAGS) ./server/test/system -run 'TestLarge' -v -timeout 0 -count=1 \
 	  -large.keys=$(or $(KEYS),10000000) -overload.mib=$(or $(MIB),1024) -overload.cgroup=$(CGROUP) -member.engine=$(or $(STORAGE_ENGINE),rocksdb)
 
 .PHONY: operator-scale
@@ -316,7 +316,7 @@ RACE ?= ./api/... ./hack/... ./operator/... ./server/...
 
 .PHONY: metamorphic
 metamorphic: packages ## OPS operations from SEED on both engines, with other settings, crashes and snapshots: the same answers
-	@$(WITH_ROCKSDB) go test -tags $(ROCKSDB_TAGS) ./server/replica -run 'TestMetamorphic$$' -v -timeout 0 -count=1 -metamorphic.ops=$(OPS) -metamorphic.seed=$(SEED)
+	@$(WITH_ROCKSDB) go test -tags $(ROCKSDB_TAGS) ./server/raft/replica -run 'TestMetamorphic$$' -v -timeout 0 -count=1 -metamorphic.ops=$(OPS) -metamorphic.seed=$(SEED)
 OPS  ?= 1000000
 SEED ?= 0
 
@@ -337,7 +337,7 @@ FLIPS ?= 1000
 
 .PHONY: differential
 differential: packages ## OPS random requests to etcd and to both engines, every answer compared, and then for several keyspaces at once; SEED= replays or varies
-	@$(WITH_ROCKSDB) go test -tags $(ROCKSDB_TAGS) ./server/difftest -run 'TestSameAnswersAsEtcd(InKeyspaces)?$$' -v -count=1 -timeout 0 -difftest.ops=$(OPS) -difftest.seed=$(SEED)
+	@$(WITH_ROCKSDB) go test -tags $(ROCKSDB_TAGS) ./server/test/differential -run 'TestSameAnswersAsEtcd(InKeyspaces)?$$' -v -count=1 -timeout 0 -difftest.ops=$(OPS) -difftest.seed=$(SEED)
 
 .PHONY: bench
 bench: build ## real etcd and both engines under load in ROUNDS, medians and ratios; WORKLOAD=, MEMBERS=, DISK=, ENGINE=, PIN=1, BARE=1 adds grpc-go alone

@@ -21,7 +21,7 @@ fetch() {
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-package=server/engine/rocksdb
+package=server/store/engine/rocksdb
 
 # compile NAME builds the test binary against the RocksDB in $ROCKSDB_PREFIX, or the installed one.
 compile() {

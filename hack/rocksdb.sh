@@ -8,7 +8,7 @@
 # This script has to work with the bash 3.2 of macOS.
 set -eo pipefail
 
-shim=$(cd "$(dirname "$0")/../server/engine/rocksdb/include" && pwd)
+shim=$(cd "$(dirname "$0")/../server/store/engine/rocksdb/include" && pwd)
 read -ra compiler <<<"${CXX:-$(go env CXX)}"
 
 prefix=$ROCKSDB_PREFIX include='' lib=''

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"metastore.io/metastore/server/systemtest/member"
+	"metastore.io/metastore/server/test/system/member"
 )
 
 // hostsLine matches the page's command that adds host names to /etc/hosts.

@@ -15,7 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/plan"
+	plan "metastore.io/metastore/operator/plan/cluster"
 	"metastore.io/metastore/operator/plugin/advice"
 	"metastore.io/metastore/operator/plugin/kubeapi"
 	"metastore.io/metastore/operator/resources"

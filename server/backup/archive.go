@@ -12,8 +12,8 @@ import (
 
 	"filippo.io/age"
 
-	"metastore.io/metastore/server/state"
-	"metastore.io/metastore/server/storage"
+	"metastore.io/metastore/server/node/storage"
+	"metastore.io/metastore/server/store/state"
 )
 
 // The archive with the keyspaces beside the default one is a tar file. Each keyspace has two

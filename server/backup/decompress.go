@@ -8,14 +8,14 @@ import (
 	"path/filepath"
 	"strings"
 
-	"metastore.io/metastore/server/etcdfile"
+	"metastore.io/metastore/server/store/etcdsnap"
 )
 
 // decompress returns the path of the uncompressed form of a user's snapshot file. If the file is
 // compressed, that is a copy in the directory that tempDir returns.
 func decompress(ctx context.Context, file string, tempDir func() (string, error)) (string, error) {
-	source, err := etcdfile.OpenSource(file)
-	if errors.Is(err, etcdfile.ErrBehindWAL) {
+	source, err := etcdsnap.OpenSource(file)
+	if errors.Is(err, etcdsnap.ErrBehindWAL) {
 		return "", withReason(InvalidArgument, err)
 	}
 	if err != nil {

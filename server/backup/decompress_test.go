@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"metastore.io/metastore/server/config"
+	"metastore.io/metastore/server/node/config"
 )
 
 // A bare snapshot file may be compressed.

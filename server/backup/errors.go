@@ -7,9 +7,9 @@ import (
 	"io/fs"
 	"syscall"
 
-	"metastore.io/metastore/server/disk"
-	"metastore.io/metastore/server/etcdfile"
-	"metastore.io/metastore/server/exit"
+	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/store/etcdsnap"
+	"metastore.io/metastore/server/sys/disk"
 )
 
 // Reason tells programs in one word why something failed.
@@ -103,7 +103,7 @@ func fileError(err error) error {
 		return nil
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return withReason(Failed, err)
-	case errors.Is(err, etcdfile.ErrNewer):
+	case errors.Is(err, etcdsnap.ErrNewer):
 		return withReason(NewerFormat, err)
 	case errors.Is(err, fs.ErrNotExist):
 		return withReason(NotFound, err)

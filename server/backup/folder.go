@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"metastore.io/metastore/server/disk"
+	"metastore.io/metastore/server/sys/disk"
 )
 
 // copyBytes is the size of the buffers for copies.

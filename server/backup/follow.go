@@ -14,8 +14,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"metastore.io/metastore/server/changes"
 	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/store/changefeed"
 )
 
 // FollowOptions say whose changes are stored, and where.
@@ -90,7 +90,7 @@ type Follower struct {
 
 	// source is nil while no member is chosen.
 	source *source
-	cursor changes.Cursor
+	cursor changefeed.Cursor
 	progress
 	// open is the segment that has the records, or that will have the next one.
 	open    segment
@@ -236,7 +236,7 @@ func (f *Follower) beginHistory(ctx context.Context, at time.Time, clusterID uin
 		f.noteGap("the cluster was restored or forced, and has kept its ID")
 	}
 	f.o.Logger.Info("a new history begins", "cluster-id", fmt.Sprintf("%x", clusterID))
-	f.cursor, f.open.parent = changes.Cursor{ClusterID: clusterID}, 0
+	f.cursor, f.open.parent = changefeed.Cursor{ClusterID: clusterID}, 0
 }
 
 // read adds the next answer to the open segment, and returns how long to wait before the next one.

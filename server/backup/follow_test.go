@@ -16,10 +16,10 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/lease"
+	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/rpc/metastorepb"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/lease"
+	"metastore.io/metastore/server/store/state"
 )
 
 func changeRandomly(t *testing.T, r *rand.Rand, c *clientv3.Client) {

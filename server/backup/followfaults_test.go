@@ -9,7 +9,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"metastore.io/metastore/server/config"
+	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 

@@ -10,8 +10,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"metastore.io/metastore/server/check"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/tools/check"
 )
 
 // longAgo is where the clocks of followers begin, so that no restore waits for a segment.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"metastore.io/metastore/server/changes"
 	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/store/changefeed"
 )
 
 // resume continues after the newest segment, if there is one. It reads only the newest round.
@@ -109,7 +109,7 @@ func (f *Follower) resumeAfter(ctx context.Context, objects []segment) (resumed 
 		return false, err
 	}
 	f.progress, f.last, f.open, f.pack = last.progress, last.name.last, segment{parent: last.name.id}, recent
-	f.cursor = changes.Cursor{ClusterID: last.ClusterID}
+	f.cursor = changefeed.Cursor{ClusterID: last.ClusterID}
 	for _, p := range positions {
 		f.cursor.Resume(&metastorepb.ChangesPosition{Origin: p.Origin, Id: p.ID, Revision: p.Revision, Sub: p.Sub, Sum: p.Sum, Copying: p.Copying}, p.Whole)
 	}

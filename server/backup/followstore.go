@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"metastore.io/metastore/server/changes"
+	"metastore.io/metastore/server/store/changefeed"
 )
 
 const (
@@ -184,7 +184,7 @@ func (f *Follower) header() *segmentHeader {
 	if len(f.crypt) > 0 {
 		h.Encryption = EncryptionAge
 	}
-	add := func(k *changes.Keyspace) {
+	add := func(k *changefeed.Keyspace) {
 		p := k.Position
 		h.Positions = append(h.Positions, position{Origin: p.Origin, ID: p.Id, Revision: p.Revision, Sub: p.Sub, Sum: p.Sum, Copying: p.Copying, Whole: k.Whole})
 	}

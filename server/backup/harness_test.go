@@ -20,8 +20,8 @@ import (
 	"google.golang.org/grpc"
 
 	"metastore.io/metastore/hack/freeport"
-	"metastore.io/metastore/server/config"
 	"metastore.io/metastore/server/node"
+	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
-	"metastore.io/metastore/server/etcdfile"
+	"metastore.io/metastore/server/store/etcdsnap"
 )
 
 // headerSnapshot is the header in which members of MetaStore describe their snapshots.
@@ -20,7 +20,7 @@ const headerSnapshot = "metastore-snapshot"
 // incoming is a snapshot while a member sends it. So a backup needs no room on this machine,
 // unless file is set.
 type incoming struct {
-	etcdfile.Contents
+	etcdsnap.Contents
 	// sizeBytes is the size of the whole snapshot: a database, and its SHA-256.
 	sizeBytes int64
 
@@ -131,7 +131,7 @@ func (in *incoming) copyTo(name string) error {
 		err = target.err
 	}
 	if err == nil {
-		in.Contents, err = inspect(name, etcdfile.HashRequired)
+		in.Contents, err = inspect(name, etcdsnap.HashRequired)
 	}
 	if err == nil {
 		_, err = f.Seek(0, io.SeekStart)

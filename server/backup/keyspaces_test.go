@@ -6,8 +6,8 @@ import (
 	"slices"
 	"testing"
 
-	"metastore.io/metastore/server/check"
 	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/tools/check"
 )
 
 // checked returns the contents of a restored data dir.

@@ -18,10 +18,10 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"metastore.io/metastore/server/changes"
-	"metastore.io/metastore/server/etcdfile"
 	"metastore.io/metastore/server/rpc/metastorepb"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/changefeed"
+	"metastore.io/metastore/server/store/etcdsnap"
+	"metastore.io/metastore/server/store/state"
 )
 
 // LoadOptions name a backup, and the keyspace whose contents it replaces.
@@ -45,7 +45,7 @@ type LoadOptions struct {
 }
 
 // defaultKeyspace is the name of the keyspace that every cluster has.
-const defaultKeyspace = changes.DefaultName
+const defaultKeyspace = changefeed.DefaultName
 
 // Load verifies a backup, and then replaces the contents of a running keyspace. It can be repeated at
 // any time. The keyspace is as it was until all new contents are there.
@@ -113,7 +113,7 @@ func (l *loader) file(ctx context.Context) (string, error) {
 			file, err = decompress(ctx, file, func() (string, error) { return l.scratch.dir, nil })
 		}
 		if err == nil {
-			_, err = inspect(file, etcdfile.HashIfPresent)
+			_, err = inspect(file, etcdsnap.HashIfPresent)
 			err = nameSource(fileError(err), file, l.from, l.o.Name)
 		}
 		return file, err
@@ -154,7 +154,7 @@ func (l *loader) file(ctx context.Context) (string, error) {
 func (l *loader) fileOfMoment(ctx context.Context) (string, error) {
 	g := goalOf(l.o.Until, cmp.Or(l.o.Keyspace, l.address()), true)
 	if named := g.pick; l.o.Keyspace == "" {
-		g.pick = func(c *changes.Cursor) *changes.Keyspace {
+		g.pick = func(c *changefeed.Cursor) *changefeed.Keyspace {
 			// The changes of a cluster can have a single keyspace for a time. That one is not the tenant's.
 			if own := c.Get(0); own != nil && own.Position.Id != uint32(state.DefaultKeyspace) {
 				return own
@@ -201,7 +201,7 @@ func (l *loader) other(ctx context.Context, name string) (string, error) {
 	names := []string{defaultKeyspace}
 	for _, k := range all {
 		if k.file != "" {
-			_, err := inspect(k.file, etcdfile.HashVerified)
+			_, err := inspect(k.file, etcdsnap.HashVerified)
 			return k.file, fileError(err)
 		}
 		names = append(names, k.Name)
@@ -262,7 +262,7 @@ func (l *loader) replace(ctx context.Context, file string) (*metastorepb.Keyspac
 		return nil, err
 	}
 	defer func() { _ = client.Close() }() // all is sent, or has failed
-	done, err := l.upload(ctx, metastorepb.NewKeyspacesClient(client.ActiveConnection()), f, !etcdfile.HasHash(info.Size()))
+	done, err := l.upload(ctx, metastorepb.NewKeyspacesClient(client.ActiveConnection()), f, !etcdsnap.HasHash(info.Size()))
 	if err != nil {
 		return nil, failf(loadReason(err), "replace the contents of the keyspace: %w", err)
 	}

@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/server/changes"
 	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/store/changefeed"
 )
 
 // countingStore keeps objects in memory, so that tests can write weeks of segments, and counts what an
@@ -148,7 +148,7 @@ type model struct {
 func newModel(t *testing.T, keep, fullEvery time.Duration) *model {
 	m := &model{
 		following: &following{t: t, clock: longAgo}, store: &countingStore{dirs: map[string]map[string][]byte{}},
-		clusterID: 1, keyspaces: map[uint32]*modelKeyspace{0: {name: changes.DefaultName, revision: 1}}, interval: 10 * time.Second,
+		clusterID: 1, keyspaces: map[uint32]*modelKeyspace{0: {name: changefeed.DefaultName, revision: 1}}, interval: 10 * time.Second,
 	}
 	o := followOptions("unused", Members{Endpoints: []string{"http://127.0.0.1:1"}})
 	o.Keep, o.FullEvery, o.Codec.Compression, o.Logger = keep, fullEvery, CompressionNone, slog.New(slog.NewTextHandler(&m.log, nil))
@@ -191,7 +191,7 @@ func (m *model) respond() *metastorepb.ChangesResponse {
 		default:
 			c.AfterRevision, c.Position.Copying = was.Position.Revision, was.Position.Copying
 		}
-		if changes.Begins(c) || was.Position.Description == 0 {
+		if changefeed.Begins(c) || was.Position.Description == 0 {
 			c.Description = &metastorepb.KeyspaceDescription{Name: k.name}
 		}
 		if c.Position.Copying {
@@ -237,7 +237,7 @@ func (m *model) find(u Until, keyspace string) (*found, error) {
 // want expects a point at a time, and replays it.
 func (m *model) want(u Until, keyspace string, at time.Time) {
 	m.t.Helper()
-	r, err := m.archive.replay(m.t.Context(), goalOf(u, keyspace, false), "", changes.ContentsOptions{SizesOnly: true}, quiet)
+	r, err := m.archive.replay(m.t.Context(), goalOf(u, keyspace, false), "", changefeed.ContentsOptions{SizesOnly: true}, quiet)
 	if err != nil {
 		m.t.Fatalf("%+v of %q: %v", u, keyspace, err)
 	}

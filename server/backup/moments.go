@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"metastore.io/metastore/server/changes"
 	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/store/changefeed"
 )
 
 // Until selects a point in a change archive. With both Time and Revision, it is the last point with that revision
@@ -46,7 +46,7 @@ const maxDistance = 30 * time.Second
 type goal struct {
 	Until
 	// pick returns the keyspace that is meant, nil if there is none. name is for messages.
-	pick func(*changes.Cursor) *changes.Keyspace
+	pick func(*changefeed.Cursor) *changefeed.Keyspace
 	name string
 	// alone says that no other keyspace is needed.
 	alone bool
@@ -57,9 +57,9 @@ type goal struct {
 // goalOf returns the goal for the keyspace with a name; empty: the default one.
 func goalOf(u Until, name string, alone bool) goal {
 	if name == "" {
-		name = changes.DefaultName
+		name = changefeed.DefaultName
 	}
-	return goal{Until: u, name: name, alone: alone, pick: func(c *changes.Cursor) *changes.Keyspace { return c.Find(name) }}
+	return goal{Until: u, name: name, alone: alone, pick: func(c *changefeed.Cursor) *changefeed.Keyspace { return c.Find(name) }}
 }
 
 // found is a point in a round.
@@ -70,7 +70,7 @@ type found struct {
 }
 
 // pointAt returns the point after a response; nil if the goal cannot be restored to it.
-func (g goal) pointAt(r *round, at time.Time, response *metastorepb.ChangesResponse, c *changes.Cursor, k *changes.Keyspace) *found {
+func (g goal) pointAt(r *round, at time.Time, response *metastorepb.ChangesResponse, c *changefeed.Cursor, k *changefeed.Keyspace) *found {
 	if k == nil || response.More || !k.Whole || !g.alone && !c.Whole() {
 		return nil
 	}

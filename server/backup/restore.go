@@ -9,12 +9,12 @@ import (
 	"os"
 	"strings"
 
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/disk"
-	"metastore.io/metastore/server/etcdfile"
-	"metastore.io/metastore/server/exit"
-	"metastore.io/metastore/server/state"
-	"metastore.io/metastore/server/storage"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/node/storage"
+	"metastore.io/metastore/server/store/etcdsnap"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/sys/disk"
 )
 
 // RestoreOptions name the backup to restore, and the member for which it is restored.
@@ -139,12 +139,12 @@ func (r *restorer) buildAndReplace(ctx context.Context) (*Restored, error) {
 	return done, r.swap.replace()
 }
 
-func (r *restorer) buildFrom(ctx context.Context, file string, check etcdfile.HashCheck, done *Restored) error {
-	f, err := etcdfile.Open(file, check)
+func (r *restorer) buildFrom(ctx context.Context, file string, check etcdsnap.HashCheck, done *Restored) error {
+	f, err := etcdsnap.Open(file, check)
 	if err != nil {
 		return fileError(err)
 	}
-	var counters etcdfile.Counters
+	var counters etcdsnap.Counters
 	c, err := f.Inspect(0)
 	if err == nil {
 		counters, err = f.Counters()
@@ -154,7 +154,7 @@ func (r *restorer) buildFrom(ctx context.Context, file string, check etcdfile.Ha
 	}
 	done.Revision = max(c.Revision, 1) + int64(r.o.BumpRevision)
 	err = storage.Restore(ctx, r.o.Member, storage.RestoreOptions{
-		File: file, Check: etcdfile.HashVerified, BumpRevision: r.o.BumpRevision, Keyspaces: restored(r.keyspaces), MaxLevel: r.o.MaxLevel,
+		File: file, Check: etcdsnap.HashVerified, BumpRevision: r.o.BumpRevision, Keyspaces: restored(r.keyspaces), MaxLevel: r.o.MaxLevel,
 	})
 	if err != nil {
 		return r.failure(err)
@@ -177,13 +177,13 @@ func (r *restorer) failure(err error) error {
 
 // snapshot returns the path of the snapshot file, after the whole backup was compared with
 // its manifest.
-func (r *restorer) snapshot(ctx context.Context) (string, *Restored, etcdfile.HashCheck, error) {
+func (r *restorer) snapshot(ctx context.Context) (string, *Restored, etcdsnap.HashCheck, error) {
 	if r.o.EtcdSnapshot {
 		file, err := r.bareFile(ctx)
 		if err == nil {
 			file, err = decompress(ctx, file, func() (string, error) { return r.swap.work, nil })
 		}
-		return file, &Restored{}, etcdfile.HashIfPresent, err
+		return file, &Restored{}, etcdsnap.HashIfPresent, err
 	}
 	keys, err := r.o.Codec.identities()
 	if err != nil {
@@ -192,7 +192,7 @@ func (r *restorer) snapshot(ctx context.Context) (string, *Restored, etcdfile.Ha
 	if r.o.Until.isSet() {
 		var done *Restored
 		done, r.keyspaces, err = stored{r.from, r.o.Name, keys}.unpack(ctx, goalOf(r.o.Until, r.o.Keyspace, false), r.o.ClusterID, r.swap.spool, r.swap.keyspaces, r.o.Logger)
-		return r.swap.spool, done, etcdfile.HashVerified, err
+		return r.swap.spool, done, etcdsnap.HashVerified, err
 	}
 	m, err := find(ctx, r.from, r.o.Name, r.o.ClusterID)
 	if err != nil {
@@ -211,7 +211,7 @@ func (r *restorer) snapshot(ctx context.Context) (string, *Restored, etcdfile.Ha
 	if err == nil {
 		r.keyspaces, err = unpackKeyspaces(ctx, r.from, m, keys, r.swap.keyspaces)
 	}
-	return r.swap.spool, &Restored{Manifest: m}, etcdfile.HashVerified, err
+	return r.swap.spool, &Restored{Manifest: m}, etcdsnap.HashVerified, err
 }
 
 // bareFile returns the path of a snapshot file without a manifest. It copies the file

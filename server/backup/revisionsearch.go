@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"metastore.io/metastore/server/changes"
 	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/store/changefeed"
 )
 
 // history identifies a sequence of revisions of a keyspace.
@@ -129,11 +129,11 @@ func (s *revisionScan) started() error {
 	return nil
 }
 
-func (s *revisionScan) historyOf(k *changes.Keyspace) history {
+func (s *revisionScan) historyOf(k *changefeed.Keyspace) history {
 	return history{s.cursor.ClusterID, s.header.HistoryBegan.UnixMilli(), k.Position.Origin}
 }
 
-func (s *revisionScan) beginStretch(at time.Time, k *changes.Keyspace) {
+func (s *revisionScan) beginStretch(at time.Time, k *changefeed.Keyspace) {
 	s.current = &stretch{history: s.historyOf(k), round: s.round, since: at, first: k.Position, start: s.start, until: at, last: k.Position, seenRevision: k.Position.Revision}
 	s.stretches = append(s.stretches, s.current)
 }
@@ -142,7 +142,7 @@ func (s *revisionScan) beginStretch(at time.Time, k *changes.Keyspace) {
 func (s *revisionScan) add(at time.Time, r *metastorepb.ChangesResponse) error {
 	k, late := s.pick(&s.cursor), s.isLate(at)
 	begins := func(c *metastorepb.KeyspaceChanges) bool {
-		return changes.Begins(c) && c.Position.Origin == k.Position.Origin
+		return changefeed.Begins(c) && c.Position.Origin == k.Position.Origin
 	}
 	if was := s.current; k == nil || was == nil || was.history != s.historyOf(k) || slices.ContainsFunc(r.Keyspaces, begins) {
 		if s.current = nil; late {

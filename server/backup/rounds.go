@@ -10,7 +10,7 @@ import (
 
 	"filippo.io/age"
 
-	"metastore.io/metastore/server/changes"
+	"metastore.io/metastore/server/store/changefeed"
 )
 
 // round is a base snapshot with the changes that build on it, each object after its parent. It extends into the
@@ -119,7 +119,7 @@ func (a stored) eachSegment(ctx context.Context, objects []segment, fn func(*sto
 		switch {
 		case errors.Is(err, errStop):
 			return nil
-		case errors.Is(err, changes.ErrDamaged):
+		case errors.Is(err, changefeed.ErrDamaged):
 			return failf(Corrupt, "%s: %w", object.in(a.name), err)
 		case err != nil:
 			return withReason(Failed, err)

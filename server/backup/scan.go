@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"metastore.io/metastore/server/changes"
 	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/store/changefeed"
 )
 
 // starts returns the indexes of the objects at which a scan can start: the first one, and those with a
@@ -24,7 +24,7 @@ func (r *round) starts() []int {
 type scan struct {
 	goal
 	round  *round
-	cursor changes.Cursor
+	cursor changefeed.Cursor
 	// header belongs to the segment that is being read.
 	header *segmentHeader
 	// skippedPoints means that the goal may have points before the scanned part.

@@ -15,8 +15,8 @@ import (
 	"syscall"
 	"time"
 
-	"metastore.io/metastore/server/disk"
-	"metastore.io/metastore/server/etcdfile"
+	"metastore.io/metastore/server/store/etcdsnap"
+	"metastore.io/metastore/server/sys/disk"
 )
 
 const (
@@ -36,7 +36,7 @@ type seal struct {
 	// Fingerprint identifies a bare snapshot file. It is empty in the seals of earlier versions.
 	Fingerprint string `json:"fingerprint,omitempty"`
 	// Counters are those of the default keyspace, for writtenSince; nil in the seals of earlier versions.
-	Counters *etcdfile.Counters `json:"counters,omitempty"`
+	Counters *etcdsnap.Counters `json:"counters,omitempty"`
 }
 
 // request holds the arguments that determine the result of a restore, by their names on the command

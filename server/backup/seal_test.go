@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/server/config"
+	"metastore.io/metastore/server/node/config"
 )
 
 // An attempt is interrupted at every step, and the next one asks for another backup with the same word.

@@ -13,8 +13,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"metastore.io/metastore/server/changes"
 	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/store/changefeed"
 )
 
 // goldenChanges has a change archive of each format, as the first version with that format wrote it.
@@ -175,7 +175,7 @@ func FuzzSegment(f *testing.F) {
 			wantReason(t, "decode", err, Corrupt, NewerFormat)
 			return
 		}
-		contents := changes.NewContents(changes.ContentsOptions{SizesOnly: true})
+		contents := changefeed.NewContents(changefeed.ContentsOptions{SizesOnly: true})
 		for _, s := range all {
 			err = s.decodeRecords(nil, func(_ time.Time, r *metastorepb.ChangesResponse) error { return withReason(Corrupt, contents.Add(r)) })
 			if err != nil {

@@ -8,10 +8,10 @@ import (
 	"net/url"
 	"time"
 
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/etcdfile"
 	"metastore.io/metastore/server/node"
-	"metastore.io/metastore/server/storage"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/node/storage"
+	"metastore.io/metastore/server/store/etcdsnap"
 )
 
 // readyTimeout is how long the server of a restore test may take until it is ready, after
@@ -25,7 +25,7 @@ func serveOnce(ctx context.Context, file string, others []keyspace, dir string, 
 	if err != nil {
 		return h, err
 	}
-	if err := storage.Restore(ctx, c, storage.RestoreOptions{File: file, Check: etcdfile.HashVerified, Keyspaces: restored(others)}); err != nil {
+	if err := storage.Restore(ctx, c, storage.RestoreOptions{File: file, Check: etcdsnap.HashVerified, Keyspaces: restored(others)}); err != nil {
 		return h, err
 	}
 	n, err := node.Start(ctx, c)

@@ -9,8 +9,8 @@ import (
 	"regexp"
 	"syscall"
 
-	"metastore.io/metastore/server/datadir"
-	"metastore.io/metastore/server/disk"
+	"metastore.io/metastore/server/node/datadir"
+	"metastore.io/metastore/server/sys/disk"
 )
 
 // swap replaces a data directory by a restored one and back. The new one is built in a work directory,

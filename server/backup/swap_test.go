@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"metastore.io/metastore/server/disk"
+	"metastore.io/metastore/server/sys/disk"
 )
 
 var errCrash = errors.New("crash")

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"syscall"
 
-	"metastore.io/metastore/server/datadir"
-	"metastore.io/metastore/server/disk"
+	"metastore.io/metastore/server/node/datadir"
+	"metastore.io/metastore/server/sys/disk"
 )
 
 // A name next to the data directory proves nothing: DIR.old-1 may well be a user's. A restore deletes or

@@ -12,8 +12,8 @@ import (
 
 	"filippo.io/age"
 
-	"metastore.io/metastore/server/disk"
-	"metastore.io/metastore/server/etcdfile"
+	"metastore.io/metastore/server/store/etcdsnap"
+	"metastore.io/metastore/server/sys/disk"
 )
 
 // TakeOptions say which cluster is backed up, and where to.
@@ -322,8 +322,8 @@ func (t *taker) checkSource(s *source) error {
 }
 
 // inspect returns the revision, compaction and place in the log of a snapshot.
-func inspect(file string, check etcdfile.HashCheck) (c etcdfile.Contents, err error) {
-	f, err := etcdfile.Open(file, check)
+func inspect(file string, check etcdsnap.HashCheck) (c etcdsnap.Contents, err error) {
+	f, err := etcdsnap.Open(file, check)
 	if err != nil {
 		return c, err
 	}

@@ -19,10 +19,10 @@ import (
 	"google.golang.org/grpc"
 
 	"metastore.io/metastore/hack/freeport"
-	"metastore.io/metastore/server/config"
 	"metastore.io/metastore/server/node"
+	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/rpc/metastorepb"
-	"metastore.io/metastore/server/systemtest/member"
+	"metastore.io/metastore/server/test/system/member"
 )
 
 // landlord is a cluster whose members ask for certificates. Only administrators manage its keyspaces.

@@ -9,9 +9,9 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"metastore.io/metastore/server/check"
-	"metastore.io/metastore/server/disk"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/sys/disk"
+	"metastore.io/metastore/server/tools/check"
 )
 
 // Undo reverses the restore with the name once. It puts back the data dir that was there before,

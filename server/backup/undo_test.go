@@ -11,8 +11,8 @@ import (
 	"go.uber.org/zap"
 
 	"metastore.io/metastore/hack/freeport"
-	"metastore.io/metastore/server/config"
 	"metastore.io/metastore/server/node"
+	"metastore.io/metastore/server/node/config"
 )
 
 // An undo puts the old data dir back. It deletes the restored one only if nobody has written to

@@ -12,10 +12,10 @@ import (
 	"strconv"
 	"time"
 
-	"metastore.io/metastore/server/changes"
-	"metastore.io/metastore/server/etcdfile"
 	"metastore.io/metastore/server/rpc/metastorepb"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/changefeed"
+	"metastore.io/metastore/server/store/etcdsnap"
+	"metastore.io/metastore/server/store/state"
 )
 
 // checkUntil refuses options that do not go together.
@@ -52,16 +52,16 @@ func hintAtChanges(ctx context.Context, s store, name string, err error) error {
 
 // replayed is a moment with its contents.
 type replayed struct {
-	*changes.Contents
+	*changefeed.Contents
 	Moment
 	// keyspaces are those that are wanted, the default one first. A single one counts as the default one.
-	keyspaces []*changes.Keyspace
+	keyspaces []*changefeed.Keyspace
 	// manifest describes the moment as if it were a backup.
 	manifest *Manifest
 }
 
 // replay finds a moment and reads its contents. The goal determines o.Wanted. The caller closes the result.
-func (a stored) replay(ctx context.Context, g goal, clusterID string, o changes.ContentsOptions, logger *slog.Logger) (*replayed, error) {
+func (a stored) replay(ctx context.Context, g goal, clusterID string, o changefeed.ContentsOptions, logger *slog.Logger) (*replayed, error) {
 	g.clusterID = clusterID
 	m, err := a.find(ctx, g)
 	if err != nil {
@@ -70,7 +70,7 @@ func (a stored) replay(ctx context.Context, g goal, clusterID string, o changes.
 	logger.Info("reading the changes up to a moment", "moment", m.Moment.String())
 	o.Wanted = func(origin uint32) bool { return !g.alone || origin == m.origin }
 	r := &replayed{
-		Contents: changes.NewContents(o),
+		Contents: changefeed.NewContents(o),
 		Moment:   m.Moment, manifest: &Manifest{Format: firstFormat, Name: a.name, CreatedAt: m.Time},
 	}
 	err = r.read(ctx, a, m)
@@ -80,7 +80,7 @@ func (a stored) replay(ctx context.Context, g goal, clusterID string, o changes.
 	if err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
-	r.keyspaces = slices.DeleteFunc(r.Keyspaces(), func(k *changes.Keyspace) bool { return !o.Wanted(k.Position.Origin) })
+	r.keyspaces = slices.DeleteFunc(r.Keyspaces(), func(k *changefeed.Keyspace) bool { return !o.Wanted(k.Position.Origin) })
 	if err := r.describe(); err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
@@ -99,7 +99,7 @@ func (r *replayed) read(ctx context.Context, a stored, m *found) error {
 				reached = r.Get(m.origin).Position.Revision == m.Revision
 			}
 			switch {
-			case err != nil && !errors.Is(err, changes.ErrDamaged):
+			case err != nil && !errors.Is(err, changefeed.ErrDamaged):
 				return sortError(err)
 			case err == nil && reached:
 				return errStop
@@ -130,14 +130,14 @@ func (r *replayed) describe() error {
 			continue
 		}
 		m.Revision, m.Keys, m.SnapshotBytes = k.Position.Revision, keys, bytes
-		m.CompactRevision = (&etcdfile.Parts{Revision: m.Revision}).CompactRevision()
+		m.CompactRevision = (&etcdsnap.Parts{Revision: m.Revision}).CompactRevision()
 	}
 	return nil
 }
 
-// sortError adds the reason to an error of changes.Contents.
+// sortError adds the reason to an error of changefeed.Contents.
 func sortError(err error) error {
-	if errors.Is(err, changes.ErrDamaged) {
+	if errors.Is(err, changefeed.ErrDamaged) {
 		return withReason(Corrupt, err)
 	}
 	return scratchError("sort the keys", err)
@@ -165,7 +165,7 @@ func (r *replayed) write(ctx context.Context, file, dir string) (others []keyspa
 			other.Revision, other.CompactRevision, other.file = parts.Revision, parts.CompactRevision(), filepath.Join(dir, name+".db")
 			file, others = other.file, append(others, other)
 		}
-		if err := etcdfile.Compose(ctx, file, parts); err != nil {
+		if err := etcdsnap.Compose(ctx, file, parts); err != nil {
 			return nil, scratchError(fmt.Sprintf("write the keyspace %q", k.Description.GetName()), err)
 		}
 	}
@@ -183,7 +183,7 @@ func (a stored) unpack(ctx context.Context, g goal, clusterID, file, dir string,
 	}
 	// The caller goes on to build a data directory, partly outside the Go heap. The two peaks must not add up.
 	defer debug.FreeOSMemory()
-	r, err := a.replay(ctx, g, clusterID, changes.ContentsOptions{Dir: filepath.Dir(file)}, logger)
+	r, err := a.replay(ctx, g, clusterID, changefeed.ContentsOptions{Dir: filepath.Dir(file)}, logger)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -12,8 +12,8 @@ import (
 
 	"filippo.io/age"
 
-	"metastore.io/metastore/server/disk"
-	"metastore.io/metastore/server/etcdfile"
+	"metastore.io/metastore/server/store/etcdsnap"
+	"metastore.io/metastore/server/sys/disk"
 )
 
 // VerifyOptions say which backup is verified and how.
@@ -107,7 +107,7 @@ func (v *verifier) bare(ctx context.Context, o VerifyOptions) (*Manifest, error)
 	if err != nil {
 		return nil, fileError(err)
 	}
-	c, err := inspect(file, etcdfile.HashIfPresent)
+	c, err := inspect(file, etcdsnap.HashIfPresent)
 	if err != nil {
 		return nil, nameSource(fileError(err), file, v.from, o.Name)
 	}
@@ -255,7 +255,7 @@ func (m *Manifest) restoreBytes() int64 {
 // checkContents returns an error if an unpacked snapshot has another revision, compaction
 // or place in the log than its manifest says.
 func checkContents(m *Manifest, file string) error {
-	c, err := inspect(file, etcdfile.HashVerified)
+	c, err := inspect(file, etcdsnap.HashVerified)
 	if err != nil {
 		return fileError(err)
 	}

@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"metastore.io/metastore/server/changes"
 	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/store/changefeed"
 )
 
 // Span is a time in which each moment can be restored.
@@ -44,7 +44,7 @@ func VerifyChanges(ctx context.Context, o VerifyOptions) (*Restored, error) {
 		}
 		return a.restoreTest(ctx, o)
 	case o.Until.isSet():
-		r, err := a.replay(ctx, goalOf(o.Until, o.Keyspace, o.OnlyKeyspace), o.ClusterID, changes.ContentsOptions{Dir: o.Scratch, SizesOnly: true}, o.Logger)
+		r, err := a.replay(ctx, goalOf(o.Until, o.Keyspace, o.OnlyKeyspace), o.ClusterID, changefeed.ContentsOptions{Dir: o.Scratch, SizesOnly: true}, o.Logger)
 		if err != nil {
 			return nil, err
 		}
@@ -97,7 +97,7 @@ func (a stored) verifyAll(ctx context.Context) (spans []Span, err error) {
 		}
 	}
 	for _, r := range rounds {
-		var cursor changes.Cursor
+		var cursor changefeed.Cursor
 		err := a.eachSegment(ctx, r.segments, func(s *storedSegment) error {
 			if s.Encryption != "" && len(a.keys) == 0 {
 				if whole := r.wholeAt(); !whole.IsZero() && !s.Until.Before(whole) {
@@ -106,7 +106,7 @@ func (a stored) verifyAll(ctx context.Context) (spans []Span, err error) {
 				return nil
 			}
 			return s.eachRecord(a.keys, func(at time.Time, answer *metastorepb.ChangesResponse) error {
-				err := errors.Join(changes.CheckRows(answer), cursor.Add(answer))
+				err := errors.Join(changefeed.CheckRows(answer), cursor.Add(answer))
 				if !answer.More && cursor.Whole() {
 					note(at)
 				}

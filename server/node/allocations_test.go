@@ -19,8 +19,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/engine/rocksdb"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/store/engine/rocksdb"
 )
 
 var allocationsWrite = flag.Bool("allocations.write", false, "write the allocations of a request as they are now to testdata")

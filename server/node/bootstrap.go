@@ -7,12 +7,12 @@ import (
 	"strconv"
 	"time"
 
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/datadir"
-	"metastore.io/metastore/server/discovery"
-	"metastore.io/metastore/server/exit"
-	"metastore.io/metastore/server/peer"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/node/datadir"
+	"metastore.io/metastore/server/node/discovery"
+	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/raft/peer"
+	"metastore.io/metastore/server/store/state"
 )
 
 // recover opens the stored data, or writes the first state.

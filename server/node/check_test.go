@@ -10,12 +10,12 @@ import (
 	"strings"
 	"testing"
 
-	"metastore.io/metastore/server/check"
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/datadir"
-	"metastore.io/metastore/server/disk"
-	"metastore.io/metastore/server/exit"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/node/datadir"
+	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/sys/disk"
+	"metastore.io/metastore/server/tools/check"
 )
 
 // hashDir covers the names, sizes, modes, times and bytes of all files.

@@ -6,9 +6,9 @@ import (
 	"path/filepath"
 	"testing"
 
-	"metastore.io/metastore/server/check"
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/exit"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/tools/check"
 )
 
 // TestCheckCoversAllGroups: the check reads the keyspaces of all groups, from a data dir that a

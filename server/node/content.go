@@ -3,8 +3,8 @@ package node
 import (
 	"fmt"
 
-	"metastore.io/metastore/server/mvcc"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/mvcc"
+	"metastore.io/metastore/server/store/state"
 )
 
 // Content describes the data of a keyspace at one revision, as a running member has them.

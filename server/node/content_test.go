@@ -16,16 +16,16 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/datadir"
-	"metastore.io/metastore/server/disk"
-	"metastore.io/metastore/server/engine/rocksdb"
-	"metastore.io/metastore/server/metrics"
-	"metastore.io/metastore/server/mvcc"
-	"metastore.io/metastore/server/replica"
-	"metastore.io/metastore/server/shares"
-	"metastore.io/metastore/server/state"
-	"metastore.io/metastore/server/storage"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/node/datadir"
+	"metastore.io/metastore/server/node/metrics"
+	"metastore.io/metastore/server/node/sizing"
+	"metastore.io/metastore/server/node/storage"
+	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/store/engine/rocksdb"
+	"metastore.io/metastore/server/store/mvcc"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/sys/disk"
 )
 
 // group is state.FirstGroup without a type, since log and engine have different types for IDs of
@@ -266,7 +266,7 @@ func receiveSnapshot(t *testing.T, c config.Config) {
 	}
 	dir, err := datadir.Open(disk.OS(), c.DataDir)
 	check(err)
-	s := storage.New(dir, storage.Options{Config: &c, Shares: shares.New(&c), Metrics: metrics.New()})
+	s := storage.New(dir, storage.Options{Config: &c, Shares: sizing.New(&c), Metrics: metrics.New()})
 	check(s.Open())
 	check(replica.Recover(s.Log, s.Home()))
 	snap, err := s.Home().Snapshot()

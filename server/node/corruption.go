@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/corruption"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/node/corruption"
+	"metastore.io/metastore/server/store/state"
 )
 
 func (n *Node) corruptionCheck(k keyspace, silent corruption.Silent) *corruption.Check {

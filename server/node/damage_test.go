@@ -14,8 +14,8 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/exit"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/node/exit"
 )
 
 var (

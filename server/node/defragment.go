@@ -6,14 +6,14 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"metastore.io/metastore/server/engine"
-	"metastore.io/metastore/server/host"
+	"metastore.io/metastore/server/raft/driver"
+	"metastore.io/metastore/server/store/engine"
 )
 
 // backend is the first group's host, as clients use it.
 type backend struct {
-	*host.Host
-	groups *host.Groups
+	*driver.Host
+	groups *driver.Groups
 }
 
 // Defragment gives back the unused space of all groups, since clients ask a member and not a group.

@@ -12,10 +12,10 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/engine"
-	"metastore.io/metastore/server/engine/rocksdb"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/engine/rocksdb"
+	"metastore.io/metastore/server/store/state"
 )
 
 // TestUnusedSpaceOfAllGroupsIsGivenBack: a member gives it back by itself.

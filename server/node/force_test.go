@@ -7,13 +7,13 @@ import (
 	"slices"
 	"testing"
 
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/datadir"
-	"metastore.io/metastore/server/discovery"
-	"metastore.io/metastore/server/disk/memdisk"
-	"metastore.io/metastore/server/engine"
-	"metastore.io/metastore/server/peer"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/node/datadir"
+	"metastore.io/metastore/server/node/discovery"
+	"metastore.io/metastore/server/raft/peer"
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
 // oneOfThree makes the data dir of one of three members, with three groups.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"metastore.io/metastore/server/engine"
-	"metastore.io/metastore/server/shares"
+	"metastore.io/metastore/server/node/sizing"
+	"metastore.io/metastore/server/store/engine"
 )
 
 const (
@@ -64,7 +64,7 @@ func (n *Node) giveBack(ctx context.Context) error {
 // back.
 func giveBackIsDue(size engine.Size, quotaBytes, left int64) bool {
 	if quotaBytes <= 0 {
-		quotaBytes = shares.DefaultQuotaBytes
+		quotaBytes = sizing.DefaultQuotaBytes
 	}
 	least := quotaBytes / 4
 	if size.TotalBytes > quotaBytes/10*9 {

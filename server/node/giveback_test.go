@@ -3,7 +3,7 @@ package node
 import (
 	"testing"
 
-	"metastore.io/metastore/server/engine"
+	"metastore.io/metastore/server/store/engine"
 )
 
 func TestGiveBackIsDue(t *testing.T) {

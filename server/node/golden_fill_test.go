@@ -21,9 +21,9 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
-	"metastore.io/metastore/server/auth"
 	"metastore.io/metastore/server/rpc/metastorepb"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/state"
 )
 
 // fillGolden writes some of everything that a member can store. It returns the members that it has

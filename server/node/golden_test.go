@@ -19,13 +19,13 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"metastore.io/metastore/server/auth"
-	"metastore.io/metastore/server/check"
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/mvcc"
+	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/rpc"
 	"metastore.io/metastore/server/rpc/metastorepb"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/mvcc"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/tools/check"
 )
 
 // Golden data dirs were written at each level, by the first version that knew it. goldenDir has a

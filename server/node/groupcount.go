@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"metastore.io/metastore/server/auth"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/state"
 )
 
 const (

@@ -4,16 +4,16 @@ import (
 	"context"
 	"time"
 
-	"metastore.io/metastore/server/host"
-	"metastore.io/metastore/server/peer"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/raft/driver"
+	"metastore.io/metastore/server/raft/peer"
+	"metastore.io/metastore/server/store/state"
 )
 
 // peerHandler gives each group what peers send to it.
 type peerHandler struct {
-	*host.Groups
-	*host.Host // the first group's, which knows the members
-	node       *Node
+	*driver.Groups
+	*driver.Host // the first group's, which knows the members
+	node         *Node
 }
 
 func (p peerHandler) Group(id state.GroupID) peer.GroupHandler {
@@ -36,12 +36,12 @@ func (p peerHandler) LearnURLs(id uint64, urls []string) {
 }
 
 // openGroup opens a group that the cluster has, and starts its host.
-func (n *Node) openGroup(i state.GroupInfo) (*host.Host, error) {
+func (n *Node) openGroup(i state.GroupInfo) (*driver.Host, error) {
 	g, err := n.storage.OpenGroup(i)
 	if err != nil {
 		return nil, err
 	}
-	h, err := host.New(n.hostConfig(i.ID, g.Engines, g.Machine(), n.hub.Beside(g.Machine().KV())))
+	h, err := driver.New(n.hostConfig(i.ID, g.Engines, g.Machine(), n.hub.Beside(g.Machine().KV())))
 	if err != nil {
 		return nil, err
 	}

@@ -12,10 +12,10 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
-	"metastore.io/metastore/server/auth"
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/mvcc"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/mvcc"
+	"metastore.io/metastore/server/store/state"
 )
 
 // eachEngine runs a test with both storage engines, if they are built in.

@@ -14,15 +14,15 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
-	"metastore.io/metastore/server/auth"
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/disk"
-	"metastore.io/metastore/server/engine"
-	"metastore.io/metastore/server/engine/memory"
-	"metastore.io/metastore/server/engine/rocksdb"
-	"metastore.io/metastore/server/exit"
-	"metastore.io/metastore/server/replica"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/engine/memory"
+	"metastore.io/metastore/server/store/engine/rocksdb"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/sys/disk"
 )
 
 // TestKeyspacesSpreadOverGroups: a new one goes to the group with the fewest.

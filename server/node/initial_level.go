@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"metastore.io/metastore/server/datadir"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/node/datadir"
+	"metastore.io/metastore/server/store/state"
 )
 
 // A new cluster starts at the newest feature level that all its founding members support. That

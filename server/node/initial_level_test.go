@@ -4,11 +4,11 @@ import (
 	"errors"
 	"testing"
 
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/datadir"
-	"metastore.io/metastore/server/disk"
-	"metastore.io/metastore/server/state"
-	"metastore.io/metastore/server/storage"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/node/datadir"
+	"metastore.io/metastore/server/node/storage"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/sys/disk"
 )
 
 // founders returns the configs of three founding members that elect a leader quickly.

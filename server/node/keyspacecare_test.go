@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/server/config"
+	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/rpc/metastorepb"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/state"
 )
 
 // TestKeyspacesAreCompacted: the members' setting for compaction applies to all keyspaces.

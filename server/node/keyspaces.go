@@ -6,16 +6,16 @@ import (
 	"slices"
 	"time"
 
-	"metastore.io/metastore/server/corruption"
-	"metastore.io/metastore/server/engine"
-	"metastore.io/metastore/server/host"
-	"metastore.io/metastore/server/replica"
+	"metastore.io/metastore/server/node/corruption"
+	"metastore.io/metastore/server/raft/driver"
+	"metastore.io/metastore/server/raft/replica"
 	"metastore.io/metastore/server/rpc"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/state"
 )
 
 // keyspaces implements rpc.Keyspaces: all keyspaces of all groups, except the default one.
-type keyspaces struct{ *host.Groups }
+type keyspaces struct{ *driver.Groups }
 
 func (k keyspaces) In(s *state.Keyspace) rpc.Backend { return k.Groups.In(s) }
 
@@ -53,7 +53,7 @@ const spaceReturnTime = time.Minute
 // needsRoom tells whether a member is almost full, so that the next deleted keyspace has to go. A negative quota
 // is none. isVolumeFull: the volume has hardly any free space. The last keyspace has gone some time ago.
 func needsRoom(size engine.Size, quotaBytes int64, isVolumeFull bool, ago time.Duration) bool {
-	most := quotaBytes / 10 * (host.PurgePercent / 10)
+	most := quotaBytes / 10 * (driver.PurgePercent / 10)
 	if quotaBytes >= 0 && size.UsedBytes >= most {
 		return true
 	}

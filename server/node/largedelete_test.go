@@ -10,9 +10,9 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"metastore.io/metastore/server/auth"
 	"metastore.io/metastore/server/rpc/metastorepb"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/state"
 )
 
 // TestPreviousValuesOfALargeDelete: a watcher gets the previous value of each key, although the

@@ -4,8 +4,8 @@ import (
 	"sync"
 	"testing"
 
-	"metastore.io/metastore/server/peer"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/raft/peer"
+	"metastore.io/metastore/server/store/state"
 )
 
 // A group may be opened while the cluster goes to another level, which changes the marker. The

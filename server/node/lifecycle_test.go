@@ -22,7 +22,7 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"metastore.io/metastore/hack/freeport"
-	"metastore.io/metastore/server/config"
+	"metastore.io/metastore/server/node/config"
 )
 
 // TestMain also looks for goroutines that nobody ends.

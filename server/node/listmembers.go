@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"strconv"
 
-	"metastore.io/metastore/server/peer"
+	"metastore.io/metastore/server/raft/peer"
 )
 
 // serveMembers tells the membership to a member that wants to join, or whose disk is empty. It is

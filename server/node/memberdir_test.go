@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"metastore.io/metastore/hack/freeport"
-	"metastore.io/metastore/server/datadir"
-	"metastore.io/metastore/server/disk"
-	"metastore.io/metastore/server/exit"
-	"metastore.io/metastore/server/storage"
+	"metastore.io/metastore/server/node/datadir"
+	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/node/storage"
+	"metastore.io/metastore/server/sys/disk"
 )
 
 // etcdScript has a stopped member in "the data" that has the key "old", and the same snapshot that

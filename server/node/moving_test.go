@@ -14,9 +14,9 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"metastore.io/metastore/server/auth"
-	"metastore.io/metastore/server/host"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/raft/driver"
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/state"
 )
 
 // threeGroups starts three members with three groups.
@@ -159,7 +159,7 @@ func TestInterruptedMove(t *testing.T) {
 	if source.Info().Group == to {
 		to = 3
 	}
-	propose := func(h *host.Host, c state.Command) {
+	propose := func(h *driver.Host, c state.Command) {
 		t.Helper()
 		if r, _, err := h.Propose(t.Context(), c); err != nil || r.Err != nil && !errors.Is(r.Err, state.ErrKeyspaceNotFound) { // the leader was quicker
 			t.Fatal(err, r.Err)

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"testing"
 
-	"metastore.io/metastore/server/auth"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/state"
 )
 
 // A keyspace can also move to the first group while default has users. That group has their rights.

@@ -11,19 +11,19 @@ import (
 	"sync"
 	"time"
 
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/datadir"
-	"metastore.io/metastore/server/discovery"
-	"metastore.io/metastore/server/exit"
-	"metastore.io/metastore/server/host"
-	"metastore.io/metastore/server/peer"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/node/datadir"
+	"metastore.io/metastore/server/node/discovery"
+	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/raft/driver"
+	"metastore.io/metastore/server/raft/peer"
 )
 
 // A member whose disk is empty may have run before. If it then began as a new one, it
 // could vote twice in a term, and writes that it has acknowledged could be lost. So on a
 // first start in a new cluster everything runs as usual, except that the host does not
 // take part in raft before Admit. Meanwhile the member asks all others what they know of
-// it; host.Newcomer decides by their answers.
+// it; driver.Newcomer decides by their answers.
 //
 // A member that began its cluster alone has nobody to ask. But those that joined it later
 // call it again and again, so it waits for their calls before it leads.
@@ -169,7 +169,7 @@ func (n *Node) markReady(noVoteTerm uint64) error {
 type inquiry struct {
 	n       *Node
 	dialer  peer.Dialer
-	decides *host.Newcomer
+	decides *driver.Newcomer
 	// others has the peer URLs of all members that this one has heard of, by ID.
 	others  map[uint64][]string
 	asking  map[uint64]bool
@@ -189,7 +189,7 @@ type reply struct {
 // newest term that they know.
 func (n *Node) askOthers(ctx context.Context, dialer peer.Dialer) (term uint64, err error) {
 	q := inquiry{
-		n: n, dialer: dialer, decides: host.NewNewcomer(len(n.newcomer.Members)),
+		n: n, dialer: dialer, decides: driver.NewNewcomer(len(n.newcomer.Members)),
 		others: map[uint64][]string{}, asking: map[uint64]bool{}, replies: make(chan reply), missing: map[uint64]error{},
 	}
 	for _, m := range n.newcomer.Members {
@@ -263,30 +263,30 @@ func (q *inquiry) take(r reply) (done bool, err error) {
 	}
 	self := strconv.FormatUint(q.n.newcomer.MemberID, 16)
 	switch q.decides.Decide() {
-	case host.Admitted:
+	case driver.Admitted:
 		return true, nil
-	case host.LostData:
+	case driver.LostData:
 		return false, discovery.LostData(q.n.c, self)
-	case host.WasRemoved:
+	case driver.WasRemoved:
 		return false, exit.Errorf(exit.Removed, "member %s was removed from the cluster", self)
 	}
 	return false, nil
 }
 
-// hear passes an answer on to host.Newcomer. from is the member that should have answered.
+// hear passes an answer on to driver.Newcomer. from is the member that should have answered.
 func (q *inquiry) hear(from uint64, info peer.ClusterInfo) error {
 	own, self := q.n.newcomer.ClusterID, strconv.FormatUint(q.n.newcomer.MemberID, 16)
 	// A cluster that was restored with this member's flags has another ID, but knows this member.
 	if cluster, err := strconv.ParseUint(info.ClusterID, 16, 64); err != nil || !peer.SameBootstrap(cluster, own) {
 		return fmt.Errorf("it belongs to cluster %s, not to %x; members of one cluster start with the same --initial-cluster and --initial-cluster-token", info.ClusterID, own)
 	}
-	a := host.NewcomerAnswer{Older: true}
+	a := driver.NewcomerAnswer{Older: true}
 	if by := info.Answerer; by != nil {
 		id, err := strconv.ParseUint(by.ID, 16, 64)
 		if err != nil || by.ID == self {
 			return fmt.Errorf("member %q answers there", by.ID)
 		}
-		from, a = id, host.NewcomerAnswer{Empty: by.Empty, Leads: by.Leads, Term: by.Term, Removed: true}
+		from, a = id, driver.NewcomerAnswer{Empty: by.Empty, Leads: by.Leads, Term: by.Term, Removed: true}
 	}
 	for _, m := range info.Members {
 		if !m.Learner {

@@ -14,12 +14,12 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/datadir"
-	"metastore.io/metastore/server/disk"
-	"metastore.io/metastore/server/exit"
-	"metastore.io/metastore/server/state"
-	"metastore.io/metastore/server/storage"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/node/datadir"
+	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/node/storage"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/sys/disk"
 )
 
 // lose stops a member and removes its data.

@@ -8,23 +8,23 @@ import (
 	"sync/atomic"
 	"time"
 
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/corruption"
-	"metastore.io/metastore/server/datadir"
-	"metastore.io/metastore/server/discovery"
-	"metastore.io/metastore/server/disk"
-	"metastore.io/metastore/server/engine/rocksdb"
-	"metastore.io/metastore/server/exit"
-	"metastore.io/metastore/server/host"
-	"metastore.io/metastore/server/listen"
-	"metastore.io/metastore/server/metrics"
-	"metastore.io/metastore/server/peer"
-	"metastore.io/metastore/server/replica"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/node/corruption"
+	"metastore.io/metastore/server/node/datadir"
+	"metastore.io/metastore/server/node/discovery"
+	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/node/listen"
+	"metastore.io/metastore/server/node/metrics"
+	"metastore.io/metastore/server/node/sizing"
+	"metastore.io/metastore/server/node/storage"
+	"metastore.io/metastore/server/raft/driver"
+	"metastore.io/metastore/server/raft/peer"
+	"metastore.io/metastore/server/raft/replica"
 	"metastore.io/metastore/server/rpc"
-	"metastore.io/metastore/server/shares"
-	"metastore.io/metastore/server/state"
-	"metastore.io/metastore/server/storage"
-	"metastore.io/metastore/server/watch"
+	"metastore.io/metastore/server/store/engine/rocksdb"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/store/watch"
+	"metastore.io/metastore/server/sys/disk"
 )
 
 const (
@@ -43,14 +43,14 @@ const (
 // Node is a running member.
 type Node struct {
 	c             *config.Config
-	shares        *shares.Shares
+	shares        *sizing.Shares
 	metrics       *metrics.Metrics
 	dir           *datadir.Dir
 	storage       *storage.Storage
 	machine       *state.Machine // as opened at the start; host has the present one
 	hub           *watch.Hub
-	host          *host.Host
-	groups        *host.Groups // the hosts of all groups
+	host          *driver.Host
+	groups        *driver.Groups // the hosts of all groups
 	groupsChanged chan struct{}
 	// ticking is when the first group began to tick.
 	ticking time.Time
@@ -71,7 +71,7 @@ type Node struct {
 
 // newNode returns a member that has opened nothing yet.
 func newNode(c *config.Config) *Node {
-	return &Node{c: c, shares: shares.New(c), metrics: metrics.New()}
+	return &Node{c: c, shares: sizing.New(c), metrics: metrics.New()}
 }
 
 // useDir takes over a data dir. Until Open, its storage holds nothing.
@@ -170,8 +170,8 @@ func (n *Node) startHost(ctx context.Context, dialer peer.Dialer) error {
 		}
 	}
 	n.hub = watch.NewHub(n.machine.KV(), n.shares.WatchOptions())
-	n.groups = host.NewGroups(n.openGroup)
-	if n.host, err = host.New(n.hostConfig(state.FirstGroup, n.storage.First.Engines, n.machine, n.hub)); err != nil {
+	n.groups = driver.NewGroups(n.openGroup)
+	if n.host, err = driver.New(n.hostConfig(state.FirstGroup, n.storage.First.Engines, n.machine, n.hub)); err != nil {
 		return err
 	}
 	n.storage.First.HandTo(n.host)
@@ -195,7 +195,7 @@ func (n *Node) startHost(ctx context.Context, dialer peer.Dialer) error {
 }
 
 // hostConfig is the configuration for the host of a group.
-func (n *Node) hostConfig(id state.GroupID, engines *replica.Engines, m *state.Machine, hub *watch.Hub) host.Config {
+func (n *Node) hostConfig(id state.GroupID, engines *replica.Engines, m *state.Machine, hub *watch.Hub) driver.Config {
 	marker := n.dir.Marker()
 	cluster, member, _ := marker.IDs() // the start has read them
 	heartbeat := time.Duration(n.c.HeartbeatMillis) * time.Millisecond
@@ -205,7 +205,7 @@ func (n *Node) hostConfig(id state.GroupID, engines *replica.Engines, m *state.M
 	if id != state.FirstGroup {
 		noVoteTerm = 0 // the other groups have terms of their own, and no newcomers
 	}
-	return host.Config{
+	return driver.Config{
 		ID: member, ClusterID: cluster, Group: id, Groups: n.groups, Incarnation: marker.Incarnation(),
 		Newcomer: id == state.FirstGroup && n.newcomer != nil, NoVoteTerm: noVoteTerm,
 		Log: n.storage.Log, Engines: engines, Machine: m, Hub: hub, Logger: n.c.Logger, Observer: n.metrics.Host,

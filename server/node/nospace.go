@@ -10,8 +10,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
-	"metastore.io/metastore/server/host"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/raft/driver"
+	"metastore.io/metastore/server/store/state"
 )
 
 // fullnessInterval is how often a member compares its data with the quota.
@@ -57,7 +57,7 @@ func (n *Node) runNoSpace(ctx context.Context) {
 
 // followNoSpace copies the NOSPACE alarms of the first group to another one, if this member leads
 // it. Each keyspace refuses puts by the alarms of its own group.
-func (n *Node) followNoSpace(ctx context.Context, h *host.Host) {
+func (n *Node) followNoSpace(ctx context.Context, h *driver.Host) {
 	if !h.Status().IsLeader() {
 		return
 	}
@@ -84,7 +84,7 @@ func fullMembers(m *state.Machine) (ids []uint64) {
 	return ids
 }
 
-func (n *Node) setNoSpace(ctx context.Context, h *host.Host, member uint64, do pb.AlarmRequest_AlarmAction) {
+func (n *Node) setNoSpace(ctx context.Context, h *driver.Host, member uint64, do pb.AlarmRequest_AlarmAction) {
 	body, err := proto.Marshal(&pb.AlarmRequest{Action: do, MemberID: member, Alarm: pb.AlarmType_NOSPACE})
 	if err == nil {
 		var r state.Result

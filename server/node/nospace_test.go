@@ -6,8 +6,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
-	"metastore.io/metastore/server/engine/memory"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/engine/memory"
+	"metastore.io/metastore/server/store/state"
 )
 
 // If clients write through other members, a member still finds that its own data have reached the

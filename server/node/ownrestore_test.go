@@ -19,8 +19,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"metastore.io/metastore/server/auth"
 	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/store/auth"
 )
 
 // restoreAt restores through the address that a client has.

@@ -13,15 +13,15 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/datadir"
-	"metastore.io/metastore/server/disk"
-	"metastore.io/metastore/server/engine/memory"
-	"metastore.io/metastore/server/etcdfile"
-	"metastore.io/metastore/server/exit"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/node/datadir"
+	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/node/storage"
 	"metastore.io/metastore/server/rpc/metastorepb"
-	"metastore.io/metastore/server/state"
-	"metastore.io/metastore/server/storage"
+	"metastore.io/metastore/server/store/engine/memory"
+	"metastore.io/metastore/server/store/etcdsnap"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/sys/disk"
 )
 
 // emptySnapshot returns the path of a snapshot of a store without any write.
@@ -44,7 +44,7 @@ func emptySnapshot(t *testing.T) string {
 		t.Fatal(err)
 	}
 	defer snap.Close()
-	tmp, err := etcdfile.Prepare(t.Context(), snap, nil)
+	tmp, err := etcdsnap.Prepare(t.Context(), snap, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,12 +8,12 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/server/datadir"
-	"metastore.io/metastore/server/disk"
-	"metastore.io/metastore/server/engine"
-	"metastore.io/metastore/server/etcdfile"
-	"metastore.io/metastore/server/state"
-	"metastore.io/metastore/server/storage"
+	"metastore.io/metastore/server/node/datadir"
+	"metastore.io/metastore/server/node/storage"
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/etcdsnap"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/sys/disk"
 )
 
 func TestRestoredClusterIDDependsOnContent(t *testing.T) {
@@ -24,7 +24,7 @@ func TestRestoredClusterIDDependsOnContent(t *testing.T) {
 	}
 	clusterID := func(t *testing.T, engine string, o storage.RestoreOptions) string {
 		c := memoryConfig(t)
-		c.StorageEngine, o.Check = engine, etcdfile.HashIfPresent
+		c.StorageEngine, o.Check = engine, etcdsnap.HashIfPresent
 		if err := storage.Restore(t.Context(), c, o); err != nil {
 			t.Fatal(err)
 		}

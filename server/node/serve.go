@@ -5,12 +5,12 @@ import (
 	"net/http"
 	"time"
 
-	"metastore.io/metastore/server/auth"
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/listen"
-	"metastore.io/metastore/server/peer"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/node/listen"
+	"metastore.io/metastore/server/raft/peer"
 	"metastore.io/metastore/server/rpc"
 	"metastore.io/metastore/server/rpc/httpapi"
+	"metastore.io/metastore/server/store/auth"
 )
 
 // serve begins to answer: peers first, and clients when await returns.

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"metastore.io/metastore/server/engine"
-	"metastore.io/metastore/server/host"
-	"metastore.io/metastore/server/replica"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/raft/driver"
+	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/state"
 )
 
 // groupEngine is the engine of one of this member's groups.
@@ -18,14 +18,14 @@ import (
 type groupEngine struct {
 	engine.Engine
 	// further returns the hosts of the other groups. It is nil in the engines of these groups.
-	further func() []*host.Host
+	further func() []*driver.Host
 	// rowBytes is the argument of the last call of Size.
 	rowBytes atomic.Int64
 }
 
 type groupOpener struct {
 	engine.Opener
-	further func() []*host.Host
+	further func() []*driver.Host
 }
 
 func (o groupOpener) Open(dir string) (engine.Engine, error) {
@@ -78,11 +78,11 @@ type groupSize struct {
 	engine.Size
 	// rowBytes is the length of the rows of all keyspaces.
 	rowBytes int64
-	host     *host.Host
+	host     *driver.Host
 }
 
 // furtherGroups returns the hosts of all groups but the first one.
-func (n *Node) furtherGroups() []*host.Host {
+func (n *Node) furtherGroups() []*driver.Host {
 	if n.groups == nil || len(n.groups.All()) == 0 {
 		return nil // the start has not opened them yet
 	}
@@ -105,7 +105,7 @@ func rowBytesOf(all []groupSize) (n int64) {
 	return n
 }
 
-func sizeOf(h *host.Host) groupSize {
+func sizeOf(h *driver.Host) groupSize {
 	m := h.Machine()
 	e := m.Options().Engine.(*groupEngine)
 	m.Size() // tells the engine the length of the rows

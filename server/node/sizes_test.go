@@ -9,9 +9,9 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/engine"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/state"
 )
 
 func TestSizesTogether(t *testing.T) {

@@ -12,9 +12,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sys/unix"
 
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/disk"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/sys/disk"
 )
 
 // smallVolume mounts a volume of 256 MiB.

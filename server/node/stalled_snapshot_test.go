@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
-	"metastore.io/metastore/server/etcdfile"
+	"metastore.io/metastore/server/store/etcdsnap"
 )
 
 // A stalled client blocks neither compaction, defragmentation nor shutdown, and still gets the state
@@ -40,7 +40,7 @@ func TestSoakStalledSnapshotBlocksNothing(t *testing.T) {
 		if err := errors.Join(err, os.WriteFile(path, all, 0o600)); err != nil {
 			t.Fatal(err)
 		}
-		file, err := etcdfile.Open(path, etcdfile.HashRequired)
+		file, err := etcdsnap.Open(path, etcdsnap.HashRequired)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -12,12 +12,12 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/engine"
-	"metastore.io/metastore/server/host"
-	"metastore.io/metastore/server/replica"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/raft/driver"
+	"metastore.io/metastore/server/raft/replica"
 	"metastore.io/metastore/server/rpc/metastorepb"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/state"
 )
 
 func keyspacesOf(t *testing.T, n *Node) metastorepb.KeyspacesClient {
@@ -77,7 +77,7 @@ func TestUndelete(t *testing.T) {
 		id := nodes[0].groups.Find(u.name).ID()
 		events := u.c.Watch(ctx, "k")
 		kept := deleteKeyspace(t, nodes[1], &metastorepb.KeyspaceDeleteRequest{Name: u.name})
-		if left := time.Until(kept); left < host.KeptTime-time.Minute || left > host.KeptTime {
+		if left := time.Until(kept); left < driver.KeptTime-time.Minute || left > driver.KeptTime {
 			t.Errorf("%s is kept for %v", u.name, left)
 		}
 		for range events { // the channel is closed when the watch ends

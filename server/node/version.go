@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/state"
 )
 
 // clusterVersion is the version of etcd that a cluster reports. It is the same in all versions of

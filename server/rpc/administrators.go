@@ -5,8 +5,8 @@ import (
 	"crypto/tls"
 	"strings"
 
-	"metastore.io/metastore/server/auth"
-	"metastore.io/metastore/server/transport"
+	"metastore.io/metastore/server/rpc/grpcserver"
+	"metastore.io/metastore/server/store/auth"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -60,11 +60,11 @@ func (s *Server) identifyAdministrator(ctx context.Context, users *auth.State) (
 		}
 	}
 	if client != nil && s.isOutdated(client) {
-		transport.Dismiss(ctx, true)
+		grpcserver.Dismiss(ctx, true)
 		return auth.Identity{}, errOldCertificate
 	}
 	if client != nil && len(client.PeerCertificates) > 0 && len(client.VerifiedChains) == 0 {
-		transport.Dismiss(ctx, true) // the handshake verified nothing, so the client may have a newer certificate
+		grpcserver.Dismiss(ctx, true) // the handshake verified nothing, so the client may have a newer certificate
 	}
 	return auth.Identity{}, errNotAdministrator
 }

@@ -5,9 +5,9 @@ import (
 	"encoding/base64"
 	"errors"
 
-	"metastore.io/metastore/server/auth"
 	"metastore.io/metastore/server/rpc/requests"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/state"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"metastore.io/metastore/hack/freeport"
-	"metastore.io/metastore/server/watch"
+	"metastore.io/metastore/server/store/watch"
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"

@@ -3,7 +3,7 @@ package rpc
 import (
 	"context"
 
-	"metastore.io/metastore/server/auth"
+	"metastore.io/metastore/server/store/auth"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )

@@ -13,12 +13,12 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/server/auth"
-	"metastore.io/metastore/server/replica"
+	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/rpc/grpcserver"
 	"metastore.io/metastore/server/rpc/metastorepb"
-	"metastore.io/metastore/server/state"
-	"metastore.io/metastore/server/transport"
-	"metastore.io/metastore/server/watch"
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/store/watch"
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -238,7 +238,7 @@ func TestPermissionsAreCheckedAgain(t *testing.T) {
 // Clients of the gateway send their token in a header of HTTP.
 func TestGatewayPassesTokens(t *testing.T) {
 	a := serveAuthed(t, auth.Scheme{})
-	g := transport.NewServer(a.s.TransportOptions(insecure.NewCredentials()))
+	g := grpcserver.NewServer(a.s.TransportOptions(insecure.NewCredentials()))
 	a.s.Register(g)
 	gateway, err := a.s.NewGateway(g)
 	if err != nil {

@@ -4,8 +4,8 @@ import (
 	"context"
 	"strings"
 
-	"metastore.io/metastore/server/auth"
 	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/store/auth"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"

@@ -4,11 +4,11 @@ import (
 	"context"
 	"time"
 
-	"metastore.io/metastore/server/auth"
-	"metastore.io/metastore/server/lease"
-	"metastore.io/metastore/server/replica"
-	"metastore.io/metastore/server/state"
-	"metastore.io/metastore/server/watch"
+	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/lease"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/store/watch"
 )
 
 // Backend is this member as the clients of one keyspace see it. All methods may run concurrently, and

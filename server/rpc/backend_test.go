@@ -9,12 +9,12 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/server/engine/memory"
-	"metastore.io/metastore/server/lease"
-	"metastore.io/metastore/server/replica"
-	"metastore.io/metastore/server/state"
-	"metastore.io/metastore/server/transport"
-	"metastore.io/metastore/server/watch"
+	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/rpc/grpcserver"
+	"metastore.io/metastore/server/store/engine/memory"
+	"metastore.io/metastore/server/store/lease"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/store/watch"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/goleak"
@@ -286,10 +286,10 @@ type served struct {
 
 func serve(t *testing.T, o Options, wo watch.Options) *served {
 	t.Helper()
-	return serveWith(t, o, wo, func(*transport.Options) {})
+	return serveWith(t, o, wo, func(*grpcserver.Options) {})
 }
 
-func serveWith(t *testing.T, o Options, wo watch.Options, change func(*transport.Options)) *served {
+func serveWith(t *testing.T, o Options, wo watch.Options, change func(*grpcserver.Options)) *served {
 	t.Helper()
 	b := newMember(t, wo)
 	s, err := New(b, o)
@@ -302,7 +302,7 @@ func serveWith(t *testing.T, o Options, wo watch.Options, change func(*transport
 	}
 	to := s.TransportOptions(insecure.NewCredentials())
 	change(&to)
-	g := transport.NewServer(to)
+	g := grpcserver.NewServer(to)
 	s.Register(g)
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = g.Serve(lis) })

@@ -4,8 +4,8 @@ import (
 	"context"
 	"sync"
 
-	"metastore.io/metastore/server/state"
-	"metastore.io/metastore/server/transport"
+	"metastore.io/metastore/server/rpc/grpcserver"
+	"metastore.io/metastore/server/store/state"
 )
 
 // barrier makes reads wait together until this member's state has all acknowledged writes. A goroutine
@@ -69,10 +69,10 @@ func (b *barrier) add(c *unaryCall) {
 type forgottenRead struct {
 	*barrier
 	all  *barredReads
-	call *transport.Deferred
+	call *grpcserver.Deferred
 }
 
-// Forgotten implements transport.Forgetter. The call ends at once, because a connection may have only
+// Forgotten implements grpcserver.Forgetter. The call ends at once, because a connection may have only
 // a few calls that were given up.
 func (r *forgottenRead) Forgotten() {
 	r.call.Answer(nil, context.Canceled)

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
-	"metastore.io/metastore/server/watch"
+	"metastore.io/metastore/server/store/watch"
 )
 
 // A client gives up its read before the read's barrier begins. Other reads that wait for the same

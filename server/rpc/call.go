@@ -14,7 +14,7 @@ import (
 	"metastore.io/metastore/server/rpc/budget"
 	"metastore.io/metastore/server/rpc/codec"
 	"metastore.io/metastore/server/rpc/metastorepb"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/state"
 )
 
 // unaryCall is a unary call, and the context of its handler. Its response reserves memory while the

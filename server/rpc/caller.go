@@ -5,7 +5,7 @@ import (
 	"errors"
 	"sync"
 
-	"metastore.io/metastore/server/auth"
+	"metastore.io/metastore/server/store/auth"
 )
 
 // caller remembers the user of a long call, such as a stream or one that waits for a lock.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/server/auth"
+	"metastore.io/metastore/server/store/auth"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"

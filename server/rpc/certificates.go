@@ -8,8 +8,8 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 
+	"metastore.io/metastore/server/rpc/grpcserver"
 	"metastore.io/metastore/server/rpc/httpapi"
-	"metastore.io/metastore/server/transport"
 )
 
 // A keyspace may have its own authorities for the certificates of its clients. These authorities may
@@ -38,7 +38,7 @@ func (a *keyspaceAPI) checkCaller(ctx context.Context, begun bool) error {
 	if err := mustStop(ctx); err != nil { // Dismiss needs the context of a handler
 		return err
 	}
-	transport.Dismiss(ctx, begun)
+	grpcserver.Dismiss(ctx, begun)
 	return err
 }
 
@@ -66,7 +66,7 @@ func (s *Server) handshakeKeyspace(serverName string) *keyspaceAPI {
 // EndStale ends connections soon after their clients' certificates no longer count, even if the
 // clients are silent. changed returns a channel that is closed when the settings of keyspaces have
 // changed.
-func (s *Server) EndStale(g *transport.Server, changed func() <-chan struct{}, stop <-chan struct{}) {
+func (s *Server) EndStale(g *grpcserver.Server, changed func() <-chan struct{}, stop <-chan struct{}) {
 	for {
 		next := changed()
 		g.Dismiss(func(ctx context.Context) bool {

@@ -3,9 +3,9 @@ package rpc
 import (
 	"context"
 
-	"metastore.io/metastore/server/changes"
 	"metastore.io/metastore/server/rpc/metastorepb"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/changefeed"
+	"metastore.io/metastore/server/store/state"
 )
 
 const (
@@ -35,7 +35,7 @@ func (s *changesServer) Read(ctx context.Context, r *metastorepb.ChangesRequest)
 		if err := room.Grow(maxBytes); err != nil {
 			return err
 		}
-		resp, err = changes.Read(sources, r, changes.ReadOptions{ClusterID: s.b.Status().ClusterID, MaxBytes: maxBytes, Now: s.now()})
+		resp, err = changefeed.Read(sources, r, changefeed.ReadOptions{ClusterID: s.b.Status().ClusterID, MaxBytes: maxBytes, Now: s.now()})
 		return err
 	})
 	if err != nil {
@@ -51,16 +51,16 @@ func (s *changesServer) Read(ctx context.Context, r *metastorepb.ChangesRequest)
 }
 
 // sources returns the keyspaces that the caller follows, when this member has all that they have acknowledged.
-func (s *changesServer) sources(ctx context.Context) ([]changes.Source, error) {
+func (s *changesServer) sources(ctx context.Context) ([]changefeed.Source, error) {
 	own, err := s.readable(ctx, false)
 	if err != nil {
 		return nil, err
 	}
-	var catalog changes.Catalog
+	var catalog changefeed.Catalog
 	if s.router != nil {
 		catalog = s.o.Keyspaces
 	}
-	all, err := changes.Sources(ctx, own, catalog, func(ctx context.Context, k *state.Keyspace) error {
+	all, err := changefeed.Sources(ctx, own, catalog, func(ctx context.Context, k *state.Keyspace) error {
 		return s.o.Keyspaces.In(k).ReadBarrier(ctx)
 	})
 	if err != nil {

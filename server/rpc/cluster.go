@@ -5,7 +5,7 @@ import (
 	"math"
 	"math/rand/v2"
 
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/state"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"metastore.io/metastore/server/watch"
+	"metastore.io/metastore/server/store/watch"
 )
 
 // pingUntilAway pings without a pause until the server ends the connection, and returns the server's

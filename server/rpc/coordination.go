@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"metastore.io/metastore/server/state"
-	"metastore.io/metastore/server/watch"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/store/watch"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"

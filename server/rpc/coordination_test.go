@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"metastore.io/metastore/server/rpc/budget"
-	"metastore.io/metastore/server/watch"
+	"metastore.io/metastore/server/store/watch"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"

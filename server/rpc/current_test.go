@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
-	"metastore.io/metastore/server/watch"
+	"metastore.io/metastore/server/store/watch"
 )
 
 // After a start, a member's state may lack writes that the member had acknowledged. Until it has them,

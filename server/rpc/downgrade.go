@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/state"
 
 	"github.com/coreos/go-semver/semver"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"

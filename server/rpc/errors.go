@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 
-	"metastore.io/metastore/server/auth"
-	"metastore.io/metastore/server/lease"
-	"metastore.io/metastore/server/mvcc"
-	"metastore.io/metastore/server/replica"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/lease"
+	"metastore.io/metastore/server/store/mvcc"
+	"metastore.io/metastore/server/store/state"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"

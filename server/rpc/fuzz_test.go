@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"metastore.io/metastore/server/rpc/grpcserver"
 	"metastore.io/metastore/server/rpc/httpapi"
-	"metastore.io/metastore/server/transport"
-	"metastore.io/metastore/server/watch"
+	"metastore.io/metastore/server/store/watch"
 
 	"google.golang.org/grpc/credentials/insecure"
 )
@@ -99,7 +99,7 @@ func fuzzGateway(f *testing.F) *httpapi.Gateway {
 	if err != nil {
 		f.Fatal(err)
 	}
-	g := transport.NewServer(s.TransportOptions(insecure.NewCredentials()))
+	g := grpcserver.NewServer(s.TransportOptions(insecure.NewCredentials()))
 	s.Register(g)
 	gateway, err := s.NewGateway(g)
 	if err != nil {

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/server/transport"
-	"metastore.io/metastore/server/watch"
+	"metastore.io/metastore/server/rpc/grpcserver"
+	"metastore.io/metastore/server/store/watch"
 
 	"github.com/gorilla/websocket"
 
@@ -27,7 +27,7 @@ func serveGateway(t *testing.T, o Options) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	g := transport.NewServer(s.TransportOptions(insecure.NewCredentials()))
+	g := grpcserver.NewServer(s.TransportOptions(insecure.NewCredentials()))
 	s.Register(g)
 	gateway, err := s.NewGateway(g)
 	if err != nil {

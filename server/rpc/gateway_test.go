@@ -13,8 +13,8 @@ import (
 	"testing"
 
 	"metastore.io/metastore/server/rpc/budget"
-	"metastore.io/metastore/server/transport"
-	"metastore.io/metastore/server/watch"
+	"metastore.io/metastore/server/rpc/grpcserver"
+	"metastore.io/metastore/server/store/watch"
 
 	"google.golang.org/grpc/credentials/insecure"
 )
@@ -48,7 +48,7 @@ func TestGateway(t *testing.T) {
 	}
 	const large = 1 << 20
 	s.responses = budget.New(4*large, 4*large, nil)
-	g := transport.NewServer(s.TransportOptions(insecure.NewCredentials()))
+	g := grpcserver.NewServer(s.TransportOptions(insecure.NewCredentials()))
 	s.Register(g)
 	gateway, err := s.NewGateway(g)
 	if err != nil {

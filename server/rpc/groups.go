@@ -3,9 +3,9 @@ package rpc
 import (
 	"context"
 
-	"metastore.io/metastore/server/replica"
+	"metastore.io/metastore/server/raft/replica"
 	"metastore.io/metastore/server/rpc/metastorepb"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/state"
 )
 
 // groupsServer is metastorepb.Groups.

@@ -15,7 +15,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"metastore.io/metastore/server/rpc/httpapi"
-	"metastore.io/metastore/server/watch"
+	"metastore.io/metastore/server/store/watch"
 )
 
 // HTTP requests get the same status, type and text as from a real etcd.

@@ -8,13 +8,13 @@ import (
 	"os"
 	"time"
 
-	"metastore.io/metastore/server/engine"
-	"metastore.io/metastore/server/etcdfile"
-	"metastore.io/metastore/server/mvcc"
-	"metastore.io/metastore/server/pace"
 	"metastore.io/metastore/server/rpc/access"
 	"metastore.io/metastore/server/rpc/metastorepb"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/etcdsnap"
+	"metastore.io/metastore/server/store/mvcc"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/sys/pace"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -85,16 +85,16 @@ func (s *keyspacesServer) Import(stream grpc.ClientStreamingServer[metastorepb.K
 // importFile checks a file, and brings its contents into the keyspace. It returns how many keys lack their
 // lease.
 func (s *keyspacesServer) importFile(ctx context.Context, path string, r *metastorepb.KeyspaceImportRequest) (leaseless int, err error) {
-	check := etcdfile.HashRequired
+	check := etcdsnap.HashRequired
 	if r.SkipHashCheck {
-		check = etcdfile.HashSkipped
+		check = etcdsnap.HashSkipped
 	}
 	pacer := pace.New(importShare, s.served)
 	rowBytes := 0
 	if s.own != nil {
 		rowBytes = s.o.MaxRequestBytes + requestOverheadBytes
 	}
-	file, err := etcdfile.OpenForeign(path, check, rowBytes, func() error { return pacer.Pause(ctx) })
+	file, err := etcdsnap.OpenForeign(path, check, rowBytes, func() error { return pacer.Pause(ctx) })
 	if err != nil && ctx.Err() != nil {
 		return 0, wireError(ctx.Err())
 	}
@@ -226,7 +226,7 @@ func (s *keyspacesServer) spool(stream grpc.ClientStreamingServer[metastorepb.Ke
 }
 
 // checkUsers refuses a file with a password hash that a client may not set either.
-func (s *keyspacesServer) checkUsers(file *etcdfile.File) error {
+func (s *keyspacesServer) checkUsers(file *etcdsnap.File) error {
 	users, err := file.Users()
 	if err != nil {
 		return wireError(fmt.Errorf("import: %w", err))
@@ -240,7 +240,7 @@ func (s *keyspacesServer) checkUsers(file *etcdfile.File) error {
 }
 
 // fill brings the contents of a file into a keyspace, and opens it.
-func (s *keyspacesServer) fill(ctx context.Context, k *state.Keyspace, file *etcdfile.File) error {
+func (s *keyspacesServer) fill(ctx context.Context, k *state.Keyspace, file *etcdsnap.File) error {
 	own := uint64(0) // entries of the import itself in the first group
 	pacer := pace.New(importShare, func() uint64 { return s.served() - own })
 	heard := time.Now()

@@ -22,11 +22,11 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"metastore.io/metastore/server/auth"
-	"metastore.io/metastore/server/etcdfile"
 	"metastore.io/metastore/server/rpc/metastorepb"
-	"metastore.io/metastore/server/state"
-	"metastore.io/metastore/server/watch"
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/etcdsnap"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/store/watch"
 )
 
 // importing is a Server that refuses to create keyspaces, and notes who wanted to.
@@ -70,7 +70,7 @@ func (i *importing) upload(ctx context.Context, uploaded func()) error {
 }
 
 // file puts a key, and returns a snapshot of the server's own data.
-func (i *importing) file(t *testing.T) *etcdfile.File {
+func (i *importing) file(t *testing.T) *etcdsnap.File {
 	t.Helper()
 	kv := &kvServer{Server: i.Server}
 	if _, err := kv.Put(t.Context(), &pb.PutRequest{Key: []byte("a"), Value: []byte("b")}); err != nil {
@@ -87,7 +87,7 @@ func (i *importing) file(t *testing.T) *etcdfile.File {
 	if err := os.WriteFile(path, content, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	file, err := etcdfile.Open(path, etcdfile.HashRequired)
+	file, err := etcdsnap.Open(path, etcdsnap.HashRequired)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,11 +11,11 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"metastore.io/metastore/server/auth"
 	"metastore.io/metastore/server/rpc/budget"
 	"metastore.io/metastore/server/rpc/codec"
-	"metastore.io/metastore/server/state"
-	"metastore.io/metastore/server/transport"
+	"metastore.io/metastore/server/rpc/grpcserver"
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/state"
 )
 
 // To wake a goroutine costs more than a put or a get. So small requests of the KV service are served inline:
@@ -43,7 +43,7 @@ var errStopped = errors.New("rpc: the call goes on later")
 // inlineCall is the part of a unaryCall that only inline calls use.
 type inlineCall struct {
 	// deferred answers the call. It is nil if the call has a goroutine of its own.
-	deferred *transport.Deferred
+	deferred *grpcserver.Deferred
 	// needs is why the handler has stopped.
 	needs need
 	// barred says that the call has waited for a ReadBarrier, and barrierErr is its error.
@@ -126,13 +126,13 @@ func isShort(r *pb.TxnRequest) bool {
 }
 
 // inlineMethods tells the transport how to begin these calls.
-func (s *Server) inlineMethods() map[string]transport.AtOnce {
-	all := map[string]transport.AtOnce{}
+func (s *Server) inlineMethods() map[string]grpcserver.AtOnce {
+	all := map[string]grpcserver.AtOnce{}
 	for _, m := range pb.KV_ServiceDesc.Methods {
 		name := "/" + pb.KV_ServiceDesc.ServiceName + "/" + m.MethodName
 		if decode := decoders[name]; decode != nil {
 			handler := bind(m.Handler, &kvServer{Server: s})
-			all[name] = func(ctx context.Context) transport.Answerer { return s.answerer(ctx, name, decode, handler) }
+			all[name] = func(ctx context.Context) grpcserver.Answerer { return s.answerer(ctx, name, decode, handler) }
 		}
 	}
 	return all
@@ -146,14 +146,14 @@ var (
 )
 
 // answerer begins the calls that have the same header fields.
-func (s *Server) answerer(ctx context.Context, method string, decode decoder, handler grpc.UnaryHandler) transport.Answerer {
+func (s *Server) answerer(ctx context.Context, method string, decode decoder, handler grpc.UnaryHandler) grpcserver.Answerer {
 	h := s.readHeader(ctx, method, "unary")
-	return func(d *transport.Deferred, request, to []byte) ([]byte, transport.Outcome) {
+	return func(d *grpcserver.Deferred, request, to []byte) ([]byte, grpcserver.Outcome) {
 		c := spareCalls.Get().(*unaryCall)
 		r, encoded, err := decode(request, c.request)
 		if err != nil {
 			spareCalls.Put(c)
-			return nil, transport.ForHandler // if the bytes are no request, the client gets gRPC's own error
+			return nil, grpcserver.ForHandler // if the bytes are no request, the client gets gRPC's own error
 		}
 		s.codec.Received.Add(uint64(len(request)))
 		c.start(ctx, s, h, r, handler)
@@ -162,16 +162,16 @@ func (s *Server) answerer(ctx context.Context, method string, decode decoder, ha
 		resp, err := c.serve()
 		if c.hasStopped() {
 			c.goOn()
-			return nil, transport.AnsweredLater
+			return nil, grpcserver.AnsweredLater
 		}
 		defer spareCalls.Put(c)
 		if resp, err = c.end(resp, err); err == nil {
 			if response, ok := s.codec.AppendSmall(to, resp); ok {
-				return response, transport.Answered
+				return response, grpcserver.Answered
 			}
 		}
 		d.Answer(resp, err)
-		return nil, transport.AnsweredLater
+		return nil, grpcserver.AnsweredLater
 	}
 }
 

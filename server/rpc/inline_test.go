@@ -20,10 +20,10 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"metastore.io/metastore/server/replica"
+	"metastore.io/metastore/server/raft/replica"
 	"metastore.io/metastore/server/rpc/budget"
-	"metastore.io/metastore/server/transport"
-	"metastore.io/metastore/server/watch"
+	"metastore.io/metastore/server/rpc/grpcserver"
+	"metastore.io/metastore/server/store/watch"
 )
 
 // Inline or on a goroutine of their own, calls get the same answers, and are counted and logged once.
@@ -70,7 +70,7 @@ func testInlineCallsAsOthers(t *testing.T, seed uint64, requestCount int) {
 		Responses, Log []string
 		Counters       map[string]float64
 	}
-	run := func(barred bool, level slog.Level, change func(*transport.Options)) (o outcome) {
+	run := func(barred bool, level slog.Level, change func(*grpcserver.Options)) (o outcome) {
 		registry := prometheus.NewRegistry()
 		var log bytes.Buffer
 		logger := slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: level, ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
@@ -105,11 +105,11 @@ func testInlineCallsAsOthers(t *testing.T, seed uint64, requestCount int) {
 		o.Counters, o.Log = counters(t, registry), strings.Split(log.String(), "\n")
 		return o
 	}
-	want := run(false, slog.LevelDebug, func(o *transport.Options) { o.AtOnce = nil })
+	want := run(false, slog.LevelDebug, func(o *grpcserver.Options) { o.AtOnce = nil })
 	for _, barred := range []bool{false, true} {
 		var counts [2]atomic.Int64
 		for i, level := range []slog.Level{slog.LevelInfo, slog.LevelDebug} {
-			got := run(barred, level, func(o *transport.Options) { countServed(o, &counts[i]) })
+			got := run(barred, level, func(o *grpcserver.Options) { countServed(o, &counts[i]) })
 			if level > slog.LevelDebug {
 				got.Log = want.Log
 			}
@@ -124,14 +124,14 @@ func testInlineCallsAsOthers(t *testing.T, seed uint64, requestCount int) {
 }
 
 // countServed counts the calls that begin inline. It counts them before their clients get an answer.
-func countServed(o *transport.Options, n *atomic.Int64) {
+func countServed(o *grpcserver.Options, n *atomic.Int64) {
 	for method, prepare := range o.AtOnce {
-		o.AtOnce[method] = func(ctx context.Context) transport.Answerer {
+		o.AtOnce[method] = func(ctx context.Context) grpcserver.Answerer {
 			answer := prepare(ctx)
-			return func(d *transport.Deferred, request, to []byte) ([]byte, transport.Outcome) {
+			return func(d *grpcserver.Deferred, request, to []byte) ([]byte, grpcserver.Outcome) {
 				n.Add(1)
 				response, outcome := answer(d, request, to)
-				if outcome == transport.ForHandler {
+				if outcome == grpcserver.ForHandler {
 					n.Add(-1)
 				}
 				return response, outcome

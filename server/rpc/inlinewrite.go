@@ -5,17 +5,17 @@ import (
 	"context"
 	"time"
 
-	"metastore.io/metastore/server/replica"
+	"metastore.io/metastore/server/raft/replica"
 	"metastore.io/metastore/server/rpc/codec"
-	"metastore.io/metastore/server/state"
-	"metastore.io/metastore/server/transport"
+	"metastore.io/metastore/server/rpc/grpcserver"
+	"metastore.io/metastore/server/store/state"
 )
 
 // waitingWrite is what an inline call keeps while it waits for its commit. Its unaryCall serves other calls
 // meanwhile.
 type waitingWrite struct {
 	call     callFacts
-	deferred *transport.Deferred
+	deferred *grpcserver.Deferred
 	kind     state.Kind
 	waiter   replica.Waiter
 }
@@ -33,7 +33,7 @@ func (c *unaryCall) propose() {
 	w.deferred.Forget(w)
 }
 
-// Forgotten implements transport.Forgetter.
+// Forgotten implements grpcserver.Forgetter.
 func (w *waitingWrite) Forgotten() { w.waiter.End(replica.Reply{Err: context.Canceled}) }
 
 // Receive implements replica.Receiver. Other calls wait for this goroutine, so it leaves large answers and

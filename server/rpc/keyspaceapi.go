@@ -10,7 +10,7 @@ import (
 	"metastore.io/metastore/server/rpc/access"
 	"metastore.io/metastore/server/rpc/httpapi"
 	"metastore.io/metastore/server/rpc/metastorepb"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/state"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"

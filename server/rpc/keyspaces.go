@@ -4,10 +4,10 @@ import (
 	"context"
 	"fmt"
 
-	"metastore.io/metastore/server/mvcc"
 	"metastore.io/metastore/server/rpc/access"
 	"metastore.io/metastore/server/rpc/metastorepb"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/mvcc"
+	"metastore.io/metastore/server/store/state"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"time"
 
-	"metastore.io/metastore/server/auth"
-	"metastore.io/metastore/server/mvcc"
 	"metastore.io/metastore/server/rpc/requests"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/mvcc"
+	"metastore.io/metastore/server/store/state"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"metastore.io/metastore/server/replica"
-	"metastore.io/metastore/server/watch"
+	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/store/watch"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"

@@ -7,10 +7,10 @@ import (
 	"math"
 	"math/rand/v2"
 
-	"metastore.io/metastore/server/auth"
-	"metastore.io/metastore/server/lease"
-	"metastore.io/metastore/server/state"
-	"metastore.io/metastore/server/transport"
+	"metastore.io/metastore/server/rpc/grpcserver"
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/lease"
+	"metastore.io/metastore/server/store/state"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -111,7 +111,7 @@ func (s *leaseServer) keepAlive(ctx context.Context, stream grpc.BidiStreamingSe
 func (s *leaseServer) renewInline(ctx context.Context) {
 	counted := s.methods.Method(pb.Lease_LeaseKeepAlive_FullMethodName)
 	r, resp := new(pb.LeaseKeepAliveRequest), &pb.LeaseKeepAliveResponse{Header: new(pb.ResponseHeader)}
-	transport.AnswerAtOnce(ctx, func(message, to []byte) ([]byte, bool) {
+	grpcserver.AnswerAtOnce(ctx, func(message, to []byte) ([]byte, bool) {
 		if proto.Unmarshal(message, r) != nil || s.renew(ctx, r.ID, resp, false) != nil {
 			return nil, false
 		}

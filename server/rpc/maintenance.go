@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"metastore.io/metastore/server/pace"
 	"metastore.io/metastore/server/rpc/requests"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/sys/pace"
 
 	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/server/state"
-	"metastore.io/metastore/server/watch"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/store/watch"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"metastore.io/metastore/server/replica"
-	"metastore.io/metastore/server/watch"
+	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/store/watch"
 )
 
 // watched counts how often its status is read. Pacers read it to see whether others are served.

@@ -18,8 +18,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
-	"metastore.io/metastore/server/state"
-	"metastore.io/metastore/server/watch"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/store/watch"
 )
 
 // stall asks for a range over a connection of its own, and never reads the answer.

@@ -9,7 +9,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/version"
 
-	"metastore.io/metastore/server/mvcc"
+	"metastore.io/metastore/server/store/mvcc"
 )
 
 // metrics are about the store of a keyspace and its member. Most are read from the backend at each

@@ -5,7 +5,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/state"
 )
 
 // isFull tells whether this member knows of a NOSPACE alarm, and the request is refused because of it.

@@ -12,8 +12,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/protobuf/proto"
 
-	"metastore.io/metastore/server/state"
-	"metastore.io/metastore/server/watch"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/store/watch"
 )
 
 // alarm raises or clears the NOSPACE alarm of another member.

@@ -9,12 +9,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"metastore.io/metastore/server/auth"
-	"metastore.io/metastore/server/engine"
-	"metastore.io/metastore/server/etcdfile"
-	"metastore.io/metastore/server/mvcc"
 	"metastore.io/metastore/server/rpc/metastorepb"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/etcdsnap"
+	"metastore.io/metastore/server/store/mvcc"
+	"metastore.io/metastore/server/store/state"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -130,7 +130,7 @@ func (r *ownRestore) take(part int) error {
 
 // check refuses a file with more than the keyspace could get by other calls. All members hold what a file
 // has, so it could end all of them.
-func (r *ownRestore) check(ctx context.Context, file *etcdfile.File) error {
+func (r *ownRestore) check(ctx context.Context, file *etcdsnap.File) error {
 	d, err := file.Demand(maxRightsBytes)
 	if errors.Is(err, engine.ErrCorrupt) {
 		return status.Errorf(codes.InvalidArgument, "the snapshot cannot be imported: %v", errors.Unwrap(err))

@@ -8,8 +8,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"metastore.io/metastore/server/auth"
-	"metastore.io/metastore/server/pace"
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/sys/pace"
 )
 
 // passwords limits how many password hashes are computed at the same time. Each takes a core for

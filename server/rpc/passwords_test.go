@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"metastore.io/metastore/server/auth"
+	"metastore.io/metastore/server/store/auth"
 )
 
 // A login waits while the member checks as many others as it can, or until the client gives up.

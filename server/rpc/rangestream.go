@@ -10,11 +10,11 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"metastore.io/metastore/server/pace"
 	"metastore.io/metastore/server/rpc/budget"
 	"metastore.io/metastore/server/rpc/codec"
 	"metastore.io/metastore/server/rpc/requests"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/sys/pace"
 )
 
 // firstChunkKeys is how many pairs the first chunk of a RangeStream may hold.

@@ -11,7 +11,7 @@ import (
 
 	"metastore.io/metastore/server/rpc/access"
 	"metastore.io/metastore/server/rpc/metastorepb"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/state"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"metastore.io/metastore/server/rpc/requests"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/state"
 )
 
 const (

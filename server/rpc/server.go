@@ -17,9 +17,9 @@ import (
 	"metastore.io/metastore/server/rpc/budget"
 	"metastore.io/metastore/server/rpc/callmetrics"
 	"metastore.io/metastore/server/rpc/codec"
+	"metastore.io/metastore/server/rpc/grpcserver"
 	"metastore.io/metastore/server/rpc/httpapi"
 	"metastore.io/metastore/server/rpc/metastorepb"
-	"metastore.io/metastore/server/transport"
 )
 
 // handedOnBytes bounds the large commands that are with the replica at a time. More would not be
@@ -95,10 +95,10 @@ func New(b Backend, o Options) (*Server, error) {
 	return s, nil
 }
 
-// TransportOptions are the options for the transport.Server that serves this API: limits, keep-alive
+// TransportOptions are the options for the grpcserver.Server that serves this API: limits, keep-alive
 // rules and interceptors. c makes the TLS handshakes.
-func (s *Server) TransportOptions(c credentials.TransportCredentials) transport.Options {
-	return transport.Options{
+func (s *Server) TransportOptions(c credentials.TransportCredentials) grpcserver.Options {
+	return grpcserver.Options{
 		Credentials:          c,
 		Codec:                s.codec,
 		MaxReceiveBytes:      s.o.MaxRequestBytes + requestOverheadBytes,

@@ -12,9 +12,9 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"metastore.io/metastore/server/engine"
-	"metastore.io/metastore/server/etcdfile"
-	"metastore.io/metastore/server/pace"
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/etcdsnap"
+	"metastore.io/metastore/server/sys/pace"
 )
 
 // maxSnapshots is how many snapshots are sent concurrently. Further requests wait.
@@ -67,7 +67,7 @@ func (s *Server) sendSnapshot(ctx context.Context, slots chan struct{}, recheck 
 		}
 		defer func() { _ = view.Close() }() // a frozen view holds nothing to lose
 		return s.superviseSnapshot(ctx, func(ctx context.Context, progress func()) error {
-			snapshot, err := etcdfile.Prepare(ctx, view, pace.New(snapshotShare, s.served))
+			snapshot, err := etcdsnap.Prepare(ctx, view, pace.New(snapshotShare, s.served))
 			if err != nil {
 				return err
 			}
@@ -137,7 +137,7 @@ func (s *Server) memberSize() engine.Size {
 // copying it to disk, as it must with etcd.
 const headerSnapshot = "metastore-snapshot"
 
-func setSnapshotHeader(ctx context.Context, c etcdfile.Contents) {
+func setSnapshotHeader(ctx context.Context, c etcdsnap.Contents) {
 	// This fails only if the RPC has ended or is not gRPC.
 	_ = grpc.SetHeader(ctx, metadata.Pairs(headerSnapshot, fmt.Sprint(c.Revision, c.Compaction.Scheduled, c.Index, c.Term)))
 }

@@ -5,7 +5,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"metastore.io/metastore/server/engine"
+	"metastore.io/metastore/server/store/engine"
 )
 
 // A snapshot may always retain 1/retentionShare of the data in use, and at least minRetentionBytes. The

@@ -16,11 +16,11 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"metastore.io/metastore/server/engine"
-	"metastore.io/metastore/server/etcdfile"
 	"metastore.io/metastore/server/rpc/metastorepb"
-	"metastore.io/metastore/server/state"
-	"metastore.io/metastore/server/watch"
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/etcdsnap"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/store/watch"
 )
 
 // A snapshot ends with its SHA-256, and needs no directory to write to. A client that disconnects
@@ -51,7 +51,7 @@ func TestSnapshot(t *testing.T) {
 		t.Fatal(err)
 	}
 	all, err := io.ReadAll(r.Snapshot)
-	if err != nil || r.Version != etcdfile.StorageVersion {
+	if err != nil || r.Version != etcdsnap.StorageVersion {
 		t.Fatalf("version %q: %v", r.Version, err)
 	}
 	at := len(all) - sha256.Size

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"metastore.io/metastore/server/rpc/metastorepb"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/state"
 )
 
 // upgradesServer is metastorepb.Upgrades.

@@ -1,6 +1,6 @@
 package rpc
 
-import "metastore.io/metastore/server/etcdfile"
+import "metastore.io/metastore/server/store/etcdsnap"
 
 // The versions that this build reports. Clients and tools read EtcdVersion.
 const (
@@ -12,5 +12,5 @@ const (
 
 // storageVersion is the storage version that etcd reports in a cluster of this version.
 func (s *Server) storageVersion() string {
-	return etcdfile.StorageVersionOf(s.b.Keyspace().ClusterVersion())
+	return etcdsnap.StorageVersionOf(s.b.Keyspace().ClusterVersion())
 }

@@ -6,9 +6,9 @@ import (
 	"io"
 	"time"
 
-	"metastore.io/metastore/server/pace"
 	"metastore.io/metastore/server/rpc/codec"
-	"metastore.io/metastore/server/watch"
+	"metastore.io/metastore/server/store/watch"
+	"metastore.io/metastore/server/sys/pace"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/server/watch"
+	"metastore.io/metastore/server/store/watch"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"

@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/server/auth"
-	"metastore.io/metastore/server/replica"
-	"metastore.io/metastore/server/state"
-	"metastore.io/metastore/server/watch"
+	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/store/watch"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"

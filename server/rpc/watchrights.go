@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 
-	"metastore.io/metastore/server/auth"
-	"metastore.io/metastore/server/state"
-	"metastore.io/metastore/server/watch"
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/store/watch"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"

@@ -9,8 +9,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"metastore.io/metastore/server/auth"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/state"
 )
 
 // proposalOverheadBytes is about what etcd adds to a request before it checks the size: a number, the

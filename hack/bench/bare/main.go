@@ -27,7 +27,7 @@ const (
 	logBytes = 64 << 20
 	// maxWaiting is how many puts may wait to be written.
 	maxWaiting = 10_000
-	// These are the same as in MetaStore (server/transport).
+	// These are the same as in MetaStore (server/rpc/grpcserver).
 	readBufferBytes = 4 << 10
 	streamWorkers   = 1024
 )

@@ -24,13 +24,13 @@ import (
 	metricsserver "sigs.k8s.io/controller-runtime/pkg/metrics/server"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/backup"
 	"metastore.io/metastore/operator/controller"
 	"metastore.io/metastore/operator/member"
 	"metastore.io/metastore/operator/pki"
-	"metastore.io/metastore/operator/plan"
+	"metastore.io/metastore/operator/plan/backup"
+	plan "metastore.io/metastore/operator/plan/cluster"
+	"metastore.io/metastore/operator/plan/restore"
 	"metastore.io/metastore/operator/resources"
-	"metastore.io/metastore/operator/restore"
 	"metastore.io/metastore/operator/sanitize"
 )
 

@@ -5,7 +5,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/metrics"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/backup"
+	"metastore.io/metastore/operator/plan/backup"
 )
 
 // The metrics of backups, with the labels namespace and cluster.

@@ -1,6 +1,6 @@
 // Package backup reconciles a MetaStoreBackup: it runs the Job that takes the backup, and
 // the one that deletes its artifact, and reports the result that their pods leave. Each pass
-// observes, has operator/backup decide on one step, takes it, and writes the status.
+// observes, has operator/plan/backup decide on one step, takes it, and writes the status.
 //
 // Package controller hands the Reconciler to the operator's main. Package cluster begins and
 // ends the metrics of a cluster's backups.
@@ -19,8 +19,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/predicate"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/backup"
 	"metastore.io/metastore/operator/controller/kube"
+	"metastore.io/metastore/operator/plan/backup"
 	"metastore.io/metastore/operator/resources"
 )
 

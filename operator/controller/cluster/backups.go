@@ -16,7 +16,7 @@ import (
 	"metastore.io/metastore/operator/controller/backup"
 	"metastore.io/metastore/operator/controller/kube"
 	"metastore.io/metastore/operator/controller/schedule"
-	"metastore.io/metastore/operator/plan"
+	plan "metastore.io/metastore/operator/plan/cluster"
 	"metastore.io/metastore/operator/resources"
 )
 

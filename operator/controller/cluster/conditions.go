@@ -8,7 +8,7 @@ import (
 
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/controller/kube"
-	"metastore.io/metastore/operator/plan"
+	plan "metastore.io/metastore/operator/plan/cluster"
 	"metastore.io/metastore/operator/tuning"
 )
 

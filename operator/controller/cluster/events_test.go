@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/plan"
+	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
 // Each pass learns only from the status how long the members have been refusing a step.

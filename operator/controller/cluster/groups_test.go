@@ -8,8 +8,8 @@ import (
 	"k8s.io/client-go/tools/events"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/groups"
 	"metastore.io/metastore/operator/member"
+	"metastore.io/metastore/operator/plan/groups"
 )
 
 // movers answer one call after the other.

@@ -13,7 +13,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"metastore.io/metastore/operator/controller/kube"
-	"metastore.io/metastore/operator/plan"
+	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
 // A volume grows in two steps: its driver enlarges the volume, and then the kubelet enlarges

@@ -35,7 +35,7 @@ import (
 	"metastore.io/metastore/operator/controller/kube"
 	"metastore.io/metastore/operator/member"
 	"metastore.io/metastore/operator/pki"
-	"metastore.io/metastore/operator/plan"
+	plan "metastore.io/metastore/operator/plan/cluster"
 	"metastore.io/metastore/operator/resources"
 )
 

@@ -14,9 +14,9 @@ import (
 
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/controller/kube"
-	"metastore.io/metastore/operator/plan"
+	plan "metastore.io/metastore/operator/plan/cluster"
+	"metastore.io/metastore/operator/plan/restore"
 	"metastore.io/metastore/operator/resources"
-	"metastore.io/metastore/operator/restore"
 )
 
 // Seed is the ordinal of the member that a restore fills. The cluster and the restore take

@@ -13,7 +13,7 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/controller/kube"
 	"metastore.io/metastore/operator/member"
-	"metastore.io/metastore/operator/plan"
+	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
 // Reasons of the condition UpgradeFinished.

@@ -18,8 +18,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/backup"
-	"metastore.io/metastore/operator/plan"
+	"metastore.io/metastore/operator/plan/backup"
+	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
 var _ = Describe("A backup", func() {

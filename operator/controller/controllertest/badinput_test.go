@@ -7,7 +7,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/plan"
+	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
 var _ = Describe("Bad input", func() {

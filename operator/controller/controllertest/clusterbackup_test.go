@@ -15,8 +15,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/backup"
-	"metastore.io/metastore/operator/plan"
+	"metastore.io/metastore/operator/plan/backup"
+	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
 // settings returns the settings of a backup to a bucket.

@@ -27,7 +27,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/plan"
+	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
 // record keeps the objects of the spec about kstatus, as test data of other tests:

@@ -12,7 +12,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/backup"
+	"metastore.io/metastore/operator/plan/backup"
 )
 
 // rents makes a MetaStoreKeyspace that seems to be served, with its Secret. Its cluster is in another

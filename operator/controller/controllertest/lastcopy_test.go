@@ -9,7 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/plan"
+	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
 var _ = Describe("The only copy of the data", func() {

@@ -11,7 +11,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/plan"
+	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
 var _ = Describe("Somebody else's object with the name of a cluster", func() {

@@ -12,8 +12,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/metrics"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/backup"
 	"metastore.io/metastore/operator/member"
+	"metastore.io/metastore/operator/plan/backup"
 )
 
 // Labels and annotations as they are stored in the API server. Later releases have to read

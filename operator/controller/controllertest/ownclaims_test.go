@@ -16,7 +16,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/plan"
+	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
 // makeClaims makes claims as a person does, and returns their UIDs.

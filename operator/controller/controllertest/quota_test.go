@@ -9,7 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/plan"
+	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
 var _ = Describe("A ResourceQuota", func() {

@@ -18,8 +18,8 @@ import (
 
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/controller"
-	"metastore.io/metastore/operator/plan"
-	"metastore.io/metastore/operator/restore"
+	plan "metastore.io/metastore/operator/plan/cluster"
+	"metastore.io/metastore/operator/plan/restore"
 )
 
 // restorer is a reconciler of restores with short time limits.

@@ -17,7 +17,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/backup"
+	"metastore.io/metastore/operator/plan/backup"
 )
 
 // scheduled is a schedule whose clock the test sets. The controller of backups takes the

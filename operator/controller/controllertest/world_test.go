@@ -27,7 +27,7 @@ import (
 	"metastore.io/metastore/operator/member"
 	"metastore.io/metastore/operator/member/membertest"
 	"metastore.io/metastore/operator/pki"
-	"metastore.io/metastore/operator/plan"
+	plan "metastore.io/metastore/operator/plan/cluster"
 	"metastore.io/metastore/operator/resources"
 )
 

@@ -12,7 +12,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/keyspace"
+	"metastore.io/metastore/operator/plan/keyspace"
 )
 
 // The operator stops for a while if somebody undoes its changes of a Secret again and again. Writes that

@@ -6,7 +6,7 @@ import (
 
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/controller/kube"
-	"metastore.io/metastore/operator/keyspace"
+	"metastore.io/metastore/operator/plan/keyspace"
 	"metastore.io/metastore/operator/resources"
 )
 

@@ -9,9 +9,9 @@ import (
 
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/controller/kube"
-	"metastore.io/metastore/operator/keyspace"
 	"metastore.io/metastore/operator/member"
 	"metastore.io/metastore/operator/pki"
+	"metastore.io/metastore/operator/plan/keyspace"
 )
 
 func TestSecretAdoption(t *testing.T) {

@@ -14,8 +14,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/keyspace"
 	"metastore.io/metastore/operator/member"
+	"metastore.io/metastore/operator/plan/keyspace"
 )
 
 // withObjects is a reconciler whose API server has these objects.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/keyspace"
 	"metastore.io/metastore/operator/member"
+	"metastore.io/metastore/operator/plan/keyspace"
 )
 
 // observeLimits finds the limits that the keyspace is to have. They do not depend on the Secret, which a tenant

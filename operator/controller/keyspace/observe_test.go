@@ -9,7 +9,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/keyspace"
+	"metastore.io/metastore/operator/plan/keyspace"
 )
 
 // Nobody asks the members, let alone writes to them, while their cluster has other things to do.

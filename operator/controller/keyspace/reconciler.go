@@ -1,6 +1,6 @@
 // Package keyspace reconciles a MetaStoreKeyspace: it makes the keyspace in its cluster, keeps its
 // settings as the spec says, and writes the Secret that opens it. Each pass observes, has
-// operator/keyspace decide on one step, takes it, and writes the status.
+// operator/plan/keyspace decide on one step, takes it, and writes the status.
 //
 // The cluster's own reconciler gives the keyspace its DNS name. Package controller hands the
 // Reconciler to the operator's main, which is the only caller.
@@ -28,9 +28,9 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/controller/cluster"
 	"metastore.io/metastore/operator/controller/kube"
-	"metastore.io/metastore/operator/keyspace"
 	"metastore.io/metastore/operator/member"
 	"metastore.io/metastore/operator/pki"
+	"metastore.io/metastore/operator/plan/keyspace"
 	"metastore.io/metastore/operator/resources"
 )
 

@@ -17,8 +17,8 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/controller/cluster"
 	"metastore.io/metastore/operator/controller/kube"
-	"metastore.io/metastore/operator/keyspace"
 	"metastore.io/metastore/operator/member"
+	"metastore.io/metastore/operator/plan/keyspace"
 	"metastore.io/metastore/operator/resources"
 )
 

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/restore"
+	"metastore.io/metastore/operator/plan/restore"
 )
 
 func TestAKeyspaceIsLoadedWithTheNewerImage(t *testing.T) {

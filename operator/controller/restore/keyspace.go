@@ -12,8 +12,8 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/controller/cluster"
 	"metastore.io/metastore/operator/controller/kube"
+	"metastore.io/metastore/operator/plan/restore"
 	"metastore.io/metastore/operator/resources"
-	"metastore.io/metastore/operator/restore"
 )
 
 // annotationKeyspaceUID, on a Job, is the MetaStoreKeyspace that it was made for.

@@ -1,6 +1,6 @@
 // Package restore reconciles a MetaStoreRestore: it runs the Jobs that check an artifact, fill
 // the first member's volume and clean up, and undoes everything when that fails. Each pass
-// observes, has operator/restore decide on one step, takes it, and writes the status.
+// observes, has operator/plan/restore decide on one step, takes it, and writes the status.
 //
 // The cluster's own reconciler starts and stops members. The two take turns through a mark at
 // the first member's claim (cluster.RestoreMark). Package controller hands the Reconciler to
@@ -23,8 +23,8 @@ import (
 	"metastore.io/metastore/operator/controller/cluster"
 	"metastore.io/metastore/operator/controller/kube"
 	"metastore.io/metastore/operator/member"
+	"metastore.io/metastore/operator/plan/restore"
 	"metastore.io/metastore/operator/resources"
-	"metastore.io/metastore/operator/restore"
 )
 
 // +kubebuilder:rbac:groups=metastore.io,resources=metastorerestores,verbs=get;list;watch;patch

@@ -14,8 +14,8 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/controller/cluster"
 	"metastore.io/metastore/operator/controller/kube"
+	"metastore.io/metastore/operator/plan/restore"
 	"metastore.io/metastore/operator/resources"
-	"metastore.io/metastore/operator/restore"
 )
 
 // The PVCs list the restores that were carried out, but disaster recovery begins with new PVCs while the old

@@ -13,8 +13,8 @@ import (
 
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/controller/kube"
+	"metastore.io/metastore/operator/plan/restore"
 	"metastore.io/metastore/operator/resources"
-	"metastore.io/metastore/operator/restore"
 )
 
 // report writes the status that follows from the observation, the decision and the result of

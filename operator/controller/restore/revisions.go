@@ -8,7 +8,7 @@ import (
 
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/controller/cluster"
-	"metastore.io/metastore/operator/restore"
+	"metastore.io/metastore/operator/plan/restore"
 )
 
 // observeKeyspaceRevisions finds the highest keyspace revision before an in-place restore stops the members.

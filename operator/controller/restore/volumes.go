@@ -12,7 +12,7 @@ import (
 
 	"metastore.io/metastore/api/v1alpha1"
 	"metastore.io/metastore/operator/controller/kube"
-	"metastore.io/metastore/operator/restore"
+	"metastore.io/metastore/operator/plan/restore"
 )
 
 // checkSharedNode checks, before members stop, that a node can reach both the source volume

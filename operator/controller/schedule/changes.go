@@ -11,8 +11,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/backup"
 	"metastore.io/metastore/operator/controller/kube"
+	"metastore.io/metastore/operator/plan/backup"
 	"metastore.io/metastore/operator/resources"
 )
 

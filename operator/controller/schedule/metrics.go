@@ -8,7 +8,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/metrics"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/backup"
+	"metastore.io/metastore/operator/plan/backup"
 )
 
 // The metrics of archives of changes, with the labels namespace and schedule. They follow the

@@ -1,5 +1,5 @@
 // Package schedule reconciles a MetaStoreBackupSchedule: it makes MetaStoreBackups at their
-// times and deletes those that the retention does not keep, as operator/backup decides. For
+// times and deletes those that the retention does not keep, as operator/plan/backup decides. For
 // spec.changes it also runs the archiver, the pod that stores changes, and reports its progress.
 //
 // Package controller hands the Reconciler to the operator's main. Package cluster asks whether
@@ -25,8 +25,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/backup"
 	"metastore.io/metastore/operator/controller/kube"
+	"metastore.io/metastore/operator/plan/backup"
 	"metastore.io/metastore/operator/resources"
 )
 

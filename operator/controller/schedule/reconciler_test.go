@@ -10,7 +10,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/operator/backup"
+	"metastore.io/metastore/operator/plan/backup"
 )
 
 // deleteRecorder records the options of the last Delete.

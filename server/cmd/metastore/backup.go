@@ -18,8 +18,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"metastore.io/metastore/server/backup"
-	"metastore.io/metastore/server/disk"
-	"metastore.io/metastore/server/exit"
+	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/sys/disk"
 )
 
 // maxResultBytes is the largest termination message that Kubernetes keeps.

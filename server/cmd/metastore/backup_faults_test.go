@@ -18,9 +18,9 @@ import (
 
 	"metastore.io/metastore/hack/freeport"
 	"metastore.io/metastore/server/backup"
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/exit"
-	"metastore.io/metastore/server/systemtest/member"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/test/system/member"
 )
 
 // fillRandom writes size bytes of values that cannot be compressed.

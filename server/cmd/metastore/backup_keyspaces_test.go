@@ -20,7 +20,7 @@ import (
 
 	"metastore.io/metastore/server/backup"
 	"metastore.io/metastore/server/rpc/metastorepb"
-	"metastore.io/metastore/server/systemtest/member"
+	"metastore.io/metastore/server/test/system/member"
 )
 
 const keyspaceFlag, keyspaceDomain = "--keyspace-domain=stores.test", "stores.test"

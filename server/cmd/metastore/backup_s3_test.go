@@ -12,9 +12,9 @@ import (
 
 	"metastore.io/metastore/hack/freeport"
 	"metastore.io/metastore/server/backup"
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/exit"
-	"metastore.io/metastore/server/systemtest/member"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/test/system/member"
 )
 
 // ageKey makes a key pair in two files.

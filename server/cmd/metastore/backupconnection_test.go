@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"metastore.io/metastore/server/backup"
-	"metastore.io/metastore/server/systemtest/member"
+	"metastore.io/metastore/server/test/system/member"
 )
 
 func TestBackupCredentials(t *testing.T) {

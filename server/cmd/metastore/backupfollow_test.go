@@ -10,8 +10,8 @@ import (
 
 	"metastore.io/metastore/hack/freeport"
 	"metastore.io/metastore/server/backup"
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/systemtest/member"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/test/system/member"
 )
 
 // awaitStored waits until the follower at an address has stored a moment after now, and returns it.

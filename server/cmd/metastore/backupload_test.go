@@ -15,8 +15,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"metastore.io/metastore/server/backup"
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/systemtest/member"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/test/system/member"
 )
 
 // With this domain, 127.0.0.1 is the address of the keyspace 127, and localhost leads to the default one. So

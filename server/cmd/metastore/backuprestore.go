@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"metastore.io/metastore/server/backup"
-	"metastore.io/metastore/server/config"
+	"metastore.io/metastore/server/node/config"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"metastore.io/metastore/server/bench"
+	"metastore.io/metastore/server/tools/bench"
 )
 
 // newBench has a subcommand for each scenario, with the flags that it knows.

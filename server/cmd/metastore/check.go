@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"metastore.io/metastore/server/check"
+	"metastore.io/metastore/server/tools/check"
 )
 
 func newCheck() *cobra.Command {

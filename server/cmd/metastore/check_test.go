@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/server/check"
-	"metastore.io/metastore/server/exit"
-	"metastore.io/metastore/server/systemtest/member"
+	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/test/system/member"
+	"metastore.io/metastore/server/tools/check"
 )
 
 // runCheck runs the subcommand in a process of its own.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"metastore.io/metastore/server/config"
+	"metastore.io/metastore/server/node/config"
 )
 
 // readFile returns the config from a file, and the keys named in warnings.

@@ -22,7 +22,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
-	"metastore.io/metastore/server/exit"
+	"metastore.io/metastore/server/node/exit"
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"metastore.io/metastore/hack/freeport"
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/systemtest/member"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/test/system/member"
 )
 
 // startPod starts a member as the operator does: its command line names nothing

@@ -14,7 +14,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"metastore.io/metastore/server/config"
+	"metastore.io/metastore/server/node/config"
 )
 
 // access is how a client on the same machine reaches a member.

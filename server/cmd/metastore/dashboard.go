@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"metastore.io/metastore/server/dashboard"
+	"metastore.io/metastore/server/tools/dashboard"
 )
 
 const dashboardLong = `Serve a read-only page with the members, leaders, keyspaces, sizes, rates and alarms of a cluster.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"metastore.io/metastore/hack/freeport"
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/systemtest/member"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/test/system/member"
 )
 
 // hack/install has the test of the page in a browser.

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"metastore.io/metastore/server/systemtest/member"
+	"metastore.io/metastore/server/test/system/member"
 )
 
 // someone is a user that owns nothing, as containers run as.

@@ -16,8 +16,8 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 
 	"metastore.io/metastore/hack/freeport"
-	"metastore.io/metastore/server/exit"
-	"metastore.io/metastore/server/systemtest/member"
+	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/test/system/member"
 )
 
 // asksDNS makes a server of this test binary ask the name server at that

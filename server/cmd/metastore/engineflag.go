@@ -5,8 +5,8 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/engine/rocksdb"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/store/engine/rocksdb"
 )
 
 const engineFlag = "storage-engine"

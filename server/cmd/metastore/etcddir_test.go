@@ -12,9 +12,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"metastore.io/metastore/hack/freeport"
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/exit"
-	"metastore.io/metastore/server/systemtest/member"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/test/system/member"
 )
 
 // A member that finds etcd's data dir names the command that takes over the data. That command

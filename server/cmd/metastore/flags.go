@@ -14,10 +14,10 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/types"
 	"go.etcd.io/etcd/pkg/v3/netutil"
 
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/datadir"
-	"metastore.io/metastore/server/disk"
-	"metastore.io/metastore/server/engine/rocksdb"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/node/datadir"
+	"metastore.io/metastore/server/store/engine/rocksdb"
+	"metastore.io/metastore/server/sys/disk"
 )
 
 // flags are etcd's, by etcd's names, and MetaStore's own. A flag that is not given may

@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/pflag"
 	"go.etcd.io/etcd/server/v3/embed"
 
-	"metastore.io/metastore/server/config"
+	"metastore.io/metastore/server/node/config"
 )
 
 // etcdFlags are the flags of a real etcd: embed's and the few that its main adds.

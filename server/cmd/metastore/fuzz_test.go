@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"metastore.io/metastore/server/config"
+	"metastore.io/metastore/server/node/config"
 )
 
 // parseFlags parses arguments in the same way as the command serve.

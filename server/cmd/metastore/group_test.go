@@ -13,9 +13,9 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
 
-	"metastore.io/metastore/server/config"
+	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/rpc/metastorepb"
-	"metastore.io/metastore/server/systemtest/member"
+	"metastore.io/metastore/server/test/system/member"
 )
 
 // groupCount is the number of groups in the tests.

@@ -18,9 +18,9 @@ import (
 	"google.golang.org/grpc"
 
 	"metastore.io/metastore/hack/freeport"
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/exit"
-	"metastore.io/metastore/server/systemtest/member"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/test/system/member"
 )
 
 const testDomain = "stores.test"

@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"metastore.io/metastore/server/backup"
-	"metastore.io/metastore/server/disk"
-	"metastore.io/metastore/server/etcdfile"
 	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/store/etcdsnap"
+	"metastore.io/metastore/server/sys/disk"
 )
 
 func (c *connection) importKeyspace() *cobra.Command {
@@ -49,7 +49,7 @@ func (c *connection) restoreKeyspace() *cobra.Command {
 
 // upload sends a file to a keyspace. r is the first request.
 func upload(ctx context.Context, out io.Writer, s metastorepb.KeyspacesClient, path string, r *metastorepb.KeyspaceImportRequest) error {
-	f, err := etcdfile.OpenSource(path)
+	f, err := etcdsnap.OpenSource(path)
 	if err != nil {
 		return usage(err)
 	}

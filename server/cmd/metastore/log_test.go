@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/systemtest/member"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/test/system/member"
 )
 
 // logTo logs one line to a file and returns it.

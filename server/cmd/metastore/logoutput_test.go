@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/exit"
-	"metastore.io/metastore/server/systemtest/member"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/test/system/member"
 )
 
 // fullPipe returns a full pipe without a reader.

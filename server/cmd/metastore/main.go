@@ -15,14 +15,14 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"metastore.io/metastore/server/crash"
-	"metastore.io/metastore/server/disk"
-	"metastore.io/metastore/server/engine/rocksdb"
-	"metastore.io/metastore/server/exit"
-	"metastore.io/metastore/server/goheap"
 	"metastore.io/metastore/server/node"
-	"metastore.io/metastore/server/processors"
+	"metastore.io/metastore/server/node/exit"
 	"metastore.io/metastore/server/rpc"
+	"metastore.io/metastore/server/store/engine/rocksdb"
+	"metastore.io/metastore/server/sys/crash"
+	"metastore.io/metastore/server/sys/disk"
+	"metastore.io/metastore/server/sys/goheap"
+	"metastore.io/metastore/server/sys/processors"
 )
 
 func main() { os.Exit(run(os.Args[1:])) }

@@ -9,7 +9,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"go.etcd.io/etcd/etcdctl/v3/ctlv3"
 
-	"metastore.io/metastore/server/systemtest/member"
+	"metastore.io/metastore/server/test/system/member"
 )
 
 // The tests run real members: this test binary, started again as the server.

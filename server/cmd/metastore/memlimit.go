@@ -9,8 +9,8 @@ import (
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
 
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/goheap"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/sys/goheap"
 )
 
 // limitMemory keeps the Go heap within the container. Without GOMEMLIMIT, the limit is the

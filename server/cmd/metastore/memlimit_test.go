@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/systemtest/member"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/test/system/member"
 )
 
 func TestGoLimitOfEnvironment(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 	"go.uber.org/zap/zapgrpc"
 	"google.golang.org/grpc/grpclog"
 
-	"metastore.io/metastore/server/proxy"
+	"metastore.io/metastore/server/tools/proxy"
 )
 
 const defaultProxyAddr = "127.0.0.1:23790"

@@ -10,7 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 
-	"metastore.io/metastore/server/systemtest/member"
+	"metastore.io/metastore/server/test/system/member"
 )
 
 // startProxy starts a subcommand that listens on a free address.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"metastore.io/metastore/server/config"
+	"metastore.io/metastore/server/node/config"
 )
 
 func (f *flags) register(fs *pflag.FlagSet) {

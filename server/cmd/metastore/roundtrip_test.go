@@ -17,7 +17,7 @@ import (
 	"go.uber.org/zap"
 
 	"metastore.io/metastore/hack/freeport"
-	"metastore.io/metastore/server/systemtest/member"
+	"metastore.io/metastore/server/test/system/member"
 )
 
 // The round trips between etcd and MetaStore carry this many keys.

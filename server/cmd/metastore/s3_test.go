@@ -15,7 +15,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"metastore.io/metastore/hack/freeport"
-	"metastore.io/metastore/server/systemtest/member"
+	"metastore.io/metastore/server/test/system/member"
 )
 
 // s3Server is a real S3 server on a folder, with TLS.

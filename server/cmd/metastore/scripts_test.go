@@ -11,9 +11,9 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/exit"
-	"metastore.io/metastore/server/systemtest/member"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/test/system/member"
 )
 
 // Scripts and runbooks of etcd find in the log what they search for.

@@ -9,10 +9,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/etcdfile"
-	"metastore.io/metastore/server/exit"
-	"metastore.io/metastore/server/storage"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/node/storage"
+	"metastore.io/metastore/server/store/etcdsnap"
 )
 
 // newSnapshot has etcdutl's commands and flags for snapshot files.
@@ -75,7 +75,7 @@ func newSnapshotRestore() *cobra.Command {
 		}
 		o.File, c.AsEtcd = args[0], !fs.Changed(engineFlag)
 		if skipHash {
-			o.Check = etcdfile.HashSkipped
+			o.Check = etcdsnap.HashSkipped
 		}
 		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 		defer stop()

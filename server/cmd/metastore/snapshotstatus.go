@@ -15,7 +15,7 @@ import (
 	"github.com/olekukonko/tablewriter/tw"
 	"github.com/spf13/cobra"
 
-	"metastore.io/metastore/server/etcdfile"
+	"metastore.io/metastore/server/store/etcdsnap"
 )
 
 // statusFormats are the formats in which etcdutl prints the status of a snapshot.
@@ -32,10 +32,10 @@ func newSnapshotStatus() *cobra.Command {
 			if !slices.Contains(statusFormats, format) {
 				return usage(fmt.Errorf("--write-out=%s is not valid: one of %s is allowed", format, strings.Join(statusFormats, ", ")))
 			}
-			f, err := etcdfile.OpenInput(cmd.Context(), args[0], etcdfile.HashIfPresent, os.TempDir(), filepath.Dir(args[0]), ".")
-			if errors.Is(err, etcdfile.ErrBehindWAL) {
+			f, err := etcdsnap.OpenInput(cmd.Context(), args[0], etcdsnap.HashIfPresent, os.TempDir(), filepath.Dir(args[0]), ".")
+			if errors.Is(err, etcdsnap.ErrBehindWAL) {
 				fmt.Fprintln(cmd.ErrOrStderr(), "warning:", err)
-				f, err = etcdfile.Open(args[0], etcdfile.HashIfPresent)
+				f, err = etcdsnap.Open(args[0], etcdsnap.HashIfPresent)
 			}
 			if err != nil {
 				return err
@@ -51,7 +51,7 @@ func newSnapshotStatus() *cobra.Command {
 }
 
 // printStatus prints what etcdutl prints.
-func printStatus(w io.Writer, s etcdfile.Status, format string) (err error) {
+func printStatus(w io.Writer, s etcdsnap.Status, format string) (err error) {
 	row := []string{fmt.Sprintf("%x", s.Hash), fmt.Sprint(s.Revision), fmt.Sprint(s.TotalKey), humanize.Bytes(uint64(s.TotalSize)), s.Version}
 	switch format {
 	case "json":

@@ -9,11 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/engine/rocksdb"
-	"metastore.io/metastore/server/exit"
-	"metastore.io/metastore/server/state"
-	"metastore.io/metastore/server/systemtest/member"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/store/engine/rocksdb"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/test/system/member"
 )
 
 // Each bad start ends with its exit code and one plain sentence.

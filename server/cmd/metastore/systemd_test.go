@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"metastore.io/metastore/server/config"
-	"metastore.io/metastore/server/systemtest/member"
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/test/system/member"
 )
 
 // systemd hears of a member only once it serves: here, once the second of two members

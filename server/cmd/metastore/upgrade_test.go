@@ -5,10 +5,10 @@ import (
 	"strings"
 	"testing"
 
-	"metastore.io/metastore/server/datadir"
-	"metastore.io/metastore/server/disk"
+	"metastore.io/metastore/server/node/datadir"
 	"metastore.io/metastore/server/rpc/metastorepb"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/sys/disk"
 )
 
 // A new cluster that waits for a founder is not told to upgrade.

@@ -4,7 +4,7 @@ import (
 	"regexp"
 	"testing"
 
-	"metastore.io/metastore/server/engine/rocksdb"
+	"metastore.io/metastore/server/store/engine/rocksdb"
 )
 
 func TestVersionEndsWithRocksDBVersion(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/state"
 )
 
 // Defaults of a keyspace's limits.

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
-	"metastore.io/metastore/server/pace"
+	"metastore.io/metastore/server/sys/pace"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/store/state"
 )
 
 // However many versions clients make up, there are only a few labels.

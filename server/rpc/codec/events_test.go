@@ -7,7 +7,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
-	"metastore.io/metastore/server/watch"
+	"metastore.io/metastore/server/store/watch"
 )
 
 // Shared events are the same on the wire as an ordinary WatchResponse.

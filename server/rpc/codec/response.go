@@ -10,9 +10,9 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 
-	"metastore.io/metastore/server/mvcc"
 	"metastore.io/metastore/server/rpc/budget"
 	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/store/mvcc"
 )
 
 // A response takes memory until its last byte has been written to the connection. That may be long

@@ -20,9 +20,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"metastore.io/metastore/server/etcdfile"
-	"metastore.io/metastore/server/replica"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/store/etcdsnap"
+	"metastore.io/metastore/server/store/state"
 )
 
 // Member is this member as the clients of a keyspace see it. All methods may run concurrently.
@@ -100,7 +100,7 @@ func get(h http.HandlerFunc) http.Handler {
 // serveVersion answers with etcd's fields in the body. MetaStore's own version is in a header.
 func (e *Endpoints) serveVersion(w http.ResponseWriter, _ *http.Request) {
 	cluster := e.o.Member.Keyspace().ClusterVersion()
-	storage := etcdfile.StorageVersionOf(cluster)
+	storage := etcdsnap.StorageVersionOf(cluster)
 	if cluster == "" {
 		cluster = "not_decided"
 	}

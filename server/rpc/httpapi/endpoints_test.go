@@ -11,9 +11,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"metastore.io/metastore/server/engine/memory"
-	"metastore.io/metastore/server/replica"
-	"metastore.io/metastore/server/state"
+	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/store/engine/memory"
+	"metastore.io/metastore/server/store/state"
 )
 
 // testMember is a Member that can be read at any time.

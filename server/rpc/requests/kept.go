@@ -6,7 +6,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
-	"metastore.io/metastore/server/mvcc"
+	"metastore.io/metastore/server/store/mvcc"
 )
 
 // A put with ignore_value keeps the value of its key. The request is short, but all members write

@@ -1,0 +1,463 @@
+package cluster
+
+import (
+	"flag"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+)
+
+var lastCopySeeds = flag.Int("lastcopy.seeds", 300, "how many random clusters to try")
+
+// disk is the real state of a volume, which may differ from the operator's view.
+type disk struct {
+	Volume
+	// uid tells a volume from a later one of the same name.
+	uid int
+	// data is the member whose data are on it, up to the write of this index.
+	data  MemberID
+	index int
+	// recovery is the word of the recovery that was begun from this disk, and forced the word of the
+	// recovery that its member has carried out.
+	recovery, forced string
+}
+
+// realm is a small Kubernetes with a cluster in it. Clients write all the time, members
+// fall silent, and people change whatever they like.
+type realm struct {
+	random  *rand.Rand
+	now     time.Time
+	spec    Spec
+	set     StatefulSet
+	pods    map[int]Pod
+	disks   map[int]*disk
+	members []Member
+	silent  map[int]bool
+	class   int
+	classes map[int]int // the storage class of each disk, by uid
+	next    int
+	// written is the newest acknowledged write.
+	written int
+	// allowed is the user's permission to begin anew from what is left.
+	allowed bool
+	// settings are the word and the ordinal of the recovery that the settings tell a member to carry
+	// out. Pods that start meanwhile at other ordinals have no settings.
+	settings    string
+	settingsFor int
+	unset       map[int]bool
+	recoveries  int
+	// calm says that nobody meddles any more, and no other cluster answers.
+	calm bool
+	last Operation
+	log  []string
+}
+
+func newRealm(seed uint64) *realm {
+	r := &realm{
+		random: rand.New(rand.NewPCG(seed, 0)), now: epoch, spec: Spec{Replicas: 1, VolumeBytes: 10},
+		set:  StatefulSet{Replicas: 1, Revision: "0", Observed: true},
+		pods: map[int]Pod{}, disks: map[int]*disk{}, silent: map[int]bool{}, classes: map[int]int{}, next: 100, unset: map[int]bool{},
+	}
+	r.members = []Member{{ID: 1, Started: true, Leader: true}}
+	r.disks[0] = &disk{Volume: Volume{Member: 1, Cluster: ourCluster, RequestBytes: 10, CapacityBytes: 10}, data: 1}
+	return r
+}
+
+// live lets the controllers of Kubernetes, the members and their clients work for a while.
+func (r *realm) live(t *testing.T) {
+	r.now = r.now.Add(6 * time.Minute)
+	for ordinal, p := range r.pods {
+		if p.Terminating && p.TerminatingAt.Before(r.now.Add(-6*time.Minute)) {
+			delete(r.pods, ordinal)
+			if d := r.disks[ordinal]; d != nil && d.Terminating {
+				delete(r.disks, ordinal)
+			}
+		}
+	}
+	for ordinal := range r.set.Replicas {
+		if _, ok := r.pods[ordinal]; ok {
+			continue
+		}
+		if r.disks[ordinal] == nil {
+			r.next++
+			r.disks[ordinal] = &disk{uid: r.next, Volume: Volume{CreatedAt: r.now, RequestBytes: 10, CapacityBytes: 10}}
+			r.classes[r.next] = r.class
+		}
+		r.pods[ordinal] = Pod{Revision: r.set.Revision, CreatedAt: r.now, ReadyChangedAt: r.now}
+		r.unset[ordinal] = r.settings != "" && ordinal != r.settingsFor
+	}
+	r.force(t)
+	for i := range r.members {
+		m := &r.members[i]
+		if d := r.disks[m.Ordinal]; d != nil && d.data == 0 && !m.Started && r.hasPod(m.Ordinal) {
+			d.data, m.Started = m.ID, true
+		}
+	}
+	for ordinal, p := range r.pods {
+		p.Running, p.Ready, p.ExitCode = r.serves(ordinal), r.serves(ordinal), 0
+		switch d := r.disks[ordinal]; {
+		case p.Ready:
+		case d.data == 0:
+			p.ExitCode = exitDataGone
+		case !slices.ContainsFunc(r.members, func(m Member) bool { return m.ID == d.data }):
+			p.ExitCode = exitDataForeign
+		}
+		r.pods[ordinal] = p
+	}
+	r.write()
+}
+
+func (r *realm) hasPod(ordinal int) bool { _, ok := r.pods[ordinal]; return ok }
+
+// serves says that the member of an ordinal runs with its data and reaches others.
+func (r *realm) serves(ordinal int) bool {
+	d := r.disks[ordinal]
+	return r.hasPod(ordinal) && d != nil && !r.silent[ordinal] && !r.unset[ordinal] &&
+		slices.ContainsFunc(r.members, func(m Member) bool { return m.ID == d.data && m.Started })
+}
+
+// force starts a member with the settings of a recovery: it forgets all other members. Data that only
+// the others have is lost, as the user has allowed.
+func (r *realm) force(t *testing.T) {
+	if r.settings == "" {
+		clear(r.unset)
+		return
+	}
+	d, p := r.disks[r.settingsFor], r.pods[r.settingsFor]
+	if d == nil || p.CreatedAt != r.now || d.forced == r.settings {
+		return
+	}
+	survivor := slices.IndexFunc(r.members, func(m Member) bool { return m.ID == d.data })
+	if survivor < 0 {
+		return // it ends, since its data are foreign
+	}
+	for other := range r.pods {
+		if other != r.settingsFor && !r.unset[other] {
+			r.tell(t)
+			t.Fatalf("member %d begins anew while member %d runs", r.settingsFor, other)
+		}
+	}
+	m := r.members[survivor]
+	m.Learner, m.Leader = false, true
+	r.members, d.forced = []Member{m}, r.settings
+	d.index++
+	r.written = d.index
+	r.recoveries++
+}
+
+// write has a random majority acknowledge a write, and no other voter.
+func (r *realm) write() {
+	var alive, voters []Member
+	for _, m := range r.members {
+		if m.Learner {
+			if r.serves(m.Ordinal) {
+				r.disks[m.Ordinal].index = r.written
+			}
+			continue
+		}
+		voters = append(voters, m)
+		if r.serves(m.Ordinal) {
+			alive = append(alive, m)
+		}
+	}
+	if len(alive) < majority(len(voters)) {
+		return
+	}
+	r.written++
+	r.random.Shuffle(len(alive), func(i, j int) { alive[i], alive[j] = alive[j], alive[i] })
+	for _, m := range alive[:majority(len(voters))] {
+		r.disks[m.Ordinal].index = r.written
+	}
+}
+
+// copies counts the voters that have every acknowledged write.
+func (r *realm) copies() int {
+	n := 0
+	for _, m := range r.members {
+		d := r.disks[m.Ordinal]
+		if !m.Learner && d != nil && d.data == m.ID && d.index == r.written && !(d.Terminating && r.pods[m.Ordinal].Terminating) {
+			n++
+		}
+	}
+	return n
+}
+
+// endPod begins to end a pod. If its claim only waits for this, the claim ends, too.
+func (r *realm) endPod(ordinal int) {
+	if p, ok := r.pods[ordinal]; ok && !p.Terminating {
+		p.Terminating, p.TerminatingAt = true, r.now
+		r.pods[ordinal] = p
+	}
+}
+
+func (r *realm) deleteClaim(ordinal int) {
+	if d := r.disks[ordinal]; d != nil {
+		d.Terminating = true
+		if !r.hasPod(ordinal) {
+			delete(r.disks, ordinal)
+		}
+	}
+}
+
+// meddle imitates people and failures. They also delete claims, but only claims that a pod
+// still uses, because nobody could save the others.
+func (r *realm) meddle() {
+	ordinal := r.random.IntN(5)
+	switch r.random.IntN(16) {
+	case 0, 1:
+		r.spec.Replicas = 1 + r.random.IntN(5)
+	case 2:
+		r.set.Revision = fmt.Sprint(r.next)
+	case 3, 4:
+		if r.hasPod(ordinal) && !r.pods[ordinal].Terminating {
+			r.deleteClaim(ordinal)
+		}
+	case 5:
+		r.spec.Hibernated = !r.spec.Hibernated
+	case 6:
+		r.silent[ordinal] = !r.silent[ordinal]
+	case 7, 13:
+		clear(r.silent)
+	case 8:
+		r.class = 1 - r.class
+	case 9:
+		for i, m := range r.members { // metastore ctl member update
+			if d := r.disks[m.Ordinal]; m.Ordinal == ordinal && d != nil && d.Member == m.ID {
+				r.members[i].OtherURL = true
+			}
+		}
+	case 10:
+		r.set.Replicas++
+	case 11:
+		r.allowed = true
+	case 12:
+		// People believe that the quorum is lost for good, and give up the other members.
+		r.allowed = true
+		for other := range 5 {
+			if r.silent[other] = other != ordinal; r.silent[other] && r.hasPod(other) && !r.pods[other].Terminating && r.random.IntN(2) == 0 {
+				r.deleteClaim(other)
+			}
+		}
+	}
+}
+
+// ordinal returns the ordinal at which the operator looks for a member; -1 if neither its URL
+// nor a claim names one.
+func (r *realm) ordinal(m Member) int {
+	if d := r.disks[m.Ordinal]; m.OtherURL && (d == nil || d.Member != m.ID) {
+		return -1
+	}
+	return m.Ordinal
+}
+
+// look is the world as the operator sees it.
+func (r *realm) look() World {
+	set := r.set
+	w := World{
+		Now: r.now, Spec: r.spec, Limits: DefaultLimits(), Bootstrapped: true, StatefulSet: &set, Operation: r.last,
+		Pods: maps.Clone(r.pods), Volumes: map[int]Volume{}, Survivors: map[int]Survivor{}, ClusterID: ourCluster, KnownClusterID: ourCluster,
+	}
+	for ordinal, d := range r.disks {
+		v := d.Volume
+		v.OtherClass = r.classes[d.uid] != r.class
+		w.Volumes[ordinal] = v
+	}
+	voters, alive := 0, 0
+	for _, m := range r.members {
+		m.Answers = r.serves(m.Ordinal)
+		m.Ordinal = r.ordinal(m)
+		w.Members = append(w.Members, m)
+		if !m.Learner {
+			voters++
+			if m.Answers {
+				alive++
+			}
+		}
+	}
+	if w.ListKnown = alive >= majority(voters); !w.ListKnown {
+		w.Members = nil
+	}
+	if !r.calm && r.random.IntN(5) == 0 {
+		r.mistake(&w)
+	}
+	r.lookAtRecovery(&w)
+	return w
+}
+
+func (r *realm) lookAtRecovery(w *World) {
+	w.RecoveryAllowed, w.SettingsRecovery = r.allowed, r.settings
+	for _, m := range r.members {
+		if d := r.disks[m.Ordinal]; !m.Learner && r.serves(m.Ordinal) && (d.Member == 0 || d.Member == m.ID) {
+			w.Survivors[m.Ordinal] = Survivor{Member: m.ID, LogTerm: 1, LogIndex: uint64(d.index), Committed: uint64(d.index)}
+		}
+	}
+	for _, ordinal := range slices.Sorted(maps.Keys(r.disks)) {
+		if word := r.disks[ordinal].recovery; word != "" && w.Recovery == nil {
+			w.Recovery = &Recovery{Ordinal: ordinal, Word: word}
+		}
+	}
+	word, _, known := recoveryIn(*w)
+	w.SettingsDiffer = known && word != r.settings
+}
+
+// recoveryIn returns the recovery in the wanted settings of the members.
+func recoveryIn(w World) (word string, ordinal int, known bool) {
+	configs, known := MemberConfigs(w)
+	for _, c := range configs {
+		if c.RecoveryWord != "" {
+			word, ordinal = c.RecoveryWord, c.Ordinal
+		}
+	}
+	return word, ordinal, known
+}
+
+// mistake has members of another cluster answer in place of these.
+func (r *realm) mistake(w *World) {
+	w.ClusterID, w.ListKnown, w.Members = ourCluster+1, true, nil
+	for i := range 1 + r.random.IntN(3) {
+		m := Member{ID: MemberID(50 + i), Ordinal: i, Started: true, Answers: true, Leader: i == 0}
+		if r.random.IntN(2) == 0 {
+			m.Ordinal = -1
+		}
+		w.Members = append(w.Members, m)
+	}
+}
+
+// take carries out a step, like the controller.
+func (r *realm) take(t *testing.T, w World, s Step) {
+	member := slices.IndexFunc(r.members, func(m Member) bool { return m.ID == s.Member })
+	switch s.Action {
+	case ApplySet:
+		r.set.Replicas = s.Replicas
+		for ordinal := range r.pods {
+			if ordinal >= s.Replicas {
+				r.endPod(ordinal)
+			}
+		}
+	case DeletePod, ForceDeletePod:
+		r.endPod(s.Ordinal)
+	case DeleteVolume:
+		r.deleteClaim(s.Ordinal)
+	case Remove:
+		if member >= 0 {
+			r.members = slices.Delete(r.members, member, member+1)
+		}
+	case AddLearner:
+		r.next++
+		r.members = append(r.members, Member{ID: MemberID(r.next), Ordinal: s.Ordinal, Learner: true})
+	case Promote:
+		if member >= 0 {
+			r.members[member].Learner = false
+		}
+	case RecordMember:
+		if d := r.disks[s.Ordinal]; d != nil {
+			d.Member, d.Cluster = s.Member, w.ClusterID
+		}
+	case UpdatePeerURL:
+		if member >= 0 {
+			r.members[member].OtherURL = false
+		}
+	case MoveLeader:
+		for i := range r.members {
+			r.members[i].Leader = r.members[i].ID == s.Member
+		}
+	case MarkSurvivor:
+		if d := r.disks[s.Ordinal]; d != nil {
+			d.recovery = w.Survivors[s.Ordinal].RecoveryWord()
+		}
+	case EndRecovery:
+		if d := r.disks[s.Ordinal]; d != nil {
+			d.recovery = ""
+		}
+	case WriteSettings:
+		r.settings, r.settingsFor, _ = recoveryIn(w)
+	case DropConfirmation:
+		r.allowed = false
+	default:
+		t.Fatalf("unexpected step %s", s)
+	}
+}
+
+// No step of the operator destroys the last copy of an acknowledged write. This holds whatever
+// people do, whichever members answer, and even if the operator's view is old. The cluster
+// recovers once it has enough members and people no longer interfere.
+func TestNeverLosesTheLastCopy(t *testing.T) {
+	recoveries := 0
+	for seed := range uint64(*lastCopySeeds) {
+		r := newRealm(seed)
+		old := r.look()
+		for range 150 {
+			r.live(t)
+			if r.random.IntN(3) == 0 {
+				r.meddle()
+			}
+			r.pass(t, seed, &old)
+		}
+		r.calm, r.spec.Hibernated, r.spec.Replicas = true, false, 7
+		clear(r.silent)
+		var d Decision
+		for range 300 {
+			r.live(t)
+			if slices.ContainsFunc(d.Blocked, func(b Blocked) bool { return b.Reason == ReasonForeignMember }) {
+				r.members = slices.DeleteFunc(r.members, func(m Member) bool { return r.ordinal(m) < 0 }) // as the message says
+			}
+			if d = r.pass(t, seed, &old); d.Reason == ReasonSteady && len(d.Blocked) == 0 {
+				break
+			}
+		}
+		if d.Reason != ReasonSteady || len(d.Blocked) > 0 || r.copies() < 4 {
+			r.tell(t)
+			t.Fatalf("seed %d: it does not get well: %+v", seed, d)
+		}
+		recoveries += r.recoveries
+	}
+	t.Log(recoveries, "recoveries")
+}
+
+func (r *realm) tell(t *testing.T) {
+	for _, line := range r.log[max(0, len(r.log)-20):] {
+		t.Log(line)
+	}
+	for _, m := range r.members {
+		t.Logf("member %+v", m)
+	}
+	for ordinal, d := range r.disks {
+		t.Logf("disk %d %+v, pod %+v", ordinal, *d, r.pods[ordinal])
+	}
+}
+
+// pass runs a pass of the operator. Its caches may show an old state of the Kubernetes
+// objects.
+func (r *realm) pass(t *testing.T, seed uint64, old *World) Decision {
+	w := r.look()
+	fresh := w
+	if r.random.IntN(3) == 0 {
+		w.Pods, w.Volumes, w.StatefulSet, w.Recovery = old.Pods, old.Volumes, old.StatefulSet, old.Recovery
+	}
+	*old = fresh
+	d := Next(w)
+	if d.Step.EndsPodOrData() {
+		w = r.look()
+		d = Next(w)
+	}
+	if last := r.last; last.Type != d.Operation || last.Ordinal != d.Ordinal || last.Reason != d.Reason {
+		r.last = Operation{Type: d.Operation, Ordinal: d.Ordinal, Reason: d.Reason, StartedAt: r.now}
+	}
+	if d.Step.Action == Nothing {
+		return d
+	}
+	before := r.copies()
+	r.log = append(r.log, fmt.Sprintf("%s (%s), %d copies", d.Step, d.Message, before))
+	r.take(t, w, d.Step)
+	if w.Recovery != nil {
+		return d // the user gives up what the survivor does not have
+	}
+	if before > 0 && r.copies() == 0 {
+		r.tell(t)
+		t.Fatalf("seed %d: the last step has cost the last copy", seed)
+	}
+	return d
+}

@@ -1,0 +1,169 @@
+package restore
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"metastore.io/metastore/api/v1alpha1"
+	plan "metastore.io/metastore/operator/plan/cluster"
+)
+
+var restoreSeeds = flag.Int("restore.seeds", 2000, "how many random restores to try")
+
+// volume is the first member's volume. It describes the data dir, and counts the clients'
+// writes to the restored data.
+type volume struct {
+	restored, before bool
+	writes           int
+}
+
+// realm is a cluster with a restore. Pods come and go, the operator is away for a while, and
+// people delete the restore.
+type realm struct {
+	random *rand.Rand
+	w      World
+	disk   *volume
+	// pod says that the first member has a pod. broken says that it cannot serve the restored
+	// data.
+	pod, broken bool
+	// asked says that a person has given up what was written to the restored data.
+	asked bool
+	log   []string
+}
+
+func newRealm(seed uint64) *realm {
+	r := &realm{random: rand.New(rand.NewPCG(seed, 0)), disk: &volume{}}
+	r.w = World{Now: epoch, Limits: DefaultLimits(), Name: "r", Mode: v1alpha1.RestoreInPlace, Bump: 10, Claim: true, Jobs: map[Task]Job{}}
+	r.w.Cluster = &Cluster{HasServed: true, Revision: 9}
+	if r.chance(2) {
+		r.w.Mode, r.w.Claim, r.disk = v1alpha1.RestoreNewCluster, false, nil
+		r.w.Cluster = &Cluster{BootstrapRestore: "r"}
+	}
+	r.broken, r.w.Cluster.PasswordRefused = r.chance(3), r.chance(3)
+	return r
+}
+
+func (r *realm) chance(oneIn int) bool { return r.random.IntN(oneIn) == 0 }
+
+// live lets time pass for the cluster, its clients and the people.
+func (r *realm) live() {
+	r.w.Now = r.w.Now.Add(time.Duration(r.random.IntN(700)) * time.Second)
+	c, m := r.w.Cluster, r.w.Mark
+	for task, j := range r.w.Jobs {
+		if j.Terminating {
+			delete(r.w.Jobs, task)
+		}
+	}
+	if c == nil {
+		return
+	}
+	if r.chance(20) {
+		clear(r.w.Jobs) // somebody cleans up, or deletes the restore in the foreground
+	}
+	if r.w.Mode == v1alpha1.RestoreNewCluster && r.chance(10) {
+		r.broken = true // after it has served, perhaps
+	}
+	if m != nil && m.Phase == plan.RestoreStopping {
+		r.pod, m.Phase = false, plan.RestoreStopped
+	}
+	if m != nil && (m.Phase == plan.RestoreStarting || m.Phase == plan.RestoreServing) {
+		r.pod = !r.chance(4)
+	}
+	c.SeedStartedAt, c.SeedServed = time.Time{}, false
+	if r.pod {
+		c.SeedStartedAt, c.SeedServed = r.w.Now.Add(-time.Duration(r.random.IntN(900))*time.Second), !r.broken
+	}
+	if c.SeedServed && r.disk.restored {
+		r.disk.writes++
+		if m != nil && m.Phase == plan.RestoreStarting && !c.PasswordRefused && r.chance(2) {
+			m.Phase = plan.RestoreServing
+		}
+	}
+	switch {
+	case r.chance(20) && !r.w.Deleting:
+		r.w.Deleting, r.asked = true, r.w.Mode == v1alpha1.RestoreInPlace
+		r.log = append(r.log, "the restore is deleted")
+	case r.chance(60):
+		r.w.Cluster, r.pod = nil, false
+		r.log = append(r.log, "the cluster is deleted")
+	}
+}
+
+// take carries out a decision, and describes the data that are lost by it.
+func (r *realm) take(d Decision) string {
+	r.log = append(r.log, fmt.Sprintf("%s %s %s: %s", d.Action, d.Task, d.Outcome, d.Reason))
+	r.w.Finished = r.w.Finished || d.Outcome != Open
+	written := r.disk != nil && r.disk.restored && r.disk.writes > 0
+	switch d.Action {
+	case Hold, Release:
+		r.w.HasFinalizer = d.Action == Hold
+	case StartJob:
+		r.w.Jobs[d.Task] = Job{Done: true, Revision: 15}
+		switch d.Task {
+		case Fill:
+			*r.disk = volume{restored: true, before: r.w.Mode == v1alpha1.RestoreInPlace}
+		case Undo:
+			if r.w.Mode == v1alpha1.RestoreNewCluster && written {
+				r.w.Jobs[d.Task] = Job{Done: true, Message: "what stays"}
+				break
+			}
+			*r.disk = volume{}
+			if written && !r.asked {
+				return "an undo loses what clients have written"
+			}
+		case Finish:
+			if r.disk.before = false; !r.disk.restored {
+				return "the only data are deleted"
+			}
+		}
+	case StopJob:
+		r.w.Jobs[d.Task] = Job{Terminating: true}
+	case MakeClaim:
+		r.w.Claim, r.disk = true, &volume{}
+		r.w.Mark = &Mark{Phase: d.Phase, PhaseAt: r.w.Now}
+	case MarkClaim:
+		if r.w.Mark == nil {
+			r.w.Mark = &Mark{RevisionBefore: 9}
+		}
+		r.w.Mark.Phase, r.w.Mark.PhaseAt, r.w.Mark.Undo = d.Phase, r.w.Now, d.Undo
+		r.w.Mark.Unwritten = d.Unwritten
+	case MarkServed:
+		r.w.Mark.Served = true
+	case EndMark:
+		r.w.Mark = nil
+	case DropClaim:
+		r.w.Mark, r.w.Claim, r.disk = nil, false, nil
+		if written {
+			return "the claim goes with what clients have written"
+		}
+	}
+	return ""
+}
+
+// TestNoRestoreLosesData plays random restores. The rule of operator/plan/cluster/lastcopy.go counts
+// the copies of other members, and a restored member is alone. So restores have their own
+// rule: writes to the restored data are lost only if a person has asked for the old data.
+func TestNoRestoreLosesData(t *testing.T) {
+	ended := 0
+	for seed := range uint64(*restoreSeeds) {
+		r := newRealm(seed)
+		for range 60 {
+			if r.live(); r.chance(4) {
+				continue // the operator is away
+			}
+			if loss := r.take(Next(r.w)); loss != "" {
+				t.Fatalf("seed %d, %s: %s\n%s", seed, r.w.Mode, loss, strings.Join(r.log, "\n"))
+			}
+		}
+		if r.w.Finished {
+			ended++
+		}
+	}
+	if ended < *restoreSeeds/4 {
+		t.Errorf("only %d of %d restores have ended", ended, *restoreSeeds)
+	}
+}

@@ -1,8 +1,0 @@
-package memory
-
-import "metastore.io/metastore/server/engine"
-
-// Load applies the rows in batches, one part after the other.
-func (e *memory) Load(s engine.Space, parts ...engine.Part) error {
-	return engine.LoadInBatches(e, s, parts...)
-}

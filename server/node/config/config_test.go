@@ -1,0 +1,72 @@
+package config
+
+import (
+	"math"
+	"strings"
+	"testing"
+	"time"
+
+	"metastore.io/metastore/server/store/engine/rocksdb"
+)
+
+func TestNativeBytes(t *testing.T) {
+	c := Default()
+	c.RocksDB = rocksdb.DefaultOptions()
+	c.StorageEngine = EngineRocksDB
+	if got := c.NativeBytes(); got != 176<<20 {
+		t.Errorf("RocksDB takes %d, want 176 MiB", got)
+	}
+	c.StorageEngine = EngineMemory
+	if got := c.NativeBytes(); got != 0 {
+		t.Errorf("the memory engine takes %d outside the heap", got)
+	}
+}
+
+func TestMinLeaseSeconds(t *testing.T) {
+	for _, want := range []struct {
+		heartbeat, election uint
+		seconds             int64
+	}{{100, 1000, 2}, {10, 100, 1}, {100, 500, 1}, {100, 700, 1}, {300, 1000, 2}, {500, 5000, 8}, {1, 50000, 75}} {
+		c := Config{HeartbeatMillis: want.heartbeat, ElectionMillis: want.election}
+		if got := c.MinLeaseSeconds(); got != want.seconds {
+			t.Errorf("election in %d ms, heartbeat of %d ms: got %d s, want %d s", want.election, want.heartbeat, got, want.seconds)
+		}
+	}
+}
+
+func TestKeyspaceDomains(t *testing.T) {
+	for text, want := range map[string]string{
+		"": "", "x.svc": "x.svc", "x.svc, x.svc.cluster.local": "x.svc|x.svc.cluster.local",
+		// A variable may be empty. Without its domain, names of keyspaces would lead to the default one.
+		",": "refused", "x.svc,": "refused", ".": "refused", "*.x.svc": "refused", "x.svc;y.svc": "refused",
+	} {
+		c := Default()
+		c.KeyspaceDomain = text
+		got := strings.Join(c.KeyspaceDomains(), "|")
+		if err := c.validateMember(); err != nil {
+			got = "refused"
+		}
+		if got != want {
+			t.Errorf("%q: %s, want %s", text, got, want)
+		}
+	}
+}
+
+func TestCompactionOfKeyspaces(t *testing.T) {
+	off, hour := Compaction{}, Compaction{Period: time.Hour}
+	for _, tc := range []struct {
+		members Compaction
+		seconds int64
+		want    Compaction
+	}{
+		{off, 0, Compaction{Period: KeyspaceHistory}}, {hour, 0, hour}, {hour, 60, Compaction{Period: time.Minute}},
+		{hour, -1, off}, {off, -1, off}, {Compaction{Revisions: 9}, 0, Compaction{Revisions: 9}},
+	} {
+		if got := tc.members.ForKeyspace(tc.seconds); got != tc.want {
+			t.Errorf("members %+v, keyspace %d: %+v, want %+v", tc.members, tc.seconds, got, tc.want)
+		}
+	}
+	if c := off.ForKeyspace(math.MaxInt64); c.Period <= 0 {
+		t.Errorf("a very long history is kept for %s", c.Period)
+	}
+}

@@ -1,0 +1,224 @@
+package config
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"slices"
+	"strings"
+
+	"go.etcd.io/etcd/client/pkg/v3/tlsutil"
+
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/engine/rocksdb"
+	"metastore.io/metastore/server/store/state"
+)
+
+const (
+	// maxElectionMillis is etcd's upper bound of the election time-out.
+	maxElectionMillis = 50_000
+	maxRequestBytes   = 256 << 20
+)
+
+// Validate returns the first mistake, with the flag, its value and what is allowed.
+func (c *Config) Validate() error {
+	for _, check := range []func() error{
+		c.validateMember, c.validateURLs, c.validateBootstrap, c.validateTimes, c.validateLimits,
+		c.validateSecurity, c.validateFeatures, c.validateStorage,
+	} {
+		if err := check(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *Config) validateMember() error {
+	switch {
+	case c.Name == "":
+		return refuse("name", c.Name, "a name that is not empty")
+	case c.Metrics != "" && c.Metrics != "basic" && c.Metrics != "extensive":
+		return refuse("metrics", c.Metrics, "basic or extensive")
+	}
+	for _, domain := range c.KeyspaceDomains() {
+		if !isDomain(domain) {
+			return refuse("keyspace-domain", c.KeyspaceDomain, "names of domains with commas between them, such as stores.example.org,")
+		}
+	}
+	if _, err := auth.ParseScheme(c.AuthToken); err != nil {
+		return fmt.Errorf("--auth-token: %w", err)
+	}
+	return nil
+}
+
+// KeyspaceDomains are the domains in KeyspaceDomain. An empty part stays, since it may come from a
+// variable that was not set: without its domain, names of keyspaces would lead to the default one.
+func (c *Config) KeyspaceDomains() (domains []string) {
+	if c.KeyspaceDomain == "" {
+		return nil
+	}
+	for domain := range strings.SplitSeq(c.KeyspaceDomain, ",") {
+		domains = append(domains, strings.TrimSpace(domain))
+	}
+	return domains
+}
+
+// isDomain tells whether a text can be a domain, without wildcard, port or scheme.
+func isDomain(s string) bool {
+	for _, label := range strings.Split(s, ".") {
+		if label == "" || strings.Trim(strings.ToLower(label), "abcdefghijklmnopqrstuvwxyz0123456789-") != "" {
+			return false
+		}
+	}
+	return len(s) < 190 && net.ParseIP(s) == nil // a keyspace's name and a dot come before it
+}
+
+func (c *Config) validateBootstrap() error {
+	if c.InitialClusterState != "new" && c.InitialClusterState != "existing" {
+		return refuse("initial-cluster-state", c.InitialClusterState, "new or existing")
+	}
+	d := &c.Discovery
+	ways := 0
+	for _, given := range []bool{c.InitialCluster != "", d.SRV != "", len(d.Spec.Endpoints) > 0} {
+		if given {
+			ways++
+		}
+	}
+	switch {
+	case ways > 1:
+		return errors.New("only one of --initial-cluster, --discovery-endpoints and --discovery-srv is allowed")
+	case (d.Token != "") != (len(d.Spec.Endpoints) > 0):
+		return errors.New("both --discovery-token and --discovery-endpoints must be set")
+	}
+	return nil
+}
+
+func (c *Config) validateTimes() error {
+	switch {
+	case c.HeartbeatMillis == 0:
+		return refuse("heartbeat-interval", c.HeartbeatMillis, "1 ms or more")
+	case c.ElectionMillis < 5*c.HeartbeatMillis:
+		return refuse("election-timeout", c.ElectionMillis, fmt.Sprintf("at least five times the heartbeat interval, %d ms", 5*c.HeartbeatMillis))
+	case c.ElectionMillis > maxElectionMillis:
+		return refuse("election-timeout", c.ElectionMillis, fmt.Sprintf("at most %d ms", maxElectionMillis))
+	case c.CompactHashCheckTime <= 0:
+		return refuse("compact-hash-check-time", c.CompactHashCheckTime, "a duration above 0")
+	case c.CorruptCheckTime < 0:
+		return refuse("corrupt-check-time", c.CorruptCheckTime, "0 or more")
+	}
+	_, err := c.Compaction()
+	return err
+}
+
+func (c *Config) validateLimits() error {
+	switch {
+	case c.SnapshotCount == 0:
+		return refuse("snapshot-count", c.SnapshotCount, "1 or more")
+	case c.MaxTxnOps == 0:
+		return refuse("max-txn-ops", c.MaxTxnOps, "1 or more")
+	case c.MaxRequestBytes == 0 || c.MaxRequestBytes > maxRequestBytes:
+		return refuse("max-request-bytes", c.MaxRequestBytes, fmt.Sprintf("1 to %d", maxRequestBytes))
+	case c.MaxLearners < 0:
+		return refuse("max-learners", c.MaxLearners, "0 or more")
+	case c.RaftGroups < 1 || c.RaftGroups > state.MaxGroups:
+		return refuse("raft-groups", c.RaftGroups, fmt.Sprintf("1 to %d", state.MaxGroups))
+	}
+	return nil
+}
+
+func (c *Config) validateStorage() error {
+	switch {
+	case c.StorageEngine != EngineMemory && c.StorageEngine != EngineRocksDB:
+		return refuse("storage-engine", c.StorageEngine, "rocksdb or memory")
+	case c.StorageEngine == EngineRocksDB && !rocksdb.Built:
+		return errors.New("--storage-engine=rocksdb is not valid: this program was built without RocksDB; use --storage-engine=memory; " + rocksdb.HowToGet)
+	case c.StorageEngine == EngineRocksDB:
+		return c.RocksDB.Validate()
+	}
+	return nil
+}
+
+func (c *Config) validateSecurity() error {
+	lowest, err := tlsutil.GetTLSVersion(c.TLSMinVersion)
+	if err != nil {
+		return refuse("tls-min-version", c.TLSMinVersion, "TLS1.2 or TLS1.3")
+	}
+	highest, err := tlsutil.GetTLSVersion(c.TLSMaxVersion)
+	if err != nil {
+		return refuse("tls-max-version", c.TLSMaxVersion, "TLS1.2 or TLS1.3")
+	}
+	if _, err := tlsutil.GetCipherSuites(c.CipherSuites); err != nil {
+		return fmt.Errorf("--cipher-suites=%s is not valid: %w; Go's names of cipher suites are allowed", strings.Join(c.CipherSuites, ","), err)
+	}
+	switch {
+	case highest != 0 && lowest > highest:
+		return refuse("tls-min-version", c.TLSMinVersion, "a version up to --tls-max-version="+c.TLSMaxVersion)
+	case lowest == tls.VersionTLS13 && len(c.CipherSuites) > 0:
+		return errors.New("--cipher-suites does not go with --tls-min-version=TLS1.3, whose suites are fixed")
+	case c.SelfSignedYears == 0 && (c.ClientAutoTLS || c.PeerAutoTLS):
+		return refuse("self-signed-cert-validity", c.SelfSignedYears, "1 year or more")
+	case len(c.PeerTLS.AllowedCNs) > 0 && len(c.PeerTLS.AllowedHostnames) > 0:
+		return errors.New("only one of --peer-cert-allowed-cn and --peer-cert-allowed-hostname is allowed")
+	}
+	return c.validateTLSFiles()
+}
+
+// validateTLSFiles requires certificates if an address needs them.
+func (c *Config) validateTLSFiles() error {
+	if c.ClientTLS.Empty() && !c.ClientAutoTLS {
+		for _, u := range slices.Concat(c.ListenClientURLs, c.ListenClientHTTPURLs) {
+			if IsTLS(u) {
+				return fmt.Errorf("TLS key/cert (--cert-file, --key-file) must be provided for client url %s with HTTPS scheme", u.String())
+			}
+		}
+		if slices.ContainsFunc(c.ListenMetricsURLs, IsTLS) {
+			return errors.New("client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url")
+		}
+	}
+	if c.PeerTLS.Empty() && !c.PeerAutoTLS {
+		for _, u := range c.ListenPeerURLs {
+			if IsTLS(u) {
+				return fmt.Errorf("TLS key/cert (--peer-cert-file, --peer-key-file) must be provided for peer url %s with HTTPS scheme", u.String())
+			}
+		}
+	}
+	return nil
+}
+
+func (c *Config) validateURLs() error {
+	for _, l := range []struct {
+		flag   string
+		urls   []url.URL
+		listen bool
+		need   bool
+	}{
+		{"listen-client-urls", c.ListenClientURLs, true, true},
+		{"listen-client-http-urls", c.ListenClientHTTPURLs, true, false},
+		{"listen-peer-urls", c.ListenPeerURLs, true, true},
+		{"listen-metrics-urls", c.ListenMetricsURLs, true, false},
+		{"advertise-client-urls", c.AdvertiseClientURLs, false, true},
+		{"initial-advertise-peer-urls", c.AdvertisePeerURLs, false, true},
+	} {
+		if len(l.urls) == 0 && l.need {
+			return refuse(l.flag, "", "one URL or more")
+		}
+		for _, u := range l.urls {
+			if err := checkURL(l.flag, u, l.listen); err != nil {
+				return err
+			}
+		}
+	}
+	for _, u := range c.ListenClientHTTPURLs {
+		if slices.ContainsFunc(c.ListenClientURLs, func(o url.URL) bool { return Address(o) == Address(u) }) {
+			return refuse("listen-client-http-urls", u.String(), "an address that --listen-client-urls does not have")
+		}
+	}
+	return nil
+}
+
+// refuse returns an error that names a flag, its value and what is allowed.
+func refuse(flag string, value any, allowed string) error {
+	return fmt.Errorf("--%s=%v is not valid: %s is allowed", flag, value, allowed)
+}

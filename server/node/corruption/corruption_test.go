@@ -1,0 +1,215 @@
+package corruption
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/raft/driver"
+	"metastore.io/metastore/server/store/mvcc"
+)
+
+// compared is a group whose members answer as a test says.
+type compared struct {
+	own    []driver.KeysHash // one a call; the last one stays
+	peers  []driver.PeerHash
+	hashes []mvcc.Hash
+	asked  []int64
+	raised []uint64
+}
+
+func (c *compared) KeysHash(context.Context, int64) (driver.KeysHash, error) {
+	h := c.own[0]
+	if len(c.own) > 1 {
+		c.own = c.own[1:]
+	}
+	return h, nil
+}
+
+func (c *compared) PeerHashes(_ context.Context, rev int64) []driver.PeerHash {
+	c.asked = append(c.asked, rev)
+	return c.peers
+}
+
+func (c *compared) CompactionHashes() []mvcc.Hash { return c.hashes }
+
+func (c *compared) ReadBarrier(context.Context) error { return nil }
+
+func (c *compared) RaiseCorrupt(_ context.Context, member uint64) error {
+	c.raised = append(c.raised, member)
+	return nil
+}
+
+func (c *compared) check() *Check {
+	return &Check{self: 1, group: c, log: slog.New(slog.DiscardHandler), patience: time.Minute}
+}
+
+// at is a hash of the rows up to revision 9, compacted to 3.
+func at(hash uint32) driver.KeysHash {
+	return driver.KeysHash{Revision: 9, Hashed: 9, CompactRevision: 3, Hash: hash}
+}
+
+func peerAt(id uint64, hash uint32) driver.PeerHash {
+	return driver.PeerHash{ID: id, KeysHash: at(hash)}
+}
+
+var errNoAnswer = errors.New("no answer")
+
+func TestOddOnes(t *testing.T) {
+	for _, c := range []struct {
+		members int
+		hashes  map[uint64]uint32
+		want    []uint64
+	}{
+		{3, map[uint64]uint32{1: 7, 2: 7, 3: 7}, nil},
+		{3, map[uint64]uint32{1: 7}, nil},
+		{3, map[uint64]uint32{1: 7, 2: 7, 3: 8}, []uint64{3}},
+		{3, map[uint64]uint32{1: 8, 2: 7, 3: 7}, []uint64{1}},
+		{3, map[uint64]uint32{1: 7, 3: 8}, []uint64{unknownMember}},
+		{3, map[uint64]uint32{1: 7, 2: 8, 3: 9}, []uint64{unknownMember}},
+		{2, map[uint64]uint32{1: 7, 2: 8}, []uint64{unknownMember}},
+		{5, map[uint64]uint32{1: 8, 2: 7, 3: 7, 4: 9, 5: 7}, []uint64{1, 4}},
+		{5, map[uint64]uint32{1: 8, 2: 7, 3: 7, 4: 8}, []uint64{unknownMember}},
+		{4, map[uint64]uint32{1: 8, 2: 7, 3: 7, 4: 8}, []uint64{unknownMember}},
+	} {
+		if got := oddOnes(c.members, c.hashes); !slices.Equal(got, c.want) {
+			t.Errorf("%v of %d members: %v, want %v", c.hashes, c.members, got, c.want)
+		}
+	}
+}
+
+func TestPeriodicCheck(t *testing.T) {
+	ahead, compactedAhead, behind := peerAt(3, 7), peerAt(3, 7), peerAt(3, 8)
+	ahead.Revision, compactedAhead.CompactRevision, behind.CompactRevision = 10, 4, 2
+	for name, c := range map[string]struct {
+		own   []driver.KeysHash
+		peers []driver.PeerHash
+		want  []uint64
+	}{
+		"all the same":                      {[]driver.KeysHash{at(7)}, []driver.PeerHash{peerAt(2, 7), peerAt(3, 7)}, nil},
+		"a follower differs":                {[]driver.KeysHash{at(7)}, []driver.PeerHash{peerAt(2, 7), peerAt(3, 8)}, []uint64{3}},
+		"the leader differs":                {[]driver.KeysHash{at(7)}, []driver.PeerHash{peerAt(2, 8), peerAt(3, 8)}, []uint64{1}},
+		"nobody knows":                      {[]driver.KeysHash{at(7)}, []driver.PeerHash{peerAt(2, 8), {ID: 3, Err: errNoAnswer}}, []uint64{unknownMember}},
+		"nobody answers":                    {[]driver.KeysHash{at(7)}, []driver.PeerHash{{ID: 2, Err: errNoAnswer}, {ID: 3, Err: errNoAnswer}}, nil},
+		"compacted otherwise":               {[]driver.KeysHash{at(7)}, []driver.PeerHash{peerAt(2, 7), behind}, nil},
+		"a follower is ahead":               {[]driver.KeysHash{at(7)}, []driver.PeerHash{peerAt(2, 7), ahead}, []uint64{3}},
+		"a follower is compacted further":   {[]driver.KeysHash{at(7)}, []driver.PeerHash{peerAt(2, 7), compactedAhead}, []uint64{3}},
+		"the leader does not agree with it": {[]driver.KeysHash{at(7), at(8)}, []driver.PeerHash{peerAt(2, 7), peerAt(3, 7)}, []uint64{1}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := &compared{own: c.own, peers: c.peers}
+			if err := g.check().Periodic(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			if !slices.Equal(g.raised, c.want) || !slices.Equal(g.asked, []int64{9}) {
+				t.Errorf("raised for %v, want %v; asked for %v", g.raised, c.want, g.asked)
+			}
+		})
+	}
+}
+
+// A compaction that all members have compared is not compared again. If a member has not made it
+// yet, an older one is compared.
+func TestCompactionHashCheck(t *testing.T) {
+	g := &compared{
+		hashes: []mvcc.Hash{{Rev: 9, CompactRev: 3, Sum: 7}, {Rev: 3, CompactRev: -1, Sum: 6}},
+		peers:  []driver.PeerHash{peerAt(2, 7), {ID: 3, Err: errNoAnswer}},
+	}
+	c := g.check()
+	check := func(asked []int64, raised []uint64) {
+		t.Helper()
+		g.asked = nil
+		if err := c.Compacted(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if !slices.Equal(g.asked, asked) || !slices.Equal(g.raised, raised) {
+			t.Errorf("asked for %v, want %v; raised for %v, want %v", g.asked, asked, g.raised, raised)
+		}
+	}
+	check([]int64{9, 3}, nil)
+	g.peers[1] = peerAt(3, 7)
+	check([]int64{9}, nil)
+	check(nil, nil)
+	g.hashes = append([]mvcc.Hash{{Rev: 12, CompactRev: 3, Sum: 5}}, g.hashes...)
+	check([]int64{12}, []uint64{1})
+}
+
+func TestInitialCheck(t *testing.T) {
+	behind := peerAt(3, 8)
+	behind.CompactRevision = 2
+	for name, c := range map[string]struct {
+		peers  []driver.PeerHash
+		passed bool
+		code   int
+		want   string
+	}{
+		"all the same":        {peers: []driver.PeerHash{peerAt(2, 7), peerAt(3, 7)}, passed: true},
+		"alone":               {},
+		"nobody answers":      {peers: []driver.PeerHash{{ID: 2, Err: errNoAnswer}, {ID: 3, Err: errNoAnswer}}},
+		"compacted otherwise": {peers: []driver.PeerHash{peerAt(2, 7), behind}, passed: true},
+		"another one differs": {peers: []driver.PeerHash{peerAt(2, 7), peerAt(3, 8)}, passed: true},
+		"this one differs":    {[]driver.PeerHash{peerAt(2, 8), peerAt(3, 8)}, false, exit.Corrupt, "the data of this member, 1, differ from that of [2 3] at revision 9 (hash 00000007, theirs 00000008), who are a majority"},
+		"one of two differs":  {[]driver.PeerHash{peerAt(2, 8)}, false, exit.Failure, "no majority tells who is right"},
+		"three hashes":        {[]driver.PeerHash{peerAt(2, 8), peerAt(3, 9)}, false, exit.Failure, "no majority tells who is right"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := &compared{own: []driver.KeysHash{at(7)}, peers: c.peers}
+			var log strings.Builder
+			check := g.check()
+			check.log = slog.New(slog.NewTextHandler(&log, nil))
+			err := check.Initial(t.Context())
+			if passed := strings.Contains(log.String(), "check passed"); passed != c.passed {
+				t.Errorf("the log says that the check passed: %t, want %t", passed, c.passed)
+			}
+			if c.want == "" {
+				if err != nil {
+					t.Error(err)
+				}
+				return
+			}
+			code := exit.Failure
+			var coded *exit.Error
+			if errors.As(err, &coded) {
+				code = coded.Code
+			}
+			if err == nil || code != c.code || !strings.Contains(err.Error(), c.want) {
+				t.Errorf("got %v with code %d, want %q with %d", err, code, c.want, c.code)
+			}
+		})
+	}
+}
+
+// lateKeyspace is a keyspace whose hash a peer may not have in time.
+type lateKeyspace struct {
+	View
+	late  bool
+	asked int
+}
+
+func (k *lateKeyspace) PeerHashes(_ context.Context, _ driver.Peers, _ int64, silent map[uint64]error) []driver.PeerHash {
+	if err := silent[2]; err != nil {
+		return []driver.PeerHash{{ID: 2, Err: err}}
+	}
+	k.asked++
+	if k.late {
+		return []driver.PeerHash{{ID: 2, Err: context.DeadlineExceeded}}
+	}
+	return []driver.PeerHash{peerAt(2, 7)}
+}
+
+// A peer that is late with the hash of one large keyspace is still asked for the others.
+func TestLatePeerIsAskedAgain(t *testing.T) {
+	silent := Silent{}
+	for i, c := range []struct{ late, asked bool }{{true, true}, {false, true}, {true, true}, {false, false}} {
+		k := &lateKeyspace{late: c.late}
+		comparedView{View: k, silent: silent}.PeerHashes(t.Context(), 1)
+		if asked := k.asked > 0; asked != c.asked {
+			t.Errorf("keyspace %d: the peer is asked: %t, want %t", i, asked, c.asked)
+		}
+	}
+}

@@ -1,0 +1,91 @@
+package corruption
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/raft/driver"
+	"metastore.io/metastore/server/store/mvcc"
+	"metastore.io/metastore/server/store/state"
+)
+
+// View is what a member sees of a keyspace. host has one for each.
+type View interface {
+	Keyspace() *state.Keyspace
+	Propose(ctx context.Context, c state.Command) (state.Result, uint64, error)
+	KeysHash(ctx context.Context, rev int64) (driver.KeysHash, error)
+	PeerHashes(ctx context.Context, p driver.Peers, rev int64, silent map[uint64]error) []driver.PeerHash
+	ReadBarrier(ctx context.Context) error
+}
+
+// Silent has peers by ID. Those with an error are not asked again, since they answer nothing or were
+// late twice. Those without one were late once. nil: all peers are asked each time, since they may
+// answer the next time.
+type Silent map[uint64]error
+
+// Options say what a Check compares.
+type Options struct {
+	// Self is the ID of this member.
+	Self  uint64
+	View  View
+	Peers driver.Peers
+	// Silent is shared by checks that are made one after the other.
+	Silent Silent
+	// RequestTimeout is how long a request may take. Peers get longer for a hash.
+	RequestTimeout time.Duration
+	Logger         *slog.Logger
+}
+
+// New returns a check of one keyspace.
+func New(o Options) *Check {
+	return &Check{self: o.Self, group: comparedView{o.View, o.Peers, o.Silent}, log: o.Logger, patience: patientRequests * o.RequestTimeout}
+}
+
+// comparedView implements comparison.
+type comparedView struct {
+	View
+	peers  driver.Peers
+	silent Silent
+}
+
+func (v comparedView) PeerHashes(ctx context.Context, rev int64) []driver.PeerHash {
+	hashes := v.View.PeerHashes(ctx, v.peers, rev, v.silent)
+	for _, h := range hashes {
+		if v.silent == nil {
+			continue
+		}
+		late := errors.Is(h.Err, context.DeadlineExceeded)
+		if _, again := v.silent[h.ID]; h.Silent || late && again {
+			v.silent[h.ID] = h.Err
+		} else if late {
+			v.silent[h.ID] = nil
+		}
+	}
+	return hashes
+}
+
+func (v comparedView) CompactionHashes() []mvcc.Hash { return v.Keyspace().KV().CompactionHashes() }
+
+// RaiseCorrupt raises the alarm in this keyspace only: the others go on.
+func (v comparedView) RaiseCorrupt(ctx context.Context, member uint64) error {
+	for _, a := range v.Keyspace().Alarms() {
+		if a.Alarm == pb.AlarmType_CORRUPT && a.MemberID == member {
+			return nil
+		}
+	}
+	body, err := proto.Marshal(&pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: member, Alarm: pb.AlarmType_CORRUPT})
+	if err != nil {
+		return err
+	}
+	r, _, err := v.Propose(ctx, state.Command{Kind: state.KindAlarm, Body: body})
+	if err = errors.Join(err, r.Err); err != nil {
+		return fmt.Errorf("raise the CORRUPT alarm of member %x: %w", member, err)
+	}
+	return nil
+}

@@ -1,0 +1,104 @@
+package datadir
+
+import (
+	"errors"
+	"io"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+
+	"metastore.io/metastore/server/sys/disk"
+	"metastore.io/metastore/server/sys/disk/memdisk"
+)
+
+// TestClearKnowsAllEngines: Clear removes what a restore or a first start has left of all groups,
+// and nothing else.
+func TestClearKnowsAllEngines(t *testing.T) {
+	d := &Dir{fs: memdisk.New(1), path: "data"}
+	for _, n := range []string{"log", "engine", "engine-2", "engine-17", "engine-old", "fixtures", "lost+found"} {
+		if err := d.fs.MkdirAll("data/" + n + "/1"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := d.Clear(); err != nil {
+		t.Fatal(err)
+	}
+	if left, err := d.fs.List("data"); err != nil || !slices.Equal(left, []string{"engine-old", "fixtures", "lost+found"}) {
+		t.Errorf("left are %v, %v", left, err)
+	}
+}
+
+// A new member starts beside files that scripts have put into its data dir, but not beside data.
+func TestDataDirHoldsOtherFiles(t *testing.T) {
+	for _, c := range []struct {
+		file string
+		says string
+	}{
+		{"version.txt", ""},
+		{"certs/server.crt", ""},
+		{"engine/1/dump", "no MetaStore marker"},
+		{"member/wal/0.wal", "no MetaStore marker"},
+		{"tmp/mine", "no MetaStore marker"},
+		{"default/MARKER", `the folder "default" in it is a data dir`},
+		{"default/member/snap/db", `the folder "default" in it is a data dir`},
+	} {
+		f := memdisk.New(1)
+		dir, name := path.Split("data/" + c.file)
+		if err := errors.Join(f.MkdirAll(path.Clean(dir)), disk.WriteFile(f, path.Clean(dir), name, []byte("x"))); err != nil {
+			t.Fatal(err)
+		}
+		d, err := Open(f, "data")
+		if (err == nil) != (c.says == "") || err != nil && !strings.Contains(err.Error(), c.says) {
+			t.Errorf("beside %s: %v; want %q", c.file, err, c.says)
+		}
+		if err == nil {
+			err = d.Close()
+		}
+		if c.says == "" && err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+func TestCleanupKeepsFilesOfUsers(t *testing.T) {
+	d := &Dir{fs: memdisk.New(1), path: "data"}
+	files := map[string]bool{"tmp/import-12.db": false, "tmp/snapshot.db": true, "tmp/restored/MARKER": true, "member/snap/db": true}
+	for file := range files {
+		dir := path.Join("data", path.Dir(file))
+		if err := errors.Join(d.fs.MkdirAll(dir), disk.WriteFile(d.fs, dir, path.Base(file), []byte("x"))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := errors.Join(d.ClearTmp(), d.AbortRestore()); err != nil {
+		t.Fatal(err)
+	}
+	for file, kept := range files {
+		if _, err := disk.ReadFile(d.fs, "data/"+file, 1); (err == nil) != kept {
+			t.Errorf("%s: %v", file, err)
+		}
+	}
+}
+
+// beforeLock runs a function just before a lock is taken.
+type beforeLock struct {
+	disk.FS
+	run func()
+}
+
+func (f beforeLock) Lock(name string) (io.Closer, error) {
+	f.run()
+	return f.FS.Lock(name)
+}
+
+func TestRestoreDoesNotOverwriteConcurrentOne(t *testing.T) {
+	other := &Dir{fs: memdisk.New(1), path: "data"}
+	_, err := OpenEmpty(beforeLock{other.fs, func() {
+		if err := other.Write(Marker{Format: 1, Ready: true}); err != nil {
+			t.Fatal(err)
+		}
+	}}, "data")
+	if err == nil || !strings.Contains(err.Error(), "is not empty") {
+		t.Errorf("got %v", err)
+	}
+}

@@ -1,0 +1,108 @@
+package datadir
+
+import (
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"reflect"
+	"strings"
+	"testing"
+
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/sys/disk"
+	"metastore.io/metastore/server/sys/disk/memdisk"
+)
+
+// fuzzDataDir returns a data dir with this marker file.
+func fuzzDataDir(t *testing.T, content []byte) *Dir {
+	t.Helper()
+	d := &Dir{fs: memdisk.New(1), path: "/data"}
+	if err := d.fs.MkdirAll(d.path); err != nil {
+		t.Fatal(err)
+	}
+	if err := disk.WriteFile(d.fs, d.path, markerFile, content); err != nil {
+		t.Fatal(err)
+	}
+	return d
+}
+
+func withSum(text []byte) []byte {
+	return fmt.Appendf(nil, "%s\n%08x\n", text, crc32.Checksum(text, castagnoli))
+}
+
+// FuzzMarker reads any marker, and with sum gives it the right checksum. If the marker is refused,
+// the error has an exit code. Otherwise it is the same after it was written and read again.
+func FuzzMarker(f *testing.F) {
+	good := []byte(`{"format":1,"engine":"memory","cluster_id":"c1","member_id":"a1","initial_cluster_token":"t","starts":3,"ready":true}`)
+	f.Add(withSum(good), false)
+	f.Add(good, true)
+	f.Add([]byte(`{"format":2}`), true)
+	f.Add([]byte(`{"format":-1,"starts":18446744073709551615,"cluster_id":"zz"}`), true)
+	f.Add([]byte(`null`), true)
+	f.Add([]byte{}, false)
+	f.Fuzz(func(t *testing.T, content []byte, sum bool) {
+		if sum && !strings.Contains(string(content), "\n") {
+			content = withSum(content)
+		}
+		d := fuzzDataDir(t, content)
+		if err := d.readMarker(); err != nil {
+			var coded *exit.Error
+			if !errors.As(err, &coded) || coded.Code != exit.Corrupt && coded.Code != exit.Newer {
+				t.Fatalf("%q: %v", content, err)
+			}
+			return
+		}
+		want := *d.marker
+		if err := d.Write(want); err != nil {
+			t.Fatal(err)
+		}
+		if err := d.readMarker(); err != nil || !reflect.DeepEqual(*d.marker, want) {
+			t.Fatalf("%+v was written and %+v read: %v", want, d.marker, err)
+		}
+		_, _, _ = d.marker.IDs() // may fail, but not panic
+	})
+}
+
+// FuzzMarkerDamage changes up to four bytes of a marker file. It is then refused, or still the same
+// marker.
+func FuzzMarkerDamage(f *testing.F) {
+	d := &Dir{fs: memdisk.New(1), path: "/data"}
+	want := Marker{Format: int(state.FirstLevel), Engine: config.EngineMemory, ClusterID: "c1", MemberID: "a1", Token: "t", Starts: 3, Ready: true}
+	err := errors.Join(d.fs.MkdirAll(d.path), d.Write(want))
+	if err != nil {
+		f.Fatal(err)
+	}
+	good, err := disk.ReadFile(d.fs, "/data/"+markerFile, maxMarkerBytes)
+	if err != nil {
+		f.Fatal(err)
+	}
+	f.Add(uint32(0), uint32(1))
+	f.Add(uint32(12), uint32(0x03000000))
+	f.Add(uint32(len(good)-1), uint32(1))
+	f.Fuzz(func(t *testing.T, offset, xor uint32) {
+		bad := []byte(string(good))
+		at := int(offset) % len(bad)
+		for i := range min(4, len(bad)-at) {
+			bad[at+i] ^= byte(xor >> (8 * i))
+		}
+		d := fuzzDataDir(t, bad)
+		if err := d.readMarker(); err == nil && *d.marker != want {
+			t.Fatalf("offset %d, bits %x: %+v was taken", offset, xor, d.marker)
+		}
+	})
+}
+
+// A marker keeps its initial feature level. One of an earlier release has none.
+func TestMarkerInitialLevel(t *testing.T) {
+	for text, want := range map[string]state.Level{
+		`{"format":1,"engine":"memory","cluster_id":"c1","member_id":"a1","starts":1,"initial_level":9,"ready":true}`: 9,
+		`{"format":1,"engine":"memory","cluster_id":"c1","member_id":"a1","starts":1,"ready":true}`:                   0,
+	} {
+		d := fuzzDataDir(t, withSum([]byte(text)))
+		if err := d.readMarker(); err != nil || d.Marker().InitialLevel != want {
+			t.Errorf("%s: initial level %d, %v", text, d.Marker().InitialLevel, err)
+		}
+	}
+}

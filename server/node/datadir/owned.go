@@ -1,0 +1,62 @@
+package datadir
+
+import (
+	"path"
+	"slices"
+
+	"metastore.io/metastore/server/sys/disk"
+)
+
+// Owned returns the entries of a data directory that a member creates, children before their parents,
+// and the entries that are or contain anything else. Only the former may be deleted. The paths are
+// relative to dir, whose marker may be damaged or missing.
+func Owned(f disk.FS, dir string) (owned, foreign []string, err error) {
+	names, err := f.List(dir)
+	if err != nil {
+		return nil, nil, err
+	}
+	d := &Dir{fs: f, path: dir}
+	for _, n := range names {
+		inside, all := d.owned(n)
+		if owned = append(owned, inside...); !all {
+			foreign = append(foreign, n)
+		}
+	}
+	return owned, foreign, nil
+}
+
+// owned returns what a member has created at or below name. all reports that there is nothing else.
+func (d *Dir) owned(name string) (paths []string, all bool) {
+	switch name {
+	case lockFile, markerFile, newMarkerFile, snapDir + "/" + placeholderFile + ".new", FixturesDir + "/client", FixturesDir + "/peer":
+		all = true
+	case path.Join(snapDir, placeholderFile):
+		_, err := d.readPlaceholder()
+		all = err == nil
+	case tmpDir, memberDir, snapDir, FixturesDir:
+		children, err := d.fs.List(path.Join(d.path, name))
+		all = err == nil
+		for _, child := range children {
+			inside, ok := d.owned(path.Join(name, child))
+			paths, all = append(paths, inside...), all && ok
+		}
+	default:
+		all = holdsData(name) || path.Dir(name) == tmpDir && tmpFile.MatchString(path.Base(name))
+	}
+	if all {
+		paths = append(paths, name)
+	}
+	return paths, all
+}
+
+// Recognize reports whether the results of Owned describe an empty directory or a data directory,
+// which may be damaged or half initialized.
+func Recognize(owned, foreign []string) bool {
+	has := func(name string) bool { return slices.Contains(owned, name) }
+	hasEngine := slices.ContainsFunc(owned, isEngineDir)
+	if has(markerFile) || has(logDir) && hasEngine {
+		return true
+	}
+	// Many directories have a log/, so it proves nothing by itself.
+	return !slices.ContainsFunc(foreign, isContent) && (!has(logDir) || has(lockFile))
+}

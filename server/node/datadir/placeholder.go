@@ -1,0 +1,143 @@
+package datadir
+
+import (
+	"bytes"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path"
+	"path/filepath"
+
+	"metastore.io/metastore/server/sys/disk"
+)
+
+// Scripts for etcd look for member/snap/db to tell a restart from the start of a new member. So a
+// member that is run with etcd's settings alone has a placeholder there once it has taken part. The
+// first releases take such a data directory for etcd's, which is why other members have none.
+//
+// The same scripts delete, move and copy member/ in the belief that it holds the data. To detect
+// that, the placeholder has a random ID that the marker repeats, and that changes at every start:
+//
+//	placeholderText
+//	{"id":"...","previous":"...","cluster_id":"...","member_id":"...","data_dir":"..."}
+//
+// Earlier releases write only the first line, and leave an existing file alone.
+const (
+	memberDir       = "member"
+	snapDir         = memberDir + "/snap"
+	placeholderFile = "db"
+	placeholderText = "This data dir is MetaStore's, not etcd's. The file tells scripts that a member has used it.\n"
+
+	maxPlaceholderBytes = 16 << 10
+
+	// noPlaceholder is Marker.Placeholder of a data directory that has none.
+	noPlaceholder = "none"
+)
+
+type placeholder struct {
+	ID string `json:"id"`
+	// Previous is the ID that the marker has until it is written, too.
+	Previous  string `json:"previous,omitempty"`
+	ClusterID string `json:"cluster_id,omitempty"`
+	MemberID  string `json:"member_id,omitempty"`
+	// DataDir is where the file was written. It is used only in messages.
+	DataDir string `json:"data_dir,omitempty"`
+}
+
+// errNotPlaceholder means that member/snap/db is some other file, such as a database of etcd.
+var errNotPlaceholder = errors.New("it is not MetaStore's placeholder")
+
+// belongsTo reports whether the placeholder is the one that was last written for a marker.
+func (p *placeholder) belongsTo(m Marker) bool {
+	if m.Placeholder == "" { // an earlier release wrote the marker, or the first start was interrupted
+		return p.ID == "" || p.ClusterID == m.ClusterID && p.MemberID == m.MemberID
+	}
+	return p.ID == m.Placeholder || p.Previous == m.Placeholder
+}
+
+// readPlaceholder returns nil if the file does not exist.
+func (d *Dir) readPlaceholder() (*placeholder, error) {
+	f, err := d.fs.Open(path.Join(d.path, snapDir, placeholderFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = f.Close() }() // only read from
+	content, err := io.ReadAll(io.NewSectionReader(f, 0, maxPlaceholderBytes))
+	if err != nil {
+		return nil, err
+	}
+	p := &placeholder{}
+	if string(content) == placeholderText {
+		return p, nil
+	}
+	if json.Unmarshal(bytes.TrimPrefix(content, []byte(placeholderText)), p) != nil || p.ID == "" {
+		return nil, errNotPlaceholder
+	}
+	return p, nil
+}
+
+// RenewPlaceholder gives the placeholder a new ID and records it in m, which the caller writes next.
+// If there is no placeholder, it creates one only if create is set.
+func (d *Dir) RenewPlaceholder(m *Marker, create bool) error {
+	old, err := d.readPlaceholder()
+	if err == nil && old != nil && !old.belongsTo(*m) {
+		err = errors.New("it was replaced while the member was starting")
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", path.Join(d.path, snapDir, placeholderFile), err)
+	}
+	if old == nil && !create {
+		if m.Placeholder == "" {
+			m.Placeholder = noPlaceholder
+		}
+		return nil
+	}
+	p := placeholder{ID: rand.Text(), Previous: m.Placeholder, ClusterID: m.ClusterID, MemberID: m.MemberID}
+	if p.DataDir, err = filepath.Abs(d.path); err != nil {
+		return err
+	}
+	if err := d.writePlaceholder(p); err != nil {
+		return fmt.Errorf("write the placeholder for etcd's database: %w", err)
+	}
+	m.Placeholder = p.ID
+	return nil
+}
+
+func (d *Dir) writePlaceholder(p placeholder) error {
+	line, err := json.Marshal(p)
+	if err != nil {
+		return err
+	}
+	dir := path.Join(d.path, snapDir)
+	if err := d.fs.MkdirAll(dir); err != nil {
+		return err
+	}
+	if err := disk.WriteFile(d.fs, dir, placeholderFile, fmt.Appendf(nil, "%s%s\n", placeholderText, line)); err != nil {
+		return err
+	}
+	return errors.Join(d.fs.SyncDir(path.Join(d.path, memberDir)), d.Sync())
+}
+
+// removePlaceholder removes the placeholder, and its directories unless they hold other files.
+func (d *Dir) removePlaceholder() error {
+	p, err := d.readPlaceholder()
+	if errors.Is(err, errNotPlaceholder) {
+		return nil
+	}
+	if err == nil && p != nil {
+		err = d.fs.Remove(path.Join(d.path, snapDir, placeholderFile))
+	}
+	for _, dir := range []string{snapDir, memberDir} {
+		dir = path.Join(d.path, dir)
+		if names, listErr := d.fs.List(dir); err == nil && listErr == nil && len(names) == 0 {
+			err = d.fs.RemoveAll(dir)
+		}
+	}
+	return err
+}

@@ -1,0 +1,137 @@
+package discovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/node/datadir"
+	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/raft/peer"
+	"metastore.io/metastore/server/store/state"
+)
+
+const (
+	// joinTimeout is how long a joining member asks the others for its ID.
+	joinTimeout = 20 * time.Second
+	joinRetry   = 300 * time.Millisecond
+)
+
+// LostData is the error of a member that has started before and whose data are gone.
+func LostData(c *config.Config, member string) error {
+	return exit.Errorf(exit.Empty, "the data dir %s is empty, but member %s has started before and its data is gone; remove the member from the cluster and add it anew", c.DataDir, member)
+}
+
+// join asks the other members for this member's ID. It has to be added to the cluster before, and
+// they know it by its peer URLs.
+func join(ctx context.Context, c *config.Config, dialer peer.Dialer, others []string) (Identity, error) {
+	if len(others) == 0 {
+		return Identity{}, exit.Errorf(exit.Empty, "the data dir %s is empty, and --initial-cluster=%s names no other member to join (--initial-cluster-state=existing); bring the data back, or name the others", c.DataDir, c.InitialCluster)
+	}
+	var id Identity
+	err := askCluster(ctx, c, dialer, others, func(info peer.ClusterInfo) (err error) {
+		id, err = findSelf(c, info)
+		return err
+	})
+	return id, err
+}
+
+// askCluster asks the other members until use accepts an answer. If use returns an exit.Error, it
+// gives up.
+func askCluster(ctx context.Context, c *config.Config, dialer peer.Dialer, others []string, use func(peer.ClusterInfo) error) error {
+	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
+	defer cancel()
+	for {
+		info, err := peer.FetchCluster(ctx, dialer, others)
+		if err == nil {
+			err = use(info)
+		}
+		if errors.Is(err, peer.ErrTooOld) {
+			err = &exit.Error{Code: exit.Newer, Err: err}
+		}
+		var coded *exit.Error
+		if err == nil || errors.As(err, &coded) {
+			return err
+		}
+		c.Logger.Info("waiting to join the cluster", "reason", err.Error())
+		select {
+		case <-time.After(joinRetry):
+		case <-ctx.Done():
+			return fmt.Errorf("join the cluster: %w", err)
+		}
+	}
+}
+
+// Contacts returns the peer URLs of the members by ID, for a data dir with this marker. A joining
+// member needs them to answer the leader until it has a state, which has them, too.
+func Contacts(ctx context.Context, c *config.Config, dialer peer.Dialer, marker datadir.Marker) (map[uint64][]string, error) {
+	_, others, err := initialPeers(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	if len(others) == 0 {
+		return nil, exit.Errorf(exit.Empty, "the data dir %s holds no state, and --initial-cluster=%s names no other member that could send it; name the others, or remove this member from the cluster and add it anew", c.DataDir, c.InitialCluster)
+	}
+	urls := map[uint64][]string{}
+	err = askCluster(ctx, c, dialer, others, func(info peer.ClusterInfo) error {
+		if info.ClusterID != marker.ClusterID {
+			return exit.Errorf(exit.Foreign, "the data dir %s belongs to cluster %s, the members of --initial-cluster to %s", c.DataDir, marker.ClusterID, info.ClusterID)
+		}
+		for _, m := range info.Members {
+			id, err := strconv.ParseUint(m.ID, 16, 64)
+			if err != nil {
+				return fmt.Errorf("the cluster answers with the ID %q", m.ID)
+			}
+			if m.ID == marker.MemberID && m.Name != "" {
+				return LostData(c, m.ID) // the marker is still there, but the state is gone
+			}
+			urls[id] = m.PeerURLs
+		}
+		return nil
+	})
+	return urls, err
+}
+
+func findSelf(c *config.Config, info peer.ClusterInfo) (Identity, error) {
+	own := config.URLStrings(c.AdvertisePeerURLs)
+	slices.Sort(own)
+	for _, m := range info.Members {
+		urls := slices.Clone(m.PeerURLs)
+		slices.Sort(urls)
+		if !slices.Equal(urls, own) {
+			continue
+		}
+		if m.Name != "" || m.Started && !mayForget(m, info.Members) {
+			return Identity{}, LostData(c, m.ID)
+		}
+		cluster, err1 := strconv.ParseUint(info.ClusterID, 16, 64)
+		member, err2 := strconv.ParseUint(m.ID, 16, 64)
+		if err1 != nil || err2 != nil {
+			return Identity{}, fmt.Errorf("the cluster answers with the IDs %q and %q", info.ClusterID, m.ID)
+		}
+		return Identity{
+			ClusterID: cluster, MemberID: member, SinceMillis: info.SinceMillis,
+			Level: info.Level, InitialLevel: min(info.InitialLevel, state.NewestLevel),
+		}, nil
+	}
+	return Identity{}, fmt.Errorf("no member of cluster %s has the peer URLs %s; add this member first, with metastore ctl member add", info.ClusterID, strings.Join(own, ","))
+}
+
+// mayForget tells whether a member that has taken part, but has not told its name yet, may begin
+// again with an empty disk. A learner has no vote to forget. If there are two voters, the other one
+// has everything that was committed. It also could not remove this one, since that takes both
+// votes. If the leader knows that the member had entries, replica stops it, see ErrDataLost.
+func mayForget(m peer.MemberInfo, members []peer.MemberInfo) bool {
+	voters := 0
+	for _, other := range members {
+		if !other.Learner {
+			voters++
+		}
+	}
+	return m.Learner || voters <= 2
+}

@@ -1,0 +1,55 @@
+package listen_test
+
+import (
+	"io"
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	"metastore.io/metastore/server/node/config"
+)
+
+// Probes without TLS don't fill the log, whether they only connect or ask over plain HTTP.
+func TestPlainProbesOfATLSPort(t *testing.T) {
+	t.Parallel()
+	a := newAuthority(t, "ca")
+	server := a.issue("server", "server", nil)
+	m := startMember(t, func(c *config.Config) {
+		c.ClientTLS.CertFile, c.ClientTLS.KeyFile = server.cert, server.key
+	})
+	const warning = "rejected connection on client endpoint"
+	probe := func(request string, reset bool) {
+		t.Helper()
+		conn, err := net.DialTimeout("tcp", m.client, 10*time.Second)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		if _, err := io.WriteString(conn, request); err != nil {
+			t.Fatal(err)
+		}
+		if reset {
+			if err := conn.(*net.TCPConn).SetLinger(0); err != nil {
+				t.Fatal(err)
+			}
+			return
+		}
+		_ = conn.(*net.TCPConn).CloseWrite() // the member may have closed the connection
+		_, _ = io.Copy(io.Discard, conn)     // until it has
+	}
+	for range 3 {
+		probe("", false)
+		probe("", true)
+	}
+	if log := m.log.String(); strings.Contains(log, warning) {
+		t.Errorf("who only connects is a warning: %s", log)
+	}
+	for range 3 {
+		probe("GET /health HTTP/1.1\r\nHost: m\r\n\r\n", false)
+	}
+	m.log.wait(t, 0, warning, "does not look like a TLS handshake")
+	if n := strings.Count(m.log.String(), warning); n != 1 {
+		t.Errorf("three probes over plain HTTP are %d warnings", n)
+	}
+}

@@ -1,0 +1,170 @@
+package listen
+
+import (
+	"cmp"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/url"
+	"path"
+	"slices"
+	"syscall"
+	"time"
+
+	"go.etcd.io/etcd/client/pkg/v3/tlsutil"
+	"go.etcd.io/etcd/client/pkg/v3/transport"
+	"go.uber.org/zap"
+	"golang.org/x/time/rate"
+
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/node/datadir"
+	"metastore.io/metastore/server/raft/peer"
+	"metastore.io/metastore/server/sys/crl"
+)
+
+// TLS has the configs for accepting TLS connections of clients, readers of metrics, and
+// peers; nil without TLS. Dialer connects to peers. Certificates and trusted authorities are read
+// again at each handshake.
+type TLS struct {
+	client, metrics, peer *tls.Config
+	Dialer                peer.Dialer
+	// admins are the authorities for administrators; nil: there are none.
+	admins *authorities
+}
+
+// NewTLS reads the certificates that the settings name. With automatic TLS, it makes certificates
+// and adds them to the settings.
+func NewTLS(c *config.Config) (TLS, error) {
+	var t TLS
+	if err := completeTLS(c); err != nil {
+		return t, err
+	}
+	var err error
+	if t.admins, err = openAuthorities(c.AdminCAFile, c.Logger); err != nil {
+		return t, fmt.Errorf("--admin-trusted-ca-file=%s: %w", c.AdminCAFile, err)
+	}
+	for _, end := range []struct {
+		urls   []url.URL
+		prefix string
+		info   *transport.TLSInfo
+		admins *authorities
+		into   **tls.Config
+		protos []string
+	}{
+		{slices.Concat(c.ListenClientURLs, c.ListenClientHTTPURLs), "", &c.ClientTLS, t.admins, &t.client, []string{protoHTTP2, protoHTTP1}},
+		{c.ListenMetricsURLs, "", &c.ClientTLS, t.admins, &t.metrics, []string{protoHTTP1}},
+		{c.ListenPeerURLs, "peer-", &c.PeerTLS, nil, &t.peer, []string{protoHTTP1}},
+	} {
+		if !slices.ContainsFunc(end.urls, config.IsTLS) {
+			continue
+		}
+		checkCRL, err := crl.Verifier(end.info.CRLFile)
+		if err != nil {
+			return t, fmt.Errorf("--%scrl-file=%s: %w", cmp.Or(end.prefix, "client-"), end.info.CRLFile, err)
+		}
+		if *end.into, err = serverTLS(end.info, end.admins, end.protos, checkCRL, c.Logger); err != nil {
+			return t, badFiles(end.prefix, end.info, err)
+		}
+	}
+	if !c.PeerTLS.Empty() || c.PeerTLS.TrustedCAFile != "" {
+		if t.Dialer.TLS, err = clientTLS(&c.PeerTLS, c.Logger); err != nil {
+			return t, badFiles("peer-", &c.PeerTLS, err)
+		}
+	}
+	return t, nil
+}
+
+// completeTLS makes missing certificates, and puts the settings for both clients and peers into
+// both configs.
+func completeTLS(c *config.Config) error {
+	if err := selfSign(c, "auto-tls", &c.ClientTLS, c.ClientAutoTLS, slices.Concat(c.ListenClientURLs, c.ListenClientHTTPURLs), "client"); err != nil {
+		return err
+	}
+	if err := selfSign(c, "peer-auto-tls", &c.PeerTLS, c.PeerAutoTLS, c.ListenPeerURLs, "peer"); err != nil {
+		return err
+	}
+	if c.Discovery.SRV != "" && c.PeerTLS.TrustedCAFile == "" {
+		c.PeerTLS.ServerName = c.Discovery.SRV // the domain vouches for its members
+	}
+	suites, err1 := tlsutil.GetCipherSuites(c.CipherSuites)
+	lowest, err2 := tlsutil.GetTLSVersion(c.TLSMinVersion)
+	highest, err3 := tlsutil.GetTLSVersion(c.TLSMaxVersion)
+	if err := errors.Join(err1, err2, err3); err != nil {
+		return err // Validate has checked them before
+	}
+	for end, info := range map[string]*transport.TLSInfo{"client": &c.ClientTLS, "peer": &c.PeerTLS} {
+		info.CipherSuites, info.MinVersion, info.MaxVersion = suites, lowest, highest
+		info.HandshakeFailure = rejected(c.Logger, end)
+	}
+	return nil
+}
+
+func badFiles(prefix string, info *transport.TLSInfo, err error) error {
+	s := fmt.Sprintf("--%scert-file=%s, --%skey-file=%s", prefix, info.CertFile, prefix, info.KeyFile)
+	if info.TrustedCAFile != "" {
+		s += fmt.Sprintf(", --%strusted-ca-file=%s", prefix, info.TrustedCAFile)
+	}
+	if info.ClientCertFile != "" || info.ClientKeyFile != "" {
+		s += fmt.Sprintf(", --%sclient-cert-file=%s, --%sclient-key-file=%s", prefix, info.ClientCertFile, prefix, info.ClientKeyFile)
+	}
+	return fmt.Errorf("%s: %w", s, err)
+}
+
+// selfSign makes a certificate if auto TLS is on and none is given.
+func selfSign(c *config.Config, flag string, info *transport.TLSInfo, auto bool, urls []url.URL, dir string) error {
+	if !auto {
+		return nil
+	}
+	if !info.Empty() {
+		c.Logger.Warn("automatic TLS is not used since certificates are given", "flag", flag)
+		return nil
+	}
+	hosts := make([]string, len(urls))
+	for i, u := range urls {
+		hosts[i] = u.Host
+	}
+	lg := info.Logger
+	if lg == nil {
+		lg = zap.NewNop()
+	}
+	made, err := transport.SelfCert(lg, path.Join(c.DataDir, datadir.FixturesDir, dir), hosts, c.SelfSignedYears)
+	if err != nil {
+		return fmt.Errorf("--%s: %w", flag, err)
+	}
+	*info = made
+	return nil
+}
+
+// plainWarnings is the time between two warnings about clients that use no TLS.
+const plainWarnings = time.Hour
+
+// rejected returns a function that logs a failed handshake, with the caller's address and
+// certificate. Probes may come every few seconds. So there is no warning about callers that only
+// connect, and one an hour about callers that use plain HTTP.
+func rejected(log *slog.Logger, end string) func(*tls.Conn, error) {
+	plain := rate.Sometimes{Interval: plainWarnings}
+	return func(conn *tls.Conn, err error) {
+		tell := log.Warn
+		var noTLS tls.RecordHeaderError
+		switch {
+		case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET):
+			tell = log.Debug
+		case errors.As(err, &noTLS) && noTLS.Conn != nil: // the caller does not speak TLS
+			tell = log.Debug
+			plain.Do(func() { tell = log.Warn })
+		}
+		st := conn.ConnectionState()
+		attrs := []any{"remote-addr", conn.RemoteAddr().String(), "server-name", st.ServerName}
+		if len(st.PeerCertificates) > 0 {
+			cert := st.PeerCertificates[0]
+			ips := make([]string, len(cert.IPAddresses))
+			for i, ip := range cert.IPAddresses {
+				ips[i] = ip.String()
+			}
+			attrs = append(attrs, "ip-addresses", ips, "dns-names", cert.DNSNames)
+		}
+		tell("rejected connection on "+end+" endpoint", append(attrs, "error", err)...)
+	}
+}

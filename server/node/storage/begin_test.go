@@ -1,0 +1,42 @@
+package storage
+
+import (
+	"slices"
+	"testing"
+
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/node/datadir"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/sys/disk/memdisk"
+)
+
+// Scripts for etcd can see whether a member has begun, unless it has settings that only MetaStore
+// knows.
+func TestLooksUsedToScripts(t *testing.T) {
+	for _, asEtcd := range []bool{true, false} {
+		f := memdisk.New(1)
+		d, err := datadir.Open(f, "data")
+		if err != nil {
+			t.Fatal(err)
+		}
+		s := New(d, Options{Config: &config.Config{AsEtcd: asEtcd}})
+		if err := d.Write(datadir.Marker{Format: int(state.FirstLevel)}); err != nil {
+			t.Fatal(err)
+		}
+		if names, err := f.List("data/member/snap"); err == nil {
+			t.Errorf("a member that has not begun has %v", names)
+		}
+		if err := d.Change(s.Begin); err != nil || !d.Marker().Ready {
+			t.Fatal(err)
+		}
+		if names, err := f.List("data/member/snap"); (err == nil) != asEtcd || asEtcd && !slices.Equal(names, []string{"db"}) {
+			t.Errorf("run as etcd: %t; it has %v, %v", asEtcd, names, err)
+		}
+		if err := d.Close(); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := datadir.Open(f, "data"); err != nil {
+			t.Errorf("its data dir is taken for etcd's: %v", err)
+		}
+	}
+}

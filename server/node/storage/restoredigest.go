@@ -1,0 +1,21 @@
+package storage
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+
+	"metastore.io/metastore/server/store/state"
+)
+
+// restoreDigest identifies everything that a restore writes. It is a sum, so the order of the
+// keyspaces does not matter.
+type restoreDigest uint64
+
+// add adds a keyspace. content is the etcdfile.File.Digest of its snapshot.
+func (d *restoreDigest) add(k state.KeyspaceInfo, content uint64) {
+	s := k.Settings
+	sum := sha256.Sum256(fmt.Appendf(nil, "%d %q %d %d %d %d %x %x",
+		k.ID, k.Name, s.QuotaBytes, s.RequestsPerSecond, s.Watchers, s.HistorySeconds, s.ClientCA, content))
+	*d += restoreDigest(binary.BigEndian.Uint64(sum[:]))
+}

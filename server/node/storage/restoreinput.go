@@ -1,0 +1,26 @@
+package storage
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+
+	"metastore.io/metastore/server/store/etcdsnap"
+)
+
+// openInput opens the snapshot of the default keyspace. It prefers to decompress on the volume of
+// the data directory, because a container may have no other writable one.
+func (o RestoreOptions) openInput(ctx context.Context, dataDir string) (*etcdsnap.File, error) {
+	return etcdsnap.OpenInput(ctx, o.File, o.Check, existingAncestor(dataDir), os.TempDir(), filepath.Dir(o.File))
+}
+
+// existingAncestor returns dir, or the closest of its parents that exists.
+func existingAncestor(dir string) string {
+	for {
+		parent := filepath.Dir(dir)
+		if _, err := os.Stat(dir); err == nil || parent == dir {
+			return dir
+		}
+		dir = parent
+	}
+}

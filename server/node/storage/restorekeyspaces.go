@@ -1,0 +1,78 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/etcdsnap"
+	"metastore.io/metastore/server/store/state"
+)
+
+// RestoredKeyspace is a keyspace that a restore makes in addition to the default one.
+type RestoredKeyspace struct {
+	Info state.KeyspaceInfo
+	// File is a snapshot of the keyspace, checked like RestoreOptions.File.
+	File string
+}
+
+// inspectKeyspaces checks that all files can be restored.
+func (o RestoreOptions) inspectKeyspaces() error {
+	for _, k := range o.Keyspaces {
+		err := o.withFile(k, func(file *etcdsnap.File) error {
+			_, err := file.Inspect(o.BumpRevision)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// withFile calls use with the open file of a keyspace.
+func (o RestoreOptions) withFile(k RestoredKeyspace, use func(*etcdsnap.File) error) error {
+	file, err := etcdsnap.Open(k.File, o.Check)
+	if err == nil {
+		err = errors.Join(use(file), file.Close())
+	}
+	if err != nil {
+		return fmt.Errorf("keyspace %q: %w", k.Info.Name, err)
+	}
+	return nil
+}
+
+// fillKeyspaces adds the keyspaces to an engine that has the rows of the default one, up to rev.
+// It also adds them to digest.
+func (s *Storage) fillKeyspaces(ctx context.Context, e engine.Engine, o RestoreOptions, rev int64, digest *restoreDigest) error {
+	lowestRev := int64(0)
+	if o.BumpRevision > 0 {
+		lowestRev = rev
+	}
+	made := make([]state.RestoredKeyspace, 0, len(o.Keyspaces))
+	for _, k := range o.Keyspaces {
+		err := o.withFile(k, func(file *etcdsnap.File) error {
+			rev, err := file.CopyTo(ctx, state.Beside(e), state.KeyspacePrefix(k.Info.ID), o.BumpRevision, nil)
+			made = append(made, state.RestoredKeyspace{KeyspaceInfo: k.Info, Rev: rev})
+			if o.BumpRevision > 0 {
+				lowestRev = max(lowestRev, rev)
+			}
+			s.warnLeaseless(file, k.Info.Name)
+			digest.add(k.Info, file.Digest())
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return state.FoundKeyspaces(e, state.FirstGroup, made, lowestRev)
+}
+
+// warnLeaseless warns about keys that have lost their lease.
+func (s *Storage) warnLeaseless(file *etcdsnap.File, keyspace string) {
+	if keys := file.Leaseless(); keys > 0 {
+		s.o.Config.Logger.Warn("the snapshot lacks the leases of some keys; they are restored without one, and stay until somebody deletes them",
+			"keys", keys, "keyspace", keyspace)
+	}
+}

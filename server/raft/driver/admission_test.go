@@ -1,0 +1,33 @@
+package driver
+
+import (
+	"testing"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/sys/disk/memdisk"
+)
+
+// A newcomer gives no vote in a term in which it may have voted before it lost its data, also
+// after another start.
+func TestNewcomerGivesNoSecondVote(t *testing.T) {
+	for _, term := range []uint64{4, 5, 6} {
+		c := newHost(t, memdisk.New(1), 1, 1, 2, 3).c
+		c.NoVoteTerm, c.Groups = 5, nil
+		h, err := New(c)
+		if err != nil {
+			t.Fatal(err)
+		}
+		h.begin(&nobody{}, nil)
+		h.Receive(&raftpb.Message{
+			Type: raftpb.MsgVote.Enum(), From: proto.Uint64(2), To: proto.Uint64(1), Term: &term, Index: proto.Uint64(9), LogTerm: proto.Uint64(3),
+		})
+		if err := h.raftTurn(false); err != nil {
+			t.Fatal(err)
+		}
+		if voted := h.Status().Term == term; voted != (term > 5) {
+			t.Errorf("it votes in term %d: %v", term, voted)
+		}
+	}
+}

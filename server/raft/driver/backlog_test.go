@@ -1,0 +1,97 @@
+package driver
+
+import (
+	"testing"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"metastore.io/metastore/server/sys/disk/memdisk"
+)
+
+// A follower that does not get to applying takes no more of the log than its volume has room for,
+// and goes on later. Entries that are not committed count for nothing, since applying them may need
+// the next message.
+func TestFollowerWithAFullBacklogTakesNoEntries(t *testing.T) {
+	const valueBytes, values = 1 << 10, 60
+	from := newHost(t, memdisk.New(2), 9, 1)
+	from.c.SnapshotEntries = 1000 // its log stays complete
+	from.Start(&nobody{}, nil)
+	for range values {
+		if r, _, err := from.Propose(t.Context(), putValue(t, "k", make([]byte, valueBytes))); err != nil || r.Err != nil {
+			t.Fatal(err, r.Err)
+		}
+	}
+	from.Close()
+	first := from.log.FirstIndex()
+	entries, err := from.log.Entries(first, from.log.LastIndex()+1, 1<<30)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	h := newHost(t, memdisk.New(1), 1, 1, 2, 3)
+	limit := int64(16 * valueBytes)
+	h.upkeep.limits = LogLimits{FlushBytes: limit / 4, CatchUpBytes: limit / 4, MaxUnflushedBytes: limit}
+	m, err := h.StartManually(&nobody{}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer h.Close()
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	leader, self, term := uint64(2), uint64(1), entries[len(entries)-1].GetTerm()
+	// send sends the entry after the log's last one, and what is committed.
+	send := func(committed uint64) {
+		last := h.log.LastIndex()
+		lastTerm, err := h.log.Term(last)
+		check(err)
+		h.Receive(&raftpb.Message{Type: raftpb.MsgApp.Enum(), From: &leader, To: &self, Term: &term,
+			Index: &last, LogTerm: &lastTerm, Entries: entries[last+1-first : last+2-first], Commit: &committed})
+		check(m.RaftTurn(false))
+		check(m.LogTurn())
+	}
+	for range values / 2 {
+		send(1)
+	}
+	if got := h.log.BytesSince(1); got < 3*limit/2 {
+		t.Fatalf("it takes only %d bytes that are not committed", got)
+	}
+	send(h.log.LastIndex())
+	full := h.log.LastIndex()
+	for range 3 {
+		send(full)
+	}
+	if last := h.log.LastIndex(); last != full {
+		t.Errorf("it takes the entries up to %d, and the log is full at %d", last, full)
+	}
+	room := int64(0)
+	h.c.LogRoom = func() int64 { return room }
+	send(full)
+	if last := h.log.LastIndex(); last != full+1 {
+		t.Errorf("with room on the volume, the log ends at %d instead of %d", last, full+1)
+	}
+	full, room = full+1, -1
+
+	applied := make(chan error)
+	go func() {
+		_, err := m.ApplyTurn()
+		applied <- err
+	}()
+	for isApplied := false; !isApplied; time.Sleep(time.Millisecond) { // it waits for a flush
+		select {
+		case err := <-applied:
+			check(err)
+			isApplied = true
+		default:
+			check(m.UpkeepTurn(false))
+		}
+	}
+	send(full)
+	if last := h.log.LastIndex(); last != full+1 {
+		t.Errorf("once all is applied, the log ends at %d instead of %d", last, full+1)
+	}
+}

@@ -1,0 +1,132 @@
+package driver
+
+import (
+	"errors"
+	"testing"
+
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/engine/memory"
+	"metastore.io/metastore/server/sys/disk/memdisk"
+)
+
+// observedFlush opens engines that call flushing before each flush.
+type observedFlush struct {
+	memory.Opener
+	flushing *func()
+}
+
+func (o observedFlush) Open(dir string) (engine.Engine, error) {
+	e, err := o.Opener.Open(dir)
+	return &observedFlushEngine{e, o.flushing}, err
+}
+
+type observedFlushEngine struct {
+	engine.Engine
+	flushing *func()
+}
+
+func (e *observedFlushEngine) Flush() error {
+	(*e.flushing)()
+	return e.Engine.Flush()
+}
+
+// A flush and a received snapshot do not count on the same free room. The snapshot is refused while a
+// flush takes the room. A flush is left out until the snapshot has replaced the old data or is
+// removed, and applying does not wait for it.
+func TestFlushAndSnapshotShareTheRoom(t *testing.T) {
+	d, flushing := memdisk.New(1), func() {}
+	h := newHostWith(t, observedFlush{memory.Opener{FS: d}, &flushing}, d, 1, 1)
+	h.c.SnapshotEntries = 1000 // no flush is due
+	h.Start(&nobody{}, nil)
+	for range 20 {
+		if r, _, err := h.Propose(t.Context(), put(t, "k")); err != nil || r.Err != nil {
+			t.Fatal(err, r.Err)
+		}
+	}
+	h.Close()
+	if err := h.flush(); err != nil { // from now on, it knows the size of a dump
+		t.Fatal(err)
+	}
+
+	const snapshotBytes = 1000
+	free := snapshotBytes + h.Machine().FlushCostBytes()/2
+	h.bigWrites.check = func(bytes int64) error {
+		if bytes > free {
+			return errors.New("full")
+		}
+		return nil
+	}
+	flushes := 0
+	flushing = func() {
+		flushes++
+		if err := h.bigWrites.checkSnapshot(snapshotBytes); !errors.Is(err, errFlushNeedsRoom) {
+			t.Errorf("a snapshot during a flush: %v", err)
+		}
+	}
+	flush := func(when string, want int) {
+		t.Helper()
+		flushes = 0
+		waiting := make(chan struct{})
+		h.upkeep.flushed = waiting
+		if err := h.flush(); err != nil || flushes != want {
+			t.Errorf("%d flushes %s, want %d: %v", flushes, when, want, err)
+		}
+		select {
+		case <-waiting:
+		default:
+			t.Errorf("applying waits for a flush %s", when)
+		}
+	}
+	flush("without a snapshot", 1)
+
+	imp, err := h.c.Engines.Import()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = imp.Abandon() }() // nothing is to be kept
+	countFlush := func() { flushes++ }
+	flushing = func() { // the end of a snapshot writes all of it
+		flushing = countFlush
+		flush("while the snapshot is stored", 0)
+	}
+	arriving := arrivingEngine{Engine: imp.Engine, h: h, read: &roomReader{read: snapshotBytes}}
+	if err := arriving.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	free -= snapshotBytes
+	flush("beside the stored snapshot", 0)
+
+	takeSignal(h.upkeep.wake)
+	free += snapshotBytes
+	h.endSnapshot(arriving.bigBytes)
+	if !takeSignal(h.upkeep.wake) {
+		t.Error("the end of the snapshot does not wake the flush that was left out")
+	}
+	flush("after the snapshot", 1)
+}
+
+// Flushes need no room for a snapshot that is installed, or that raft did not take.
+func TestRoomOfASnapshotIsFreeInTheEnd(t *testing.T) {
+	h := newHost(t, memdisk.New(1), 1)
+	checks := make(chan int64, 100)
+	h.bigWrites.check = func(bytes int64) error {
+		checks <- bytes
+		return nil
+	}
+	h.Start(&nobody{}, nil)
+	defer h.Close()
+	for _, which := range []string{"installed", "outdated"} {
+		receiveSnapshot(t, h)
+		if err := h.ReadBarrier(t.Context()); err != nil { // it is the only voter
+			t.Fatal(err, h.Err())
+		}
+		if bytes := <-checks; bytes == 0 {
+			t.Errorf("the size of the %s snapshot is not known", which)
+		}
+		h.bigWrites.mu.Lock()
+		if left := h.bigWrites.snapshots; left != 0 {
+			t.Errorf("%d bytes are reserved after the %s snapshot", left, which)
+		}
+		h.bigWrites.mu.Unlock()
+	}
+}

@@ -1,0 +1,86 @@
+package driver
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"metastore.io/metastore/server/store/state"
+)
+
+// A move, an import and a restore each write a copy of a keyspace. A copy that does not fit is
+// aborted before it raises NOSPACE for all tenants.
+//
+// A move or an import is also aborted before it causes recoverable keyspaces to be purged. A restore
+// is not: it is urgent, and a tenant cannot purge the keyspaces of others. Members defer the purge
+// until the replaced contents are gone, see Copying.
+//
+// The size of a copy is not predicted, because the quota counts compressed bytes and keyspaces
+// compress differently. Instead, the member that writes the copy checks its own size before each
+// part. All members also check periodically, since their quotas and volumes can differ.
+
+const (
+	// PurgePercent is the share of the quota from which a member purges deleted keyspaces early.
+	PurgePercent = 90
+	// writerMarginPercent is the share of the quota that the writer of a copy keeps free below the
+	// next limit. The periodic check has a smaller margin, so that normally the writer notices first
+	// and can tell its client.
+	writerMarginPercent, periodicMarginPercent = 5, 3
+	// maxVolumeMarginBytes limits the margin on the volume, which may be smaller than the quota.
+	maxVolumeMarginBytes = 64 << 20
+)
+
+// checkCopySpace returns state.ErrNoCopySpace if this member has no space for more of the copy k.
+func (g *Groups) checkCopySpace(k *state.Keyspace, marginPercent int64) error {
+	c, m := &g.First().c, g.Machine()
+	marginBytes := int64(0)
+	if c.QuotaBytes != nil && c.QuotaBytes() >= 0 {
+		quota, used := c.QuotaBytes(), m.Size().CountedBytes()
+		marginBytes = quota / 100 * marginPercent
+		nearPurge := used >= quota/100*PurgePercent-marginBytes && len(m.Retired()) > 0
+		if used >= quota-marginBytes || nearPurge && !m.ReplacesByRestore(k) {
+			return fmt.Errorf("%w (%d of %d bytes are in use)", state.ErrNoCopySpace, used, quota)
+		}
+	}
+	if c.CheckRoom != nil && c.CheckRoom(min(marginBytes, maxVolumeMarginBytes)) != nil {
+		return fmt.Errorf("%w (the volume is almost full)", state.ErrNoCopySpace)
+	}
+	return nil
+}
+
+// AbortCopiesIfFull aborts the copies that this member has no space for. It is called periodically.
+func (g *Groups) AbortCopiesIfFull(ctx context.Context) error {
+	if g.Machine().Level() < state.GroupsLevel { // older feature levels lack the command
+		return nil
+	}
+	for _, k := range g.Machine().Keyspaces() {
+		if !isCopy(k) {
+			continue
+		}
+		full := g.checkCopySpace(k, periodicMarginPercent)
+		if full == nil {
+			continue
+		}
+		err := g.First().do(ctx, state.AbandonKeyspace(k.ID()))
+		if err == nil {
+			g.First().c.Logger.Warn("aborted the move, import or restore of a keyspace", "keyspace", k.Info().Name, "error", full)
+		} else if !errors.Is(err, state.ErrKeyspaceNotFound) { // otherwise it is complete or already aborted
+			return fmt.Errorf("abort the copy of keyspace %s: %w", k.Info().Name, err)
+		}
+	}
+	return nil
+}
+
+// Copying reports whether a move, an import or a restore is in progress, or the first group still has
+// the contents that one has replaced.
+func (g *Groups) Copying() bool {
+	return slices.ContainsFunc(g.Machine().Keyspaces(), func(k *state.Keyspace) bool { return k.Info().Filling || k.Info().From != 0 })
+}
+
+// isCopy reports whether a keyspace of the first group's catalog is an unfinished copy. A replaced
+// keyspace has its own ID in From, and stays for movedTime.
+func isCopy(k *state.Keyspace) bool {
+	i := k.Info()
+	return i.Filling || i.From != 0 && i.From != i.ID
+}

@@ -1,0 +1,235 @@
+package driver
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/wal"
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/engine/memory"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/store/watch"
+	"metastore.io/metastore/server/sys/disk/memdisk"
+)
+
+// newHostOfTwoGroups returns the first group's host of a member that also has a second group.
+func newHostOfTwoGroups(t *testing.T) *Host {
+	t.Helper()
+	h := newHost(t, memdisk.New(1), 1, 1)
+	groups := h.c.Groups
+	groups.open = func(i state.GroupInfo) (*Host, error) {
+		other, err := newHostOf(t, h, i)
+		if err == nil {
+			other.Start(&nobody{}, nil)
+			t.Cleanup(other.Close)
+		}
+		return other, err
+	}
+	h.Start(&nobody{}, nil)
+	t.Cleanup(h.Close)
+	for _, c := range []state.Command{state.RaiseLevel(state.NewestLevel, []uint64{1}), state.AddGroup(2)} {
+		if err := h.do(t.Context(), c); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := groups.OpenMissing(); err != nil {
+		t.Fatal(err)
+	}
+	return h
+}
+
+// newHostOf makes the host of another group for the member of h.
+func newHostOf(t *testing.T, h *Host, i state.GroupInfo) (*Host, error) {
+	d := memdisk.New(2)
+	engines, e, err := replica.OpenEngines(d, "/engine", memory.Opener{FS: d})
+	if err != nil {
+		return nil, err
+	}
+	m, err := state.Open(state.Options{Engine: e, Group: i.ID, Home: h.c.Groups.Machine})
+	if err != nil {
+		return nil, err
+	}
+	t.Cleanup(func() { _ = m.Close() }) // nothing is to be kept
+	c := h.c
+	c.Group, c.Engines, c.Machine, c.Hub, c.Events = i.ID, engines, m, watch.NewHub(m.KV(), watch.Options{}), nil
+	start := state.First
+	err = errors.Join(m.Bootstrap(7, i.First), h.c.Log.Append([]wal.Write{{
+		Group: replica.LogOf(h.c.Log, i.ID).ID(), Reset: &wal.Position{Index: start.Index, Term: start.Term},
+		HardState: &raftpb.HardState{Term: &start.Term, Commit: &start.Index},
+	}}))
+	if err != nil {
+		return nil, err
+	}
+	return New(c)
+}
+
+// A member may hear that a keyspace is back before it has told the keyspace's group of the deletion. The
+// keyspace then stays.
+func TestLateDeletionSparesAKeyspaceThatIsBack(t *testing.T) {
+	h := newHostOfTwoGroups(t)
+	groups, by := h.c.Groups, auth.Identity{}
+	if err := h.do(t.Context(), state.CreateKeyspaceIn(2, "one", state.KeyspaceSettings{}, false)); err != nil {
+		t.Fatal(err)
+	}
+	k, err := groups.settle(t.Context(), h.Machine().Find("one"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	id, write := k.ID(), put(t, "k")
+	if r, _, err := groups.In(k).Propose(t.Context(), write); err != nil || r.Err != nil {
+		t.Fatal(err, r.Err)
+	}
+	if _, err := groups.Retire(t.Context(), by, id); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := groups.Revive(t.Context(), by, id, "one"); err != nil {
+		t.Fatal(err)
+	}
+	if err := groups.passOnDeletion(t.Context(), groups.Get(2), id); !errors.Is(err, state.ErrKeyspaceNotFound) {
+		t.Errorf("got %v", err)
+	}
+	if k := groups.Get(2).Machine().FindID(id); k == nil || k.KV().Rev() != 2 {
+		t.Fatal("the keyspace was deleted")
+	}
+	if err := groups.Delete(t.Context(), by, id); err != nil {
+		t.Fatal(err)
+	}
+	if groups.Get(2).Machine().FindID(id) != nil {
+		t.Error("it is still there after it was deleted for good")
+	}
+}
+
+// After a day, the cluster deletes the data. A clock that was wrong for a moment does not end the day.
+func TestDeletedKeyspacesEnd(t *testing.T) {
+	h := newHost(t, memdisk.New(1), 1, 1)
+	clock := &hurried{}
+	h.c.Runtime = clock
+	h.Start(&nobody{}, nil)
+	defer h.Close()
+	day := KeptTime
+	for name, age := range map[string]time.Duration{"dated too early": day, "young": day - 8*time.Hour, "dated too late": -10 * day} {
+		name = strings.ReplaceAll(name, " ", "-")
+		if err := h.do(t.Context(), state.CreateKeyspace(name, state.KeyspaceSettings{}, false)); err != nil {
+			t.Fatal(err)
+		}
+		if err := h.do(t.Context(), state.RetireKeyspace(h.Machine().Find(name).ID(), 1, clock.Now().Add(-age))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, step := range []struct {
+		later time.Duration
+		left  int
+	}{{0, 3}, {seenDeletedTime - time.Minute, 3}, {time.Minute, 2}, {time.Hour, 2}, {time.Hour, 1}, {day - 9*time.Hour, 1}, {time.Hour, 0}} {
+		clock.ahead.Add(int64(step.later))
+		for range 3 {
+			if _, err := h.c.Groups.EndRetired(t.Context(), false); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if left := h.c.Groups.Retired(); len(left) != step.left {
+			t.Errorf("after another %v, left are %v, want %d", step.later, left, step.left)
+		}
+	}
+}
+
+// A keyspace whose deletion was dated a year ahead ends after a day, too, even if others are deleted every day.
+func TestADeletionThatWasDatedAheadEnds(t *testing.T) {
+	h := newHost(t, memdisk.New(1), 1, 1)
+	clock := &hurried{}
+	h.c.Runtime = clock
+	h.Start(&nobody{}, nil)
+	defer h.Close()
+	for _, step := range []struct {
+		name  string
+		ahead time.Duration
+	}{{"ahead", 365 * KeptTime}, {"young", 0}} {
+		if err := h.do(t.Context(), state.CreateKeyspace(step.name, state.KeyspaceSettings{}, false)); err != nil {
+			t.Fatal(err)
+		}
+		if err := h.do(t.Context(), state.RetireKeyspace(h.Machine().Find(step.name).ID(), 1, clock.Now().Add(step.ahead))); err != nil {
+			t.Fatal(err)
+		}
+		if ended, err := h.c.Groups.EndRetired(t.Context(), false); ended || err != nil {
+			t.Fatal(ended, err)
+		}
+		clock.ahead.Add(int64(KeptTime / 2))
+	}
+	ended, err := h.c.Groups.EndRetired(t.Context(), false)
+	if left := h.c.Groups.Retired(); !ended || err != nil || len(left) != 1 || left[0].Name != "young" {
+		t.Errorf("left are %v, %v", left, err)
+	}
+}
+
+// The leader may see a keyspace only after it was deleted and has come back. The clocks of its leases, which
+// the deletion has stopped, start anew.
+func TestLeaseClocksStartAfterAnUndelete(t *testing.T) {
+	h := newHost(t, memdisk.New(1), 1, 1)
+	h.Start(&nobody{}, nil)
+	defer h.Close()
+	runs := func(name string) {
+		t.Helper()
+		for end := time.Now().Add(30 * time.Second); !h.Machine().Find(name).Leases().IsPrimary(); time.Sleep(time.Millisecond) {
+			if time.Now().After(end) {
+				t.Fatalf("the clocks of the leases in %s stand still", name)
+			}
+		}
+	}
+	for _, name := range []string{"one", "two"} {
+		if err := h.do(t.Context(), state.CreateKeyspace(name, state.KeyspaceSettings{}, false)); err != nil {
+			t.Fatal(err)
+		}
+		runs(name)
+		h.Machine().Find("one").Leases().Demote() // as a deletion does
+	}
+	if err := h.do(t.Context(), state.CreateKeyspace("three", state.KeyspaceSettings{}, false)); err != nil { // the leader looks again
+		t.Fatal(err)
+	}
+	runs("three")
+	runs("one")
+}
+
+// A deletion may be decided while the keyspace is imported, and be applied when clients have used it. It
+// then has to be decided again: otherwise their revisions are forgotten, and the keyspace cannot come back.
+func TestDeletionOfAnImportThatEnds(t *testing.T) {
+	h := newHostOfTwoGroups(t)
+	groups, by := h.c.Groups, auth.Identity{}
+	defer groups.BeginImport("one")()
+	k, err := groups.Create(t.Context(), by, state.KeyspaceInfo{Name: "one", Filling: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	late := groups.deletion(k, time.Time{})
+	if err := groups.openFilled(t.Context(), by, k, 0); err != nil {
+		t.Fatal(err)
+	}
+	if err := h.do(t.Context(), late); !errors.Is(err, state.ErrKeyspaceNotFound) || h.Machine().Find("one") == nil {
+		t.Errorf("the late deletion: %v; want that it fails, and that the keyspace stays", err)
+	}
+}
+
+// Writes are ordered only by the keyspace's own group, so a member that lags in the first group can serve them
+// until that group has committed the deletion. Before that, the deletion must not be acknowledged.
+func TestDeleteFailsUnlessTheGroupCommitsIt(t *testing.T) {
+	for name, keptSince := range map[string]time.Time{"permanent": {}, "recoverable": time.Unix(1, 0)} {
+		t.Run(name, func(t *testing.T) {
+			h := newHostOfTwoGroups(t)
+			groups := h.c.Groups
+			if err := h.do(t.Context(), state.CreateKeyspaceIn(2, "one", state.KeyspaceSettings{}, false)); err != nil {
+				t.Fatal(err)
+			}
+			k, err := groups.settle(t.Context(), h.Machine().Find("one"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			groups.Get(2).replica.Proposals.Stop()
+			if _, err := groups.delete(t.Context(), auth.Identity{}, k.ID(), keptSince); !errors.Is(err, replica.ErrStopped) {
+				t.Errorf("got %v, want %v", err, replica.ErrStopped)
+			}
+		})
+	}
+}

@@ -1,0 +1,96 @@
+package driver
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/sys/disk/memdisk"
+)
+
+// silentLeader is a transport to other members. Member 2 takes requests and never answers.
+type silentLeader struct {
+	nobody
+	asked chan uint64
+}
+
+func (s *silentLeader) Call(ctx context.Context, to uint64, _ string, _ []byte) ([]byte, error) {
+	s.asked <- to
+	if to == 2 {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	return []byte(`{"ttl_millis":9000}`), nil
+}
+
+// A renewal that an old leader does not answer goes on to the next one.
+func TestRenewalGoesToTheNextLeader(t *testing.T) {
+	h := newHost(t, memdisk.New(1), 1, 1, 2, 3)
+	s := &silentLeader{asked: make(chan uint64, 100)}
+	h.Start(s, nil)
+	defer h.Close()
+	lead := func(id, term uint64) {
+		h.Receive(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &id, To: proto.Uint64(1), Term: &term})
+	}
+	renewed := make(chan int64, 1)
+	go func() {
+		ttl, err := h.RenewLease(t.Context(), 7)
+		if err != nil {
+			t.Error(err)
+		}
+		renewed <- ttl
+	}()
+	beat := time.NewTicker(5 * time.Millisecond)
+	defer beat.Stop()
+	limit := time.After(10 * time.Second)
+	for leader := uint64(2); ; {
+		select {
+		case <-beat.C:
+			lead(leader, 10*leader)
+		case <-s.asked:
+			leader = 3
+		case ttl := <-renewed:
+			if ttl != 9 {
+				t.Errorf("TTL %d", ttl)
+			}
+			return
+		case <-limit:
+			t.Fatal("the renewal still waits for the old leader")
+		}
+	}
+}
+
+// A membership change that a leader did, but could not confirm, is no failure when the next leader
+// refuses to do it again.
+func TestRepeatedMemberChange(t *testing.T) {
+	h := newHost(t, memdisk.New(1), 1, 1)
+	h.Start(&nobody{}, nil)
+	defer h.Close()
+	learner := state.Member{ID: 2, PeerURLs: []string{"http://h:2"}}
+	if _, err := h.ChangeMembers(t.Context(), state.MemberChange{Kind: state.AddLearner, Member: learner}); err != nil {
+		t.Fatal(err)
+	}
+	other := state.Member{ID: 2, PeerURLs: []string{"http://h:3"}}
+	for _, c := range []struct {
+		change   state.MemberChange
+		repeated bool
+		refusal  error
+		members  int
+	}{
+		{state.MemberChange{Kind: state.AddLearner, Member: learner}, true, state.ErrIDExists, 2},
+		{state.MemberChange{Kind: state.AddLearner, Member: learner}, false, state.ErrIDExists, 0},
+		{state.MemberChange{Kind: state.AddLearner, Member: other}, true, state.ErrIDExists, 0},
+		{state.MemberChange{Kind: state.Promote, Member: learner}, true, state.ErrNotLearner, 0},
+		{state.MemberChange{Kind: state.Remove, Member: learner}, true, state.ErrMemberNotFound, 0},
+	} {
+		members, err := h.refusedChange(t.Context(), c.change, callAnswer{Repeated: c.repeated}, c.refusal)
+		if len(members) != c.members || (err == nil) != (c.members > 0) || err != nil && !errors.Is(err, c.refusal) {
+			t.Errorf("%s %v, repeated: %t: %v, %v", c.change.Kind, c.change.Member, c.repeated, members, err)
+		}
+	}
+}

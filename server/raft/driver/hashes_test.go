@@ -1,0 +1,71 @@
+package driver
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"strconv"
+	"testing"
+	"time"
+
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/sys/disk/memdisk"
+)
+
+// A hash of many keys ends with its context: a member that stops does not wait for it.
+func TestHashEndsWithItsContext(t *testing.T) {
+	h := newHost(t, memdisk.New(1), 1, 1)
+	defer h.Close()
+	var puts []state.Command
+	for i := range 5000 {
+		puts = append(puts, put(t, strconv.Itoa(i)))
+	}
+	if _, err := h.Machine().Apply([]state.Entry{{Index: 2, Term: 1, Commands: puts}}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := h.KeysHash(t.Context(), 0); err != nil {
+		t.Error(err)
+	}
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := h.KeysHash(ended, 0); !errors.Is(err, context.Canceled) {
+		t.Errorf("a hash ends with %v", err)
+	}
+	h.hashing <- struct{}{}
+	if _, err := h.KeysHash(ended, 0); !errors.Is(err, context.Canceled) {
+		t.Errorf("a hash that waits for another one ends with %v", err)
+	}
+}
+
+// slowHash is a transport to members that take long for a hash, and answer other questions unless
+// they are silent.
+type slowHash struct {
+	nobody
+	takes  time.Duration
+	silent bool
+}
+
+func (s *slowHash) Call(ctx context.Context, _ uint64, kind string, _ []byte) ([]byte, error) {
+	if kind != callHash && !s.silent {
+		return []byte("{}"), nil
+	}
+	select {
+	case <-time.After(s.takes):
+		return json.Marshal(callAnswer{Hash: &KeysHash{Hash: 7}})
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// A peer may need longer for its hash than requests may take.
+func TestHashOfManyKeys(t *testing.T) {
+	h := newHost(t, memdisk.New(1), 1, 1)
+	defer h.Close()
+	h.c.RequestTimeout = 20 * time.Millisecond
+	if a, err := h.peerHash(t.Context(), &slowHash{takes: 10 * h.c.RequestTimeout}, 2, hashRequest{}); err != nil || a.Hash != 7 {
+		t.Errorf("%+v, %v", a, err)
+	}
+	if _, err := h.peerHash(t.Context(), &slowHash{takes: time.Hour, silent: true}, 2, hashRequest{}); !errors.Is(err, errSilent) {
+		t.Errorf("the hash of a peer that answers nothing: %v", err)
+	}
+}

@@ -1,0 +1,298 @@
+package driver
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/raft/v3/raftpb"
+	"go.uber.org/goleak"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/wal"
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/engine/memory"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/store/watch"
+	"metastore.io/metastore/server/sys/disk/memdisk"
+)
+
+// TestMain also looks for goroutines that nobody ends.
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// nobody is the transport of a member that is alone.
+type nobody struct{ sent atomic.Int64 }
+
+func (*nobody) SetPeers(map[uint64][]string) {}
+
+func (n *nobody) Send(m []*raftpb.Message) { n.sent.Add(int64(len(m))) }
+
+func (*nobody) SendSnapshot(context.Context, *raftpb.Message, func(io.Writer) error) error {
+	return replica.ErrStopped
+}
+
+func (*nobody) Call(context.Context, uint64, string, []byte) ([]byte, error) {
+	return nil, replica.ErrStopped
+}
+
+func (*nobody) Connected(uint64) time.Time { return time.Time{} }
+
+func (*nobody) Members(context.Context) (map[uint64][]string, error) { return nil, replica.ErrStopped }
+
+// newHost makes the host of member 1 on a disk. members are all members of its cluster.
+// Without them, it joins others and has no state yet.
+func newHost(t *testing.T, d *memdisk.FS, incarnation uint64, members ...uint64) *Host {
+	t.Helper()
+	return newHostWith(t, memory.Opener{FS: d}, d, incarnation, members...)
+}
+
+// newHostWith is newHost with another engine.
+func newHostWith(t *testing.T, opener engine.Opener, d *memdisk.FS, incarnation uint64, members ...uint64) *Host {
+	t.Helper()
+	l, err := wal.Open(wal.Options{FS: d, Dir: "/log", SegmentSizeBytes: 64 << 10})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = l.Close() }) // a failed log says so
+	engines, e, err := replica.OpenEngines(d, "/engine", opener)
+	if err != nil {
+		t.Fatal(err)
+	}
+	m, err := state.Open(state.Options{Engine: e, Group: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = m.Close() }) // nothing is to be kept
+	if index, _ := m.Applied(); index == 0 && len(members) > 0 {
+		var first []state.Member
+		for _, id := range members {
+			first = append(first, state.Member{ID: id, PeerURLs: []string{"http://h:1"}})
+		}
+		start := &wal.Position{Index: 1, Term: 1}
+		err := errors.Join(m.Bootstrap(7, first), l.Append([]wal.Write{{
+			Group: 1, Reset: start, HardState: &raftpb.HardState{Term: &start.Term, Commit: &start.Index},
+		}}))
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := replica.Recover(l, m); err != nil {
+		t.Fatal(err)
+	}
+	h, err := New(Config{
+		ID: 1, ClusterID: 7, Group: 1, Incarnation: incarnation, Log: l, Engines: engines, Machine: m,
+		Hub: watch.NewHub(m.KV(), watch.Options{}), Logger: slog.New(slog.DiscardHandler),
+		TickInterval: 5 * time.Millisecond, ElectionTicks: 10, SnapshotEntries: 5, CatchUpEntries: 2,
+		RequestTimeout: 30 * time.Second, PreVote: true,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return h
+}
+
+func put(t *testing.T, key string) state.Command { return putValue(t, key, []byte("v")) }
+
+func putValue(t *testing.T, key string, value []byte) state.Command {
+	t.Helper()
+	body, err := proto.Marshal(&pb.PutRequest{Key: []byte(key), Value: value})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return state.Command{Kind: state.KindPut, Body: body}
+}
+
+// A host that works, flushes and shortens its log can be closed, and another one goes
+// on from there.
+func TestCloseEndsAll(t *testing.T) {
+	d := memdisk.New(1)
+	for run := range uint64(3) {
+		h := newHost(t, d, run+1, 1)
+		h.Start(&nobody{}, nil)
+		for range 20 {
+			if r, _, err := h.Propose(t.Context(), put(t, "k")); err != nil || r.Err != nil {
+				t.Fatal(err, r.Err)
+			}
+		}
+		if err := h.ReadBarrier(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if rev := h.Machine().KV().Rev(); rev != int64(run+1)*20+1 {
+			t.Fatalf("run %d ends at revision %d", run, rev)
+		}
+		h.Close()
+		if err := h.Err(); err != nil {
+			t.Fatal(err)
+		}
+		if _, _, err := h.Propose(t.Context(), put(t, "k")); err == nil {
+			t.Error("a closed host takes proposals")
+		}
+		if err := h.c.Log.(*wal.Log).Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// A joining member counts as a learner until it knows its role.
+func TestWithoutStateItIsALearner(t *testing.T) {
+	for _, c := range []struct {
+		members []uint64
+		want    bool
+	}{{nil, true}, {[]uint64{1}, false}, {[]uint64{1, 2}, false}} {
+		h := newHost(t, memdisk.New(1), 1, c.members...)
+		h.Start(&nobody{}, nil)
+		if got := h.Status().Learner; got != c.want {
+			t.Errorf("members %v: learner %v, want %v", c.members, got, c.want)
+		}
+		h.Close()
+	}
+}
+
+// When the host closes, callers that wait for a leader get an error.
+func TestCloseEndsWaiters(t *testing.T) {
+	p := &nobody{}
+	h := newHost(t, memdisk.New(1), 1, 1, 2, 3)
+	h.Start(p, nil)
+	failed := make(chan error, 2)
+	go func() {
+		_, _, err := h.Propose(t.Context(), put(t, "k"))
+		failed <- err
+	}()
+	go func() { failed <- h.ReadBarrier(t.Context()) }()
+	for p.sent.Load() == 0 { // until it asks for votes
+		select {
+		case <-t.Context().Done():
+			t.Fatal("it never asks for votes")
+		case <-time.After(time.Millisecond):
+		}
+	}
+	h.Close()
+	for range 2 {
+		if err := <-failed; err == nil {
+			t.Error("a request succeeds without a quorum")
+		}
+	}
+}
+
+// hearing has the replies that a receiver got.
+type hearing chan replica.Reply
+
+func (c hearing) Receive(r replica.Reply) { c <- r }
+
+// The receiver of a proposal hears the outcome once.
+func TestProposeThen(t *testing.T) {
+	propose := func(h *Host) (heard hearing, giveUp func(error)) {
+		t.Helper()
+		heard, w := make(hearing, 2), new(replica.Waiter)
+		if err := h.ProposeThen(w, put(t, "k"), heard); err != nil {
+			t.Fatal(err)
+		}
+		return heard, func(err error) { w.End(replica.Reply{Err: err}) }
+	}
+	alone := newHost(t, memdisk.New(1), 1, 1)
+	alone.Start(&nobody{}, nil)
+	heard, giveUp := propose(alone)
+	if o := <-heard; o.Err != nil || o.Result.Err != nil || o.Result.Response == nil {
+		t.Errorf("alone: got %+v", o)
+	}
+	giveUp(context.Canceled) // too late to matter
+	alone.Close()
+	if err := alone.ProposeThen(new(replica.Waiter), put(t, "k"), nil); !errors.Is(err, replica.ErrStopped) {
+		t.Errorf("a closed host: %v", err)
+	}
+
+	lost := newHost(t, memdisk.New(1), 1, 1, 2, 3)
+	lost.c.RequestTimeout = 20 * time.Millisecond
+	lost.Start(&nobody{}, nil)
+	late, _ := propose(lost)
+	if o := <-late; !errors.Is(o.Err, replica.ErrTimeout) {
+		t.Errorf("without a quorum: got %+v", o)
+	}
+	lost.c.RequestTimeout = time.Hour
+	left, giveUp := propose(lost)
+	giveUp(context.Canceled)
+	if o := <-left; !errors.Is(o.Err, context.Canceled) {
+		t.Errorf("given up: got %+v", o)
+	}
+	stopped, _ := propose(lost)
+	lost.Close()
+	if o := <-stopped; !errors.Is(o.Err, replica.ErrStopped) {
+		t.Errorf("closed: got %+v", o)
+	}
+	for _, heard := range []hearing{heard, late, left, stopped} {
+		select {
+		case o := <-heard:
+			t.Errorf("one outcome too many: %+v", o)
+		default:
+		}
+	}
+	if n, _ := lost.replica.Proposals.Counts(); n != 0 {
+		t.Errorf("%d proposals are left", n)
+	}
+}
+
+// Each of several proposals ends when it has waited for the timeout, and not before.
+func TestOverdueProposals(t *testing.T) {
+	lost := newHost(t, memdisk.New(1), 1, 1, 2, 3)
+	const timeout = 60 * time.Millisecond
+	lost.c.RequestTimeout = timeout
+	lost.Start(&nobody{}, nil)
+	defer lost.Close()
+	var all [3]struct {
+		replica.Waiter
+		heard hearing
+	}
+	for i := range all {
+		all[i].heard = make(hearing, 1)
+		if err := lost.ProposeThen(&all[i].Waiter, put(t, "k"), all[i].heard); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(timeout / 3)
+	}
+	for i := range all {
+		r := <-all[i].heard
+		if took := time.Since(all[i].Since); !errors.Is(r.Err, replica.ErrTimeout) || took < timeout {
+			t.Errorf("proposal %d: %v after %v", i, r.Err, took)
+		}
+	}
+}
+
+// A client's reset may get lost. Its proposal must not take effect long after its deadline.
+func TestProposalEndsAtItsDeadline(t *testing.T) {
+	lost := newHost(t, memdisk.New(1), 1, 1, 2, 3)
+	lost.c.RequestTimeout = 20 * time.Second
+	lost.Start(&nobody{}, nil)
+	defer lost.Close()
+	w, heard := &replica.Waiter{Deadline: time.Now().Add(time.Millisecond)}, make(hearing, 1)
+	if err := lost.ProposeThen(w, put(t, "k"), heard); err != nil {
+		t.Fatal(err)
+	}
+	if r := <-heard; !errors.Is(r.Err, context.DeadlineExceeded) {
+		t.Errorf("got %v, want %v", r.Err, context.DeadlineExceeded)
+	}
+}
+
+// A log that fails stops the host, which says why.
+func TestFailedLogStopsAll(t *testing.T) {
+	d := memdisk.New(1)
+	h := newHost(t, d, 1, 1)
+	h.Start(&nobody{}, nil)
+	if _, _, err := h.Propose(t.Context(), put(t, "k")); err != nil {
+		t.Fatal(err)
+	}
+	d.FailSync(0)
+	if _, _, err := h.Propose(t.Context(), put(t, "k")); err == nil {
+		t.Error("a put is acknowledged that was not synced")
+	}
+	<-h.Done()
+	if h.Err() == nil {
+		t.Error("the host does not say what failed")
+	}
+	h.Close()
+}

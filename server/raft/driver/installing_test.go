@@ -1,0 +1,155 @@
+package driver
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"strings"
+	"testing"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/wal"
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/engine/memory"
+	"metastore.io/metastore/server/sys/disk/memdisk"
+)
+
+// receiveSnapshot lets a new member receive the snapshot of another one with some keys, before any
+// other message. It returns the snapshot's index.
+func receiveSnapshot(t *testing.T, h *Host) uint64 {
+	t.Helper()
+	m, stream := snapshotFor(t, h)
+	if err := h.ReceiveSnapshot(t.Context(), m, stream); err != nil {
+		t.Fatal(err)
+	}
+	return m.GetSnapshot().GetMetadata().GetIndex()
+}
+
+// snapshotFor returns the snapshot of another member with some keys.
+func snapshotFor(t *testing.T, h *Host) (*raftpb.Message, io.Reader) {
+	t.Helper()
+	from := newHost(t, memdisk.New(2), 1, 1)
+	from.Start(&nobody{}, nil)
+	for range 20 {
+		if r, _, err := from.Propose(t.Context(), put(t, "k")); err != nil || r.Err != nil {
+			t.Fatal(err, r.Err)
+		}
+	}
+	from.Close()
+	snap, err := from.Machine().Snapshot()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = snap.Close() }() // it was only read from
+	var stream bytes.Buffer
+	if err := replica.WriteSnapshot(&stream, 1, snap.Index, snap.Term, snap); err != nil {
+		t.Fatal(err)
+	}
+	leader, self, term := uint64(2), h.c.ID, snap.Term+1
+	m := &raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: &leader, To: &self, Term: &term}
+	return replica.SnapshotMessage(m, snap.Index, snap.Term, snap.ConfState), &stream
+}
+
+// unreadable opens engines whose keys cannot be read once they are flushed. onRead is called before
+// each attempt.
+type unreadable struct {
+	memory.Opener
+	onRead func()
+}
+
+func (o unreadable) Open(dir string) (engine.Engine, error) {
+	e, err := o.Opener.Open(dir)
+	return &unreadableEngine{Engine: e, onRead: o.onRead}, err
+}
+
+type unreadableEngine struct {
+	engine.Engine
+	onRead  func()
+	flushed bool
+}
+
+var errUnreadable = errors.New("the keys cannot be read")
+
+func (e *unreadableEngine) Flush() error {
+	e.flushed = true
+	return e.Engine.Flush()
+}
+
+func (e *unreadableEngine) Scan(s engine.Space, from, to []byte, fn func(key, value []byte) (bool, error)) error {
+	if e.flushed && s == engine.Revisions {
+		e.onRead()
+		return errUnreadable
+	}
+	return e.Engine.Scan(s, from, to, fn)
+}
+
+// installUnreadable lets a member receive a snapshot that it cannot open, and starts it again after
+// that. It returns the snapshot's index.
+func installUnreadable(t *testing.T, d *memdisk.FS, onRead func(), members ...uint64) (restarted *Host, index uint64) {
+	t.Helper()
+	h := newHostWith(t, unreadable{memory.Opener{FS: d}, onRead}, d, 1, members...)
+	h.Start(&nobody{}, nil)
+	index = receiveSnapshot(t, h)
+	<-h.Done()
+	if !errors.Is(h.Err(), errUnreadable) {
+		t.Fatalf("the installation ends with %v", h.Err())
+	}
+	h.Close()
+	_ = h.c.Log.(*wal.Log).Close() // the disk may have failed
+	d.Crash()
+	return newHost(t, d, 2), index
+}
+
+// While a snapshot is installed, there are two indexes in memory. If the process does not survive
+// that, the next start goes on with the snapshot.
+func TestSnapshotIsKeptIfItsIndexDoesNotFitBesideTheOldOne(t *testing.T) {
+	d := memdisk.New(1)
+	killed := func() { d.CrashAfter(0) }
+	h, index := installUnreadable(t, d, killed)
+	if applied, _ := h.Machine().Applied(); applied != index {
+		t.Errorf("the next start is at index %d, and the snapshot at %d", applied, index)
+	}
+	if first := h.log.FirstIndex(); first != index+1 {
+		t.Errorf("the log begins at %d after the snapshot of index %d", first, index)
+	}
+}
+
+// A member keeps its state if it cannot open the one that it received.
+func TestStateIsKeptIfItsReplacementCannotBeOpened(t *testing.T) {
+	h, index := installUnreadable(t, memdisk.New(1), func() {}, 1, 2, 3)
+	if applied, _ := h.Machine().Applied(); applied == 0 || applied >= index {
+		t.Errorf("the next start is at index %d, and the snapshot at %d", applied, index)
+	}
+}
+
+// undeletable is a disk on which the first engine cannot be removed.
+type undeletable struct{ *memdisk.FS }
+
+func (d undeletable) RemoveAll(name string) error {
+	if strings.HasSuffix(name, "/1") {
+		return errors.New("device or resource busy")
+	}
+	return d.FS.RemoveAll(name)
+}
+
+// A member goes on although the data that a snapshot has replaced cannot be removed.
+func TestReplacedStateThatStaysStopsNobody(t *testing.T) {
+	d := memdisk.New(1)
+	h := newHost(t, d, 1)
+	engines, e, err := replica.OpenEngines(undeletable{d}, "/engine", memory.Opener{FS: d})
+	if err := errors.Join(err, e.Close()); err != nil {
+		t.Fatal(err)
+	}
+	h.c.Engines = engines
+	h.Start(&nobody{}, nil)
+	defer h.Close()
+	index := receiveSnapshot(t, h)
+	if err := h.ReadBarrier(t.Context()); err != nil { // it is the only voter
+		t.Fatal(err, h.Err())
+	}
+	if applied, _ := h.Machine().Applied(); applied < index {
+		t.Errorf("it is at index %d after the snapshot of index %d", applied, index)
+	}
+}

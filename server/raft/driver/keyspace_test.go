@@ -1,0 +1,140 @@
+package driver
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/sys/disk/memdisk"
+)
+
+type outcome chan replica.Reply
+
+func (o outcome) Receive(r replica.Reply) { o <- r }
+
+// A member may pass on the tokens of a keyspace's old place several times. That brings back no login
+// from before a new password.
+func TestTokensPassedOnAgain(t *testing.T) {
+	h := newHost(t, memdisk.New(1), 1, 1)
+	h.Start(&nobody{}, nil)
+	defer h.Close()
+	do := func(c state.Command) {
+		t.Helper()
+		if err := h.do(t.Context(), c); err != nil {
+			t.Fatal(err)
+		}
+	}
+	user := func(k *state.Keyspace, kind state.Kind, m proto.Message) {
+		t.Helper()
+		body, err := proto.Marshal(m)
+		if err != nil {
+			t.Fatal(err)
+		}
+		do(state.Command{Keyspace: k.ID(), Kind: kind, Body: body})
+	}
+	var places []*state.Keyspace
+	for _, name := range []string{"old", "new"} {
+		do(state.CreateKeyspace(name, state.KeyspaceSettings{}, false))
+		k := h.Machine().Find(name)
+		user(k, state.KindUserAdd, &pb.AuthUserAddRequest{Name: "u", HashedPassword: "b25l"})
+		places = append(places, k)
+	}
+	from, to := places[0], places[1]
+	from.Tokens().Assign("u.1", from.Auth().Account("u"))
+	do(state.FreezeKeyspace(from.ID(), to.ID(), true)) // as after a move
+	h.c.Groups.passTokens()
+	if _, ok := to.Tokens().Lookup("u.1", to.Auth()); !ok {
+		t.Error("the token is unknown at the new place")
+	}
+	user(to, state.KindUserChangePassword, &pb.AuthUserChangePasswordRequest{Name: "u", HashedPassword: "dHdv"})
+	h.c.Groups.passTokens()
+	if _, ok := to.Tokens().Lookup("u.1", to.Auth()); ok {
+		t.Error("a login outlives a new password")
+	}
+}
+
+// frozen has a host with a keyspace that is about to move.
+type frozen struct {
+	*Host
+	t      *testing.T
+	one    *state.Keyspace
+	target state.KeyspaceID
+}
+
+// freeze makes the keyspace, carries out commands in it, and freezes it.
+func freeze(t *testing.T, before ...state.Command) frozen {
+	t.Helper()
+	h := newHost(t, memdisk.New(1), 1, 1)
+	h.Start(&nobody{}, nil)
+	t.Cleanup(h.Close)
+	f := frozen{Host: h, t: t}
+	f.must(state.AddGroup(2))
+	f.must(state.CreateKeyspace("one", state.KeyspaceSettings{}, false))
+	f.one = h.Machine().Find("one")
+	for _, c := range before {
+		c.Keyspace = f.one.ID()
+		f.must(c)
+	}
+	h.c.Groups.moves.begin(f.one.ID()) // or the leader gives the move up
+	f.must(state.MoveKeyspace(f.one.ID(), 2))
+	f.target = h.Machine().Target(f.one.ID()).ID()
+	f.must(state.FreezeKeyspace(f.one.ID(), f.target, true))
+	return f
+}
+
+func (f frozen) must(c state.Command) {
+	f.t.Helper()
+	if err := f.do(f.t.Context(), c); err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+func (f frozen) giveUp() {
+	f.t.Helper()
+	f.must(state.FreezeKeyspace(f.one.ID(), f.target, false))
+}
+
+// A command that waits for the end of a move is dropped once its client has given up. Otherwise
+// it could come over a newer one.
+func TestNoCommandAfterAMoveForWhoGaveUp(t *testing.T) {
+	f := freeze(t)
+	var w replica.Waiter
+	got := make(outcome, 1)
+	if err := f.InKeyspace(f.one).ProposeThen(&w, put(t, "k"), got); err != nil {
+		t.Fatal(err)
+	}
+	if err := f.ReadBarrier(t.Context()); err != nil { // it was refused
+		t.Fatal(err)
+	}
+	time.Sleep(20 * time.Millisecond)
+	w.End(replica.Reply{Err: context.Canceled})
+	f.giveUp()
+	if r := <-got; r.Err == nil {
+		t.Errorf("the command took effect: %+v, revision %d", r, f.one.KV().Rev())
+	}
+}
+
+// While a keyspace is about to move, nobody can renew its leases. If the move is given up, each
+// lease gets its whole time again.
+func TestLeasesOutliveAMoveThatIsGivenUp(t *testing.T) {
+	grant, err := proto.Marshal(&pb.LeaseGrantRequest{ID: 7, TTL: 2})
+	if err != nil {
+		t.Fatal(err)
+	}
+	f := freeze(t, state.Command{Kind: state.KindLeaseGrant, Body: grant})
+	time.Sleep(2200 * time.Millisecond) // longer than the lease has
+	f.giveUp()
+	for end := time.Now().Add(30 * time.Second); !f.one.Leases().IsPrimary(); time.Sleep(time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatal("the clocks of its leases stand still")
+		}
+	}
+	if left, err := f.one.Leases().Remaining(7, f.c.Runtime.Now()); err != nil || left <= 0 {
+		t.Errorf("the lease has %v left, %v", left, err)
+	}
+}

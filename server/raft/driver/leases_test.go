@@ -1,0 +1,43 @@
+package driver
+
+import (
+	"testing"
+	"time"
+
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/lease"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/sys/disk/memdisk"
+)
+
+// expiring counts the leases of each keyspace that are to be revoked.
+type expiring struct {
+	Unobserved
+	leases map[state.KeyspaceID]int
+}
+
+func (e expiring) Expiring(in state.KeyspaceID, _ uint64, ids []lease.ID) { e.leases[in] += len(ids) }
+
+// However many leases of one keyspace expire, they don't hold up the leases of others.
+func TestLeasesExpireInTurn(t *testing.T) {
+	h := newHost(t, memdisk.New(1), 1, 1)
+	seen := expiring{leases: map[state.KeyspaceID]int{}}
+	h.c.Observer = seen
+	h.c.TickInterval = 2 * time.Second / expireRate // for two leases
+	for k, granted := range []int{100, 1, 100, 1} {
+		r := lease.None(engine.Prefix(k + 1))
+		for i := range granted {
+			if err := r.Grant(engine.NewBatch(), lease.ID(i+1), 1); err != nil {
+				t.Fatal(err)
+			}
+		}
+		r.Promote(h.leaseTime().Add(-time.Minute), 0)
+		h.leader.leases = append(h.leader.leases, leasesOf{r, state.KeyspaceID(k)})
+	}
+	for range 10 {
+		h.expireLeases()
+	}
+	if n := seen.leases; n[1] != 1 || n[3] != 1 || n[0]+n[2] != 18 || n[0] < 8 || n[2] < 8 {
+		t.Errorf("expired after ten ticks: %v", n)
+	}
+}

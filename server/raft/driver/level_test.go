@@ -1,0 +1,28 @@
+package driver
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"metastore.io/metastore/server/store/state"
+)
+
+// A member that marked its data for a level which it does not know could not start any more.
+func TestPrepareOnlyForKnownLevels(t *testing.T) {
+	var prepared []state.Level
+	h := &Host{c: Config{PrepareLevel: func(l state.Level) error { prepared = append(prepared, l); return nil }}}
+	for level, want := range map[state.Level]string{0: "", state.NewestLevel: "", state.NewestLevel + 1: "is not known here"} {
+		body, err := json.Marshal(levelRequest{Prepare: level})
+		if err != nil {
+			t.Fatal(err)
+		}
+		a := h.answerLevel(body)
+		if a.Level != state.NewestLevel || (a.Error == "") != (want == "") || !strings.Contains(a.Error, want) {
+			t.Errorf("prepare for level %d: %+v", level, a)
+		}
+	}
+	if len(prepared) != 1 || prepared[0] != state.NewestLevel {
+		t.Errorf("prepared for %v", prepared)
+	}
+}

@@ -1,0 +1,226 @@
+package driver
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/store/state"
+)
+
+const (
+	// healthyFor is how long a member must be connected to count as healthy.
+	healthyFor = 5 * time.Second
+	// learnerWait is how long a promotion waits for a connected learner to catch up, and
+	// learnerPollInterval how often it checks the learner's progress.
+	learnerWait         = time.Second
+	learnerPollInterval = 5 * time.Millisecond
+)
+
+// ChangeMembers makes the leader check and propose a membership change. Once the change
+// is applied here, it returns the new members.
+func (h *Host) ChangeMembers(ctx context.Context, c state.MemberChange) ([]state.Member, error) {
+	body, err := json.Marshal(c)
+	if err != nil {
+		return nil, err
+	}
+	a, err := h.onLeader(ctx, callChange, body)
+	if err != nil {
+		return h.refusedChange(ctx, c, a, err)
+	}
+	// The leader has applied the change, but the caller may ask this member next. Do not
+	// use ReadBarrier here: it needs a quorum, and the new members may have none yet, for
+	// example when the second member of a cluster is still to be started.
+	if err := h.awaitApplied(ctx, a.Index); err != nil && !h.machine.Load().Removed(h.c.ID) {
+		return nil, err
+	}
+	return a.Members, nil
+}
+
+// refusedChange answers a change that the leader has refused. If the change was sent twice,
+// the first leader may have made it without being able to answer. The second leader then
+// refuses to repeat it.
+func (h *Host) refusedChange(ctx context.Context, c state.MemberChange, a callAnswer, err error) ([]state.Member, error) {
+	if !a.Repeated || h.ReadBarrier(ctx) != nil || !hasTakenEffect(h.machine.Load(), c) {
+		return nil, err
+	}
+	return h.machine.Load().Members(), nil
+}
+
+// hasTakenEffect tells whether nothing is left to do for a change.
+func hasTakenEffect(m *state.Machine, c state.MemberChange) bool {
+	member, ok := m.Member(c.Member.ID)
+	switch c.Kind {
+	case state.Remove:
+		return m.Removed(c.Member.ID)
+	case state.Promote:
+		return ok && !member.Learner
+	}
+	return ok && slices.Equal(member.PeerURLs, c.Member.PeerURLs)
+}
+
+// errMoved means that this member stopped being the leader before it did anything.
+var errMoved = errors.New("host: leadership has moved")
+
+// changeMembers runs on the leader, one change at a time. A leader that is to be removed
+// first transfers its leadership. Otherwise it might hold entries that no other member
+// has, and the remaining one of two voters could not be elected.
+func (h *Host) changeMembers(ctx context.Context, c state.MemberChange) (answer callAnswer, err error) {
+	if c.Kind == state.Promote {
+		defer func() { h.c.Observer.Promoted(err) }()
+		h.awaitLearner(ctx, c.Member.ID)
+	}
+	h.changing.Lock()
+	defer h.changing.Unlock()
+	if c.Kind == state.AddLearner {
+		c.MaxLearners = h.c.MaxLearners
+	}
+	if err := h.checkChange(ctx, c); err != nil {
+		return callAnswer{}, err
+	}
+	if c.Kind == state.Promote {
+		if err := h.readyInOthers(ctx, c.Member.ID); err != nil {
+			return callAnswer{}, err
+		}
+	}
+	if c.Kind == state.Remove && c.Member.ID == h.c.ID {
+		if err := h.HandOver(ctx); err != nil {
+			return callAnswer{}, err
+		}
+		if !h.Status().IsLeader() {
+			return callAnswer{}, errMoved
+		}
+		if len(h.machine.Load().Groups()) > 0 { // with several groups, a leader cannot remove itself
+			return callAnswer{}, replica.ErrUnhealthy
+		}
+	}
+	if c.Kind == state.Remove && len(h.machine.Load().Groups()) > 0 {
+		return h.removeFromAll(ctx, c.Member.ID)
+	}
+	w, err := h.replica.Proposals.AddChange(c)
+	if err != nil {
+		return callAnswer{}, err
+	}
+	r, err := h.await(ctx, w)
+	if err != nil {
+		return callAnswer{}, err
+	}
+	if errors.Is(r.Change.Err, state.ErrNotLeaving) {
+		return h.removeFromAll(ctx, c.Member.ID)
+	}
+	if r.Change.Err != nil {
+		return callAnswer{}, r.Change.Err
+	}
+	return callAnswer{Members: h.machine.Load().Members(), Index: r.Index}, nil
+}
+
+// awaitLearner gives a connected learner up to learnerWait to catch up. A learner applies committed
+// entries while it still syncs them to its WAL, so it can report that it is ready before the leader
+// has its acknowledgment. In a short log, one such entry is more than readyPercent allows.
+func (h *Host) awaitLearner(ctx context.Context, id uint64) {
+	ctx, cancel := context.WithTimeout(ctx, learnerWait)
+	defer cancel()
+	for errors.Is(checkReady(h.replica.Status(), id), replica.ErrLearnerNotReady) && !h.peers.Connected(id).IsZero() {
+		if h.pause(ctx, learnerPollInterval) != nil {
+			return
+		}
+	}
+}
+
+// readyInOthers refuses a learner that lacks the log of another group.
+func (h *Host) readyInOthers(ctx context.Context, learner uint64) error {
+	body, err := json.Marshal(learner)
+	if err != nil {
+		return err
+	}
+	for _, o := range h.c.Groups.others() {
+		if o.leaderless.Load() {
+			return fmt.Errorf("group %d has no leader: %w", o.c.Group, replica.ErrLearnerNotReady)
+		}
+		if _, err := o.onLeader(ctx, callReady, body); err != nil {
+			return fmt.Errorf("group %d: %w", o.c.Group, err)
+		}
+	}
+	return nil
+}
+
+// removeFromAll says that a member is to leave, and waits until it was removed from all groups.
+// If this member stops meanwhile, the next leader goes on.
+func (h *Host) removeFromAll(ctx context.Context, id uint64) (callAnswer, error) {
+	if err := h.do(ctx, state.LeaveMember(id)); err != nil {
+		return callAnswer{}, err
+	}
+	for {
+		if m := h.machine.Load(); m.Removed(id) {
+			index, _ := m.Applied()
+			return callAnswer{Members: m.Members(), Index: index}, nil
+		}
+		if err := h.pause(ctx, h.c.TickInterval); err != nil {
+			return callAnswer{}, err
+		}
+	}
+}
+
+// checkChange checks a change against the state after all earlier changes. It calls
+// ReadBarrier to wait until those are applied; raft would refuse a second change before.
+//
+// If the current state already refuses the change, the wait is short. Without a quorum
+// ReadBarrier never succeeds, and the refusal tells the caller more than a timeout.
+func (h *Host) checkChange(ctx context.Context, c state.MemberChange) error {
+	check := func() error {
+		m := h.machine.Load()
+		if err := m.CheckChange(c); err != nil {
+			return err
+		}
+		return h.checkQuorum(m, c)
+	}
+	refusal := check()
+	if refusal != nil {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, h.c.TickInterval*time.Duration(h.c.ElectionTicks))
+		defer cancel()
+	}
+	switch err := h.ReadBarrier(ctx); {
+	case err != nil && refusal != nil:
+		return refusal
+	case err != nil:
+		return err
+	}
+	return check()
+}
+
+// checkQuorum refuses to promote a learner that lags behind. With StrictReconfigCheck
+// it also refuses a change for which too few members are started or healthy.
+func (h *Host) checkQuorum(m *state.Machine, c state.MemberChange) error {
+	if c.Kind == state.Promote {
+		if err := checkReady(h.replica.Status(), c.Member.ID); err != nil {
+			return err
+		}
+	}
+	if !h.c.StrictReconfigCheck {
+		return nil
+	}
+	var voters []voter
+	for _, v := range m.Members() {
+		if !v.Learner {
+			voters = append(voters, h.voter(v))
+		}
+	}
+	return checkReconfig(c.Kind, c.Member.ID, voters)
+}
+
+func (h *Host) voter(m state.Member) voter {
+	v := voter{id: m.ID, started: m.Name != ""}
+	if m.ID == h.c.ID {
+		v.connected, v.healthy = true, true
+		return v
+	}
+	since := h.peers.Connected(m.ID)
+	v.connected = !since.IsZero()
+	v.healthy = v.connected && time.Since(since) >= healthyFor
+	return v
+}

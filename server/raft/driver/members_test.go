@@ -1,0 +1,86 @@
+package driver
+
+import (
+	"context"
+	"errors"
+	"math"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/sys/disk/memdisk"
+)
+
+// agreeing is a peer that agrees to everything, but does not count as connected.
+type agreeing struct {
+	nobody
+	to *Host
+}
+
+func (a *agreeing) Send(messages []*raftpb.Message) {
+	for _, m := range messages {
+		a.to.Receive(agree(m))
+	}
+}
+
+// A leader of several groups is not marked as leaving while nobody can take over. The other voter
+// may be about to leave, too, and then nobody could lead either removal.
+func TestLeaderWithoutSuccessorStays(t *testing.T) {
+	h := newHost(t, memdisk.New(1), 1, 1, 2)
+	h.Start(&agreeing{to: h}, nil)
+	defer h.Close()
+	for _, c := range []state.Command{state.RaiseLevel(state.NewestLevel, []uint64{1, 2}), state.AddGroup(2)} {
+		if err := h.do(t.Context(), c); err != nil {
+			t.Fatal(err)
+		}
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	_, err := h.ChangeMembers(ctx, removal(1))
+	if leaving := h.Machine().Leaving(); !errors.Is(err, replica.ErrUnhealthy) || len(leaving) > 0 {
+		t.Errorf("the removal ended with %v, and %v are leaving; want %v, and nobody", err, leaving, replica.ErrUnhealthy)
+	}
+}
+
+// slowLearner is a connected peer whose acknowledgments stall until the leader has checked its
+// connection stalledChecks times.
+type slowLearner struct {
+	agreeing
+	stalledChecks atomic.Int64
+}
+
+func (l *slowLearner) Connected(uint64) time.Time {
+	l.stalledChecks.Add(-1)
+	return time.Now()
+}
+
+func (l *slowLearner) Send(messages []*raftpb.Message) {
+	if l.stalledChecks.Load() <= 0 {
+		l.agreeing.Send(messages)
+	}
+}
+
+// A promotion waits for a learner whose acknowledgment is on its way, but not for one that stays behind.
+func TestPromotionWaitsForLearner(t *testing.T) {
+	h := newHost(t, memdisk.New(1), 1, 1)
+	peer := &slowLearner{agreeing: agreeing{to: h}}
+	peer.stalledChecks.Store(math.MaxInt64)
+	h.Start(peer, nil)
+	defer h.Close()
+	learner := state.Member{ID: 2, PeerURLs: []string{"http://h:2"}}
+	if _, err := h.ChangeMembers(t.Context(), state.MemberChange{Kind: state.AddLearner, Member: learner}); err != nil {
+		t.Fatal(err)
+	}
+	promote := state.MemberChange{Kind: state.Promote, Member: learner}
+	if _, err := h.ChangeMembers(t.Context(), promote); !errors.Is(err, replica.ErrLearnerNotReady) {
+		t.Errorf("promoting a learner that stays behind: %v", err)
+	}
+	peer.stalledChecks.Store(3)
+	if _, err := h.ChangeMembers(t.Context(), promote); err != nil {
+		t.Errorf("promoting a learner that is about to catch up: %v", err)
+	}
+}

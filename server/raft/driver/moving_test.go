@@ -1,0 +1,59 @@
+package driver
+
+import (
+	"context"
+	"errors"
+	"testing"
+)
+
+// A copy goes on while its keyspace is in use until little is left. It is given up if it does not
+// get there.
+func TestCopyRounds(t *testing.T) {
+	const mib = 1 << 20
+	for name, c := range map[string]struct {
+		// next is how much is written while a round copies some bytes in a share of the time.
+		next   func(bytes int, share float64) int
+		rounds int
+		err    error
+	}{
+		"nobody writes":                      {func(int, float64) int { return 0 }, 2, nil},
+		"as fast as the copy with pauses":    {func(n int, share float64) int { return int(float64(n) / 4 / share) }, 9, nil},
+		"a little slower than the copy":      {func(n int, share float64) int { return int(float64(n) * 0.7 / share) }, 31, nil},
+		"as fast as the copy without pauses": {func(n int, share float64) int { return int(float64(n) / share) }, 6, errTooBusy},
+		"faster":                             {func(n int, share float64) int { return int(float64(n) * 2 / share) }, 6, errTooBusy},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var r copyRounds
+			var err error
+			bytes, rounds := 1000*mib, 0
+			for more := true; more; rounds++ {
+				if rounds == 100 {
+					t.Fatal("it does not end")
+				}
+				left := c.next(bytes, r.share())
+				more, err = r.ended(bytes)
+				bytes = left
+			}
+			if rounds != c.rounds || !errors.Is(err, c.err) {
+				t.Errorf("it ends after %d rounds with %v, want %d and %v", rounds, err, c.rounds, c.err)
+			}
+		})
+	}
+}
+
+// A member that stops does not wait for a command that would end its move.
+func TestStopDuringAMove(t *testing.T) {
+	f := freeze(t)
+	m := &move{g: f.c.Groups, source: f.one, target: f.Machine().Target(f.one.ID())}
+	stopped, stop := context.WithCancel(t.Context())
+	stop()
+	if err := m.run(stopped); err == nil {
+		t.Fatal("it has moved to a group that is not there")
+	}
+	if f.Machine().Target(f.one.ID()) == nil {
+		t.Error("the move was given up by a command")
+	}
+	if err := m.run(t.Context()); err == nil || f.Machine().Target(f.one.ID()) != nil {
+		t.Errorf("a failed move was not given up: %v", err)
+	}
+}

@@ -1,0 +1,60 @@
+package driver
+
+import (
+	"testing"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/sys/disk/memdisk"
+)
+
+// movedClock is a clock that a test moves.
+type movedClock struct {
+	systemRuntime
+	now time.Time
+}
+
+func (c *movedClock) Now() time.Time { return c.now }
+
+// A process that was paused for long drops the proposals that it received before the pause,
+// because their clients have given up. It accepts new ones.
+func TestNoOldProposalsAfterAPause(t *testing.T) {
+	h, clock := newHost(t, memdisk.New(1), 1, 1, 2, 3), &movedClock{now: time.Now()}
+	h.c.Runtime = clock
+	a := &answers{sent: make(chan *raftpb.Message, 1000)}
+	m, err := h.StartManually(a, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	receive := func(kind raftpb.MessageType, from, term uint64, entries ...*raftpb.Entry) {
+		h.Receive(&raftpb.Message{Type: kind.Enum(), From: &from, To: proto.Uint64(1), Term: &term, Entries: entries})
+	}
+	// turn returns the entries that are passed on in a turn.
+	turn := func() (data string) {
+		t.Helper()
+		if err := m.RaftTurn(false); err != nil {
+			t.Fatal(err)
+		}
+		for len(a.sent) > 0 {
+			if m := <-a.sent; m.GetType() == raftpb.MsgProp {
+				data += string(m.GetEntries()[0].GetData())
+			}
+		}
+		return data
+	}
+	receive(raftpb.MsgHeartbeat, 2, 2)
+	turn()
+	for _, c := range []struct {
+		data, want string
+		later      time.Duration
+	}{{"a", "a", h.c.TickInterval}, {"b", "", time.Minute}, {"c", "c", h.c.TickInterval}} {
+		receive(raftpb.MsgProp, 3, 0, &raftpb.Entry{Data: []byte(c.data)})
+		clock.now = clock.now.Add(c.later)
+		if got := turn(); got != c.want {
+			t.Errorf("%s after a proposal, %q is passed on, want %q", c.later, got, c.want)
+		}
+	}
+	h.Close()
+}

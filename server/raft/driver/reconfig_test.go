@@ -1,0 +1,82 @@
+package driver
+
+import (
+	"errors"
+	"testing"
+
+	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/store/state"
+)
+
+// Each voter is a letter: h healthy, c connected only a moment ago, d down,
+// u never started. The target of a removal is the first.
+func TestReconfigRules(t *testing.T) {
+	for _, tc := range []struct {
+		kind   state.MemberChangeKind
+		voters string
+		want   error
+	}{
+		{state.AddVoter, "h", nil},
+		{state.AddVoter, "hh", nil},
+		{state.AddVoter, "hu", replica.ErrNotEnoughStarted},
+		{state.AddVoter, "hd", replica.ErrUnhealthy},
+		{state.AddVoter, "hhc", replica.ErrUnhealthy},
+		{state.AddVoter, "hhh", nil},
+		{state.AddVoter, "hhhd", nil},
+		{state.AddVoter, "hhuu", replica.ErrNotEnoughStarted},
+		{state.AddLearner, "h", nil},
+		{state.AddLearner, "hhd", replica.ErrUnhealthy},
+		{state.AddLearner, "hhhd", nil},
+		{state.AddLearner, "hhhdd", replica.ErrUnhealthy},
+		{state.AddLearner, "hhhhd", nil},
+		{state.Promote, "h", nil},
+		{state.Promote, "hu", nil},
+		{state.Promote, "huu", replica.ErrNotEnoughStarted},
+		{state.Remove, "hhh", nil},
+		{state.Remove, "chh", replica.ErrUnhealthy},
+		{state.Remove, "ccc", replica.ErrUnhealthy},
+		{state.Remove, "dhh", nil},
+		{state.Remove, "hhd", replica.ErrUnhealthy},
+		{state.Remove, "uh", nil},
+		{state.Remove, "hu", replica.ErrNotEnoughStarted},
+		{state.Remove, "uuh", replica.ErrNotEnoughStarted},
+		{state.Remove, "hh", nil},
+	} {
+		var voters []voter
+		for i, s := range tc.voters {
+			voters = append(voters, voter{id: uint64(i + 1), started: s != 'u', connected: s == 'h' || s == 'c', healthy: s == 'h'})
+		}
+		if err := checkReconfig(tc.kind, 1, voters); !errors.Is(err, tc.want) {
+			t.Errorf("%v with %s: %v, want %v", tc.kind, tc.voters, err, tc.want)
+		}
+	}
+}
+
+// The removal of a learner, or of a member that nobody knows, touches no quorum.
+func TestReconfigOfOthersIsFree(t *testing.T) {
+	if err := checkReconfig(state.Remove, 9, []voter{{id: 1, started: true}}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestLearnerReady(t *testing.T) {
+	const self, learner = 1, 2
+	for _, tc := range []struct {
+		name     string
+		leader   uint64
+		progress map[uint64]uint64
+		want     error
+	}{
+		{"as far as the leader", self, map[uint64]uint64{self: 100, learner: 100}, nil},
+		{"close behind", self, map[uint64]uint64{self: 100, learner: 90}, nil},
+		{"lags", self, map[uint64]uint64{self: 100, learner: 89}, replica.ErrLearnerNotReady},
+		{"never started", self, map[uint64]uint64{self: 5, learner: 0}, replica.ErrLearnerNotReady},
+		{"added a moment ago", self, map[uint64]uint64{self: 100}, replica.ErrLearnerNotReady},
+		{"another member leads now", 3, nil, errMoved},
+	} {
+		s := replica.Status{ID: self, Leader: tc.leader, Progress: tc.progress}
+		if err := checkReady(s, learner); !errors.Is(err, tc.want) {
+			t.Errorf("%s: %v, want %v", tc.name, err, tc.want)
+		}
+	}
+}

@@ -1,0 +1,60 @@
+package driver
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"testing"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/sys/disk/memdisk"
+)
+
+// A leader that was deposed sends no more of its snapshot, which nobody would install.
+func TestSnapshotOfADeposedLeaderEnds(t *testing.T) {
+	h := newHost(t, memdisk.New(1), 1, 1)
+	h.Start(&nobody{}, nil)
+	defer h.Close()
+	if err := h.ReadBarrier(t.Context()); err != nil { // it leads
+		t.Fatal(err)
+	}
+	term := h.Status().Term
+	w := whileLeading{io.Discard, h, term}
+	if _, err := w.Write([]byte("a")); err != nil {
+		t.Error(err)
+	}
+	h.Receive(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: proto.Uint64(2), To: proto.Uint64(1), Term: proto.Uint64(term + 1)})
+	for end := time.Now().Add(30 * time.Second); h.Status().Term == term; time.Sleep(time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatal("it does not hear of the next leader")
+		}
+	}
+	if _, err := w.Write([]byte("b")); err == nil {
+		t.Error("it goes on")
+	}
+}
+
+// A snapshot ends where its volume has no room for more of it. An engine that keeps its
+// rows in memory needs room for all of them at the end.
+func TestSnapshotEndsWithoutRoom(t *testing.T) {
+	full := errors.New("full")
+	for _, late := range []bool{false, true} {
+		free := int64(10 * checkRoomBytes)
+		r := &roomReader{r: bytes.NewReader(make([]byte, 20*checkRoomBytes)), late: late, check: func(n int64) error {
+			if n > free {
+				return full
+			}
+			if !late {
+				free -= n // it is written
+			}
+			return nil
+		}}
+		n, err := io.Copy(io.Discard, r)
+		if !errors.Is(err, full) || n < 10*checkRoomBytes || n > 12*checkRoomBytes {
+			t.Errorf("late %v: %d bytes were taken: %v", late, n, err)
+		}
+	}
+}

@@ -1,0 +1,148 @@
+package driver
+
+import (
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/sys/disk/memdisk"
+)
+
+// connected is answers with peers that have been connected for long.
+type connected struct{ *answers }
+
+func (connected) Connected(uint64) time.Time { return time.Unix(1, 0) }
+
+// agree is the answer of a peer that votes for this member and stores all that it sends.
+func agree(q *raftpb.Message) *raftpb.Message {
+	r := &raftpb.Message{From: q.To, To: q.From, Term: q.Term}
+	switch q.GetType() {
+	case raftpb.MsgPreVote:
+		r.Type = raftpb.MsgPreVoteResp.Enum()
+	case raftpb.MsgVote:
+		r.Type = raftpb.MsgVoteResp.Enum()
+	case raftpb.MsgApp:
+		r.Type, r.Index = raftpb.MsgAppResp.Enum(), proto.Uint64(q.GetIndex()+uint64(len(q.GetEntries())))
+	case raftpb.MsgHeartbeat:
+		r.Type, r.Context = raftpb.MsgHeartbeatResp.Enum(), q.GetContext()
+	}
+	return r
+}
+
+// A leader gives one of its groups away, but not to a member that has applied nothing lately. That
+// one would give it back. Members of older versions do not say what they have applied. A member
+// that leaves gets no group either: it would commit its own removal, and leave no leader behind.
+func TestSpreadingAvoidsWhoHangsOrLeaves(t *testing.T) {
+	const hangs, unknown = 1, 0
+	const elected = 2 // the index of the election's entry
+	for _, c := range []struct {
+		name    string
+		applied map[uint64]uint64
+		leaves  uint64 // 0: nobody
+		want    uint64 // 0: nobody
+	}{
+		{"all older", map[uint64]uint64{2: unknown, 3: unknown}, 0, 2},
+		{"one hangs", map[uint64]uint64{2: hangs, 3: unknown}, 0, 3},
+		{"all hang", map[uint64]uint64{2: hangs, 3: hangs}, 0, 0},
+		{"one leaves", map[uint64]uint64{2: unknown, 3: unknown, 4: unknown, 5: unknown, 6: unknown}, 2, 3},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			members := append([]uint64{1}, slices.Sorted(maps.Keys(c.applied))...)
+			first, h := newHost(t, memdisk.New(1), 1, 1), newHost(t, memdisk.New(2), 1, members...)
+			h.c.Groups = first.c.Groups
+			h.c.Groups.add(h)
+			m1, err := first.StartManually(&nobody{}, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			a := &answers{sent: make(chan *raftpb.Message, 1000)}
+			m, err := h.StartManually(connected{a}, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer first.Close()
+			defer h.Close()
+			work := func(m Manual) {
+				t.Helper()
+				if err := m.RaftTurn(true); err != nil {
+					t.Fatal(err)
+				}
+				if err := m.LogTurn(); err != nil {
+					t.Fatal(err)
+				}
+				if _, err := m.ApplyTurn(); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if c.leaves != 0 {
+				letLeave(t, first, c.leaves, func() { work(m1) })
+			}
+			var next uint64
+			for range 5 * h.c.ElectionTicks {
+				h.spreadFrom = elected // the last look saw it
+				work(m1)
+				work(m)
+				for len(a.sent) > 0 {
+					q := <-a.sent
+					r := agree(q)
+					switch q.GetType() {
+					case raftpb.MsgApp:
+						if r.GetIndex() > elected && q.GetTo() > 3 {
+							continue // no quorum has stored the removal yet
+						}
+					case raftpb.MsgHeartbeat:
+						r.Index = proto.Uint64(c.applied[q.GetTo()])
+					case raftpb.MsgTimeoutNow:
+						next = q.GetTo()
+						continue
+					}
+					h.Receive(r)
+				}
+				if next != 0 {
+					break
+				}
+			}
+			if !first.Status().IsLeader() || !h.Status().IsLeader() {
+				t.Fatal("this member does not lead both groups")
+			}
+			if next != c.want {
+				t.Errorf("member %d gets the leadership, want %d", next, c.want)
+			}
+		})
+	}
+}
+
+// letLeave adds a learner to a cluster of one, and says that it is to leave. work does a turn.
+func letLeave(t *testing.T, h *Host, id uint64, work func()) {
+	t.Helper()
+	until := func(done func() bool) {
+		t.Helper()
+		for turns := 0; !done(); turns++ {
+			if turns > 10*h.c.ElectionTicks {
+				t.Fatalf("the member does not get on: %+v", h.Status())
+			}
+			work()
+		}
+	}
+	await := func(w *replica.Waiter, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		until(func() bool { return len(w.Done()) > 0 })
+		if r := <-w.Done(); r.Err != nil || r.Result.Err != nil || r.Change.Err != nil {
+			t.Fatalf("%+v", r)
+		}
+	}
+	until(func() bool { return h.Status().IsLeader() })
+	p := h.replica.Proposals
+	await(p.Add(state.RaiseLevel(state.NewestLevel, []uint64{h.c.ID})))
+	await(p.AddChange(state.MemberChange{Kind: state.AddLearner, MaxLearners: 1, Member: state.Member{ID: id, PeerURLs: []string{"http://h:2"}}}))
+	await(p.Add(state.LeaveMember(id)))
+}

@@ -1,0 +1,102 @@
+package peer
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"net"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"metastore.io/metastore/server/store/state"
+)
+
+// stoppedConn is the connection of a process that was stopped: it reads what has come
+// meanwhile, and notices no deadline.
+type stoppedConn struct{ net.Conn }
+
+func (stoppedConn) SetReadDeadline(time.Time) error { return nil }
+
+// Proposals that a slow link cannot carry in time come back: their clients have given up by
+// then. Other messages are sent at any age.
+func TestLateProposalsComeBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := &side{}
+		a.Transport = New(Config{ID: 1, Handler: a, Logger: slog.New(slog.DiscardHandler)})
+		defer a.Close()
+		s := &sender{t: a.Transport, id: 2, observer: a.c.Observer.Peer(2), wake: make(chan struct{}, 1)}
+		s.ctx, s.quit = context.WithCancel(t.Context())
+		near, far := net.Pipe()
+		var running sync.WaitGroup
+		running.Go(func() { // keepalives
+			for _, err := far.Write([]byte{0}); err == nil; _, err = far.Write([]byte{0}) {
+				time.Sleep(keepaliveInterval)
+			}
+		})
+		running.Go(func() { _ = s.stream(&slowConn{Conn: near}) })
+		defer func() { s.quit(); _ = far.Close(); running.Wait() }()
+		synctest.Wait()
+		const proposals = 64
+		begin := time.Now()
+		for range proposals {
+			s.send(message{state.FirstGroup, &raftpb.Message{Type: raftpb.MsgProp.Enum(), Context: make([]byte, 64<<10)}})
+		}
+		s.send(message{state.FirstGroup, heartbeat(1, 2, 1)})
+		arrived, frames := 0, frameReader{r: far}
+		for {
+			_, m, err := frames.next()
+			if err != nil {
+				t.Fatal(err)
+			}
+			if m.GetType() == raftpb.MsgHeartbeat {
+				break
+			}
+			if m == nil {
+				continue // a keepalive
+			}
+			arrived++
+			if took := time.Since(begin); took > 2*maxProposalWait {
+				t.Fatalf("a proposal arrives after %s", took)
+			}
+		}
+		if arrived == 0 || arrived+len(a.unsent) != proposals {
+			t.Errorf("%d proposals arrive and %d come back, want %d in all", arrived, len(a.unsent), proposals)
+		}
+	})
+}
+
+// A process that goes on after a long stop receives nothing of what has waited for it.
+func TestNoMessagesFromLongAgo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &side{received: make(chan *raftpb.Message, 10)}
+		s.Transport = New(Config{ID: 1, Handler: s, Logger: slog.New(slog.DiscardHandler)})
+		defer s.Close()
+		near, far := net.Pipe()
+		go func() { _, _ = io.Copy(io.Discard, far) }() // keepalives
+		ended := make(chan error, 1)
+		go func() { ended <- s.receive(stoppedConn{near}, bufio.NewReader(near), 2) }()
+		frame, err := appendFrame(nil, state.FirstGroup, &raftpb.Message{Type: raftpb.MsgProp.Enum()})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, wait := range []time.Duration{0, time.Second, keepaliveTimeout - time.Second, keepaliveTimeout + time.Second} {
+			time.Sleep(wait)
+			if _, err := far.Write(frame); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := <-ended; !errors.Is(err, errLate) {
+			t.Errorf("receive ends with %v", err)
+		}
+		if n := len(s.received); n != 3 {
+			t.Errorf("%d messages were received, want the 3 that came in time", n)
+		}
+		_, _ = near.Close(), far.Close()
+	})
+}

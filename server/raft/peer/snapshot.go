@@ -1,0 +1,124 @@
+package peer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"net"
+	"net/http"
+	"strconv"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/store/state"
+)
+
+// A snapshot is the body of an HTTP request. It begins with an announcement, which holds the
+// raft message for the snapshot:
+//
+//	length 8 hexadecimal digits | CRC32C 8 hexadecimal digits | raftpb.Message
+
+// SendSnapshot sends a snapshot of the first group.
+func (t *Transport) SendSnapshot(ctx context.Context, m *raftpb.Message, write func(io.Writer) error) error {
+	return t.In(state.FirstGroup).SendSnapshot(ctx, m, write)
+}
+
+func (g Group) sendSnapshot(ctx context.Context, m *raftpb.Message, write func(io.Writer) error) error {
+	announcement, err := appendAnnouncement(nil, m)
+	if err != nil {
+		return err
+	}
+	pr, pw := io.Pipe()
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		_, err := pw.Write(announcement)
+		if err == nil {
+			err = write(pw)
+		}
+		pw.CloseWithError(err) // nil: io.EOF
+	}()
+	_, err = g.post(ctx, m.GetTo(), pathSnapshot, pr)
+	pr.CloseWithError(errors.New("peer: snapshot request ended"))
+	<-done
+	return err
+}
+
+func (t *Transport) acceptSnapshot(w http.ResponseWriter, r *http.Request, from uint64) {
+	group := t.groupOf(w, r)
+	if group == nil {
+		return
+	}
+	ended := t.c.Observer.Peer(from).ReceivesSnapshot()
+	body := &stallReader{r: r.Body, c: http.NewResponseController(w)}
+	m, err := readAnnouncement(body)
+	defer func() { ended(err) }()
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	if err = group.ReceiveSnapshot(r.Context(), m, body); err != nil {
+		t.c.Logger.Warn("could not receive a snapshot", "peer", fmt.Sprintf("%x", from), "error", err)
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+	}
+}
+
+func appendAnnouncement(b []byte, m *raftpb.Message) ([]byte, error) {
+	message, err := proto.Marshal(m)
+	if err != nil {
+		return b, fmt.Errorf("encode snapshot message: %w", err)
+	}
+	b = fmt.Appendf(b, "%08x%08x", len(message), crc32.Checksum(message, castagnoli))
+	return append(b, message...), nil
+}
+
+func readAnnouncement(r io.Reader) (*raftpb.Message, error) {
+	var h [16]byte
+	if _, err := io.ReadFull(r, h[:]); err != nil {
+		return nil, fmt.Errorf("%w: %w", errFrame, err)
+	}
+	n, err1 := strconv.ParseUint(string(h[:8]), 16, 32)
+	sum, err2 := strconv.ParseUint(string(h[8:]), 16, 32)
+	if err1 != nil || err2 != nil || n > maxAnnouncementBytes {
+		return nil, fmt.Errorf("%w: a snapshot begins with %q", errFrame, h)
+	}
+	b := make([]byte, n)
+	if _, err := io.ReadFull(r, b); err != nil {
+		return nil, fmt.Errorf("%w: %w", errFrame, err)
+	}
+	if crc32.Checksum(b, castagnoli) != uint32(sum) {
+		return nil, fmt.Errorf("%w: wrong checksum of a snapshot's message", errFrame)
+	}
+	m := &raftpb.Message{}
+	if err := proto.Unmarshal(b, m); err != nil || m.GetType() != raftpb.MsgSnap {
+		return nil, fmt.Errorf("%w: a snapshot begins with another message", errFrame)
+	}
+	return m, nil
+}
+
+// stallReader fails if the sender sends nothing for snapshotStallTimeout.
+type stallReader struct {
+	r io.Reader
+	c *http.ResponseController
+}
+
+func (r *stallReader) Read(b []byte) (int, error) {
+	if err := r.c.SetReadDeadline(time.Now().Add(snapshotStallTimeout)); err != nil {
+		return 0, err
+	}
+	return r.r.Read(b)
+}
+
+// stallConn fails a write that makes no progress for snapshotStallTimeout.
+type stallConn struct{ net.Conn }
+
+func (c stallConn) Write(b []byte) (int, error) {
+	if err := c.SetWriteDeadline(time.Now().Add(snapshotStallTimeout)); err != nil {
+		return 0, err
+	}
+	return c.Conn.Write(b)
+}

@@ -1,0 +1,328 @@
+package peer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"go.uber.org/goleak"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/store/state"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// side is one member's transport behind a real listener.
+type side struct {
+	// second receives what is for the second group; nil: there is none.
+	second *side
+	*Transport
+	url      string
+	server   *http.Server
+	received chan *raftpb.Message
+
+	mu             sync.Mutex
+	snapshot       string
+	removed        map[uint64]bool
+	removedByPeers bool
+	unsent         []*raftpb.Message
+	ended          []uint64
+	disconnected   int
+	unreachable    int
+	parts          int
+	met            map[uint64][]string
+	level          state.Level
+}
+
+func (s *side) Receive(m *raftpb.Message) { s.received <- m }
+
+func (s *side) ReceiveSnapshot(_ context.Context, _ *raftpb.Message, r io.Reader) error {
+	b, err := io.ReadAll(r)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.snapshot = string(b)
+	return err
+}
+
+func (s *side) Call(_ context.Context, kind string, body []byte) ([]byte, error) {
+	if kind == "bad/kind" {
+		return nil, errors.New("refused")
+	}
+	return fmt.Appendf(nil, "%s(%s)", kind, body), nil
+}
+
+// Group implements Handler: the second group, where there is one, is another side.
+func (s *side) Group(id state.GroupID) GroupHandler {
+	switch {
+	case id == state.FirstGroup:
+		return s
+	case id == 2 && s.second != nil:
+		return s.second
+	}
+	return nil
+}
+
+func (s *side) Unreachable(uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.unreachable++
+}
+
+func (s *side) Disconnected(uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.disconnected++
+}
+
+func (s *side) Arriving(uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.parts++
+}
+
+func (s *side) ProcessEnded(id uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.ended = append(s.ended, id)
+}
+
+func (s *side) Unsent(m *raftpb.Message) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.unsent = append(s.unsent, m)
+}
+
+func (s *side) Level() state.Level {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.level
+}
+
+func (s *side) Refuses(id uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.removed[id]
+}
+
+func (s *side) LearnURLs(id uint64, urls []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.met[id] = urls
+}
+
+func (s *side) RemovedByPeers() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.removedByPeers = true
+}
+
+func newSide(t *testing.T, id, cluster uint64) *side {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return newSideAt(t, id, cluster, l, "http://"+l.Addr().String())
+}
+
+func newSideAt(t *testing.T, id, cluster uint64, l net.Listener, url string) *side {
+	t.Helper()
+	s := &side{url: url, received: make(chan *raftpb.Message, 1000), removed: map[uint64]bool{}, met: map[uint64][]string{}}
+	s.Transport = New(Config{ID: id, ClusterID: cluster, Handler: s, Logger: slog.New(slog.DiscardHandler)})
+	mux := http.NewServeMux()
+	s.Routes(mux)
+	s.server = &http.Server{Handler: mux, ReadHeaderTimeout: time.Second}
+	done := make(chan struct{})
+	go func() { defer close(done); _ = s.server.Serve(l) }()
+	t.Cleanup(func() {
+		_ = s.server.Close()
+		<-done
+		s.Close()
+	})
+	return s
+}
+
+func (s *side) knows(others ...*side) {
+	urls := map[uint64][]string{}
+	for _, o := range others {
+		urls[o.c.ID] = []string{o.url}
+	}
+	s.SetPeers(urls)
+}
+
+func waitFor(t *testing.T, what string, ok func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(10 * time.Second); !ok(); {
+		if time.Now().After(deadline) {
+			t.Fatalf("waited in vain: %s", what)
+		}
+		time.Sleep(5 * time.Millisecond) // between two looks
+	}
+}
+
+func heartbeat(from, to, commit uint64) *raftpb.Message {
+	return &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &from, To: &to, Commit: &commit}
+}
+
+// Peers can also be reached through Unix sockets. The URL may have an absolute path or, as
+// with etcd, the socket's name in the place of a host.
+func TestPeersOnSockets(t *testing.T) {
+	t.Chdir(t.TempDir())
+	a := newSide(t, 1, 7)
+	for id, url := range map[uint64]string{2: "unix://" + filepath.Join(t.TempDir(), "b.sock"), 3: "unix://localhost:1"} {
+		l, err := net.Listen("unix", strings.TrimPrefix(url, "unix://"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		b := newSideAt(t, id, 7, l, url)
+		a.knows(b)
+		waitFor(t, "the connection", func() bool { return !a.Connected(id).IsZero() })
+		a.Send([]*raftpb.Message{heartbeat(1, id, 5)})
+		select {
+		case <-b.received:
+		case <-time.After(10 * time.Second):
+			t.Fatal("a message did not come")
+		}
+		if got, err := a.Transport.Call(t.Context(), id, "some/kind", []byte("x")); err != nil || string(got) != "some/kind(x)" {
+			t.Errorf("call: %q, %v", got, err)
+		}
+		if err := a.SendSnapshot(t.Context(), &raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: proto.Uint64(1), To: proto.Uint64(id)}, func(w io.Writer) error { _, err := io.WriteString(w, "state"); return err }); err != nil {
+			t.Errorf("snapshot: %v", err)
+		}
+	}
+}
+
+func TestMessagesArriveInOrder(t *testing.T) {
+	a, b := newSide(t, 1, 7), newSide(t, 2, 7)
+	a.knows(b)
+	waitFor(t, "the connection", func() bool { return !a.Connected(2).IsZero() })
+	for i := range uint64(500) {
+		a.Send([]*raftpb.Message{heartbeat(1, 2, i)})
+	}
+	for i := range uint64(500) {
+		select {
+		case m := <-b.received:
+			if m.GetCommit() != i {
+				t.Fatalf("message %d came where %d was due", m.GetCommit(), i)
+			}
+		case <-time.After(10 * time.Second):
+			t.Fatalf("message %d did not come", i)
+		}
+	}
+}
+
+func TestSnapshotAndCall(t *testing.T) {
+	a, b := newSide(t, 1, 7), newSide(t, 2, 7)
+	a.knows(b)
+	m := &raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: proto.Uint64(1), To: proto.Uint64(2)}
+	content := strings.Repeat("snapshot", 100_000)
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	err := a.SendSnapshot(ctx, m, func(w io.Writer) error {
+		_, err := io.WriteString(w, content)
+		return err
+	})
+	if err != nil || b.snapshot != content {
+		t.Fatalf("%d bytes came, %v", len(b.snapshot), err)
+	}
+	// A snapshot whose sender fails halfway must not look complete.
+	if err := a.SendSnapshot(ctx, m, func(io.Writer) error { return errors.New("disk gone") }); err == nil {
+		t.Fatal("a snapshot that failed counts as sent")
+	}
+	if got, err := a.Transport.Call(ctx, 2, "lease/renew", []byte("5")); err != nil || string(got) != "lease/renew(5)" {
+		t.Fatalf("%q, %v", got, err)
+	}
+	var refused *CallError
+	if _, err := a.Transport.Call(ctx, 2, "bad/kind", nil); !errors.As(err, &refused) {
+		t.Fatalf("got %v", err)
+	}
+	if _, err := a.Transport.Call(ctx, 9, "lease/renew", nil); !errors.Is(err, ErrUnknownPeer) {
+		t.Fatalf("got %v", err)
+	}
+}
+
+func TestStrangersAreRefused(t *testing.T) {
+	b := newSide(t, 2, 7)
+	foreign := newSide(t, 1, 8)
+	foreign.knows(b)
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	var refused *CallError
+	if _, err := foreign.Transport.Call(ctx, 2, "x", nil); !errors.As(err, &refused) || refused.Status != http.StatusPreconditionFailed {
+		t.Fatalf("a member of another cluster: %v", err)
+	}
+	gone := newSide(t, 3, 7)
+	b.removed[3] = true
+	gone.knows(b)
+	waitFor(t, "word of its removal", func() bool {
+		gone.mu.Lock()
+		defer gone.mu.Unlock()
+		return gone.removedByPeers
+	})
+	if !gone.Connected(2).IsZero() {
+		t.Fatal("a removed member is connected")
+	}
+}
+
+func TestMembersOfOlderVersionsAreRefused(t *testing.T) {
+	a, b := newSide(t, 1, 7), newSide(t, 2, 7)
+	a.knows(b)
+	waitFor(t, "a connection at a level that both know", func() bool { return !a.Connected(2).IsZero() })
+	b.mu.Lock()
+	b.level = state.NewestLevel + 1
+	b.mu.Unlock()
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	var refused *CallError
+	if _, err := a.Transport.Call(ctx, 2, "x", nil); !errors.As(err, &refused) || refused.Status != http.StatusUpgradeRequired || !strings.Contains(refused.Text, "run a newer version") {
+		t.Errorf("a call of an older version: %v", err)
+	}
+}
+
+// A member that lost its data and started a new cluster at the newest feature level must still
+// notice the older members of its real cluster.
+func TestRefusedOlderMemberIsReported(t *testing.T) {
+	a, b := newSide(t, 1, 7), newSide(t, 2, 7)
+	b.mu.Lock()
+	b.level = state.NewestLevel + 1
+	b.mu.Unlock()
+	a.knows(b)
+	waitFor(t, "the report of the refused member", func() bool {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		_, ok := b.met[1]
+		return ok
+	})
+}
+
+// A peer that comes back is connected to again, and what is sent then arrives.
+func TestReconnect(t *testing.T) {
+	a, b := newSide(t, 1, 7), newSide(t, 2, 7)
+	a.knows(b)
+	waitFor(t, "the connection", func() bool { return !a.Connected(2).IsZero() })
+	b.Transport.mu.Lock()
+	for c := range b.accepted {
+		_ = c.Close()
+	}
+	b.Transport.mu.Unlock()
+	waitFor(t, "a message after the break", func() bool {
+		a.Send([]*raftpb.Message{heartbeat(1, 2, 1)})
+		select {
+		case <-b.received:
+			return true
+		default:
+			return false
+		}
+	})
+}

@@ -1,0 +1,198 @@
+package replica
+
+import (
+	"errors"
+	"testing"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/raft/wal"
+	"metastore.io/metastore/server/store/state"
+)
+
+func addLearner(t *testing.T, r *Replica, id uint64) *Waiter {
+	t.Helper()
+	w, err := r.Proposals.AddChange(state.MemberChange{Kind: state.AddLearner, Member: state.Member{ID: id}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return w
+}
+
+// leadAlone starts a group with a single member, which becomes the leader. inLog makes it
+// write its log, and returns the number of membership changes in the log. apply makes it apply
+// the committed entries.
+func leadAlone(t *testing.T, change func(*Config)) (r *Replica, inLog func() (changes int), apply func()) {
+	t.Helper()
+	r, log := newReplicaAndLog(t, change, 1)
+	var applies []*Apply
+	inLog = func() (changes int) {
+		for w, ok := r.Ready(); ok; w, ok = r.Ready() {
+			if w.Apply != nil {
+				applies = append(applies, w.Apply)
+			}
+			if w.Append == nil {
+				continue
+			}
+			for _, e := range w.Append.Write.Entries {
+				if e.GetType() == raftpb.EntryConfChange {
+					changes++
+				}
+			}
+			if err := log.Append([]wal.Write{w.Append.Write}); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := r.AppendDone(w.Append); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return changes
+	}
+	apply = func() {
+		for _, a := range applies {
+			if err := r.ApplyDone(a, Applied{Index: a.Entries[len(a.Entries)-1].GetIndex()}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		applies = nil
+	}
+	if err := r.Campaign(); err != nil {
+		t.Fatal(err)
+	}
+	inLog()
+	if !r.Status().IsLeader() {
+		t.Fatal("the only voter does not lead")
+	}
+	return r, inLog, apply
+}
+
+// Raft drops a membership change without a word while an earlier one, or an entry from before the
+// election, is not applied. Such a change waits.
+func TestChangesWaitUntilRaftTakesThem(t *testing.T) {
+	r, inLog, apply := leadAlone(t, func(*Config) {})
+	addLearner(t, r, 2)
+	addLearner(t, r, 3)
+	for i, want := range []int{0, 1, 1, 0} {
+		if got := inLog(); got != want {
+			t.Errorf("after %d applications: %d changes reach the log, want %d", i, got, want)
+		}
+		if again := inLog(); again != 0 {
+			t.Errorf("after %d applications: %d changes reach the log before the last one is applied", i, again)
+		}
+		apply()
+	}
+}
+
+// Raft refuses a membership change while too many bytes are not applied. It then silently
+// drops the next change, because it believes that the refused one is under way.
+func TestChangeThatWasRefusedForItsSize(t *testing.T) {
+	r, inLog, apply := leadAlone(t, func(c *Config) { c.MaxPendingBytes = 10 })
+	apply()
+	if _, err := r.Proposals.Add(put("a")); err != nil {
+		t.Fatal(err)
+	}
+	inLog()
+	addLearner(t, r, 2)
+	if got := inLog(); got != 0 {
+		t.Fatalf("%d changes reach the log: this test shows nothing", got)
+	}
+	apply()
+	changes := 0
+	for range 3 {
+		changes += inLog()
+		apply()
+	}
+	if changes != 1 {
+		t.Errorf("%d changes reach the log, want 1", changes)
+	}
+}
+
+// Another leader might silently drop the change, so the proposer has to ask that leader itself.
+func TestFollowerRefusesChanges(t *testing.T) {
+	r := followerOf2(t)
+	w := addLearner(t, r, 4)
+	if got := forwarded(t, r); len(got) != 0 {
+		t.Errorf("forwarded %v", got)
+	}
+	select {
+	case reply := <-w.Done():
+		if !errors.Is(reply.Err, ErrNotLeader) {
+			t.Errorf("answered %+v, want %v", reply, ErrNotLeader)
+		}
+	default:
+		t.Error("the change still waits")
+	}
+}
+
+// A snapshot that arrives while an older membership change is being applied is refused: raft would
+// make that change to the members of the snapshot.
+func TestSnapshotDuringAChange(t *testing.T) {
+	leader, term, index := uint64(1), uint64(2), uint64(4)
+	r, log := newReplicaAndLog(t, func(c *Config) { c.ID = 2 }, 1, 2, 3)
+	hear(t, r, leader, term)
+	change, err := proto.Marshal(confChange(state.MemberChange{Kind: state.AddLearner, Member: state.Member{ID: 4}}, nil))
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = r.Step(&raftpb.Message{
+		Type: raftpb.MsgApp.Enum(), From: &leader, To: &r.id, Term: &term, Index: new(uint64(3)), LogTerm: new(uint64(1)), Commit: &index,
+		Entries: []*raftpb.Entry{{Type: raftpb.EntryConfChange.Enum(), Term: &term, Index: &index, Data: change}},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var apply *Apply
+	installs := func() bool {
+		for w, ok := r.Ready(); ok; w, ok = r.Ready() {
+			if w.Apply != nil {
+				apply = w.Apply
+			}
+			if w.Append != nil {
+				if w.Append.Snapshot != nil {
+					return true
+				}
+				if err := log.Append([]wal.Write{w.Append.Write}); err != nil {
+					t.Fatal(err)
+				}
+				if _, err := r.AppendDone(w.Append); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		return false
+	}
+	snapshot := &raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: &leader, To: &r.id, Term: &term, Snapshot: &raftpb.Snapshot{
+		Metadata: &raftpb.SnapshotMetadata{Index: new(uint64(9)), Term: &term, ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3, 4}}},
+	}}
+	installs()
+	if apply == nil {
+		t.Fatal("nothing to apply")
+	}
+	if err := r.Step(snapshot); err != nil || installs() {
+		t.Errorf("the snapshot is installed during the change: %v", err)
+	}
+	if err := r.ApplyDone(apply, Applied{Index: index, Changes: []state.MemberChange{{Kind: state.AddLearner, Member: state.Member{ID: 4}}}}); err != nil {
+		t.Fatal(err)
+	}
+	if err := r.Step(snapshot); err != nil || !installs() {
+		t.Errorf("the snapshot is not installed after the change: %v", err)
+	}
+}
+
+// The leader's status shows a learner's acknowledgment at once, although it commits nothing.
+func TestStatusHasLearnerProgress(t *testing.T) {
+	g := newGroup(t, 1)
+	g.startApplying()
+	r := g.members[0]
+	learner, _ := newReplicaAndLog(t, func(c *Config) { c.ID = 2 }, 1)
+	g.members, g.cut[learner] = append(g.members, learner), true
+	addLearner(t, r, 2)
+	g.settle()
+	s := r.Status()
+	last := s.Progress[1]
+	err := r.Step(&raftpb.Message{Type: raftpb.MsgAppResp.Enum(), From: proto.Uint64(2), To: proto.Uint64(1), Term: &s.Term, Index: &last})
+	if got := r.Status().Progress[2]; err != nil || got != last || last == 0 {
+		t.Errorf("the learner has acknowledged index %d, and the status shows %d (%v)", last, got, err)
+	}
+}

@@ -1,0 +1,228 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/sys/disk"
+)
+
+// Engines is the folder of a member's engines. Each engine has a numbered folder in it,
+// and the file CURRENT names the one in use. A received snapshot is stored in a new
+// engine, which then replaces the old one by a single rename.
+//
+//	dir/CURRENT                    the number in decimal, a space, the CRC32C of
+//	                               its digits in hexadecimal, and a newline;
+//	                               the first versions wrote no checksum
+//	dir/<number>/                  the engine in use
+//	dir/<number>.index             an image of its state's index, see Image
+//	dir/<other number>/            unfinished or no longer used; removed at the next start
+type Engines struct {
+	// HasImageRoom tells whether the volume has room for images beside the next flush; nil: always.
+	// It has to be set before others use the Engines.
+	HasImageRoom func() bool
+	// Unremoved says why OpenEngines could not remove what is no longer used; nil: it could. Only
+	// room is lost, and the next start tries it again.
+	Unremoved error
+
+	fs     disk.FS
+	dir    string
+	opener engine.Opener
+
+	mu sync.Mutex
+	// current is the number in CURRENT. Invariant: that engine is complete.
+	current uint64
+	// next is the number for the next import.
+	next uint64
+}
+
+const currentFile = "CURRENT"
+
+// OpenEngines opens the folder, or makes it, and opens the engine in use. It removes
+// what an interrupted import has left, see Unremoved.
+func OpenEngines(f disk.FS, dir string, opener engine.Opener) (*Engines, engine.Engine, error) {
+	e := &Engines{fs: f, dir: dir, opener: opener}
+	if err := f.MkdirAll(dir); err != nil {
+		return nil, nil, fmt.Errorf("open engines: %w", err)
+	}
+	n, err := e.readCurrent()
+	if err == nil {
+		// CURRENT may not be durable yet, if a process was killed in Adopt. Sync it
+		// before the old engine is removed below.
+		err = f.SyncDir(dir)
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		n = 1
+		err = e.writeCurrent(n)
+	}
+	if err != nil {
+		return nil, nil, fmt.Errorf("open engines: %w", err)
+	}
+	names, err := f.List(dir)
+	if err == nil {
+		err = e.checkPresent(n, names)
+	}
+	if err != nil {
+		return nil, nil, fmt.Errorf("open engines: %w", err)
+	}
+	newest := n
+	e.Unremoved = e.remove(names, func(other uint64) bool {
+		newest = max(newest, other)
+		return other != n
+	})
+	e.current, e.next = n, n+1
+	if e.Unremoved != nil {
+		e.next = newest + 1 // an import needs an empty folder
+	}
+	eng, err := opener.Open(e.path(n))
+	if err != nil {
+		return nil, nil, fmt.Errorf("open engine %s: %w", e.path(n), err)
+	}
+	return e, eng, nil
+}
+
+// Import opens an empty engine beside the one in use.
+func (e *Engines) Import() (*Import, error) {
+	e.mu.Lock()
+	n := e.next
+	e.next++
+	e.mu.Unlock()
+	eng, err := e.opener.Open(e.path(n))
+	if err != nil {
+		return nil, fmt.Errorf("import engine: %w", err)
+	}
+	return &Import{Engine: eng, engines: e, number: n}, nil
+}
+
+// Import is a new engine that is being filled.
+type Import struct {
+	Engine  engine.Engine
+	engines *Engines
+	number  uint64
+	// replaced is the number of the engine that was in use before Adopt.
+	replaced uint64
+}
+
+// Adopt makes the imported engine the one in use. The caller has flushed it. Once Adopt
+// returns, the change survives a crash; the caller then closes the old engine and calls
+// RemoveReplaced.
+func (i *Import) Adopt() error {
+	if err := i.engines.fs.SyncDir(i.engines.dir); err != nil {
+		return fmt.Errorf("adopt engine: %w", err)
+	}
+	i.replaced = i.engines.inUse()
+	if err := i.engines.use(i.number); err != nil {
+		return fmt.Errorf("adopt engine: %w", err)
+	}
+	return nil
+}
+
+// Revert undoes Adopt. It has to come before RemoveReplaced. If it fails, the next start uses
+// either engine.
+func (i *Import) Revert() error {
+	if err := i.engines.use(i.replaced); err != nil {
+		return fmt.Errorf("go back to the engine before: %w", err)
+	}
+	return nil
+}
+
+// Abandon closes and removes an import that is not to be used.
+func (i *Import) Abandon() error {
+	return errors.Join(i.Engine.Close(), i.engines.fs.RemoveAll(i.engines.path(i.number)))
+}
+
+// RemoveReplaced removes the engines that were in use before the present one;
+// an import under way stays.
+func (e *Engines) RemoveReplaced() error {
+	names, err := e.fs.List(e.dir)
+	if err != nil {
+		return err
+	}
+	current := e.inUse()
+	return e.remove(names, func(n uint64) bool { return n < current })
+}
+
+func (e *Engines) inUse() uint64 {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.current
+}
+
+// use makes an engine the one in use, also for the next start.
+func (e *Engines) use(n uint64) error {
+	if err := e.writeCurrent(n); err != nil {
+		return err
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.current = n
+	return nil
+}
+
+func (e *Engines) path(n uint64) string {
+	return path.Join(e.dir, strconv.FormatUint(n, 10))
+}
+
+// remove removes the named files and folders if they belong to certain engines. It also removes
+// all unfinished images.
+func (e *Engines) remove(names []string, which func(n uint64) bool) error {
+	var failed []error
+	for _, name := range names {
+		digits, unfinished := strings.CutSuffix(name, imageSuffix+newSuffix)
+		n, err := strconv.ParseUint(strings.TrimSuffix(digits, imageSuffix), 10, 64)
+		if err != nil || !unfinished && !which(n) {
+			continue
+		}
+		failed = append(failed, e.fs.RemoveAll(path.Join(e.dir, name)))
+	}
+	return errors.Join(failed...)
+}
+
+// checkPresent returns an error if the engine in use is missing. Otherwise an empty one
+// would be opened in its place, and the others removed.
+func (e *Engines) checkPresent(n uint64, names []string) error {
+	if slices.Contains(names, strconv.FormatUint(n, 10)) {
+		return nil
+	}
+	for _, name := range names {
+		if _, err := strconv.ParseUint(name, 10, 64); err == nil || n != 1 {
+			return e.corrupt("it names engine %d, which does not exist", n)
+		}
+	}
+	return nil
+}
+
+func (e *Engines) corrupt(format string, args ...any) error {
+	return fmt.Errorf("%s: offset 0: %w: %s", path.Join(e.dir, currentFile), engine.ErrCorrupt, fmt.Sprintf(format, args...))
+}
+
+func (e *Engines) readCurrent() (uint64, error) {
+	b, err := disk.ReadFile(e.fs, path.Join(e.dir, currentFile), 64)
+	if err != nil {
+		return 0, err
+	}
+	text, newline := strings.CutSuffix(string(b), "\n")
+	digits, sum, summed := strings.Cut(text, " ")
+	n, err := strconv.ParseUint(digits, 10, 64)
+	if err != nil || n == 0 || !newline || (summed && sum != currentSum(digits)) {
+		return 0, e.corrupt("it holds %q, not the number of an engine and its checksum", b)
+	}
+	return n, nil
+}
+
+func (e *Engines) writeCurrent(n uint64) error {
+	digits := strconv.FormatUint(n, 10)
+	return disk.WriteFile(e.fs, e.dir, currentFile, []byte(digits+" "+currentSum(digits)+"\n"))
+}
+
+func currentSum(digits string) string {
+	return fmt.Sprintf("%08x", crc32.Checksum([]byte(digits), castagnoli))
+}

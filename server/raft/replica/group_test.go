@@ -1,0 +1,177 @@
+package replica
+
+import (
+	"slices"
+	"testing"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/raft/wal"
+	"metastore.io/metastore/server/store/state"
+)
+
+// group has members whose messages arrive at once, and whose disks can hang.
+type group struct {
+	t       *testing.T
+	members []*Replica
+	logs    map[*Replica]*wal.Log
+	// hanging has the appends of members whose disks hang; a missing member has a good disk.
+	hanging map[*Replica][]*Append
+	// appliers apply what is committed, except on members in slow. Those keep it in applies.
+	// Without appliers nothing is applied.
+	appliers map[*Replica]*Applier
+	slow     map[*Replica]bool
+	applies  map[*Replica][]*Apply
+	// cut has members that nobody can reach.
+	cut map[*Replica]bool
+	// seen is called for each message that arrives.
+	seen func(m *raftpb.Message)
+}
+
+// newGroup makes members 1 to n, of which 1 leads.
+func newGroup(t *testing.T, n int) *group {
+	t.Helper()
+	g := &group{t: t, logs: map[*Replica]*wal.Log{}, hanging: map[*Replica][]*Append{}, applies: map[*Replica][]*Apply{}, cut: map[*Replica]bool{}, seen: func(*raftpb.Message) {}}
+	var voters []uint64
+	for id := range uint64(n) {
+		voters = append(voters, id+1)
+	}
+	for _, id := range voters {
+		r, log := newReplicaAndLog(t, func(c *Config) { c.ID, c.PreVote = id, true }, voters...)
+		g.members, g.logs[r] = append(g.members, r), log
+	}
+	if err := g.members[0].Campaign(); err != nil {
+		t.Fatal(err)
+	}
+	g.settle()
+	if !g.members[0].Status().IsLeader() {
+		t.Fatal("member 1 does not lead")
+	}
+	return g
+}
+
+// noEvents is interested in nothing.
+type noEvents struct{}
+
+func (noEvents) Publish([]state.RevisionEvents)                          {}
+func (noEvents) WantsPrevs() bool                                        { return false }
+func (noEvents) PublishOthers([]state.KeyspaceEvents, []*state.Keyspace) {}
+func (noEvents) OtherWantsPrevs(state.KeyspaceID) bool                   { return false }
+
+// startApplying has the members apply what is committed.
+func (g *group) startApplying() {
+	g.t.Helper()
+	g.appliers, g.slow = map[*Replica]*Applier{}, map[*Replica]bool{}
+	for _, r := range g.members {
+		g.appliers[r] = r.Applier(noEvents{})
+	}
+	g.settle()
+}
+
+// apply applies what a member has to apply, and tells whether that was anything.
+func (g *group) apply(r *Replica) bool {
+	g.t.Helper()
+	if g.appliers == nil || g.slow[r] || len(g.applies[r]) == 0 {
+		return false
+	}
+	for _, a := range g.applies[r] {
+		done, err := g.appliers[r].Apply(a)
+		if err != nil {
+			g.t.Fatal(err)
+		}
+		if err := r.ApplyDone(a, done); err != nil {
+			g.t.Fatal(err)
+		}
+	}
+	delete(g.applies, r)
+	return true
+}
+
+// settle works until nobody has anything to do.
+func (g *group) settle() {
+	g.t.Helper()
+	for busy := true; busy; {
+		busy = false
+		for _, r := range g.members {
+			for w, ok := r.Ready(); ok; w, ok = r.Ready() {
+				busy = true
+				g.deliver(w.Messages)
+				if w.Apply != nil {
+					g.applies[r] = append(g.applies[r], w.Apply)
+				}
+				if w.Append == nil {
+					continue
+				}
+				if queue, hangs := g.hanging[r]; hangs {
+					g.hanging[r] = append(queue, w.Append)
+				} else {
+					g.store(r, w.Append)
+				}
+			}
+			busy = g.apply(r) || busy
+		}
+	}
+}
+
+func (g *group) store(r *Replica, a *Append) {
+	g.t.Helper()
+	if !a.Empty() {
+		if err := g.logs[r].Append([]wal.Write{a.Write}); err != nil {
+			g.t.Fatal(err)
+		}
+	}
+	a.Durable()
+	out, err := r.AppendDone(a)
+	if err != nil {
+		g.t.Fatal(err)
+	}
+	g.deliver(out)
+}
+
+func (g *group) deliver(messages []*raftpb.Message) {
+	g.t.Helper()
+	for _, m := range messages {
+		from, to := g.members[m.GetFrom()-1], g.members[m.GetTo()-1]
+		if g.cut[from] || g.cut[to] {
+			continue
+		}
+		g.seen(m)
+		if err := to.Step(proto.CloneOf(m)); err != nil {
+			g.t.Fatal(err)
+		}
+	}
+}
+
+// goOn ends the hang of a disk.
+func (g *group) goOn(r *Replica) {
+	g.t.Helper()
+	queue := g.hanging[r]
+	delete(g.hanging, r)
+	for _, a := range queue {
+		g.store(r, a)
+	}
+	g.settle()
+}
+
+// tick lets some time pass.
+func (g *group) tick(ticks int) {
+	g.t.Helper()
+	for range ticks {
+		for _, r := range g.members {
+			r.Tick()
+		}
+		g.settle()
+	}
+}
+
+// leaders are the IDs of the members that lead.
+func (g *group) leaders() (ids []uint64) {
+	for _, r := range g.members {
+		if r.Status().IsLeader() {
+			ids = append(ids, r.id)
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}

@@ -1,0 +1,185 @@
+package replica
+
+import (
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/lease"
+	"metastore.io/metastore/server/store/mvcc"
+	"metastore.io/metastore/server/store/state"
+)
+
+// seen holds facts about a keyspace, so that requests ask for keys and revisions that exist.
+type seen struct {
+	id             state.KeyspaceID
+	rev, compacted int64
+	authRevision   uint64
+	authEnabled    bool
+	// filling: an import is writing to it.
+	filling bool
+}
+
+// look notes what all keyspaces have now. The next requests are for the default one.
+func (g *requests) look(m *state.Machine) {
+	g.all = g.all[:0]
+	for _, k := range keyspacesOf(m) {
+		i := k.Info()
+		s := seen{id: k.ID(), filling: i.Filling && i.Group == 0 && i.From == 0}
+		if k.Ready() {
+			s.rev, s.compacted = k.KV().Rev(), k.KV().CompactRev()
+			s.authRevision, s.authEnabled = k.Auth().Revision(), k.Auth().Enabled()
+		}
+		g.all = append(g.all, s)
+	}
+	g.seen = g.all[0]
+}
+
+// keyspacesOf lists all keyspaces, the default one first.
+func keyspacesOf(m *state.Machine) []*state.Keyspace {
+	return append([]*state.Keyspace{m.Keyspace}, m.Keyspaces()...)
+}
+
+// choose chooses the keyspace for the next requests, mostly the default one.
+func (g *requests) choose() {
+	g.seen = g.all[0]
+	if g.oneIn(3) {
+		g.seen = g.all[g.rng.IntN(len(g.all))]
+	}
+}
+
+// keyspaceCommand creates, fills, opens, changes, moves or deletes a keyspace.
+func (g *requests) keyspaceCommand() state.Command {
+	id := g.all[g.rng.IntN(len(g.all))].id
+	if g.oneIn(3) {
+		return g.moveCommand(id)
+	}
+	importing := id
+	if i := slices.IndexFunc(g.all, func(s seen) bool { return s.filling }); i >= 0 && !g.oneIn(5) {
+		importing = g.all[i].id
+	}
+	name := fmt.Sprintf("t%d", g.rng.IntN(5))
+	switch n := g.rng.IntN(20); {
+	case n < 8 && g.group != state.FirstGroup:
+		g.home += g.rng.Uint64N(3)
+		g.placed++ // an ID never comes back
+		id := state.KeyspaceID(engine.FirstKeyspace) + g.placed
+		return g.place(g.home-g.rng.Uint64N(min(g.home, 1)+1), &state.KeyspaceInfo{ID: id, Name: name, Filling: g.oneIn(2)})
+	case n < 8:
+		return state.CreateKeyspace(name, state.KeyspaceSettings{QuotaBytes: g.rng.Int64N(9)}, g.oneIn(2))
+	case n < 12:
+		return state.FillKeyspace(importing, g.contents(importing))
+	case n < 16:
+		return state.OpenKeyspace(importing)
+	case g.group != state.FirstGroup && g.oneIn(2):
+		return g.retireCommand(id)
+	case g.group != state.FirstGroup:
+		return g.displace(id)
+	case n < 17:
+		quota := g.rng.Int64N(9)
+		return state.ChangeKeyspace(name, state.SettingsChange{QuotaBytes: &quota})
+	case n < 18:
+		return state.SetKeyspace(name, state.KeyspaceSettings{Watchers: g.rng.Int64N(9), ClientCA: []byte("ca")})
+	}
+	switch g.rng.IntN(4) {
+	case 0:
+		return state.DiscardKeyspace(id, g.rng.Int64N(9))
+	case 1, 2:
+		return g.retireCommand(id)
+	}
+	return state.DeleteKeyspace(id)
+}
+
+// displace is the command that deletes a keyspace for good. It notes the index of the deletion.
+func (g *requests) displace(id state.KeyspaceID) state.Command {
+	g.home++
+	if g.deletedAt[id] == 0 {
+		g.deletedAt[id] = g.home
+	}
+	return state.DisplaceKeyspace(g.home, id)
+}
+
+// place is the command that makes a keyspace in this group. For a deleted keyspace it names an index
+// before the deletion, as a leader with an old state would.
+func (g *requests) place(at uint64, i *state.KeyspaceInfo) state.Command {
+	if deleted := g.deletedAt[i.ID]; deleted != 0 {
+		at = min(at, deleted-1)
+	}
+	return state.PlaceKeyspace(at, i)
+}
+
+// retireCommand deletes a keyspace that can come back, or brings one back.
+func (g *requests) retireCommand(id state.KeyspaceID) state.Command {
+	if g.oneIn(2) {
+		// The retired ones are not in g.all.
+		id = state.KeyspaceID(engine.FirstKeyspace) + state.KeyspaceID(g.rng.IntN(20))
+		i := &state.KeyspaceInfo{ID: id, Name: fmt.Sprintf("t%d", g.rng.IntN(9))}
+		if g.group != state.FirstGroup {
+			return g.place(g.home, i)
+		}
+		return state.ReviveKeyspace(id, i.Name)
+	}
+	if g.group != state.FirstGroup {
+		return state.ShelveKeyspace(g.home, &state.KeyspaceInfo{ID: id, DeletedAt: 1})
+	}
+	return state.RetireKeyspace(id, g.rng.Int64N(9), time.UnixMilli(g.rng.Int64N(9)))
+}
+
+// moveCommand is a command of a move between groups.
+func (g *requests) moveCommand(id state.KeyspaceID) state.Command {
+	target := g.all[len(g.all)-1].id // the newest one may be the copy of a move
+	if g.group != state.FirstGroup {
+		return state.FreezeKeyspace(id, target, g.oneIn(4))
+	}
+	group := state.GroupID(1 + g.rng.IntN(4))
+	switch g.rng.IntN(14) {
+	case 0, 1:
+		return state.AddGroup(group)
+	case 2:
+		return state.LeaveMember(uint64(1+g.rng.IntN(6)) * 10)
+	case 3:
+		return state.CreateKeyspaceIn(group, fmt.Sprintf("t%d", g.rng.IntN(5)), state.KeyspaceSettings{}, g.oneIn(2))
+	case 4, 5:
+		return state.MoveKeyspace(id, group)
+	case 6:
+		return state.RestoreKeyspace(id)
+	case 7, 8:
+		return state.SwitchKeyspace(target, g.rng.Uint64N(9))
+	case 9:
+		return state.AbandonKeyspace(target)
+	}
+	return state.FreezeKeyspace(id, target, g.oneIn(4))
+}
+
+// contents returns random pairs, and sometimes the lease that some of them are attached to.
+func (g *requests) contents(id state.KeyspaceID) (f state.Filling) {
+	for range g.rng.IntN(30) {
+		g.filled++
+		rev := g.filled
+		kv := &mvccpb.KeyValue{Key: fmt.Appendf(nil, "d%d/i%d", g.rng.IntN(40), rev), Value: g.value(), CreateRevision: rev, ModRevision: rev, Version: 1}
+		if g.oneIn(60) {
+			kv.Lease = 1
+		}
+		value, err := proto.Marshal(kv)
+		if err != nil {
+			panic(err) // nothing here is invalid
+		}
+		key := append(binary.BigEndian.AppendUint64(nil, uint64(rev)), '_')
+		f.Revisions = append(f.Revisions, mvcc.Row{Key: binary.BigEndian.AppendUint64(key, 0), Value: value})
+	}
+	if g.oneIn(2) {
+		b := engine.NewBatch()
+		lease.Lease{ID: 1, TTLSeconds: 9}.Stage(b, state.KeyspacePrefix(id))
+		others, err := state.FillBatch(b)
+		if err != nil {
+			panic(err) // it has only such rows
+		}
+		f.Others = others
+	}
+	return f
+}

@@ -1,0 +1,354 @@
+package replica
+
+import (
+	"bytes"
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/engine/memory"
+	"metastore.io/metastore/server/store/engine/rocksdb"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/sys/disk"
+)
+
+var (
+	metamorphicOps  = flag.Int("metamorphic.ops", 20_000, "operations of TestMetamorphic")
+	metamorphicSeed = flag.Uint64("metamorphic.seed", 0, "its seed; 0 is a new one")
+)
+
+// metamorphicGroup is the group that a run plays: the first one, which knows all keyspaces, or
+// another one.
+func metamorphicGroup(seed uint64) state.GroupID {
+	if seed%2 == 0 {
+		return state.FirstGroup
+	}
+	return 5
+}
+
+// TestMetamorphic gives the same commands and reads to two members, one with the memory engine
+// and one with RocksDB. Each has its own batches, flushes, restarts, crashes, settings,
+// snapshots and background work, and one writes its deletes in steps. All answers, events and
+// hashes have to be the same. If RocksDB is not built in, both members use the memory engine.
+func TestMetamorphic(t *testing.T) {
+	seed := *metamorphicSeed
+	if seed == 0 {
+		seed = uint64(time.Now().UnixNano())
+	}
+	t.Logf("-metamorphic.seed=%d repeats this run", seed)
+	r := newMetamorphic(t, seed)
+	began := time.Now()
+	for r.ops < *metamorphicOps {
+		r.chunk()
+	}
+	r.compareStates()
+	for what, n := range map[string]int{
+		"restarts": r.restarts, "crashes": r.crashes, "snapshots": r.installs, "flushes": r.flushes,
+		"compactions": r.compactions, "hashes": r.hashes, "refused commands": r.refused,
+		"reads of other keyspaces": r.others, "imported keyspaces": r.imports, "deletes in steps": r.deletions,
+	} {
+		if n == 0 {
+			t.Errorf("seed %d: there were no %s", seed, what)
+		}
+	}
+	t.Logf("seed %d: %d operations agree on %s and %s at revision %d; %d entries, %d reads, %d of them of other keyspaces, %d keyspaces imported, %d refused commands, %d hashes, %d compactions, %d flushes, %d restarts, %d crashes, %d snapshots installed, in %s",
+		seed, r.ops, r.sides[0].opener.Name(), r.sides[1].opener.Name(), r.sides[0].machine.KV().Rev(), r.index-1, r.reads, r.others, r.imports, r.refused,
+		r.hashes, r.compactions, r.flushes, r.restarts, r.crashes, r.installs, time.Since(began).Round(time.Millisecond))
+}
+
+// digest stands for an answer.
+type digest uint64
+
+// metamorphic is one run.
+type metamorphic struct {
+	t    *testing.T
+	seed uint64
+	gen  *requests
+	// fate decides what happens beside the operations.
+	fate  *rand.Rand
+	sides [2]*side
+
+	// log holds the entries after the index logStart, up to index, with the
+	// answers that the first side gave. events has the events of each revision.
+	log      []logged
+	logStart uint64
+	index    uint64
+	events   map[revision]digest
+
+	ops, reads, others, imports, deletions, refused, hashes, compactions, flushes, restarts, crashes, installs int
+}
+
+type logged struct {
+	entry  state.Entry
+	answer digest
+	known  bool
+}
+
+// side is one member's storage.
+type side struct {
+	run     *metamorphic
+	opener  engine.Opener
+	rng     *rand.Rand
+	dir     string
+	engines *Engines
+	machine *state.Machine
+	// durable is the index up to which it is flushed.
+	durable uint64
+}
+
+// anyRocks opens RocksDB with other settings each time.
+type anyRocks struct{ rng *rand.Rand }
+
+func (anyRocks) Name() string { return "rocksdb" }
+
+func (o anyRocks) Open(dir string) (engine.Engine, error) {
+	pick := func(from ...int64) int64 { return from[o.rng.IntN(len(from))] }
+	trigger := int(pick(1, 2, 4, 8))
+	slowdown := trigger + int(pick(0, 4, 20))
+	return rocksdb.Opener{Options: rocksdb.Options{
+		BlockCacheBytes:                pick(1<<20, 8<<20, 64<<20),
+		WriteBufferBytes:               pick(64<<10, 256<<10, 1<<20, 32<<20),
+		MaxWriteBufferNumber:           int(pick(2, 3, 6)),
+		MaxBackgroundJobs:              int(pick(1, 2, 4)),
+		BloomBitsPerKey:                int(pick(0, 1, 10, 20)),
+		Compression:                    []rocksdb.Compression{rocksdb.None, rocksdb.Snappy, rocksdb.LZ4, rocksdb.ZSTD}[o.rng.IntN(4)],
+		Level0FileNumCompactionTrigger: trigger,
+		Level0SlowdownWritesTrigger:    slowdown,
+		Level0StopWritesTrigger:        slowdown + int(pick(1, 16)),
+		MaxOpenFiles:                   int(pick(-1, 64, 1024)),
+		BytesPerSync:                   pick(0, 64<<10, 1<<20),
+	}}.Open(dir)
+}
+
+func newMetamorphic(t *testing.T, seed uint64) *metamorphic {
+	random := func(stream uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, stream)) }
+	gen := &requests{rng: random(1), group: metamorphicGroup(seed), deletedAt: map[state.KeyspaceID]uint64{}}
+	r := &metamorphic{t: t, seed: seed, gen: gen, fate: random(2), events: map[revision]digest{}}
+	openers := [2]engine.Opener{memory.Opener{}, memory.Opener{}}
+	if rocksdb.Built {
+		openers[1] = anyRocks{random(3)}
+	}
+	for i, o := range openers {
+		s := &side{run: r, opener: o, rng: random(uint64(10 + i)), dir: filepath.Join(t.TempDir(), "engine")}
+		r.sides[i] = s
+		s.open()
+		t.Cleanup(func() { _ = s.machine.Close() }) // a failed run may have closed it
+		if err := s.machine.Bootstrap(77, []state.Member{{ID: 10, PeerURLs: []string{"http://a:1"}}, {ID: 20, PeerURLs: []string{"http://b:1"}}}); err != nil {
+			t.Fatal(err)
+		}
+		s.durable = 1
+	}
+	r.index, r.logStart = 2, 1
+	r.log = []logged{{entry: state.Entry{Index: 2, Term: 1, Commands: []state.Command{state.RaiseLevel(state.NewestLevel, []uint64{10, 20})}}}}
+	return r
+}
+
+// failf ends the run with what replays it.
+func (r *metamorphic) failf(format string, args ...any) {
+	r.t.Helper()
+	r.t.Fatalf("seed %d, operation %d: %s", r.seed, r.ops, fmt.Sprintf(format, args...))
+}
+
+// must ends the run at an error.
+func (r *metamorphic) must(err error) {
+	if err != nil {
+		r.t.Helper()
+		r.failf("%v", err)
+	}
+}
+
+// chunk applies some entries on both sides, then reads, and then does random things to the
+// members.
+func (r *metamorphic) chunk() {
+	kv := r.sides[0].machine.KV()
+	r.gen.look(r.sides[0].machine)
+	for range 1 + r.fate.IntN(8) {
+		r.index++
+		e := r.gen.entry(r.index)
+		r.ops += max(len(e.Commands), 1)
+		r.log = append(r.log, logged{entry: e})
+	}
+	r.sides[0].catchUp()
+	if r.fate.IntN(150) == 0 {
+		r.sides[1].install(r.sides[0])
+	}
+	r.sides[1].catchUp()
+	if a, b := r.sides[0].machine.KV(), r.sides[1].machine.KV(); a.Rev() != b.Rev() || a.CompactRev() != b.CompactRev() {
+		r.failf("revision %d compacted to %d, and %d compacted to %d", a.Rev(), a.CompactRev(), b.Rev(), b.CompactRev())
+	}
+	if c := kv.CompactRev(); c > r.gen.compacted {
+		r.compactions++
+		r.forgetEvents()
+	}
+	for range r.fate.IntN(12) {
+		r.read()
+	}
+	r.somethingElse()
+}
+
+// somethingElse does a random thing to a member, such as a restart or a flush.
+func (r *metamorphic) somethingElse() {
+	s := r.sides[r.fate.IntN(2)]
+	switch n := r.fate.IntN(400); {
+	case n < 25 || len(r.log) > 4000:
+		r.flushes++
+		s.flush()
+	case n < 31:
+		r.restarts++
+		s.flush()
+		s.reopen()
+	case n < 38:
+		r.crashes++
+		s.reopen()
+		s.catchUp()
+	case n < 43:
+		s.install(r.sides[r.fate.IntN(2)])
+		s.catchUp()
+	case n < 46:
+		s.defragment()
+	case n < 60:
+		r.gen.choose()
+		r.compareHashKV(r.gen.id, r.gen.revision())
+	case n < 64:
+		r.compareStates()
+	}
+	r.trim()
+}
+
+// trim forgets the log that no side would replay.
+func (r *metamorphic) trim() {
+	for _, s := range r.sides {
+		if len(r.log) > 6000 && s.durable < r.index {
+			s.flush()
+		}
+	}
+	upTo := min(r.sides[0].durable, r.sides[1].durable)
+	r.log = r.log[upTo-r.logStart:]
+	r.logStart = upTo
+}
+
+// read asks both sides the same.
+func (r *metamorphic) read() {
+	r.ops++
+	r.reads++
+	r.gen.choose()
+	if r.fate.IntN(5) == 0 {
+		q := r.gen.txn(0, true)
+		sameAnswer(r, q, (*state.Keyspace).ReadTxn)
+		return
+	}
+	sameAnswer(r, r.gen.rangeRequest(), (*state.Keyspace).Range)
+}
+
+func (s *side) view() engine.Reader {
+	snap, err := s.machine.Snapshot()
+	s.run.must(err)
+	s.run.t.Cleanup(func() { _ = snap.Close() }) // the run is over
+	return snap
+}
+
+func (s *side) open() {
+	var e engine.Engine
+	var err error
+	s.engines, e, err = OpenEngines(disk.OS(), s.dir, s.opener)
+	s.run.must(err)
+	s.use(e)
+}
+
+func (s *side) use(e engine.Engine) {
+	o := state.Options{Engine: e, Group: metamorphicGroup(s.run.seed)}
+	if s == s.run.sides[1] {
+		o.MaxDeletedKeys, o.MaxAnswersBytes = 1+s.rng.IntN(3), 1+s.rng.IntN(100)
+	}
+	m, err := state.Open(o)
+	s.run.must(err)
+	s.machine = m
+}
+
+func (s *side) flush() {
+	index, err := s.machine.Flush()
+	s.run.must(err)
+	s.durable = index
+}
+
+// sweep finishes background work.
+func (s *side) sweep() {
+	for more := true; more; {
+		var err error
+		more, err = s.machine.Step(1000, nil)
+		s.run.must(err)
+	}
+}
+
+// defragment also does the background work that Defragment waits for.
+func (s *side) defragment() {
+	done := make(chan error, 1)
+	go func() { done <- s.machine.Defragment() }()
+	s.sweep()
+	s.run.must(<-done)
+}
+
+// reopen closes the member without a flush, so changes that are not durable may be lost, and
+// opens it again.
+func (s *side) reopen() {
+	s.run.must(s.machine.Close())
+	s.open()
+	if index, _ := s.machine.Applied(); index < s.durable || index > s.run.index {
+		s.run.failf("%s opens at index %d, durable was %d", s.opener.Name(), index, s.durable)
+	}
+}
+
+// install replaces the state by a snapshot of another side or its own.
+func (s *side) install(from *side) {
+	s.run.installs++
+	snap, err := from.machine.Snapshot()
+	s.run.must(err)
+	var stream bytes.Buffer
+	s.run.must(errors.Join(WriteSnapshot(&stream, metamorphicGroup(s.run.seed), snap.Index, snap.Term, snap), snap.Close()))
+	imported, err := s.engines.Import()
+	s.run.must(err)
+	index, _, err := ReadSnapshot(&stream, metamorphicGroup(s.run.seed), imported.Engine)
+	s.run.must(err)
+	s.run.must(errors.Join(imported.Adopt(), s.machine.Close(), s.engines.RemoveReplaced()))
+	s.use(imported.Engine)
+	if applied, _ := s.machine.Applied(); applied != index {
+		s.run.failf("a snapshot of index %d opens at %d", index, applied)
+	}
+	s.durable = index
+}
+
+// catchUp applies the log from where the machine is, in batches of its own.
+func (s *side) catchUp() {
+	index, _ := s.machine.Applied()
+	for todo := s.run.log[index-s.run.logStart:]; len(todo) > 0; {
+		n := min(1+s.rng.IntN(6), len(todo))
+		batch := make([]state.Entry, n)
+		for i := range batch {
+			batch[i] = todo[i].entry
+		}
+		out, err := s.machine.Apply(batch)
+		s.run.must(err)
+		n = len(out.Entries)
+		for i := range n {
+			s.run.answered(&todo[i], out.Entries[i])
+		}
+		for _, e := range out.Events {
+			s.run.published(state.DefaultKeyspace, e)
+		}
+		for _, k := range out.Keyspaces {
+			for _, e := range k.Events {
+				s.run.published(k.Keyspace.ID(), e)
+			}
+		}
+		todo = todo[n:]
+		if s.rng.IntN(3) == 0 {
+			_, err := s.machine.Step(1+s.rng.IntN(60), nil)
+			s.run.must(err)
+		}
+	}
+}

@@ -1,0 +1,227 @@
+package replica
+
+import (
+	"errors"
+	"testing"
+
+	"metastore.io/metastore/server/store/state"
+)
+
+func add(t *testing.T, r *Reads) <-chan error {
+	t.Helper()
+	c, err := r.Add()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+func served(c <-chan error) bool {
+	select {
+	case err := <-c:
+		return err == nil
+	default:
+		return false
+	}
+}
+
+func TestReadsJoinTheNextRound(t *testing.T) {
+	r := NewReads(state.Origin{Member: 1, Incarnation: 1}, 5)
+	first := add(t, r)
+	round1 := r.start(false)
+	second := add(t, r)
+	if r.start(false) != nil {
+		t.Fatal("a round started while another was in flight")
+	}
+	r.confirm(round1, 5)
+	if !served(first) {
+		t.Fatal("the first read was not served at an index that is applied")
+	}
+	if served(second) {
+		t.Fatal("a read was served by a round that began before it")
+	}
+	r.confirm(r.start(false), 5)
+	if !served(second) {
+		t.Fatal("the second read was not served by its own round")
+	}
+}
+
+func TestReadsWaitForTheIndex(t *testing.T) {
+	r := NewReads(state.Origin{Member: 1, Incarnation: 1}, 5)
+	c := add(t, r)
+	r.confirm(r.start(false), 7)
+	r.advance(6)
+	if served(c) {
+		t.Fatal("a read was served before its index was applied")
+	}
+	r.advance(7)
+	if !served(c) {
+		t.Fatal("a read was not served at its index")
+	}
+}
+
+// A read at an index that is known to be committed needs no round.
+func TestReadsAtAnIndex(t *testing.T) {
+	r := NewReads(state.Origin{Member: 1, Incarnation: 1}, 5)
+	at := func(index uint64) <-chan error {
+		c, err := r.AddAt(index)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return c
+	}
+	if !served(at(5)) {
+		t.Fatal("an applied index was waited for")
+	}
+	c := at(7)
+	r.advance(6)
+	if served(c) {
+		t.Fatal("a read was served before its index was applied")
+	}
+	r.advance(7)
+	if !served(c) {
+		t.Fatal("a read was not served at its index")
+	}
+	late := at(8)
+	r.Stop()
+	if err := <-late; !errors.Is(err, ErrStopped) {
+		t.Fatalf("a read that waits at the stop gets %v", err)
+	}
+}
+
+// A leader that is the only voter serves reads at once, if it has applied everything that
+// others may know to be committed.
+func TestReadsOfALeaderAlone(t *testing.T) {
+	r := NewReads(state.Origin{Member: 1, Incarnation: 1}, 5)
+	r.setLeadsAlone(true, 5)
+	if !served(add(t, r)) {
+		t.Fatal("a leader alone waits for a round")
+	}
+	r.setLeadsAlone(true, 6)
+	late := add(t, r)
+	if served(late) {
+		t.Fatal("a read was served before what is committed was applied")
+	}
+	r.confirm(r.start(false), 6)
+	r.advance(6)
+	if !served(late) || !served(add(t, r)) {
+		t.Fatal("a read was not served at what is committed")
+	}
+	r.setLeadsAlone(false, 6)
+	if served(add(t, r)) {
+		t.Fatal("a read was served without a round by one that is not alone")
+	}
+}
+
+func TestReadsIgnoreOtherAnswers(t *testing.T) {
+	before := NewReads(state.Origin{Member: 1, Incarnation: 1}, 5)
+	add(t, before)
+	old := before.start(false)
+
+	r := NewReads(state.Origin{Member: 1, Incarnation: 2}, 5)
+	c := add(t, r)
+	own := r.start(false)
+	r.confirm(old, 5) // an answer to an earlier run
+	if served(c) {
+		t.Fatal("a read was served by an answer that is not its own")
+	}
+	r.confirm(own, 5)
+	if !served(c) {
+		t.Fatal("a read was not served")
+	}
+}
+
+// If the leader is far away, each round is repeated before its answer comes.
+func TestLateAnswerToRepeatedRound(t *testing.T) {
+	r := NewReads(state.Origin{Member: 1, Incarnation: 1}, 5)
+	first := add(t, r)
+	answer := r.start(false)
+	second := add(t, r)
+	r.start(true)
+	r.confirm(answer, 5)
+	if !served(first) {
+		t.Error("a read was not served by the answer to its round")
+	}
+	if served(second) {
+		t.Error("a read was served by a round that began before it")
+	}
+	r.confirm(r.start(false), 5)
+	if !served(second) {
+		t.Error("the second read was not served by its own round")
+	}
+}
+
+// Reads that gave up while there was no leader take no place for ever, and the
+// others are served.
+func TestForgottenReadsLeaveNothing(t *testing.T) {
+	r := NewReads(state.Origin{Member: 1, Incarnation: 1}, 5)
+	first := add(t, r)
+	r.start(false)
+	second := add(t, r)
+	for range 5 * maxForgotten {
+		r.Forget(add(t, r))
+	}
+	if n := len(r.waiting) + len(r.round) + len(r.forgotten); n > 2*maxForgotten+2 {
+		t.Fatalf("%d reads are kept, 2 of them for somebody", n)
+	}
+	r.confirm(r.start(true), 5)
+	r.confirm(r.start(false), 5)
+	if !served(first) || !served(second) {
+		t.Fatal("a read was forgotten that somebody waits for")
+	}
+}
+
+// Reads that gave up while nothing was applied take no place until the disk goes on, and the
+// others are served.
+func TestForgottenReadsOfAHangingDisk(t *testing.T) {
+	r := NewReads(state.Origin{Member: 1, Incarnation: 1}, 5)
+	kept := add(t, r)
+	for range 5 * maxForgotten {
+		c := add(t, r)
+		r.confirm(r.start(false), 7)
+		r.Forget(c)
+	}
+	if n := len(r.confirmed); n > maxForgotten+1 {
+		t.Errorf("%d rounds are kept, 1 of them for somebody", n)
+	}
+	r.advance(7)
+	if !served(kept) {
+		t.Error("a read was forgotten that somebody waits for")
+	}
+}
+
+// A round that has to be asked again is slow; the next one is not.
+func TestSlowReads(t *testing.T) {
+	r := NewReads(state.Origin{Member: 1, Incarnation: 1}, 5)
+	add(t, r)
+	r.start(false)
+	r.confirm(r.start(true), 5)
+	if n := r.Slow(); n != 1 {
+		t.Fatalf("%d rounds were slow, want 1", n)
+	}
+	add(t, r)
+	r.confirm(r.start(false), 5)
+	if n := r.Slow(); n != 1 {
+		t.Errorf("%d rounds were slow, want 1", n)
+	}
+}
+
+// Reads that began under the last leader go on with the next one as soon as that has committed
+// an entry. They need not wait until they are asked again.
+func TestReadsGoOnWithTheNextLeader(t *testing.T) {
+	g := newGroup(t, 3)
+	g.cut[g.members[0]] = true
+	for _, r := range g.members[1:] {
+		add(t, r.Reads)
+	}
+	g.settle()
+	for _, r := range g.members[1:] {
+		end(t, r, 1)
+	}
+	g.settle()
+	for _, r := range g.members[1:] {
+		if len(r.Reads.round) > 0 {
+			t.Errorf("a read of member %d still waits for the leader", r.id)
+		}
+	}
+}

@@ -1,0 +1,124 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+
+	"go.etcd.io/raft/v3"
+
+	"metastore.io/metastore/server/raft/wal"
+	"metastore.io/metastore/server/store/state"
+)
+
+// ErrLogBroken means that a member's log does not fit its engine: entries or votes are
+// missing. The member must not start.
+var ErrLogBroken = errors.New("replica: the log does not match the state")
+
+// ErrDataLost means that a member has no log, although the leader knows what it had.
+var ErrDataLost = errors.New("replica: this member has started before and its data is gone")
+
+// Recover checks that the log and the state fit together. It repairs one case: if the
+// member crashed after it adopted a received snapshot and before it reset the log,
+// Recover resets the log.
+func Recover(log *wal.Log, m *state.Machine) error {
+	group := LogOf(log, m.Group())
+	applied, appliedTerm := m.Applied()
+	if applied == 0 {
+		// Only a member that waits for its first snapshot has no state, and it has no
+		// entries either.
+		if group.LastIndex() > 0 {
+			return fmt.Errorf("%w: the state is empty, but the log begins at index %d", ErrLogBroken, group.FirstIndex())
+		}
+		return nil
+	}
+	if raft.IsEmptyHardState(group.HardState()) {
+		return fmt.Errorf("%w: the state is at index %d, but the log is empty", ErrLogBroken, applied)
+	}
+	if group.FirstIndex() > applied+1 {
+		return fmt.Errorf("%w: the state is at index %d, but the log begins at %d", ErrLogBroken, applied, group.FirstIndex())
+	}
+	if applied <= group.LastIndex() {
+		term, err := group.Term(applied)
+		if err != nil {
+			return fmt.Errorf("read the term of the applied index %d: %w", applied, err)
+		}
+		if term == appliedTerm {
+			return nil
+		}
+	}
+	hard := group.HardState()
+	commit := max(hard.GetCommit(), applied)
+	hard.Commit = &commit
+	return log.Append([]wal.Write{{
+		Group: group.ID(), Reset: &wal.Position{Index: applied, Term: appliedTerm}, HardState: hard,
+	}})
+}
+
+// replayBytes bounds the entries that Replay and CheckLog have in memory.
+const replayBytes = 4 << 20
+
+// Replay applies the log's entries up to an index, even if they are not known to be
+// committed. It is for a member that goes on without the others, and for checks of a
+// data dir.
+func Replay(log *wal.Group, m *state.Machine, last uint64) error {
+	applied, _ := m.Applied()
+	return eachRun(log, applied+1, last, func(entries []state.Entry) error {
+		for i := range entries {
+			entries[i].Unanswered = true
+		}
+		for len(entries) > 0 {
+			out, err := m.Apply(entries)
+			if err != nil {
+				return fmt.Errorf("apply entries from %d: %w", entries[0].Index, err)
+			}
+			entries = entries[len(out.Entries):]
+		}
+		return m.FinishDeletes()
+	})
+}
+
+// CheckLog reads and decodes all entries of a log that Recover has accepted, and checks
+// that the hard state fits them.
+func CheckLog(log *wal.Group) error {
+	first, last := log.FirstIndex(), log.LastIndex()
+	var term uint64
+	err := eachRun(log, first, last, func(entries []state.Entry) error {
+		for _, e := range entries {
+			if e.Term < term {
+				return fmt.Errorf("%w: entry %d has term %d, but the one before has term %d", ErrLogBroken, e.Index, e.Term, term)
+			}
+			term = e.Term
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	hard := log.HardState()
+	if hard.GetCommit() > last || hard.GetTerm() < term {
+		return fmt.Errorf("%w: the hard state has commit index %d and term %d, but the log ends at index %d of term %d", ErrLogBroken, hard.GetCommit(), hard.GetTerm(), last, term)
+	}
+	return nil
+}
+
+// eachRun decodes the entries from first to last, and passes them to fn in runs of
+// limited size.
+func eachRun(group *wal.Group, first, last uint64, fn func([]state.Entry) error) error {
+	for first <= last {
+		stored, err := group.Entries(first, last+1, replayBytes)
+		if err != nil {
+			return fmt.Errorf("read the log from %d: %w", first, err)
+		}
+		entries := make([]state.Entry, len(stored))
+		for i, e := range stored {
+			if entries[i], _, err = decodeEntry(e); err != nil {
+				return fmt.Errorf("%w: decode entry %d: %w", ErrLogBroken, e.GetIndex(), err)
+			}
+		}
+		if err := fn(entries); err != nil {
+			return err
+		}
+		first += uint64(len(stored))
+	}
+	return nil
+}

@@ -1,0 +1,180 @@
+package replica
+
+import (
+	"slices"
+	"testing"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"metastore.io/metastore/server/store/state"
+)
+
+// followerOf2 is member 1 of a group that 2 leads.
+func followerOf2(t *testing.T) *Replica {
+	t.Helper()
+	r := newReplica(t, 1, 2, 3)
+	hear(t, r, 2, 2)
+	return r
+}
+
+// heartbeat has a member get a leader's heartbeat, and do nothing with it yet.
+func heartbeat(t *testing.T, r *Replica, leader, term uint64) {
+	t.Helper()
+	if err := r.Step(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &leader, To: &r.id, Term: &term}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// forwarded has the entries that a member forwards now.
+func forwarded(t *testing.T, r *Replica) (entries []*raftpb.Entry) {
+	t.Helper()
+	for _, m := range sent(t, r) {
+		if m.GetType() == raftpb.MsgProp {
+			entries = append(entries, m.GetEntries()...)
+		}
+	}
+	return entries
+}
+
+// bodies are the commands in entries.
+func bodies(t *testing.T, entries []*raftpb.Entry) (all []string) {
+	t.Helper()
+	for _, e := range entries {
+		_, _, commands, err := state.DecodeCommands(e.GetData())
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, c := range commands {
+			all = append(all, string(c.Body))
+		}
+	}
+	return all
+}
+
+func wantBodies(t *testing.T, entries []*raftpb.Entry, want ...string) {
+	t.Helper()
+	if got := bodies(t, entries); !slices.Equal(got, want) {
+		t.Errorf("proposed %q, want %q", got, want)
+	}
+}
+
+func propose(t *testing.T, r *Replica, bodies ...string) (waiters []*Waiter) {
+	t.Helper()
+	for _, b := range bodies {
+		w, err := r.Proposals.Add(put(b))
+		if err != nil {
+			t.Fatal(err)
+		}
+		waiters = append(waiters, w)
+	}
+	return waiters
+}
+
+// A follower that hears its leader, but cannot connect to it, proposes its clients' commands
+// again and again, in their order. It drops a command once the client has given up, also if
+// others in the same entry go on to wait.
+func TestUnsentCommandsOfWhoGaveUpAreDropped(t *testing.T) {
+	r := followerOf2(t)
+	w := propose(t, r, "a", "b")
+	entries := forwarded(t, r)
+	w = append(w, propose(t, r, "c")...)
+	entries = append(entries, forwarded(t, r)...)
+	for range 5 {
+		wantBodies(t, entries, "a", "b", "c")
+		r.Unsent(entries)
+		if again := forwarded(t, r); len(again) != 0 {
+			t.Fatalf("proposed again before a tick: %v", again)
+		}
+		r.Tick()
+		entries = forwarded(t, r)
+	}
+	r.Unsent(entries)
+	r.Proposals.Forget(w[0])
+	r.Tick()
+	wantBodies(t, forwarded(t, r), "b", "c")
+}
+
+// While a follower cannot reach its leader, it does not encode all waiting commands again at
+// each tick.
+func TestOneEntryATickWithoutAConnection(t *testing.T) {
+	r := followerOf2(t)
+	const entries = 5
+	for range entries {
+		propose(t, r, string(make([]byte, maxEntryBytes)))
+	}
+	offered := func(want int) {
+		t.Helper()
+		got := forwarded(t, r)
+		if len(got) != want {
+			t.Errorf("%d entries are proposed, want %d", len(got), want)
+		}
+		r.Unsent(got)
+		r.Tick()
+	}
+	offered(entries)
+	offered(1)
+	offered(1)
+	if got := forwarded(t, r); len(got) != 1 {
+		t.Errorf("%d entries are proposed, want 1", len(got))
+	}
+	r.Tick() // it was sent
+	offered(entries - 1)
+	heartbeat(t, r, 3, 9)
+	offered(entries - 1)
+}
+
+// A member that refuses entries of another one, since it does not lead any more or not yet,
+// passes them on to the next leader, but only for a short time.
+func TestRefusedEntriesAreDroppedAfterAWhile(t *testing.T) {
+	other := NewProposals(state.Origin{Member: 3, Incarnation: 1})
+	from := uint64(3)
+	refuse := func(r *Replica, body string) {
+		t.Helper()
+		if _, err := other.Add(put(body)); err != nil {
+			t.Fatal(err)
+		}
+		data, _ := other.takeEntry()
+		if err := r.Step(&raftpb.Message{Type: raftpb.MsgProp.Enum(), From: &from, To: &r.id, Entries: []*raftpb.Entry{{Data: data}}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	r := newReplica(t, 1, 2, 3)
+	refuse(r, "old")
+	for range 15 {
+		r.Tick()
+	}
+	refuse(r, "new")
+	for range 5 {
+		r.Tick()
+	}
+	heartbeat(t, r, 2, 9)
+	wantBodies(t, forwarded(t, r), "new")
+	if r.returned.othersBytes != 0 {
+		t.Errorf("%d bytes are counted of entries that are gone", r.returned.othersBytes)
+	}
+}
+
+// After a pause, commands wait until this member has heard which clients gave up.
+func TestCommandsWaitAfterAPause(t *testing.T) {
+	r := followerOf2(t)
+	w := propose(t, r, "a", "b")
+	r.Paused()
+	if got := forwarded(t, r); len(got) != 0 {
+		t.Errorf("proposed at once: %q", bodies(t, got))
+	}
+	r.Proposals.Forget(w[0])
+	for range 5 {
+		r.Tick()
+	}
+	wantBodies(t, forwarded(t, r), "b")
+}
+
+// A leader keeps one refused entry of others whatever its size.
+func TestLargeRefusedEntryIsKept(t *testing.T) {
+	r := followerOf2(t)
+	r.Proposals.limitBytes = 10
+	r.returned.refused(r.Proposals, []*raftpb.Entry{{Data: make([]byte, 20)}, {Data: make([]byte, 1)}})
+	if n := len(r.returned.others); n != 1 {
+		t.Errorf("%d entries are kept, want the first one", n)
+	}
+}

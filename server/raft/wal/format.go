@@ -1,0 +1,246 @@
+package wal
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"math"
+
+	"go.etcd.io/raft/v3/raftpb"
+)
+
+const (
+	magic              = "MSRAFTLG"
+	formatVersion      = 1
+	segmentHeaderBytes = 64
+	recordHeaderBytes  = 24
+	recordAlignBytes   = 8
+	hardStateBytes     = 24
+	positionBytes      = 16
+	runHeaderBytes     = 16
+	entryHeaderBytes   = 16
+
+	// maxDataBytes bounds the data of an entry. Runs of entries are split into records of
+	// about maxRunBytes. So all lengths fit into 32 bits.
+	maxDataBytes = 1 << 30
+	maxRunBytes  = 64 << 20
+	// maxEntries bounds how many entries a group may have according to a checkpoint,
+	// since recovery allocates memory for them. A real log of that many would not fit
+	// into memory.
+	maxEntries = 1 << 27
+)
+
+// ErrCorrupt means that the log is damaged. An unfinished append at its end is no
+// damage. The error that wraps it names the file and the offset.
+var ErrCorrupt = errors.New("raft log is corrupt")
+
+// errMalformed means that a payload has the right checksum but cannot be decoded.
+var errMalformed = errors.New("malformed record")
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// crcField is the offset of the header's checksum.
+const crcField = segmentHeaderBytes - 4
+
+type segmentHeader struct {
+	seq         uint64
+	epoch       uint64
+	firstAppend uint64
+}
+
+func (h segmentHeader) encode() []byte {
+	b := make([]byte, segmentHeaderBytes)
+	copy(b, magic)
+	binary.LittleEndian.PutUint32(b[8:], formatVersion)
+	binary.LittleEndian.PutUint64(b[16:], h.seq)
+	binary.LittleEndian.PutUint64(b[24:], h.epoch)
+	binary.LittleEndian.PutUint64(b[32:], h.firstAppend)
+	binary.LittleEndian.PutUint32(b[crcField:], crc32.Checksum(b[:crcField], castagnoli))
+	return b
+}
+
+func decodeSegmentHeader(b []byte) (segmentHeader, error) {
+	le := binary.LittleEndian
+	if len(b) < segmentHeaderBytes {
+		return segmentHeader{}, fmt.Errorf("%w: the segment has only %d bytes, too few for its header", ErrCorrupt, len(b))
+	}
+	if string(b[:8]) != magic || le.Uint32(b[crcField:]) != crc32.Checksum(b[:crcField], castagnoli) {
+		return segmentHeader{}, fmt.Errorf("%w: the segment header does not verify", ErrCorrupt)
+	}
+	if v := le.Uint32(b[8:]); v != formatVersion {
+		return segmentHeader{}, fmt.Errorf("raft log format %d is not known to this version, which reads format %d", v, formatVersion)
+	}
+	return segmentHeader{seq: le.Uint64(b[16:]), epoch: le.Uint64(b[24:]), firstAppend: le.Uint64(b[32:])}, nil
+}
+
+// epochOf is the epoch of a segment; see the package comment.
+func epochOf(salt uint32, seq uint64) uint64 { return uint64(salt)<<32 | seq&math.MaxUint32 }
+
+// epochCRC returns the checksum of an epoch. The checksums of the records continue it.
+func epochCRC(epoch uint64) uint32 {
+	return crc32.Checksum(binary.LittleEndian.AppendUint64(nil, epoch), castagnoli)
+}
+
+type recordType uint8
+
+const (
+	recordEntries recordType = 1 + iota
+	recordHardState
+	recordReset
+	recordCompact
+	recordCheckpoint
+	recordMark
+)
+
+const (
+	flagLast      = 1 << 0
+	flagHardState = 1 << 1
+	flagsKnown    = flagLast | flagHardState
+
+	entryHasType   = 1 << 0
+	entryHasData   = 1 << 1
+	entryFlagsKnow = entryHasType | entryHasData
+)
+
+type recordHeader struct {
+	crc    uint32
+	length uint32 // of the payload
+	kind   recordType
+	flags  uint8
+	group  GroupID
+	number uint64
+}
+
+// decodeRecordHeader returns false if no record can have this header.
+func decodeRecordHeader(b []byte) (recordHeader, bool) {
+	le := binary.LittleEndian
+	h := recordHeader{
+		crc: le.Uint32(b), length: le.Uint32(b[4:]), kind: recordType(b[8]), flags: b[9],
+		group: GroupID(le.Uint32(b[12:])), number: le.Uint64(b[16:]),
+	}
+	ok := h.kind >= recordEntries && h.kind <= recordMark && h.flags&^flagsKnown == 0 && b[10] == 0 && b[11] == 0
+	return h, ok
+}
+
+// sizeBytes returns the size of the whole record.
+func (h recordHeader) sizeBytes() int64 { return alignUp(recordHeaderBytes + int64(h.length)) }
+
+func alignUp(n int64) int64 { return (n + recordAlignBytes - 1) &^ (recordAlignBytes - 1) }
+
+// hardState is a raftpb.HardState as a value. The zero value means that there is none.
+type hardState struct{ term, vote, commit uint64 }
+
+func hardStateOf(h *raftpb.HardState) hardState {
+	return hardState{h.GetTerm(), h.GetVote(), h.GetCommit()}
+}
+
+// change is the content of a record.
+type change struct {
+	kind  recordType
+	group GroupID
+	// hard is nil if the record does not change the hard state.
+	hard *hardState
+	// at is the position of a reset or a compaction, or the last compacted position of a
+	// checkpoint. last is the last index of a checkpoint.
+	at   Position
+	last uint64
+	// entries have consecutive indexes. places[i] is the place of entries[i].
+	entries []*raftpb.Entry
+	places  []place
+}
+
+// place is the position of an entry's header and data in a segment, with their CRC32C.
+type place struct {
+	offset int64
+	length uint32
+	crc    uint32
+}
+
+func (c *change) payloadBytes() int64 {
+	n := int64(0)
+	if c.hard != nil {
+		n += hardStateBytes
+	}
+	switch c.kind {
+	case recordEntries:
+		n += runHeaderBytes
+		for _, e := range c.entries {
+			n += entryHeaderBytes + int64(len(e.Data))
+		}
+	case recordReset, recordCompact:
+		n += positionBytes
+	case recordCheckpoint:
+		n += positionBytes + 8
+	}
+	return n
+}
+
+// appendRecord appends the encoding of c to dst, and sets c.places. base is the offset
+// in the segment at which dst will be written.
+func appendRecord(dst []byte, base int64, epochSum uint32, number uint64, last bool, c *change) []byte {
+	le := binary.LittleEndian
+	start := len(dst)
+	flags := uint8(0)
+	if last {
+		flags |= flagLast
+	}
+	if c.hard != nil {
+		flags |= flagHardState
+	}
+	dst = le.AppendUint32(dst, 0)
+	dst = le.AppendUint32(dst, uint32(c.payloadBytes()))
+	dst = append(dst, byte(c.kind), flags, 0, 0)
+	dst = le.AppendUint32(dst, uint32(c.group))
+	dst = le.AppendUint64(dst, number)
+	dst = appendPayload(dst, base, c)
+	le.PutUint32(dst[start:], crc32.Update(epochSum, castagnoli, dst[start+4:]))
+	for len(dst)%recordAlignBytes != 0 {
+		dst = append(dst, 0)
+	}
+	return dst
+}
+
+func appendPayload(dst []byte, base int64, c *change) []byte {
+	le := binary.LittleEndian
+	if c.hard != nil {
+		dst = le.AppendUint64(dst, c.hard.term)
+		dst = le.AppendUint64(dst, c.hard.vote)
+		dst = le.AppendUint64(dst, c.hard.commit)
+	}
+	switch c.kind {
+	case recordEntries:
+		dst = appendRun(dst, base, c)
+	case recordReset, recordCompact, recordCheckpoint:
+		dst = le.AppendUint64(dst, c.at.Index)
+		dst = le.AppendUint64(dst, c.at.Term)
+		if c.kind == recordCheckpoint {
+			dst = le.AppendUint64(dst, c.last)
+		}
+	}
+	return dst
+}
+
+func appendRun(dst []byte, base int64, c *change) []byte {
+	le := binary.LittleEndian
+	dst = le.AppendUint64(dst, c.entries[0].GetIndex())
+	dst = le.AppendUint32(dst, uint32(len(c.entries)))
+	dst = le.AppendUint32(dst, 0)
+	c.places = make([]place, len(c.entries))
+	for i, e := range c.entries {
+		from := len(dst)
+		flags := byte(0)
+		if e.Type != nil {
+			flags |= entryHasType
+		}
+		if e.Data != nil {
+			flags |= entryHasData
+		}
+		dst = le.AppendUint64(dst, e.GetTerm())
+		dst = le.AppendUint32(dst, uint32(len(e.Data)))
+		dst = append(dst, byte(e.GetType()), flags, 0, 0)
+		dst = append(dst, e.Data...)
+		c.places[i] = place{base + int64(from), uint32(len(dst) - from), crc32.Checksum(dst[from:], castagnoli)}
+	}
+	return dst
+}

@@ -1,0 +1,198 @@
+package wal
+
+import (
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"path/filepath"
+	"strings"
+)
+
+// Open recovers the log in o.Dir, or makes a new one. The package comment lists the damage
+// that it repairs, and the damage for which it returns ErrCorrupt.
+func Open(o Options) (*Log, error) {
+	if err := o.setDefaults(); err != nil {
+		return nil, err
+	}
+	l := &Log{o: o, groups: map[GroupID]*Group{}, nextAppend: 1}
+	if err := l.open(); err != nil {
+		return nil, errors.Join(fmt.Errorf("open raft log: %w", err), l.closeFiles())
+	}
+	return l, nil
+}
+
+func (o *Options) setDefaults() error {
+	if o.SegmentSizeBytes == 0 {
+		o.SegmentSizeBytes = defaultSegmentSizeBytes
+	}
+	if o.SegmentSizeBytes < minSegmentSizeBytes {
+		return fmt.Errorf("raft log: segment size %d, at least %d bytes are needed", o.SegmentSizeBytes, minSegmentSizeBytes)
+	}
+	if o.CacheBytes == 0 {
+		o.CacheBytes = defaultCacheBytes
+	}
+	if o.Logger == nil {
+		o.Logger = slog.New(slog.DiscardHandler)
+	}
+	if o.Rand == nil {
+		o.Rand = rand.Reader
+	}
+	if o.Observer == nil {
+		o.Observer = unobserved{}
+	}
+	return nil
+}
+
+func (l *Log) open() error {
+	if err := l.o.FS.MkdirAll(l.o.Dir); err != nil {
+		return err
+	}
+	seqs, err := l.listFiles()
+	if err != nil {
+		return err
+	}
+	if len(seqs) == 0 {
+		err = l.create()
+	} else {
+		err = l.recover(seqs)
+	}
+	if err != nil {
+		return err
+	}
+	l.mayReclaim = true
+	return l.seal()
+}
+
+// listFiles returns the sequence numbers of the segments. It removes the spare files, since the
+// volume may have no other room for what a start writes.
+func (l *Log) listFiles() (seqs []uint64, err error) {
+	names, err := l.o.FS.List(l.o.Dir)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range names {
+		if seq, ok := parseSegmentName(name); ok {
+			seqs = append(seqs, seq)
+		} else if strings.HasPrefix(name, sparePrefix) {
+			if err := l.o.FS.Remove(l.path(name)); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return seqs, nil
+}
+
+// create starts a new log.
+func (l *Log) create() error {
+	var salt [4]byte
+	if _, err := io.ReadFull(l.o.Rand, salt[:]); err != nil {
+		return fmt.Errorf("choose a salt: %w", err)
+	}
+	l.salt = binary.LittleEndian.Uint32(salt[:])
+	if err := l.o.FS.SyncDir(filepath.Dir(filepath.Clean(l.o.Dir))); err != nil {
+		return err
+	}
+	s, err := l.newSegment(1, l.nextAppend)
+	if err != nil {
+		return err
+	}
+	l.segments = append(l.segments, s)
+	return nil
+}
+
+// recover replays the segments in order, and removes an unfinished append at the end.
+// First it makes their names durable: the last process may have been killed after it
+// renamed a new segment, and before it synced the folder.
+func (l *Log) recover(seqs []uint64) error {
+	if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
+		return err
+	}
+	var r *replayer
+	for i, seq := range seqs {
+		if seq != seqs[0]+uint64(i) {
+			return corrupt(l.path(segmentName(seqs[0]+uint64(i))), 0, "the segment is missing, but a later one is there")
+		}
+		next, err := l.openSegment(seq, i == 0, r)
+		if err != nil {
+			return err
+		}
+		r = next
+		if err := r.replay(); err != nil {
+			return err
+		}
+	}
+	if err := r.cutTornTail(); err != nil {
+		return err
+	}
+	if err := r.syncAgain(); err != nil {
+		return err
+	}
+	if err := l.checkComplete(); err != nil {
+		return err
+	}
+	l.o.Logger.Info("raft log recovered", "segments", len(l.segments), "size_bytes", l.SizeBytes(), "appends", l.nextAppend-1)
+	return nil
+}
+
+// openSegment verifies a segment's header, and that its appends follow those before.
+// before is the replay of the previous segment; nil: there is none.
+func (l *Log) openSegment(seq uint64, first bool, before *replayer) (*replayer, error) {
+	s := &segment{seq: seq, name: l.path(segmentName(seq)), end: segmentHeaderBytes}
+	var err error
+	if s.file, err = l.o.FS.Open(s.name); err != nil {
+		return nil, err
+	}
+	l.segments = append(l.segments, s)
+	if s.sizeBytes, err = s.file.SizeBytes(); err != nil {
+		return nil, err
+	}
+	l.sizeBytes.Add(s.sizeBytes)
+	r := &replayer{log: l, seg: s, win: window{file: s.file, sizeBytes: s.sizeBytes}}
+	b, err := r.win.bytes(0, int(min(segmentHeaderBytes, s.sizeBytes)))
+	if err != nil {
+		return nil, err
+	}
+	h, err := decodeSegmentHeader(b)
+	if err != nil {
+		return nil, fmt.Errorf("%s: offset 0: %w", s.name, err)
+	}
+	if first {
+		l.salt, l.nextAppend = uint32(h.epoch>>32), h.firstAppend
+	}
+	if before != nil && before.endsWithMark && h.firstAppend == l.nextAppend-1 {
+		l.nextAppend-- // the append after a mark reuses its number
+	}
+	if h.seq != seq || h.epoch != epochOf(l.salt, seq) {
+		return nil, corrupt(s.name, 0, "the segment belongs to another log or has another number (%d)", h.seq)
+	}
+	if h.firstAppend != l.nextAppend {
+		return nil, corrupt(before.seg.name, before.badAt, "append %d is damaged or missing: the next segment begins with append %d", l.nextAppend, h.firstAppend)
+	}
+	s.epochSum = epochCRC(h.epoch)
+	return r, nil
+}
+
+// checkComplete is the end of a recovery. It checks that no entry is missing, except compacted
+// ones.
+func (l *Log) checkComplete() error {
+	for _, g := range l.sortedGroups() {
+		g.newest = g.recorded.hard
+		g.keepFrom = 0
+		if len(g.positions) == 0 {
+			continue
+		}
+		first := g.positions[0].seg
+		if first == nil {
+			return corrupt(l.segments[0].name, segmentHeaderBytes, "entry %d of group %d is in a segment before this one, which is missing", g.compacted.Index+1, g.id)
+		}
+		g.keepFrom = first.seq
+	}
+	return nil
+}
+
+func corrupt(name string, offset int64, format string, args ...any) error {
+	return fmt.Errorf("%s: offset %d: %w: %s", name, offset, ErrCorrupt, fmt.Sprintf(format, args...))
+}

@@ -1,0 +1,191 @@
+package wal
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync/atomic"
+
+	"metastore.io/metastore/server/sys/disk"
+)
+
+const (
+	segmentSuffix = ".log"
+	seqDigits     = 20
+	sparePrefix   = "spare-"
+
+	// maxSpares is how many freed files are kept for reuse.
+	maxSpares = 2
+	// A group that keeps fewer than heldSegments old segments may do so for any number of
+	// entries. If it keeps more, its entries have to fill 1/heldShare of its equal share of
+	// them.
+	heldSegments, heldShare = 2, 4
+	// growStepBytes is how far ahead of the records a new file is filled with zeros.
+	// With larger steps, fewer syncs have to allocate. With smaller ones, those syncs
+	// and the first start write less.
+	growStepBytes = 1 << 20
+	zeroBytes     = 256 << 10
+)
+
+var zeros [zeroBytes]byte
+
+// segment is one live file of the log.
+type segment struct {
+	seq      uint64
+	name     string // its path
+	file     disk.File
+	epochSum uint32 // epochCRC of its epoch
+	// end is the offset of the next record. The bytes from there to sizeBytes have no
+	// meaning. Both belong to the goroutine in Append.
+	end, sizeBytes int64
+	// pins counts the readers. The file is not recycled while there are any.
+	pins atomic.Int64
+}
+
+func segmentName(seq uint64) string { return fmt.Sprintf("%0*d%s", seqDigits, seq, segmentSuffix) }
+
+func spareName(seq uint64) string { return sparePrefix + segmentName(seq) }
+
+// parseSegmentName returns ok = false if a segment cannot have this name.
+func parseSegmentName(name string) (seq uint64, ok bool) {
+	digits, isLog := strings.CutSuffix(name, segmentSuffix)
+	if !isLog || len(digits) != seqDigits {
+		return 0, false
+	}
+	seq, err := strconv.ParseUint(digits, 10, 64)
+	return seq, err == nil && seq > 0
+}
+
+// newSegment makes segment seq from a spare file or a new one. Its header and name are
+// durable when it returns, and no record is written before.
+func (l *Log) newSegment(seq, firstAppend uint64) (*segment, error) {
+	s := &segment{seq: seq, name: l.path(segmentName(seq)), end: segmentHeaderBytes}
+	if err := l.buildSegment(s, firstAppend); err != nil {
+		err = fmt.Errorf("make log segment %s of %d bytes: %w", s.name, l.o.SegmentSizeBytes, err)
+		if s.file != nil {
+			err = errors.Join(err, s.file.Close())
+		}
+		return nil, err
+	}
+	l.sizeBytes.Add(s.sizeBytes)
+	return s, nil
+}
+
+func (l *Log) buildSegment(s *segment, firstAppend uint64) error {
+	spare, err := l.openSpare(s)
+	if err != nil {
+		return err
+	}
+	if err := l.grow(s, segmentHeaderBytes); err != nil {
+		return err
+	}
+	h := segmentHeader{seq: s.seq, epoch: epochOf(l.salt, s.seq), firstAppend: firstAppend}
+	s.epochSum = epochCRC(h.epoch)
+	if _, err := s.file.WriteAt(h.encode(), 0); err != nil {
+		return err
+	}
+	if err := s.file.Sync(); err != nil {
+		return err
+	}
+	if err := l.o.FS.Rename(spare, s.name); err != nil {
+		return err
+	}
+	return l.o.FS.SyncDir(l.o.Dir)
+}
+
+// openSpare opens a spare file for s, or makes a new one with the name of a spare.
+func (l *Log) openSpare(s *segment) (name string, err error) {
+	if len(l.spares) == 0 {
+		name = l.path(spareName(s.seq))
+		s.file, err = l.o.FS.Create(name)
+		return name, err
+	}
+	name = l.spares[0]
+	l.spares = l.spares[1:]
+	if s.file, err = l.o.FS.Open(name); err != nil {
+		return name, err
+	}
+	s.sizeBytes, err = s.file.SizeBytes()
+	return name, err
+}
+
+// grow fills the file with zeros up to end and a step further, but not beyond the size
+// of a segment. The next sync makes them durable.
+func (l *Log) grow(s *segment, end int64) error {
+	if end <= s.sizeBytes {
+		return nil
+	}
+	target := max(end, min(end+growStepBytes, l.o.SegmentSizeBytes))
+	for s.sizeBytes < target {
+		n := min(target-s.sizeBytes, zeroBytes)
+		if _, err := s.file.WriteAt(zeros[:n], s.sizeBytes); err != nil {
+			return fmt.Errorf("grow log segment %s to %d bytes: %w", s.name, target, err)
+		}
+		s.sizeBytes += n
+	}
+	return nil
+}
+
+// reclaim frees the oldest segments, as far as no group needs them and nobody reads
+// them. It makes the removal of each name durable before it goes on, so that a crash
+// never leaves a gap between segments.
+func (l *Log) reclaim() error {
+	keepFrom := l.oldestNeeded()
+	l.mayReclaim = false
+	for l.segments[0].seq < keepFrom {
+		s := l.segments[0]
+		if s.pins.Load() != 0 {
+			l.mayReclaim = true // try again at the next Append
+			return nil
+		}
+		l.segments = l.segments[1:]
+		l.sizeBytes.Add(-s.sizeBytes)
+		if err := l.retire(s); err != nil {
+			return fmt.Errorf("recycle log segment %s: %w", s.name, err)
+		}
+	}
+	return nil
+}
+
+// oldestNeeded returns the first segment that a group needs, and notes for which groups HoldsLog is
+// true.
+func (l *Log) oldestNeeded() uint64 {
+	groups, last := l.sortedGroups(), l.tail().seq
+	oldest := last
+	for _, g := range groups {
+		kept := uint64(0)
+		if g.keepFrom != 0 {
+			oldest, kept = min(oldest, g.keepFrom), last-g.keepFrom
+		}
+		few := g.BytesSince(0) < int64(kept)*l.o.SegmentSizeBytes/int64(heldShare*len(groups))
+		g.holdsLog.Store(kept >= heldSegments && few)
+	}
+	return oldest
+}
+
+// HoldsLog tells whether several old segments are kept for few entries of this group. If nobody
+// needs these, they should be compacted.
+func (g *Group) HoldsLog() bool { return g.holdsLog.Load() }
+
+// retire turns a segment into a spare, or removes it.
+func (l *Log) retire(s *segment) error {
+	if err := s.file.Close(); err != nil {
+		return err
+	}
+	if len(l.spares) >= maxSpares || s.sizeBytes > l.o.SegmentSizeBytes {
+		if err := l.o.FS.Remove(s.name); err != nil {
+			return err
+		}
+		return l.o.FS.SyncDir(l.o.Dir)
+	}
+	spare := l.path(spareName(s.seq))
+	if err := l.o.FS.Rename(s.name, spare); err != nil {
+		return err
+	}
+	l.spares = append(l.spares, spare)
+	return l.o.FS.SyncDir(l.o.Dir)
+}
+
+func (l *Log) path(base string) string { return filepath.Join(l.o.Dir, base) }

@@ -1,0 +1,175 @@
+package grpcserver
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"golang.org/x/net/http2"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+)
+
+// An Answerer answers the calls that it can, and the handler answers all others.
+func TestCallsAnsweredAtOnce(t *testing.T) {
+	r := start(t, "transport")
+	said := metadata.AppendToOutgoingContext(t.Context(), "said", "x")
+	for range 3 { // the second call uses the first one's header fields
+		for name, tc := range map[string]struct {
+			ctx     context.Context
+			key     string
+			deleted int64
+			code    codes.Code
+		}{
+			"now":                {said, "now", 3, codes.OK},
+			"later":              {said, "later", 5, codes.OK},
+			"an error":           {said, "fail", 0, codes.DataLoss},
+			"for the handler":    {said, "else", handlerAnswer, codes.OK},
+			"too long":           {said, strings.Repeat("x", 200), handlerAnswer, codes.OK},
+			"other header field": {t.Context(), "now", handlerAnswer, codes.OK},
+		} {
+			resp, err := pb.NewKVClient(r.conn).DeleteRange(tc.ctx, &pb.DeleteRangeRequest{Key: []byte(tc.key)})
+			if status.Code(err) != tc.code || resp.GetDeleted() != tc.deleted {
+				t.Errorf("%s: %v, %v", name, resp, err)
+			}
+		}
+	}
+	if u := r.onlyConn(t).usageNow(); u.requestBytes != 0 || u.completeBytes != 0 || u.answerBytes != 0 || u.abandoned != 0 || u.unfinished != 0 {
+		t.Errorf("at last, %+v", u)
+	}
+}
+
+// A client whose window is closed gets the answer once it opens the window.
+func TestAnswerWaitsForClientWindow(t *testing.T) {
+	w := dialRaw(t, start(t, "transport").addr, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0})
+	for i, key := range []string{"now", "later"} {
+		id := uint32(2*i + 1)
+		w.headers(id, false, ":path", pb.KV_DeleteRange_FullMethodName, "said", "x")
+		w.must(w.WriteData(id, true, request(t, &pb.DeleteRangeRequest{Key: []byte(key)})))
+		w.must(w.WriteWindowUpdate(id, 100))
+		if heard := w.readReply(); !strings.HasSuffix(heard, "grpc-status=0") {
+			t.Errorf("%s: %s", key, heard)
+		}
+	}
+}
+
+// A Deferred may be answered after its connection has ended.
+func TestAnswerAfterConnectionEnds(t *testing.T) {
+	calls := make(chan *Deferred)
+	r := startWith(t, func(o *Options) {
+		o.AtOnce = map[string]AtOnce{pb.KV_DeleteRange_FullMethodName: func(context.Context) Answerer {
+			return func(d *Deferred, _, _ []byte) ([]byte, Outcome) {
+				calls <- d
+				return nil, AnsweredLater
+			}
+		}}
+	})
+	w := dialRaw(t, r.addr)
+	c := r.onlyConn(t)
+	w.headers(1, false, ":path", pb.KV_DeleteRange_FullMethodName)
+	w.must(w.WriteData(1, true, request(t, &pb.DeleteRangeRequest{Key: []byte("x")})))
+	held := <-calls
+	forgotten := make(chan struct{})
+	held.Forget(forgetter(func() { close(forgotten) }))
+	w.must(w.nc.Close())
+	<-forgotten
+	held.Answer(&pb.DeleteRangeResponse{}, nil)
+	eventually(t, "nothing is counted any more", func() bool { u := c.usageNow(); return u.abandoned == 0 && u.requestBytes == 0 })
+}
+
+// When the client gives up after a handler has taken over the call, the Forgetter must not end the call:
+// the handler counts until it returns. Forget may be called before or after Continue.
+func TestGiveUpAfterHandler(t *testing.T) {
+	forget := func(d *Deferred) { d.Forget(forgetter(func() { d.Answer(nil, context.Canceled) })) }
+	t.Run("after", func(t *testing.T) { testGiveUpAfterHandler(t, forget, func(*Deferred) {}) })
+	t.Run("before", func(t *testing.T) { testGiveUpAfterHandler(t, func(*Deferred) {}, forget) })
+}
+
+func testGiveUpAfterHandler(t *testing.T, before, after func(*Deferred)) {
+	began, release := make(chan struct{}), make(chan struct{})
+	r := startWith(t, func(o *Options) {
+		o.AtOnce = map[string]AtOnce{pb.Maintenance_Defragment_FullMethodName: func(context.Context) Answerer {
+			return func(d *Deferred, _, _ []byte) ([]byte, Outcome) {
+				before(d)
+				d.Continue(func(context.Context) (any, error) {
+					close(began)
+					<-release
+					return &pb.DefragmentResponse{}, nil
+				})
+				after(d)
+				return nil, AnsweredLater
+			}
+		}}
+	})
+	w := dialRaw(t, r.addr)
+	w.headers(1, false, ":path", pb.Maintenance_Defragment_FullMethodName)
+	w.must(w.WriteData(1, true, emptyMessage))
+	<-began
+	w.must(w.WriteRSTStream(1, http2.ErrCodeCancel))
+	w.headers(3, false) // its answer shows that the server has handled the reset
+	w.must(w.WriteData(3, true, emptyMessage))
+	w.readReply()
+	c := r.onlyConn(t)
+	if n := c.usageNow().abandoned; n != 1 {
+		t.Errorf("%d handlers are counted", n)
+	}
+	close(release)
+	eventually(t, "nothing is counted any more", func() bool { return c.usageNow().abandoned == 0 })
+}
+
+type forgetCount int
+
+func (n *forgetCount) Forgotten() { *n++ }
+
+// Forgotten is called once, even if the call ends at the same time as Forget is called.
+func TestForgottenIsCalledOnce(t *testing.T) {
+	x := &stream{c: new(conn), closed: true}
+	var told forgetCount
+	(*Deferred)(x).Forget(&told)
+	x.abort()
+	if told != 1 {
+		t.Errorf("told %d times", told)
+	}
+}
+
+// Streams are used again after their answers. Each call still gets its own answer, also beside calls
+// that are given up.
+func TestLaterAnswersReachTheirCalls(t *testing.T) {
+	r := startWith(t, func(o *Options) {
+		o.AtOnce = map[string]AtOnce{pb.KV_DeleteRange_FullMethodName: func(context.Context) Answerer {
+			return func(d *Deferred, request, _ []byte) ([]byte, Outcome) {
+				answer := &pb.DeleteRangeResponse{Deleted: int64(len(request))}
+				d.Go(func() { d.Answer(answer, nil) })
+				d.Forget(forgetter(func() { d.Answer(nil, context.Canceled) }))
+				return nil, AnsweredLater
+			}
+		}}
+	})
+	var clients sync.WaitGroup
+	for i := range 16 {
+		clients.Go(func() {
+			request, patient := &pb.DeleteRangeRequest{Key: make([]byte, 1+i)}, i%4 > 0
+			for n := range 300 {
+				patience := time.Duration(n) * 3 * time.Microsecond
+				if patient {
+					patience = time.Minute
+				}
+				ctx, cancel := context.WithTimeout(t.Context(), patience)
+				resp, err := pb.NewKVClient(r.conn).DeleteRange(ctx, request)
+				cancel()
+				if (patient || err == nil) && resp.GetDeleted() != int64(proto.Size(request)) {
+					t.Errorf("client %d: %v, %v", i, resp, err)
+					return
+				}
+			}
+		})
+	}
+	clients.Wait()
+	c := r.onlyConn(t)
+	eventually(t, "nothing is counted any more", func() bool { u := c.usageNow(); return u.abandoned == 0 && u.requestBytes == 0 })
+}

@@ -1,0 +1,137 @@
+package grpcserver
+
+import (
+	"context"
+	"io"
+	"log"
+	"net/http"
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+func dismissAll(s server) { s.(*Server).Dismiss(func(context.Context) bool { return true }) }
+
+// A unary call that has started still gets its answer, because it may have changed something. Streams
+// end, and the client continues over another connection.
+func TestDismissedCallsGetTheirAnswers(t *testing.T) {
+	r := start(t, "transport")
+	kv := pb.NewKVClient(r.conn)
+	answered := make(chan error, 1)
+	go func() {
+		_, err := kv.Txn(t.Context(), &pb.TxnRequest{})
+		answered <- err
+	}()
+	<-r.entered
+	watch, err := pb.NewWatchClient(r.conn).Watch(t.Context())
+	if err == nil {
+		err = watch.Send(&pb.WatchRequest{})
+	}
+	if err == nil {
+		_, err = watch.Recv()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	dismissAll(r.server)
+	if _, err := watch.Recv(); status.Code(err) != codes.Unavailable {
+		t.Errorf("the watch ends with %v", err)
+	}
+	if _, err := kv.Put(t.Context(), &pb.PutRequest{}); err != nil {
+		t.Errorf("the next call: %v", err)
+	}
+	close(r.release)
+	if err := <-answered; err != nil {
+		t.Errorf("the call under way: %v", err)
+	}
+}
+
+// A stream that is dismissed in the middle of a message ends like any other.
+func TestDismissedInAMessage(t *testing.T) {
+	r := start(t, "transport", grpc.WithStaticStreamWindowSize(65_535))
+	s, err := pb.NewMaintenanceClient(r.conn).Snapshot(t.Context(), &pb.SnapshotRequest{})
+	if err == nil {
+		_, err = s.Header()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := r.onlyConn(t)
+	eventually(t, "the window ends in the second message", func() bool {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		return len(c.parked) == 1 && c.parked[0].window == 0
+	})
+	dismissAll(r.server)
+	for err == nil {
+		_, err = s.Recv()
+	}
+	if status.Code(err) != codes.Unavailable {
+		t.Errorf("the stream ends with %v", err)
+	}
+}
+
+// A call that has not started is refused in a way that clients retry.
+func TestDismissedBeforeItBegins(t *testing.T) {
+	r := start(t, "transport")
+	w := dialRaw(t, r.addr)
+	w.headers(1, false)
+	c := r.onlyConn(t)
+	eventually(t, "the call waits for its request", func() bool { return c.usageNow().unfinished == 1 })
+	dismissAll(r.server)
+	for _, want := range []string{"away:NO_ERROR", "reset:REFUSED_STREAM"} {
+		if heard := w.readReply(); heard != want {
+			t.Errorf("heard %s, want %s", heard, want)
+		}
+	}
+}
+
+// An HTTP response that is cut off does not look complete.
+func TestDismissedHTTP(t *testing.T) {
+	begun := make(chan struct{})
+	mux := http.NewServeMux()
+	mux.HandleFunc("/long", func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(w, strings.Repeat("x", 8<<20))
+	})
+	mux.HandleFunc("/silent", func(_ http.ResponseWriter, r *http.Request) {
+		close(begun)
+		<-r.Context().Done()
+	})
+	o := options()
+	o.Credentials = secure{o.Credentials}
+	s := NewServer(o)
+	s.HandleHTTP(mux, log.New(io.Discard, "", 0))
+	r := serve(t, "transport", s)
+	plain := &http.Transport{Protocols: new(http.Protocols)}
+	plain.Protocols.SetUnencryptedHTTP2(true)
+	t.Cleanup(plain.CloseIdleConnections)
+	get := func(path string) (*http.Response, error) {
+		q, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+r.addr+path, http.NoBody)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return plain.RoundTrip(q)
+	}
+	long, err := get("/long")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer long.Body.Close()
+	go func() {
+		<-begun
+		dismissAll(s)
+	}()
+	if silent, err := get("/silent"); err == nil {
+		_ = silent.Body.Close()
+		t.Errorf("no answer: %s", silent.Status)
+	} else if !strings.Contains(err.Error(), "INTERNAL_ERROR") {
+		t.Errorf("no answer: %v", err)
+	}
+	if b, err := io.ReadAll(long.Body); err == nil {
+		t.Errorf("%d bytes look complete", len(b))
+	}
+}

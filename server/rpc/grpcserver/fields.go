@@ -1,0 +1,169 @@
+package grpcserver
+
+import (
+	"bytes"
+	"encoding/base64"
+	"strconv"
+	"strings"
+
+	"golang.org/x/net/http2"
+	"golang.org/x/net/http2/hpack"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+)
+
+const contentType = "application/grpc"
+
+// fieldWriter encodes the header fields of responses with HPACK. Only the fields that nearly
+// all responses share enter HPACK's table. From then on, successful calls have the same
+// encoded fields, which fieldWriter keeps. The client decodes the blocks in the order in which
+// they are sent, so the caller must hold conn.mu while it encodes and appends a block.
+type fieldWriter struct {
+	encoder *hpack.Encoder
+	buffer  bytes.Buffer
+	// okHeaders and okTrailers are the encoded blocks before and after a successful response.
+	// They are nil until the table holds their fields.
+	okHeaders, okTrailers []byte
+	// limit is the largest block that the client accepts; 0: any. size is the size of the
+	// block in buffer. Both count the fields before compression.
+	limit, size int
+}
+
+func (f *fieldWriter) init() { f.encoder = hpack.NewEncoder(&f.buffer) }
+
+// resize limits HPACK's table to the size that the client allows.
+func (f *fieldWriter) resize(limit uint32) {
+	f.encoder.SetMaxDynamicTableSizeLimit(limit)
+	f.okHeaders, f.okTrailers = nil, nil
+}
+
+func (f *fieldWriter) write(name, value string, common bool) {
+	field := hpack.HeaderField{Name: name, Value: value, Sensitive: !common}
+	f.size += int(field.Size())
+	_ = f.encoder.WriteField(field) // writing to a bytes.Buffer cannot fail
+}
+
+func (f *fieldWriter) reset() {
+	f.buffer.Reset()
+	f.size = 0
+}
+
+// isTooLarge tells whether the client would refuse the block.
+func (f *fieldWriter) isTooLarge() bool { return f.limit > 0 && f.size > f.limit }
+
+// commonBlock encodes fields that nearly all responses share. When each field takes a single
+// byte, the table holds them all, and commonBlock stores the block in kept.
+func (f *fieldWriter) commonBlock(kept *[]byte, fields ...string) []byte {
+	f.reset()
+	for i := 0; i < len(fields); i += 2 {
+		f.write(fields[i], fields[i+1], true)
+	}
+	b := f.buffer.Bytes()
+	if len(b) == len(fields)/2 {
+		*kept = bytes.Clone(b)
+	} else { // the table has changed, so the kept blocks now mean other fields
+		f.okHeaders, f.okTrailers = nil, nil
+	}
+	return b
+}
+
+// headers returns the block before a response.
+func (f *fieldWriter) headers(h *head, md metadata.MD) []byte {
+	plain := h.contentType == contentType && h.compressor == nil && len(md) == 0
+	if plain && f.okHeaders != nil {
+		return f.okHeaders
+	}
+	if plain {
+		return f.commonBlock(&f.okHeaders, ":status", "200", "content-type", contentType)
+	}
+	f.reset()
+	f.write(":status", "200", false)
+	f.write("content-type", h.contentType, false)
+	if h.compressor != nil {
+		f.write("grpc-encoding", h.compressor.Name(), false)
+	}
+	if f.metadata(md); f.isTooLarge() && len(md) > 0 {
+		return f.headers(h, nil)
+	}
+	return f.buffer.Bytes()
+}
+
+// trailers returns the block after a response. A response without a message consists of this
+// block alone; http is then its HTTP status, and otherwise 0. If the block is too large for the
+// client, trailers leaves out the status message and the metadata.
+func (f *fieldWriter) trailers(http int, h *head, st *status.Status, md metadata.MD) []byte {
+	if http == 0 && st.Code() == codes.OK && len(md) == 0 {
+		if f.okTrailers != nil {
+			return f.okTrailers
+		}
+		return f.commonBlock(&f.okTrailers, "grpc-status", "0")
+	}
+	f.reset()
+	if http != 0 {
+		f.write(":status", strconv.Itoa(http), false)
+		f.write("content-type", h.contentType, false)
+	}
+	f.write("grpc-status", strconv.Itoa(int(st.Code())), false)
+	if m := st.Message(); m != "" {
+		f.write("grpc-message", escape(m), false)
+	}
+	if p := st.Proto(); len(p.GetDetails()) > 0 {
+		if b, err := proto.Marshal(p); err == nil {
+			f.write("grpc-status-details-bin", base64.RawStdEncoding.EncodeToString(b), false)
+		}
+	}
+	f.metadata(md)
+	if f.isTooLarge() && (len(md) > 0 || st.Message() != "") {
+		return f.trailers(http, h, status.New(st.Code(), ""), nil)
+	}
+	return f.buffer.Bytes()
+}
+
+func (f *fieldWriter) metadata(md metadata.MD) {
+	for name, values := range md {
+		if isReserved(name) {
+			continue
+		}
+		for _, v := range values {
+			if strings.HasSuffix(name, "-bin") {
+				v = base64.RawStdEncoding.EncodeToString([]byte(v))
+			}
+			f.write(name, v, false)
+		}
+	}
+}
+
+// appendHeaders appends a block as a HEADERS frame, with CONTINUATION frames if it is large.
+func appendHeaders(out, block []byte, maxFrame int, flags http2.Flags, id uint32) []byte {
+	kind := http2.FrameHeaders
+	for {
+		n := min(len(block), maxFrame)
+		if n == len(block) {
+			flags |= http2.FlagHeadersEndHeaders
+		}
+		out = append(appendFrame(out, n, kind, flags, id), block[:n]...)
+		if block = block[n:]; len(block) == 0 {
+			return out
+		}
+		kind, flags = http2.FrameContinuation, 0
+	}
+}
+
+// escape encodes a status message as gRPC does: bytes other than printable ASCII, and
+// the percent sign, become %XX. Invalid UTF-8 becomes U+FFFD.
+func escape(s string) string {
+	const digits = "0123456789ABCDEF"
+	var b strings.Builder
+	for _, r := range s {
+		if r >= ' ' && r <= '~' && r != '%' {
+			b.WriteRune(r)
+			continue
+		}
+		for _, c := range []byte(string(r)) {
+			b.Write([]byte{'%', digits[c>>4], digits[c&15]})
+		}
+	}
+	return b.String()
+}

@@ -1,0 +1,269 @@
+package grpcserver
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/encoding"
+	grpcproto "google.golang.org/grpc/encoding/proto"
+	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+)
+
+const (
+	waitLimit       = 30 * time.Second
+	maxReceiveBytes = 4 << 20
+)
+
+// echo serves etcd's API for the tests. Most methods answer with parts of their request.
+type echo struct {
+	pb.UnimplementedKVServer
+	pb.UnimplementedWatchServer
+	pb.UnimplementedMaintenanceServer
+	entered        chan struct{} // Compact and Txn send here before they wait
+	left           chan error    // Compact sends here why it has ended
+	release        chan struct{} // Defragment and Txn wait until it is closed
+	defragments    *atomic.Int64 // calls of Defragment that have started
+	answeredInline *atomic.Int64 // requests that Watch's AnswerAtOnce has answered
+}
+
+func (e echo) Txn(context.Context, *pb.TxnRequest) (*pb.TxnResponse, error) {
+	e.entered <- struct{}{}
+	<-e.release
+	return &pb.TxnResponse{}, nil
+}
+
+func (echo) Put(_ context.Context, r *pb.PutRequest) (*pb.PutResponse, error) {
+	return &pb.PutResponse{PrevKv: &mvccpb.KeyValue{Key: r.Key, Value: r.Value}}, nil
+}
+
+// Range fails with the key as the message. Its metadata describes the call that it got.
+func (echo) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+	md, _ := metadata.FromIncomingContext(ctx)
+	p, _ := peer.FromContext(ctx)
+	_, limited := ctx.Deadline()
+	method, _ := grpc.Method(ctx)
+	err := errors.Join(
+		grpc.SetHeader(ctx, metadata.Pairs("heard", strings.Join(md["said"], ","), "raw-bin", strings.Join(md["raw-bin"], ","))),
+		grpc.SetTrailer(ctx, metadata.Pairs("limited", fmt.Sprint(limited), "method", method, "peer", fmt.Sprint(p.Addr != nil))))
+	if err != nil {
+		return nil, err
+	}
+	return nil, status.Error(codes.OutOfRange, string(r.Key))
+}
+
+func (e echo) Compact(ctx context.Context, _ *pb.CompactionRequest) (*pb.CompactionResponse, error) {
+	e.entered <- struct{}{}
+	<-ctx.Done()
+	e.left <- ctx.Err()
+	return nil, ctx.Err()
+}
+
+// Watch answers each request with its key, and ends when the client ends the stream. Keys that begin
+// with "brief" need no handler if the server supports AnswerAtOnce.
+func (e echo) Watch(s pb.Watch_WatchServer) error {
+	AnswerAtOnce(s.Context(), func(message, to []byte) ([]byte, bool) {
+		var brief pb.WatchRequest
+		if proto.Unmarshal(message, &brief) != nil || !bytes.HasPrefix(brief.GetCreateRequest().GetKey(), []byte("brief")) {
+			return nil, false
+		}
+		e.answeredInline.Add(1)
+		to, err := proto.MarshalOptions{}.MarshalAppend(to, &pb.WatchResponse{CancelReason: string(brief.GetCreateRequest().Key)})
+		return to, err == nil
+	})
+	for {
+		r, err := s.Recv()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		key := r.GetCreateRequest().GetKey()
+		if string(key) == "fail" {
+			return status.Error(codes.DataLoss, "as asked")
+		}
+		if err := s.Send(&pb.WatchResponse{CancelReason: string(key)}); err != nil {
+			return err
+		}
+	}
+}
+
+// Snapshot sends more data than any window allows.
+func (echo) Snapshot(_ *pb.SnapshotRequest, s pb.Maintenance_SnapshotServer) error {
+	for i := range 100 {
+		if err := s.Send(&pb.SnapshotResponse{RemainingBytes: uint64(i), Blob: bytes.Repeat([]byte{byte(i)}, 50_000)}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Defragment ignores its context, so it runs on when the client gives up.
+func (e echo) Defragment(context.Context, *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
+	e.defragments.Add(1)
+	<-e.release
+	return &pb.DefragmentResponse{}, nil
+}
+
+// server is implemented by both kinds of servers.
+type server interface {
+	grpc.ServiceRegistrar
+	Serve(net.Listener) error
+	GracefulStop()
+	Stop()
+}
+
+const maxStreams = 100
+
+// kinds holds this package's server, and grpc.Server for comparison.
+var kinds = map[string]func() server{
+	"transport": func() server { return NewServer(options()) },
+	"grpc": func() server {
+		return grpc.NewServer(grpc.MaxConcurrentStreams(maxStreams), grpc.MaxRecvMsgSize(maxReceiveBytes),
+			grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second}))
+	},
+}
+
+func options() Options {
+	return Options{
+		Credentials: insecure.NewCredentials(), Codec: encoding.GetCodecV2(grpcproto.Name),
+		MaxReceiveBytes: maxReceiveBytes, MaxConcurrentStreams: maxStreams, UnreadBytes: 1 << 20,
+		Enforcement: keepalive.EnforcementPolicy{MinTime: time.Second},
+		Keepalive:   keepalive.ServerParameters{Time: time.Hour, Timeout: time.Minute},
+		AtOnce:      map[string]AtOnce{pb.KV_DeleteRange_FullMethodName: deleteAtOnce}, AtOnceBytes: 100,
+		Unary: func(ctx context.Context, r any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+			return next(ctx, r)
+		},
+		Stream: func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
+			return next(srv, s)
+		},
+	}
+}
+
+// DeleteRange answers with a count that only the handler uses.
+func (echo) DeleteRange(context.Context, *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
+	return &pb.DeleteRangeResponse{Deleted: handlerAnswer}, nil
+}
+
+// handlerAnswer is the count from DeleteRange's handler. deleteAtOnce answers with the key's length.
+const handlerAnswer = 1000
+
+// deleteAtOnce is the AtOnce of DeleteRange. The key selects the outcome. Calls without "said" in
+// their metadata go to the handler.
+func deleteAtOnce(ctx context.Context) Answerer {
+	if md, _ := metadata.FromIncomingContext(ctx); len(md["said"]) == 0 {
+		return nil
+	}
+	return func(d *Deferred, request, to []byte) ([]byte, Outcome) {
+		var r pb.DeleteRangeRequest
+		if err := proto.Unmarshal(request, &r); err != nil {
+			panic(err)
+		}
+		to, err := proto.MarshalOptions{}.MarshalAppend(to, &pb.DeleteRangeResponse{Deleted: int64(len(r.Key))})
+		if err != nil {
+			panic(err)
+		}
+		switch string(r.Key) {
+		case "now":
+			return to, Answered
+		case "later":
+			d.Go(func() { d.Answer(&pb.DeleteRangeResponse{Deleted: int64(len(r.Key))}, nil) })
+			return nil, AnsweredLater
+		case "fail":
+			d.Go(func() { d.Answer(nil, status.Error(codes.DataLoss, "as asked")) })
+			return nil, AnsweredLater
+		}
+		return nil, ForHandler
+	}
+}
+
+func newEcho() echo {
+	return echo{release: make(chan struct{}), defragments: new(atomic.Int64), entered: make(chan struct{}, 1000), left: make(chan error, 1000), answeredInline: new(atomic.Int64)}
+}
+
+func registerEcho(r grpc.ServiceRegistrar, e echo) {
+	pb.RegisterKVServer(r, e)
+	pb.RegisterWatchServer(r, e)
+	pb.RegisterMaintenanceServer(r, e)
+}
+
+// running is a running server with a gRPC client.
+type running struct {
+	server
+	echo
+	kind string
+	addr string
+	conn *grpc.ClientConn
+	done chan error
+}
+
+func start(t *testing.T, kind string, options ...grpc.DialOption) *running {
+	t.Helper()
+	return serve(t, kind, kinds[kind](), options...)
+}
+
+// startWith starts this package's server with other options.
+func startWith(t *testing.T, change func(*Options)) *running {
+	t.Helper()
+	o := options()
+	change(&o)
+	return serve(t, "transport", NewServer(o))
+}
+
+func serve(t *testing.T, kind string, s server, options ...grpc.DialOption) *running {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := &running{server: s, kind: kind, addr: l.Addr().String(), done: make(chan error, 1),
+		echo: newEcho()}
+	registerEcho(r, r.echo)
+	go func() { r.done <- r.Serve(l) }()
+	r.conn, err = grpc.NewClient(r.addr, append(options, grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(64<<20), grpc.MaxCallSendMsgSize(64<<20)))...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = r.conn.Close()
+		r.Stop()
+		if err := <-r.done; err != nil {
+			t.Error(err)
+		}
+	})
+	return r
+}
+
+// both runs a test against both kinds of servers.
+func both(t *testing.T, test func(*testing.T, context.Context, *running), options ...grpc.DialOption) {
+	for kind := range kinds {
+		t.Run(kind, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
+			defer cancel()
+			test(t, ctx, start(t, kind, options...))
+		})
+	}
+}
+
+// forgetter lets a function be a Forgetter.
+type forgetter func()
+
+func (f forgetter) Forgotten() { f() }

@@ -1,0 +1,241 @@
+package grpcserver
+
+import (
+	"context"
+	"encoding/base64"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/net/http/httpguts"
+	"golang.org/x/net/http2/hpack"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/encoding"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+)
+
+// head holds the result of checking a request's header fields. Calls of a connection with the
+// same fields share one head.
+type head struct {
+	fields []hpack.HeaderField // without the timeout
+	method *method
+	// answerer is the result of the method's AtOnce for these fields.
+	answerer Answerer
+	ctx      context.Context // the parent of the contexts of all these calls, with peer and metadata
+	// contentType is the content type of the response. compressor is the one that the client
+	// uses, for both the request and the response; nil: none.
+	contentType string
+	compressor  encoding.Compressor
+	// refusal says why the request is refused; nil: it is served. httpStatus goes with it.
+	refusal    *status.Status
+	httpStatus int
+	// malformed: the fields break the rules of HTTP/2.
+	malformed bool
+	// web: the HTTP handler serves the request.
+	web bool
+	// length is the content-length, or -1 without one. expectsContinue: the client waits for
+	// "100 Continue" before it sends the body.
+	length          int64
+	expectsContinue bool
+	// size is the size of all fields, before compression.
+	size int
+}
+
+// maxRefusalBytes limits the text of a refusal, which may quote the request.
+const maxRefusalBytes = 1 << 10
+
+func (h *head) refuse(http int, code codes.Code, format string, args ...any) {
+	if h.refusal == nil {
+		text := fmt.Sprintf(format, args...)
+		h.refusal, h.httpStatus = status.New(code, text[:min(len(text), maxRefusalBytes)]), http
+	}
+}
+
+// newHead checks the fields of a request as grpc.Server does.
+func newHead(c *conn, fields []hpack.HeaderField) *head {
+	s, ctx := c.s, c.ctx
+	h := &head{fields: slices.Clone(fields), contentType: contentType, httpStatus: http.StatusOK, malformed: !wellFormed(fields), length: -1}
+	md, pseudo := metadata.MD{}, map[string]string{}
+	for _, f := range fields {
+		switch f.Name {
+		case ":method", ":path", ":scheme":
+			pseudo[f.Name] = f.Value
+		case "grpc-encoding":
+			if h.compressor = encoding.GetCompressor(f.Value); h.compressor == nil && f.Value != encoding.Identity && f.Value != "" {
+				h.refuse(http.StatusOK, codes.Unimplemented, "grpc: Decompressor is not installed for grpc-encoding %q", f.Value)
+			}
+		case "content-length":
+			n, err := strconv.ParseInt(f.Value, 10, 64)
+			h.malformed = h.malformed || err != nil || n < 0 || h.length >= 0 && h.length != n
+			h.length = n
+			h.add(md, f)
+		default:
+			h.add(md, f)
+		}
+	}
+	if s.web != nil && c.secure && !isGRPC(md["content-type"]) { // like etcd, which serves only gRPC over HTTP/2 without TLS
+		h.web, h.refusal, h.ctx = true, nil, ctx
+		h.expectsContinue = slices.Contains(md["expect"], "100-continue")
+		return h
+	}
+	h.checkContentType(md["content-type"])
+	h.checkAuthority(md)
+	if m := pseudo[":method"]; m != http.MethodPost {
+		h.refuse(http.StatusMethodNotAllowed, codes.Internal, "Received a HEADERS frame with :method %q which should be POST", m)
+	}
+	if h.method = s.methods[pseudo[":path"]]; h.method == nil {
+		h.refuse(http.StatusOK, codes.Unimplemented, "%s", s.unknownPart(pseudo[":path"]))
+	}
+	h.ctx = metadata.NewIncomingContext(ctx, md)
+	if h.method != nil && h.method.atOnce != nil && h.refusal == nil && !h.malformed && h.compressor == nil {
+		h.answerer = h.method.atOnce(h.ctx)
+	}
+	return h
+}
+
+// wellFormed tells whether fields obey RFC 9113, 8.2 and 8.3: pseudo-fields come first and
+// once each, names are in lower case, and no field is specific to the connection.
+func wellFormed(fields []hpack.HeaderField) bool {
+	pseudo, regular := map[string]bool{}, false
+	for _, f := range fields {
+		if !isText(f.Value) {
+			return false
+		}
+		if f.IsPseudo() {
+			known := slices.Contains([]string{":method", ":scheme", ":path", ":authority"}, f.Name)
+			if regular || !known || pseudo[f.Name] || f.Value == "" && f.Name != ":authority" {
+				return false
+			}
+			pseudo[f.Name] = true
+			continue
+		}
+		regular = true
+		switch f.Name {
+		case "connection", "proxy-connection", "keep-alive", "transfer-encoding", "upgrade":
+			return false
+		case "te":
+			if f.Value != "trailers" {
+				return false
+			}
+		}
+		if !isName(f.Name) {
+			return false
+		}
+	}
+	return pseudo[":method"] && pseudo[":scheme"] && pseudo[":path"]
+}
+
+func isName(s string) bool { return httpguts.ValidHeaderFieldName(s) && strings.ToLower(s) == s }
+
+// isText tells whether a value is allowed: it has no NUL and no line break.
+func isText(s string) bool { return !strings.ContainsAny(s, "\x00\r\n") }
+
+// areTrailers tells whether fields may follow a request's body.
+func areTrailers(fields []hpack.HeaderField) bool {
+	return !slices.ContainsFunc(fields, func(f hpack.HeaderField) bool { return !isName(f.Name) || !isText(f.Value) })
+}
+
+// add puts a field into the metadata, unless gRPC keeps the field to itself.
+func (h *head) add(md metadata.MD, f hpack.HeaderField) {
+	if isReserved(f.Name) && f.Name != "content-type" && f.Name != "user-agent" && f.Name != ":authority" {
+		return
+	}
+	v := f.Value
+	if strings.HasSuffix(f.Name, "-bin") {
+		b, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(v, "="))
+		if err != nil {
+			h.refuse(http.StatusBadRequest, codes.Internal, "malformed binary metadata %q in header %q: %v", v, f.Name, err)
+		}
+		v = string(b)
+	}
+	md[f.Name] = append(md[f.Name], v)
+}
+
+// subtype returns the rest of a content type after "application/grpc". ok: it is gRPC's.
+func subtype(types []string) (rest string, ok bool) {
+	rest, ok = strings.CutPrefix(strings.ToLower(strings.Join(types, ", ")), contentType)
+	return rest, ok && (rest == "" || rest[0] == '+' || rest[0] == ';')
+}
+
+func isGRPC(types []string) bool {
+	_, ok := subtype(types)
+	return ok
+}
+
+func (h *head) checkContentType(types []string) {
+	t := strings.Join(types, ", ")
+	if rest, ok := subtype(types); !ok {
+		h.refuse(http.StatusUnsupportedMediaType, codes.InvalidArgument, "invalid gRPC request content-type %q", t)
+	} else if len(rest) > 1 {
+		h.contentType = contentType + "+" + rest[1:]
+	}
+}
+
+// checkAuthority refuses a request without exactly one :authority. A host field may replace it.
+func (h *head) checkAuthority(md metadata.MD) {
+	switch a, host := md[":authority"], md["host"]; {
+	case len(a) > 1 || len(host) > 1:
+		h.refuse(http.StatusBadRequest, codes.Internal, "num values of :authority: %v, num values of host: %v, both must only have 1 value as per HTTP/2 spec", len(a), len(host))
+	case len(a)+len(host) == 0:
+		h.refuse(http.StatusBadRequest, codes.Internal, "no host or :authority header present")
+	case len(a) == 0:
+		md[":authority"] = host
+	}
+	delete(md, "host")
+}
+
+// unknownPart describes which part of a path is unknown.
+func (s *Server) unknownPart(path string) string {
+	name, ok := strings.CutPrefix(path, "/")
+	slash := strings.LastIndexByte(name, '/')
+	if !ok || slash < 0 {
+		return fmt.Sprintf("malformed method name: %q", path)
+	}
+	if service := name[:slash]; s.services[service].Methods != nil {
+		return fmt.Sprintf("unknown method %v for service %v", name[slash+1:], service)
+	}
+	return fmt.Sprintf("unknown service %v", name[:slash])
+}
+
+// isReserved tells whether a name belongs to HTTP/2 or gRPC.
+func isReserved(name string) bool {
+	if name == "" || name[0] == ':' {
+		return true
+	}
+	switch name {
+	case "content-type", "user-agent", "grpc-message-type", "grpc-encoding", "grpc-message", "grpc-status", "grpc-timeout", "te":
+		return true
+	}
+	return false
+}
+
+// timeoutUnits holds the units of the grpc-timeout field.
+var timeoutUnits = map[byte]time.Duration{
+	'H': time.Hour, 'M': time.Minute, 'S': time.Second, 'm': time.Millisecond, 'u': time.Microsecond, 'n': time.Nanosecond,
+}
+
+// parseTimeout reads up to eight digits and a unit. It fails with the same texts as grpc.Server.
+func parseTimeout(s string) (time.Duration, error) {
+	switch {
+	case len(s) < 2:
+		return 0, fmt.Errorf("transport: timeout string is too short: %q", s)
+	case len(s) > 9:
+		return 0, fmt.Errorf("transport: timeout string is too long: %q", s)
+	}
+	unit, ok := timeoutUnits[s[len(s)-1]]
+	if !ok {
+		return 0, fmt.Errorf("transport: timeout unit is not recognized: %q", s)
+	}
+	n, err := strconv.ParseUint(s[:len(s)-1], 10, 64)
+	if err != nil {
+		return 0, err
+	}
+	if most := uint64(1<<63-1) / uint64(unit); n > most { // 99,999,999 hours exceed a Duration
+		return 1<<63 - 1, nil
+	}
+	return time.Duration(n) * unit, nil
+}

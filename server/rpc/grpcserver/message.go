@@ -1,0 +1,215 @@
+package grpcserver
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"io"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/status"
+)
+
+// message is a received message, still encoded.
+type message struct {
+	data       []byte
+	compressed bool
+}
+
+// messageBytes is the size of a message struct.
+const messageBytes = 32
+
+func (m *message) bytes() int { return messageBytes + len(m.data) }
+
+// inbox splits the received data of a stream into messages. conn.mu guards it.
+type inbox struct {
+	// raw: the data is the body of a plain HTTP request. Each frame becomes a message.
+	raw      bool
+	messages []message
+	ended    bool // the client has sent everything
+
+	prefix    [prefixBytes]byte
+	prefixLen int
+	// partial is the message that is being received. missing counts the bytes that are still to
+	// come, of the message or of an HTTP body.
+	partial message
+	missing int
+	// window is how much the client may still send. unread is the memory of messages that no
+	// handler has taken yet. A unary request counts until its handler returns.
+	window, unread int
+}
+
+// bytes is the memory of the inbox, plus the part of the window above streamWindow, because the
+// client may fill it at any time.
+func (in *inbox) bytes() int {
+	return cap(in.partial.data) + in.unread + max(in.window-streamWindow, 0)
+}
+
+// clear drops all messages once no handler needs them.
+func (in *inbox) clear() {
+	in.messages, in.partial, in.unread, in.window = nil, message{}, 0, 0
+}
+
+// add splits received data into messages. If the data is invalid, it returns the status for the
+// client.
+func (in *inbox) add(b []byte, limit int) *status.Status {
+	if in.raw && len(b) > 0 {
+		in.addMessage(message{data: bytes.Clone(b)})
+		in.missing = max(in.missing-len(b), 0)
+		return nil
+	}
+	for len(b) > 0 {
+		if in.prefixLen < prefixBytes {
+			n := copy(in.prefix[in.prefixLen:], b)
+			b = b[n:]
+			if in.prefixLen += n; in.prefixLen < prefixBytes {
+				return nil
+			}
+			if st := in.beginMessage(limit); st != nil {
+				return st
+			}
+		}
+		n := min(in.missing, len(b))
+		in.receivePart(b[:n])
+		b = b[n:]
+		if in.missing > 0 {
+			return nil
+		}
+		in.addMessage(in.partial)
+		in.partial, in.prefixLen = message{}, 0
+	}
+	return nil
+}
+
+func (in *inbox) addMessage(m message) {
+	in.messages = append(in.messages, m)
+	in.unread += m.bytes()
+}
+
+// receivePart adds data to the partial message. The message takes at most twice the memory of the
+// data that has arrived, whatever length its prefix claims.
+func (in *inbox) receivePart(b []byte) {
+	data := in.partial.data
+	if n := len(data) + len(b); n > cap(data) {
+		data = append(make([]byte, 0, min(len(data)+in.missing, max(n, 2*cap(data)))), data...)
+	}
+	in.partial.data = append(data, b...)
+	in.missing -= len(b)
+}
+
+// beginMessage checks the prefix of a message.
+func (in *inbox) beginMessage(limit int) *status.Status {
+	n := binary.BigEndian.Uint32(in.prefix[1:])
+	switch {
+	case in.prefix[0] > 1:
+		return status.Newf(codes.Internal, "grpc: received unexpected payload format %d", in.prefix[0])
+	case int64(n) > int64(limit):
+		return status.Newf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", n, limit)
+	}
+	in.missing, in.partial.compressed = int(n), in.prefix[0] == 1
+	return nil
+}
+
+// endError is the error after the last message. It is io.EOF unless that message is incomplete.
+func (in *inbox) endError() error {
+	if in.prefixLen > 0 {
+		return status.Error(codes.Internal, io.ErrUnexpectedEOF.Error())
+	}
+	return io.EOF
+}
+
+// wantedWindow is how much the window should grow. The client should be able to send the missing
+// part of a message and streamWindow bytes after it. The result is 0 while too much is unread, and
+// if the growth is too small to be worth a frame.
+func (in *inbox) wantedWindow() int {
+	n := in.missing + streamWindow - in.unread - in.window
+	if in.ended || in.unread >= streamWindow || n < streamWindow/2 && in.window >= in.missing {
+		return 0
+	}
+	return max(n, 0)
+}
+
+func (x *stream) decode(from message, m any) error {
+	data := from.data
+	if from.compressed {
+		var err error
+		if data, err = x.decompress(data); err != nil {
+			return err
+		}
+	}
+	if err := x.c.s.o.Codec.Unmarshal(mem.BufferSlice{mem.SliceBuffer(data)}, m); err != nil {
+		return status.Errorf(codes.Internal, "grpc: failed to unmarshal the received message: %v", err)
+	}
+	return nil
+}
+
+func (x *stream) decompress(data []byte) ([]byte, error) {
+	if x.head.compressor == nil {
+		return nil, status.Error(codes.Internal, "grpc: compressed flag set with identity or empty encoding")
+	}
+	r, err := x.head.compressor.Decompress(bytes.NewReader(data))
+	if err != nil {
+		return nil, status.Errorf(codes.Internal, "grpc: failed to decompress the message: %v", err)
+	}
+	limit := x.c.s.o.MaxReceiveBytes
+	out, err := io.ReadAll(io.LimitReader(r, int64(limit)+1))
+	if err != nil {
+		return nil, status.Errorf(codes.Internal, "grpc: failed to read decompressed data: %v", err)
+	}
+	if len(out) > limit {
+		return nil, status.Errorf(codes.ResourceExhausted, "grpc: received message after decompression larger than max %d", limit)
+	}
+	return out, nil
+}
+
+// encode encodes a message. It compresses the message if the client compresses its own messages.
+func (x *stream) encode(m any) (mem.BufferSlice, error) {
+	data, err := x.c.s.o.Codec.Marshal(m)
+	if err != nil {
+		return nil, status.Errorf(codes.Internal, "grpc: error while marshaling: %v", err)
+	}
+	if x.head.compressor == nil {
+		return data, nil
+	}
+	var b bytes.Buffer
+	if err := compress(&b, x, data); err != nil {
+		data.Free()
+		return nil, status.Errorf(codes.Internal, "grpc: error while compressing: %v", err)
+	}
+	compressed := b.Bytes()
+	if mem.IsBelowBufferPoolingThreshold(cap(compressed)) {
+		data.Free()
+		return mem.BufferSlice{mem.SliceBuffer(compressed)}, nil
+	}
+	return mem.BufferSlice{mem.NewBuffer(&compressed, original(data))}, nil
+}
+
+// original is the pool of a compressed message's buffer. It frees the message itself only when the
+// client has taken all, because the memory reserved for the message has to last that long.
+type original mem.BufferSlice
+
+// Get implements mem.BufferPool. Nobody takes buffers from here.
+func (original) Get(n int) *[]byte {
+	b := make([]byte, n)
+	return &b
+}
+
+// Put implements mem.BufferPool.
+func (o original) Put(*[]byte) { mem.BufferSlice(o).Free() }
+
+func compress(to io.Writer, x *stream, data mem.BufferSlice) error {
+	w, err := x.head.compressor.Compress(to)
+	if err != nil {
+		return fmt.Errorf("begin: %w", err)
+	}
+	for _, b := range data {
+		if _, err := w.Write(b.ReadOnlyData()); err != nil {
+			return fmt.Errorf("write: %w", err)
+		}
+	}
+	if err := w.Close(); err != nil {
+		return fmt.Errorf("end: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,61 @@
+package grpcserver
+
+import (
+	"context"
+	"errors"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+)
+
+var errHeadersSent = errors.New("the response has begun")
+
+// SetHeader implements grpc.ServerStream.
+func (x *stream) SetHeader(md metadata.MD) error {
+	x.c.mu.Lock()
+	defer x.c.mu.Unlock()
+	if x.headersSent || x.closed {
+		return errHeadersSent
+	}
+	x.header = metadata.Join(x.header, md)
+	return nil
+}
+
+// SendHeader implements grpc.ServerStream.
+func (x *stream) SendHeader(md metadata.MD) error {
+	if err := x.SetHeader(md); err != nil {
+		return err
+	}
+	x.c.mu.Lock()
+	defer x.c.mu.Unlock()
+	if !x.closed {
+		x.begin()
+		x.c.writeSoon()
+	}
+	return nil
+}
+
+// SetTrailer implements grpc.ServerStream.
+func (x *stream) SetTrailer(md metadata.MD) {
+	x.c.mu.Lock()
+	defer x.c.mu.Unlock()
+	x.trailer = metadata.Join(x.trailer, md)
+}
+
+// fields implements grpc.ServerTransportStream for a stream. grpc.SetHeader and similar functions
+// find it in the context of a call.
+type fields stream
+
+// streamOf returns the stream that a context belongs to, or nil if another server serves the call.
+func streamOf(ctx context.Context) *stream {
+	f, _ := grpc.ServerTransportStreamFromContext(ctx).(*fields)
+	return (*stream)(f)
+}
+
+func (f *fields) Method() string                  { return f.head.method.name }
+func (f *fields) SetHeader(md metadata.MD) error  { return (*stream)(f).SetHeader(md) }
+func (f *fields) SendHeader(md metadata.MD) error { return (*stream)(f).SendHeader(md) }
+func (f *fields) SetTrailer(md metadata.MD) error {
+	(*stream)(f).SetTrailer(md)
+	return nil
+}

@@ -1,0 +1,168 @@
+package grpcserver
+
+import (
+	"context"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/status"
+)
+
+// This file holds the methods of stream that the handlers of streaming calls use.
+
+// Context implements grpc.ServerStream.
+func (x *stream) Context() context.Context { return x.ctx }
+
+// SendMsg implements grpc.ServerStream. It waits while more than unsentBytes are unsent.
+func (x *stream) SendMsg(m any) error {
+	if known := x.c.s.copyingCodec; known != nil && x.head.compressor == nil {
+		if parts := known.Parts(m); parts != nil {
+			return x.sendParts(parts)
+		}
+	}
+	data, err := x.encode(m)
+	if err != nil {
+		return err
+	}
+	return x.send(data)
+}
+
+func (x *stream) send(data mem.BufferSlice) error {
+	x.c.mu.Lock()
+	if x.closed {
+		x.c.mu.Unlock()
+		data.Free()
+		return x.closedError()
+	}
+	x.queue(data)
+	return x.sendQueued()
+}
+
+func (x *stream) sendParts(parts [][]byte) error {
+	x.c.mu.Lock()
+	if x.closed {
+		x.c.mu.Unlock()
+		return x.closedError()
+	}
+	x.queueParts(parts...)
+	return x.sendQueued()
+}
+
+// sendQueued sends what was just queued. The caller holds mu; sendQueued releases it.
+func (x *stream) sendQueued() error {
+	c := x.c
+	x.transmit()
+	// A handler that answers a message writes the answer itself. A handler that sends on its own
+	// initiative usually sends several messages, so another goroutine writes them together.
+	claimed, others := x.owesAnswer && c.claimWrite(), len(c.streams) > 1
+	if x.owesAnswer = false; !claimed {
+		c.writeSoon()
+	}
+	wait := claimed || x.unsentLen > unsentBytes
+	c.mu.Unlock()
+	if claimed {
+		c.writeAfterOthers(others)
+	}
+	if !wait {
+		return nil
+	}
+	return x.waitSent()
+}
+
+func (x *stream) waitSent() error {
+	for {
+		x.c.mu.Lock()
+		n, closed := x.unsentLen, x.closed
+		x.c.mu.Unlock()
+		switch {
+		case closed:
+			return x.closedError()
+		case n <= unsentBytes:
+			return nil
+		}
+		select {
+		case <-x.sent:
+		case <-x.ctx.Done():
+			return x.closedError()
+		}
+	}
+}
+
+// closedError is the error for the handler of a call that was reset.
+func (x *stream) closedError() error {
+	if err := x.ctx.Err(); err != nil {
+		return status.FromContextError(err).Err()
+	}
+	return status.Error(codes.Canceled, context.Canceled.Error()) // abort is about to cancel the context
+}
+
+// RecvMsg implements grpc.ServerStream.
+func (x *stream) RecvMsg(m any) error {
+	message, err := x.receive()
+	if err != nil {
+		return err
+	}
+	return x.decode(*message, m)
+}
+
+// receive waits for a message.
+func (x *stream) receive() (*message, error) {
+	for {
+		message, err := x.next()
+		if err != nil || message != nil {
+			return message, err
+		}
+		select {
+		case <-x.arrived:
+		case <-x.ctx.Done():
+			return nil, x.closedError()
+		}
+	}
+}
+
+// next returns the next message of the inbox, or nil if there is none yet.
+func (x *stream) next() (*message, error) {
+	c := x.c
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(x.inbox.messages) == 0 && x.inbox.ended {
+		return nil, x.inbox.endError()
+	}
+	if x.receiving = len(x.inbox.messages) == 0; x.receiving {
+		return nil, nil
+	}
+	x.owesAnswer = true
+	before := c.queued()
+	next := x.popMessage()
+	if c.extendWindow(x); c.queued() > before {
+		c.writeSoon()
+	}
+	return &next, nil
+}
+
+// popMessage removes the first message from the inbox.
+func (x *stream) popMessage() message {
+	first := x.inbox.messages[0]
+	x.inbox.messages = x.inbox.messages[1:]
+	x.inbox.unread -= first.bytes()
+	x.updateUsage()
+	return first
+}
+
+// AnswerAtOnce lets the goroutine that reads the connection answer small messages of a stream while
+// the handler waits in RecvMsg. This saves a wake-up for each message.
+//
+// answer appends the encoded response to the slice to, and keeps neither that slice nor the encoded
+// message. It must never wait. If it would have to, or if it has an error to report, it returns
+// false, and RecvMsg returns the message.
+//
+// AnswerAtOnce does nothing if another server serves the call, or if the client compresses.
+func AnswerAtOnce(ctx context.Context, answer func(message, to []byte) (response []byte, ok bool)) {
+	x := streamOf(ctx)
+	if x == nil || x.head.compressor != nil {
+		return
+	}
+	x.c.mu.Lock()
+	defer x.c.mu.Unlock()
+	x.inlineHandler = answer
+}

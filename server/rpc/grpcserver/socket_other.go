@@ -1,0 +1,16 @@
+//go:build !unix
+
+package grpcserver
+
+import (
+	"errors"
+	"net"
+)
+
+// socket works only on Unix, see socket.go.
+type socket struct{}
+
+func newSocket(net.Conn, func() error) *socket { return nil }
+
+func (*socket) Read([]byte) (int, error)  { return 0, errors.ErrUnsupported }
+func (*socket) write([]byte) (int, error) { return 0, errors.ErrUnsupported }

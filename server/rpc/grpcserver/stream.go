@@ -1,0 +1,454 @@
+package grpcserver
+
+import (
+	"context"
+	"encoding/binary"
+	"io"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/net/http2"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+)
+
+const (
+	// prefixBytes is the length of the prefix of each message: a byte that says whether the
+	// message is compressed, and four bytes for its length.
+	prefixBytes = 5
+	// unsentBytes is how much unsent data a stream may hold before SendMsg waits.
+	unsentBytes = 64 << 10
+)
+
+// stream is one call. Handlers of streaming calls get it as grpc.ServerStream.
+type stream struct {
+	c      *conn
+	id     uint32
+	head   *head
+	ctx    context.Context // made by makeContext
+	cancel context.CancelFunc
+	// deadline is when the client gives up; zero: there is no deadline.
+	deadline time.Time
+	// request holds the one message of a unary call. It is empty if the client sent none.
+	request []message
+
+	// c.mu guards the fields below.
+
+	inbox inbox
+	// owesAnswer: the handler has received a message and sent none since.
+	owesAnswer bool
+	// inlineHandler answers messages on the reader's goroutine while the handler waits in RecvMsg,
+	// which sets receiving (see AnswerAtOnce).
+	inlineHandler func(message, to []byte) (response []byte, ok bool)
+	receiving     bool
+	arrived, sent chan struct{} // wake the handler: a message has arrived, or all data is sent
+
+	header, trailer metadata.MD
+	headersSent     bool // the header fields of the response are sent
+	// final is the status of the call, once it is known. It is sent after the last byte.
+	final *status.Status
+	// closed: the call has ended or was reset. Nothing more is sent.
+	closed bool
+	// forgetter learns when the client resets the call; nil: nobody needs to know. handedOver: a
+	// handler has taken over the call, and only the handler may end it.
+	forgetter  Forgetter
+	handedOver bool
+	parked     bool  // listed in c.parked
+	window     int64 // the data that the client still accepts on the stream
+
+	// unfinished: the call has not started, because its request is incomplete. running: the
+	// handler runs. abandoned: the handler runs, but the client has reset the call.
+	unfinished, running, abandoned bool
+	// unwatch stops watching the deadline; nil: nobody watches it.
+	unwatch func() bool
+	// received is how much of the request's body has arrived. fieldBytes is the size of its
+	// header fields.
+	received   int64
+	fieldBytes int
+	// countedBytes is this call's part of c.requestBytes, and of c.completeBytes if the request is
+	// complete. largeWindow: c.largeWindows counts this call. stalled: listed in c.stalled.
+	countedBytes                   int
+	largeWindow, complete, stalled bool
+
+	// unsent holds data to send. The first sentOfFirst bytes of its first buffer are already sent.
+	unsent      mem.BufferSlice
+	sentOfFirst int
+	unsentLen   int // how many bytes are left to send
+	// tookAt is when the client last took some of it, or when it began to wait, counted from conn.begin.
+	tookAt time.Duration
+	// unreserved: the answer is part of usage.unreservedBytes.
+	unreserved bool
+}
+
+// makeContext makes the call's context. A call that an Answerer answers needs none.
+func (x *stream) makeContext() {
+	switch {
+	case x.ctx != nil:
+	case x.deadline.IsZero():
+		x.ctx, x.cancel = context.WithCancel(x.head.ctx)
+	default:
+		x.ctx, x.cancel = context.WithDeadline(x.head.ctx, x.deadline)
+	}
+}
+
+// handlerContext returns the call's context, in which gRPC's functions find the stream.
+func (x *stream) handlerContext() context.Context {
+	return grpc.NewContextWithServerTransportStream(x.ctx, (*fields)(x))
+}
+
+func (x *stream) isUnary() bool { return x.head.method != nil && x.head.method.unary != nil }
+
+// needsCompleteRequest tells whether a call starts only when its request is complete. This includes
+// HTTP requests with a short body, so that none with a wrong length is served. HTTP requests with a
+// longer body start when its first part arrives.
+func (x *stream) needsCompleteRequest() bool {
+	return x.isUnary() || x.head.length >= 0 && x.head.length <= streamWindow
+}
+
+// run implements task.
+func (x *stream) run() {
+	if x.head.web {
+		defer x.cancel()
+		x.serveWeb()
+		return
+	}
+	x.ctx = x.handlerContext()
+	m, s := x.head.method, x.c.s
+	if m.unary == nil {
+		defer x.cancel()
+		x.end(finalMessage{}, s.o.Stream(m.impl, x, &m.info, m.stream), true)
+		return
+	}
+	response, err := m.unary(m.impl, x.ctx, x.decodeRequest, s.o.Unary)
+	x.answer(response, err, true)
+}
+
+// finalMessage is the last message of a call, in one of two forms: copied belongs to the caller and
+// is copied, while data now belongs to the stream.
+type finalMessage struct {
+	copied []byte
+	data   mem.BufferSlice
+}
+
+// responses is a pool of buffers for small responses.
+var responses = sync.Pool{New: func() any { return new([]byte) }}
+
+// answer ends a unary call with a response or an error. mayWait: this goroutine may write to the
+// connection itself, and so may have to wait for the client.
+func (x *stream) answer(response any, err error, mayWait bool) {
+	if x.cancel != nil { // it is nil if the call needed no context
+		defer x.cancel()
+	}
+	if copying := x.c.s.copyingCodec; err == nil && copying != nil && x.head.compressor == nil {
+		b := responses.Get().(*[]byte)
+		defer responses.Put(b)
+		var small bool
+		if *b, small = copying.AppendSmall((*b)[:0], response); small {
+			x.end(finalMessage{copied: *b}, nil, mayWait)
+			return
+		}
+	}
+	var data mem.BufferSlice
+	if err == nil {
+		data, err = x.encode(response)
+	}
+	x.end(finalMessage{data: data}, err, mayWait)
+}
+
+// decodeRequest decodes the message of a unary call. It returns the same errors as grpc.Server.
+func (x *stream) decodeRequest(m any) error {
+	if len(x.request) == 0 {
+		if err := x.inbox.endError(); err != io.EOF { //nolint:errorlint // nobody wraps it
+			return err
+		}
+		return status.Error(codes.Internal, "cardinality violation: received no request message from non-client-streaming RPC")
+	}
+	if err := x.decode(x.request[0], m); err != nil {
+		return err
+	}
+	if err := x.inbox.endError(); err != io.EOF { //nolint:errorlint // nobody wraps it
+		return err
+	}
+	return nil
+}
+
+var (
+	succeeded       = status.New(codes.OK, "")
+	errManyRequests = status.New(codes.Internal, "cardinality violation: received multiple request messages for non-client-streaming RPC")
+)
+
+// end sends the last message, if there is one, and the status.
+func (x *stream) end(m finalMessage, err error, mayWait bool) {
+	st := succeeded
+	if err != nil {
+		var ok bool
+		if st, ok = status.FromError(err); !ok {
+			st = status.FromContextError(err)
+		}
+	}
+	c := x.c
+	c.mu.Lock()
+	wasOpen := !x.closed
+	if x.endWith(m, st); wasOpen && x.closed && x.forgetter != nil { // after Forget, x is only used to end it
+		x.reuse()
+	}
+	claimed, others := mayWait && c.claimWrite(), len(c.streams) > 0
+	if !claimed {
+		c.writeSoon()
+	}
+	c.mu.Unlock()
+	if claimed {
+		c.writeAfterOthers(others)
+	}
+}
+
+// endWith does the same as end, but leaves the writing to the caller, who holds mu.
+func (x *stream) endWith(m finalMessage, st *status.Status) {
+	if x.handlerReturned(); x.closed {
+		m.data.Free()
+		return
+	}
+	switch {
+	case m.data != nil:
+		x.queue(m.data)
+	case x.isUnary() && st == succeeded: // the message may be empty, but is sent all the same
+		x.queueCopy(m.copied)
+	}
+	x.final = st
+	if x.unsentLen > 0 {
+		x.waits()
+	}
+	x.transmit()
+}
+
+// begin sends the header fields of the response, unless they are sent already.
+func (x *stream) begin() {
+	if !x.headersSent {
+		x.headersSent = true
+		c := x.c
+		c.alive.sentSincePing = true
+		out := c.outBuffer()
+		block := c.fields.headers(x.head, x.header)
+		*c.out = appendHeaders(out, block, c.peer.maxFrame, 0, x.id)
+	}
+}
+
+// queueParts queues an uncompressed message that consists of parts. The caller may change the first
+// part afterwards, but not the others.
+func (x *stream) queueParts(parts ...[]byte) {
+	x.begin()
+	if !x.sendNow(parts...) {
+		data := mem.BufferSlice{mem.SliceBuffer(slices.Clone(parts[0]))}
+		for _, p := range parts[1:] {
+			data = append(data, mem.SliceBuffer(p))
+		}
+		x.queue(data)
+	}
+}
+
+// queueCopy queues an uncompressed message. The caller may change b afterwards.
+func (x *stream) queueCopy(b []byte) {
+	x.begin()
+	if !x.sendNow(b) {
+		x.queue(mem.BufferSlice{mem.SliceBuffer(slices.Clone(b))})
+	}
+}
+
+// sendNow copies an uncompressed message to the connection's buffer. It returns false if the message
+// may not be sent yet.
+func (x *stream) sendNow(parts ...[]byte) bool {
+	n := 0
+	for _, p := range parts {
+		n += len(p)
+	}
+	if !x.fits(prefixBytes + n) {
+		return false
+	}
+	c := x.c
+	out := append(appendFrame(c.outBuffer(), prefixBytes+n, http2.FrameData, 0, x.id), 0)
+	out = binary.BigEndian.AppendUint32(out, uint32(n))
+	for _, p := range parts {
+		out = append(out, p...)
+	}
+	*c.out = out
+	x.useWindow(prefixBytes + n)
+	return true
+}
+
+// fits tells whether n bytes may be sent now, in a single frame.
+func (x *stream) fits(n int) bool {
+	c := x.c
+	return x.unsentLen == 0 && int64(n) <= min(x.window, c.window) && n <= c.peer.maxFrame && c.queued() <= outBytes
+}
+
+// queue queues an encoded message, and sends it at once if it fits.
+func (x *stream) queue(data mem.BufferSlice) {
+	x.begin()
+	n := data.Len()
+	var room [prefixBytes]byte
+	prefix := room[:]
+	if x.head.web {
+		prefix = nil
+	} else if binary.BigEndian.PutUint32(prefix[1:], uint32(n)); x.head.compressor != nil {
+		prefix[0] = 1
+	}
+	c := x.c
+	if n += len(prefix); !x.fits(n) {
+		if x.unsentLen == 0 {
+			x.tookAt = time.Since(c.begin)
+		}
+		if len(prefix) > 0 {
+			x.unsent = append(x.unsent, mem.SliceBuffer(slices.Clone(prefix)))
+		}
+		x.unsent = append(x.unsent, data...)
+		x.unsentLen += n
+		return
+	}
+	out := append(appendFrame(c.outBuffer(), n, http2.FrameData, 0, x.id), prefix...)
+	for _, b := range data {
+		out = append(out, b.ReadOnlyData()...)
+		b.Free()
+	}
+	*c.out = out
+	x.useWindow(n)
+}
+
+func (x *stream) useWindow(n int) {
+	x.window -= int64(n)
+	x.c.window -= int64(n)
+	x.c.alive.sentSincePing = true
+}
+
+// transmit sends as much data as the windows and outBytes allow. After the last byte it sends the
+// status, if the call has ended. If data is left, it parks the stream.
+func (x *stream) transmit() {
+	c := x.c
+	for x.unsentLen > 0 {
+		n := min(int64(min(x.unsentLen, c.peer.maxFrame)), x.window, c.window)
+		if n <= 0 || c.queued() >= outBytes {
+			if !x.parked {
+				x.parked = true
+				c.parked = append(c.parked, x)
+				if x.holdsMemory() {
+					c.watchUntaken()
+				}
+			}
+			return
+		}
+		*c.out = x.moveUnsent(appendFrame(c.outBuffer(), int(n), http2.FrameData, 0, x.id), int(n))
+		x.useWindow(int(n))
+	}
+	wake(x.sent)
+	if x.final != nil {
+		x.finish()
+	}
+}
+
+// moveUnsent appends the next n bytes of unsent data to out.
+func (x *stream) moveUnsent(out []byte, n int) []byte {
+	x.unsentLen -= n
+	x.tookAt = time.Since(x.c.begin)
+	if x.final != nil {
+		x.taken(n)
+	}
+	for n > 0 {
+		b := x.unsent[0].ReadOnlyData()[x.sentOfFirst:]
+		k := min(n, len(b))
+		out = append(out, b[:k]...)
+		n -= k
+		if x.sentOfFirst += k; k == len(b) {
+			x.unsent[0].Free()
+			x.unsent[0] = nil
+			x.unsent, x.sentOfFirst = x.unsent[1:], 0
+		}
+	}
+	return out
+}
+
+// finish sends the status and closes the stream.
+func (x *stream) finish() {
+	c, http := x.c, 0
+	c.alive.sentSincePing = true
+	if x.head.web {
+		x.finishWeb()
+		return
+	}
+	if len(x.header) > 0 {
+		x.begin()
+	}
+	if !x.headersSent {
+		http = x.head.httpStatus
+	}
+	out := c.outBuffer()
+	*c.out = appendHeaders(out, c.fields.trailers(http, x.head, x.final, x.trailer), c.peer.maxFrame, http2.FlagHeadersEndStream, x.id)
+	if !x.inbox.ended {
+		c.reset(x.id, http2.ErrCodeNo)
+	}
+	x.closed = true
+	x.updateUsage()
+	c.forget(x)
+}
+
+// finishRequest ends the wait for the rest of the request.
+func (x *stream) finishRequest() {
+	if x.unfinished {
+		x.unfinished = false
+		x.c.unfinished--
+	}
+}
+
+// drop closes the stream without sending anything. It does not tell the handler; abort does.
+func (x *stream) drop() {
+	c := x.c
+	x.closed = true
+	x.finishRequest()
+	if x.final != nil {
+		x.taken(x.unsentLen)
+	}
+	if len(x.unsent) > 0 {
+		x.unsent.Free()
+	}
+	x.unsent, x.unsentLen = nil, 0
+	if x.parked {
+		x.parked, c.parked = false, removeStream(c.parked, x)
+	}
+	if x.stalled {
+		x.stalled, c.stalled = false, removeStream(c.stalled, x)
+	}
+	if x.running {
+		x.abandoned = true
+		c.abandoned++
+		x.inbox.messages = nil
+	} else {
+		c.waiting = removeStream(c.waiting, x)
+		x.inbox.clear()
+	}
+	x.updateUsage()
+}
+
+// abort cancels the context of a dropped call and calls its Forgetter. The caller must not hold mu.
+func (x *stream) abort() {
+	x.c.mu.Lock()
+	forget, unwatch, cancel := x.forgetter, x.unwatch, x.cancel
+	x.c.mu.Unlock()
+	if unwatch != nil {
+		unwatch()
+	}
+	if cancel != nil {
+		cancel()
+	}
+	if forget != nil {
+		forget.Forgotten()
+	}
+}
+
+func wake(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default: // the channel is nil, or the wake-up is already pending
+	}
+}

@@ -1,0 +1,117 @@
+package grpcserver
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"golang.org/x/net/http2"
+	"google.golang.org/grpc/test/bufconn"
+)
+
+// A call ends when its client takes nothing of the answer. That of a slow client does not, nor do
+// other calls of the connection.
+func TestUntakenAnswersEnd(t *testing.T) {
+	for _, slow := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) { testUntakenAnswer(t, slow) })
+	}
+}
+
+func testUntakenAnswer(t *testing.T, slow bool) {
+	const size, window, part, limit = 48 << 10, 1 << 10, 16 << 10, 3 * time.Second
+	o := options()
+	o.UntakenTime = limit
+	r := &running{server: NewServer(o)}
+	registerEcho(r, newEcho())
+	l := bufconn.Listen(1 << 20)   // with real sockets, the test's clock would not advance
+	go func() { _ = r.Serve(l) }() // Stop ends it
+	defer r.Stop()
+	nc, err := l.Dial()
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := newRawClient(t, nc, http2.Setting{ID: http2.SettingInitialWindowSize, Val: window})
+	w.headers(1, false)
+	b := request(t, &pb.PutRequest{Value: make([]byte, size)})
+	for ; len(b) > initialMaxFrame; b = b[initialMaxFrame:] {
+		w.must(w.WriteData(1, false, b[:initialMaxFrame]))
+	}
+	w.must(w.WriteData(1, true, b))
+	c := r.onlyConn(t)
+	eventually(t, "the answer waits", func() bool { return c.unsentBytes() > 0 })
+	for left := size; slow && left > 0; left -= part {
+		time.Sleep(limit * 2 / 5) // all parts take longer than the limit
+		w.must(w.WriteWindowUpdate(1, part))
+	}
+	if slow && c.unsentBytes() > part {
+		t.Errorf("%d bytes are left", c.unsentBytes())
+	}
+	eventually(t, "nothing waits any more", func() bool { return c.unsentBytes() == 0 })
+	want := map[bool]string{false: "reset:INTERNAL_ERROR", true: "grpc-status=0"}[slow]
+	if heard := w.readReply(); !strings.HasSuffix(heard, want) {
+		t.Errorf("slow: %t: the client hears %s, want %s", slow, heard, want)
+	}
+	w.headers(3, false)
+	w.must(w.WriteData(3, true, emptyMessage))
+	if heard := w.readReply(); !strings.HasSuffix(heard, "grpc-status=0") {
+		t.Errorf("slow: %t: the next call: %s", slow, heard)
+	}
+}
+
+// unsentBytes is how much of all answers waits for the client.
+func (c *conn) unsentBytes() (n int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, x := range c.streams {
+		n += x.unsentLen
+	}
+	return n
+}
+
+// A client that only sends is cut off, because its replies take memory.
+func TestOnlySendingClientEnds(t *testing.T) {
+	r := startWith(t, func(o *Options) { o.UntakenTime = 300 * time.Millisecond })
+	w := dialRaw(t, r.addr)
+	c := r.onlyConn(t)
+	w.must(w.nc.SetDeadline(time.Now().Add(waitLimit)))
+	settings := bytes.Repeat([]byte{0, 0, 0, byte(http2.FrameSettings), 0, 0, 0, 0, 0}, 4096) // each wants a reply
+	for err := error(nil); err == nil; {
+		_, err = w.nc.Write(settings)
+	}
+	eventually(t, "the connection ends", func() bool { c.mu.Lock(); defer c.mu.Unlock(); return c.closed })
+}
+
+// A client may leave few small answers unread. With more, it has to read them before its next call
+// starts, if all clients together leave too many.
+func TestSmallAnswersHaveALimitTogether(t *testing.T) {
+	const size = 8 << 10
+	const calls = 2 * fewAnswerBytes / size
+	r := startWith(t, func(o *Options) { o.UnreadBytes = fewAnswerBytes * 3 / 2 })
+	clients := []*rawClient{dialRaw(t, r.addr, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0}), dialRaw(t, r.addr, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0})}
+	blocked := 0
+	for _, w := range clients {
+		for i := range uint32(calls) {
+			w.headers(2*i+1, false)
+			w.must(w.WriteData(2*i+1, true, request(t, &pb.PutRequest{Value: make([]byte, size)})))
+			blocked++
+			eventually(t, "the call was answered or waits", func() bool { return r.blockedCalls() == blocked })
+		}
+	}
+	s := r.server.(*Server)
+	if n := s.unreservedBytes.Load(); n < fewAnswerBytes*3/2 || n > fewAnswerBytes*5/2+2*size {
+		t.Errorf("%d bytes wait", n)
+	}
+	w := clients[0]
+	w.must(w.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1 << 20}))
+	w.must(w.WriteWindowUpdate(0, 1<<20))
+	for range calls {
+		if heard := w.readReply(); !strings.HasSuffix(heard, "grpc-status=0") {
+			t.Fatal(heard)
+		}
+	}
+	w.must(clients[1].nc.Close())
+	eventually(t, "nothing is counted", func() bool { return s.unreservedBytes.Load() == 0 })
+}

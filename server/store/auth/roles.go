@@ -1,0 +1,136 @@
+package auth
+
+import (
+	"bytes"
+	"slices"
+	"sort"
+
+	"go.etcd.io/etcd/api/v3/authpb"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"metastore.io/metastore/server/store/engine"
+)
+
+// AddRole adds a role without permissions.
+func (s *State) AddRole(b *engine.Batch, r *pb.AuthRoleAddRequest) (*State, error) {
+	if r.Name == "" {
+		return nil, ErrRoleEmpty
+	}
+	if _, ok := s.roles[r.Name]; ok {
+		return nil, ErrRoleAlreadyExist
+	}
+	e := s.edit(b)
+	e.putRole(&authpb.Role{Name: []byte(r.Name)})
+	return e.commit(), nil
+}
+
+// DeleteRole removes a role, also from its users. The root role can only be removed while
+// authentication is off.
+func (s *State) DeleteRole(b *engine.Batch, r *pb.AuthRoleDeleteRequest) (*State, error) {
+	if s.enabled && r.Role == rootRole {
+		return nil, ErrInvalidMgmt
+	}
+	if _, ok := s.roles[r.Role]; !ok {
+		return nil, ErrRoleNotFound
+	}
+	e := s.edit(b)
+	e.deleteRole(r.Role)
+	return e.commit(), nil
+}
+
+// GrantPermission gives a role a permission for a range. If it already has one for that
+// range, the type is replaced.
+func (s *State) GrantPermission(b *engine.Batch, r *pb.AuthRoleGrantPermissionRequest) (*State, error) {
+	return s.grant(b, r, func(perms []*authpb.Permission) []*authpb.Permission { return perms })
+}
+
+// ReplacePermission is GrantPermission, but also removes every other permission that the
+// role has for exactly the same range.
+func (s *State) ReplacePermission(b *engine.Batch, r *pb.AuthRoleGrantPermissionRequest) (*State, error) {
+	return s.grant(b, r, func(perms []*authpb.Permission) []*authpb.Permission {
+		return withoutRange(perms, r.Perm.Key, r.Perm.RangeEnd)
+	})
+}
+
+// grant adds a permission to the ones that keep returns.
+func (s *State) grant(b *engine.Batch, r *pb.AuthRoleGrantPermissionRequest, keep func([]*authpb.Permission) []*authpb.Permission) (*State, error) {
+	if r.Perm == nil {
+		return nil, ErrPermissionNotGiven
+	}
+	if !validRange(r.Perm.Key, r.Perm.RangeEnd) {
+		return nil, ErrInvalidMgmt
+	}
+	old, ok := s.roles[r.Name]
+	if !ok {
+		return nil, ErrRoleNotFound
+	}
+	e := s.edit(b)
+	e.putRole(&authpb.Role{Name: old.Name, KeyPermission: withPermission(keep(old.KeyPermission), r.Perm)})
+	return e.commit(), nil
+}
+
+// withPermission adds or replaces a permission as etcd does, since clients see the order:
+// it sorts by key only, and not stably. Also like etcd, it replaces only the first
+// permission of a key; see HidesPermission.
+func withPermission(perms []*authpb.Permission, p *authpb.Permission) []*authpb.Permission {
+	given := &authpb.Permission{PermType: p.PermType, Key: p.Key, RangeEnd: p.RangeEnd}
+	out := slices.Clone(perms)
+	if i := firstOfKey(out, p.Key); i < len(out) && sameRange(out[i], p.Key, p.RangeEnd) {
+		out[i] = given
+		return out
+	}
+	out = append(out, given)
+	sort.Sort(byKey(out))
+	return out
+}
+
+func firstOfKey(perms []*authpb.Permission, key []byte) int {
+	return sort.Search(len(perms), func(i int) bool { return bytes.Compare(perms[i].Key, key) >= 0 })
+}
+
+// HidesPermission tells whether a role has a permission for exactly this range that
+// GrantPermission would not replace: the role would keep rights that the new permission
+// takes away. ReplacePermission replaces it. Members of the first release do not know that
+// command, so while a cluster may have some, the old permission is revoked before the grant.
+func (s *State) HidesPermission(role string, p *authpb.Permission) bool {
+	r, ok := s.roles[role]
+	if !ok || p == nil {
+		return false
+	}
+	first := firstOfKey(r.KeyPermission, p.Key)
+	for i, o := range r.KeyPermission {
+		if i != first && sameRange(o, p.Key, p.RangeEnd) {
+			return true
+		}
+	}
+	return false
+}
+
+func withoutRange(perms []*authpb.Permission, key, end []byte) []*authpb.Permission {
+	return slices.DeleteFunc(slices.Clone(perms), func(p *authpb.Permission) bool { return sameRange(p, key, end) })
+}
+
+type byKey []*authpb.Permission
+
+func (p byKey) Len() int           { return len(p) }
+func (p byKey) Less(i, j int) bool { return bytes.Compare(p[i].Key, p[j].Key) < 0 }
+func (p byKey) Swap(i, j int)      { p[i], p[j] = p[j], p[i] }
+
+func sameRange(p *authpb.Permission, key, end []byte) bool {
+	return bytes.Equal(p.Key, key) && bytes.Equal(p.RangeEnd, end)
+}
+
+// RevokePermission removes every permission of a role for exactly this range.
+func (s *State) RevokePermission(b *engine.Batch, r *pb.AuthRoleRevokePermissionRequest) (*State, error) {
+	old, ok := s.roles[r.Role]
+	if !ok {
+		return nil, ErrRoleNotFound
+	}
+	kept := withoutRange(old.KeyPermission, r.Key, r.RangeEnd)
+	if len(kept) == len(old.KeyPermission) {
+		return nil, ErrPermissionNotGranted
+	}
+	e := s.edit(b)
+	e.putRole(&authpb.Role{Name: old.Name, KeyPermission: kept})
+	return e.commit(), nil
+}

@@ -1,0 +1,124 @@
+package auth
+
+import (
+	"slices"
+
+	"go.etcd.io/etcd/api/v3/authpb"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/store/engine"
+)
+
+// spanBytes is the memory of a span. Its keys belong to the role.
+const spanBytes = 40
+
+const (
+	rootUser = "root"
+	rootRole = "root"
+	// firstRevision is the revision before any change.
+	firstRevision = 1
+)
+
+// State has the users and roles of one keyspace at one revision. It is immutable, and so
+// are the messages in it: a change replaces them.
+type State struct {
+	prefix   engine.Prefix
+	enabled  bool
+	revision uint64
+	users    map[string]*authpb.User // Roles sorted
+	roles    map[string]*authpb.Role // KeyPermission sorted by key
+	// ranges has the permissions of each role as spans, and allowed for each user the merged ones of its
+	// roles. All of them share the keys.
+	ranges  map[string]*ranges
+	allowed map[string]*permissions
+}
+
+func newState(prefix engine.Prefix) *State {
+	return &State{
+		prefix: prefix, revision: firstRevision,
+		users: map[string]*authpb.User{}, roles: map[string]*authpb.Role{}, ranges: map[string]*ranges{}, allowed: map[string]*permissions{},
+	}
+}
+
+// Enabled tells whether authentication is on.
+func (s *State) Enabled() bool { return s.enabled }
+
+// Revision rises with every change of users and roles, and when authentication
+// is disabled.
+func (s *State) Revision() uint64 { return s.revision }
+
+// Users returns all users, sorted by name. They must not be changed.
+func (s *State) Users() []*authpb.User { return sorted(s.users) }
+
+// Roles returns all roles, sorted by name. They must not be changed.
+func (s *State) Roles() []*authpb.Role { return sorted(s.roles) }
+
+// SizeBytes is about how much memory a change of users and roles takes, with the ranges that each user
+// gets from each of its roles.
+func (s *State) SizeBytes() (n int) {
+	for _, p := range s.allowed {
+		n += spanBytes * p.granted
+	}
+	for _, u := range s.users {
+		n += proto.Size(u)
+	}
+	for _, r := range s.roles {
+		n += proto.Size(r)
+	}
+	return n
+}
+
+func sorted[T any](m map[string]T) []T {
+	out := make([]T, 0, len(m))
+	for _, name := range names(m) {
+		out = append(out, m[name])
+	}
+	return out
+}
+
+func names[T any](m map[string]T) []string {
+	out := make([]string, 0, len(m))
+	for name := range m {
+		out = append(out, name)
+	}
+	slices.Sort(out)
+	return out
+}
+
+// UserNames returns the names of all users, sorted.
+func (s *State) UserNames() []string { return names(s.users) }
+
+// RoleNames returns the names of all roles, sorted.
+func (s *State) RoleNames() []string { return names(s.roles) }
+
+// UserRoles returns the roles of a user.
+func (s *State) UserRoles(name string) ([]string, error) {
+	u, ok := s.users[name]
+	if !ok {
+		return nil, ErrUserNotFound
+	}
+	return slices.Clone(u.Roles), nil
+}
+
+// RolePermissions returns the permissions of a role. The root role has one for all keys.
+func (s *State) RolePermissions(name string) ([]*authpb.Permission, error) {
+	r, ok := s.roles[name]
+	switch {
+	case !ok:
+		return nil, ErrRoleNotFound
+	case name == rootRole:
+		return []*authpb.Permission{{PermType: authpb.Permission_READWRITE, Key: []byte{}, RangeEnd: []byte{0}}}, nil
+	}
+	return slices.Clone(r.KeyPermission), nil
+}
+
+// HasRole tells whether a user exists and has a role.
+func (s *State) HasRole(user, role string) bool {
+	u, ok := s.users[user]
+	return ok && hasRole(u, role)
+}
+
+func hasRole(u *authpb.User, role string) bool {
+	_, ok := slices.BinarySearch(u.Roles, role)
+	return ok
+}

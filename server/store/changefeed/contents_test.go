@@ -1,0 +1,241 @@
+package changefeed
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/rpc/metastorepb"
+)
+
+// feed builds responses without a member, so that tests can afford many rows and keyspaces.
+type feed struct {
+	t       *testing.T
+	pending map[uint32]*metastorepb.KeyspaceChanges
+}
+
+func newFeed(t *testing.T) *feed {
+	return &feed{t: t, pending: map[uint32]*metastorepb.KeyspaceChanges{}}
+}
+
+func (f *feed) must(err error) {
+	f.t.Helper()
+	if err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+// open returns contents with a sort buffer of the given size.
+func (f *feed) open(o ContentsOptions, bufferBytes int) *Contents {
+	o.Dir = cmp.Or(o.Dir, f.t.TempDir())
+	c := NewContents(o)
+	c.byKey.bufferBytes, c.byRevision.bufferBytes = bufferBytes, bufferBytes
+	f.t.Cleanup(func() { f.must(c.Close()) })
+	return c
+}
+
+func (f *feed) keyspace(origin uint32) *metastorepb.KeyspaceChanges {
+	if f.pending[origin] == nil {
+		f.pending[origin] = &metastorepb.KeyspaceChanges{Position: &metastorepb.ChangesPosition{Origin: origin}, Leases: map[int64]int64{}}
+	}
+	return f.pending[origin]
+}
+
+// add appends a row to the next response. The TTL of a lease is 100 more than its ID.
+func (f *feed) add(origin uint32, kv *mvccpb.KeyValue, deleted bool) {
+	row, err := proto.Marshal(kv)
+	f.must(err)
+	k := f.keyspace(origin)
+	k.Rows, k.Leases[kv.Lease] = appendRow(k.Rows, kv.ModRevision, deleted, row), 100+kv.Lease
+}
+
+func (f *feed) response() *metastorepb.ChangesResponse {
+	defer clear(f.pending)
+	return &metastorepb.ChangesResponse{Keyspaces: slices.Collect(maps.Values(f.pending))}
+}
+
+// The rows and their order depend on the changes alone, and not on how the sort splits them into runs.
+func TestContentsMatchAMap(t *testing.T) {
+	seed := rand.Uint64()
+	t.Logf("seed %d", seed)
+	r, f := rand.New(rand.NewPCG(seed, 1)), newFeed(t)
+	all := []*Contents{f.open(ContentsOptions{}, sortBufferBytes), f.open(ContentsOptions{}, 1500), f.open(ContentsOptions{SizesOnly: true}, 1500)}
+	model := map[uint32]map[string]*mvccpb.KeyValue{}
+	for rev := range int64(300) {
+		origin := uint32(r.IntN(4))
+		if k := f.keyspace(origin); model[origin] == nil || origin > 1 && r.IntN(20) == 0 {
+			k.Beginning, model[origin] = metastorepb.ChangesBeginning_CHANGES_BEGIN_GAP, map[string]*mvccpb.KeyValue{}
+		}
+		for range r.IntN(30) {
+			// Keys of line feeds also match the first bytes of their row.
+			key := strings.Repeat("\n", 1+r.IntN(12)) + strings.Repeat("k", r.IntN(30))
+			kv := &mvccpb.KeyValue{Key: []byte(key), ModRevision: rev, Value: make([]byte, r.IntN(100)), Lease: r.Int64N(2) * r.Int64N(500)}
+			deleted := r.IntN(4) == 0
+			if model[origin][key] = kv; deleted {
+				delete(model[origin], key)
+			}
+			f.add(origin, kv, deleted)
+		}
+		response := f.response()
+		for _, c := range all {
+			f.must(c.Add(response))
+			if rev%100 == 99 {
+				for origin, keys := range model {
+					f.wantKeyspace(c, origin, slices.Collect(maps.Values(keys)))
+				}
+			}
+		}
+	}
+}
+
+func (f *feed) wantKeyspace(c *Contents, origin uint32, want []*mvccpb.KeyValue) {
+	f.t.Helper()
+	slices.SortFunc(want, func(a, b *mvccpb.KeyValue) int {
+		return cmp.Or(cmp.Compare(a.ModRevision, b.ModRevision), bytes.Compare(a.Key, b.Key))
+	})
+	wantBytes, wantTTLs := 0, map[int64]int64{}
+	for _, kv := range want {
+		if wantBytes += proto.Size(kv); kv.Lease != 0 {
+			wantTTLs[kv.Lease] = 100 + kv.Lease
+		}
+	}
+	if keys, size, err := c.Size(origin); err != nil || keys != int64(len(want)) || size != int64(wantBytes) {
+		f.t.Fatalf("keyspace %d has %d keys of %d bytes, want %d of %d: %v", origin, keys, size, len(want), wantBytes, err)
+	}
+	if c.o.SizesOnly {
+		return
+	}
+	p, err := c.Parts(origin)
+	f.must(err)
+	ttls := map[int64]int64{}
+	for _, l := range p.Leases {
+		ttls[int64(l.ID)] = l.TTLSeconds
+	}
+	if !maps.Equal(ttls, wantTTLs) {
+		f.t.Fatalf("keyspace %d has the leases %v, want %v", origin, ttls, wantTTLs)
+	}
+	for pass := range 2 {
+		var got []*mvccpb.KeyValue
+		f.must(p.Rows(func(rev int64, row []byte) error {
+			kv := &mvccpb.KeyValue{}
+			if got = append(got, kv); proto.Unmarshal(row, kv) != nil || kv.ModRevision != rev {
+				return fmt.Errorf("revision %d has the row %x", rev, row)
+			}
+			return nil
+		}))
+		if !slices.EqualFunc(got, want, func(a, b *mvccpb.KeyValue) bool { return proto.Equal(a, b) }) {
+			f.t.Fatalf("pass %d: keyspace %d has\n%v\nwant\n%v", pass, origin, got, want)
+		}
+	}
+}
+
+func liveHeapBytes() int64 {
+	var m runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&m)
+	return int64(m.HeapAlloc)
+}
+
+func TestContentsMemoryDoesNotGrowWithKeys(t *testing.T) {
+	const keys, bufferBytes = 100_000, 32 << 10
+	f, before := newFeed(t), liveHeapBytes()
+	c := f.open(ContentsOptions{}, bufferBytes)
+	for i := range int64(keys) {
+		f.add(0, &mvccpb.KeyValue{Key: fmt.Appendf(nil, "%032d", i*7919%keys), ModRevision: i}, false)
+		if i%1000 == 999 {
+			f.must(c.Add(f.response()))
+		}
+	}
+	p, err := c.Parts(0)
+	f.must(err)
+	var next int64
+	f.must(p.Rows(func(rev int64, _ []byte) error {
+		if rev != next {
+			return fmt.Errorf("revision %d, want %d", rev, next)
+		}
+		if next++; next == keys/2 {
+			if grown := liveHeapBytes() - before; grown > 2<<20 {
+				t.Errorf("%d keys take %d bytes of memory", keys, grown)
+			}
+		}
+		return nil
+	}))
+	if next != keys {
+		t.Errorf("%d rows, want %d", next, keys)
+	}
+	if files := len(c.byKey.runs) + len(c.byRevision.runs); files > 2*mergeFanIn {
+		t.Errorf("%d files are open", files)
+	}
+	if names, err := os.ReadDir(c.o.Dir); runtime.GOOS != "windows" && (err != nil || len(names) > 0) {
+		t.Errorf("a crash would leave %v behind: %v", names, err)
+	}
+}
+
+func TestContentsDiskDoesNotGrowWithChanges(t *testing.T) {
+	const keys, valueBytes, bufferBytes = 100, 100, 4 << 10
+	for name, change := range map[string]func(f *feed, kv *mvccpb.KeyValue){
+		"overwrites": func(f *feed, kv *mvccpb.KeyValue) {
+			kv.Key = fmt.Append(nil, kv.ModRevision%keys)
+			f.add(0, kv, false)
+		},
+		"deletes": func(f *feed, kv *mvccpb.KeyValue) {
+			f.add(0, kv, false)
+			f.add(0, &mvccpb.KeyValue{Key: fmt.Append(nil, kv.ModRevision-keys)}, true)
+		},
+		"gaps": func(f *feed, kv *mvccpb.KeyValue) {
+			f.add(0, kv, false)
+			if kv.ModRevision%keys == 0 {
+				f.keyspace(0).Beginning = metastorepb.ChangesBeginning_CHANGES_BEGIN_GAP
+			}
+		},
+	} {
+		f := newFeed(t)
+		c := f.open(ContentsOptions{}, bufferBytes)
+		for rev := range int64(50 * keys) {
+			change(f, &mvccpb.KeyValue{Key: fmt.Append(nil, rev), ModRevision: rev, Value: make([]byte, valueBytes)})
+			f.must(c.Add(f.response()))
+			if size := c.byKey.runBytes(); size > 3*keys*valueBytes+compactionSlack*bufferBytes {
+				t.Fatalf("%s: %d bytes on disk at revision %d", name, size, rev)
+			}
+		}
+	}
+}
+
+func TestManySmallKeyspacesNeedNoFiles(t *testing.T) {
+	const keyspaces = 10_000
+	f := newFeed(t)
+	c := f.open(ContentsOptions{Dir: filepath.Join(t.TempDir(), "missing")}, sortBufferBytes)
+	row := func(origin uint32) *mvccpb.KeyValue {
+		return &mvccpb.KeyValue{Key: []byte("k"), ModRevision: int64(origin)}
+	}
+	for origin := range uint32(keyspaces) {
+		f.add(origin, row(origin), false)
+	}
+	f.must(c.Add(f.response()))
+	for origin := range uint32(keyspaces) {
+		f.wantKeyspace(c, origin, []*mvccpb.KeyValue{row(origin)})
+	}
+}
+
+func TestContentsReportAnUnusableDirectory(t *testing.T) {
+	f := newFeed(t)
+	c := f.open(ContentsOptions{Dir: filepath.Join(t.TempDir(), "missing")}, 1000)
+	f.add(0, &mvccpb.KeyValue{Key: []byte("k"), Value: make([]byte, 500)}, false)
+	f.must(c.Add(f.response()))
+	if _, _, err := c.Size(0); !errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrDamaged) {
+		t.Errorf("Size: %v", err)
+	}
+}

@@ -1,0 +1,156 @@
+package changefeed
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/rpc/metastorepb"
+)
+
+// Cursor follows the answers of Read, without their rows. The zero value knows no keyspace.
+type Cursor struct {
+	ClusterID uint64
+	keyspaces map[uint32]*Keyspace
+	// lacking counts the keyspaces that are not Whole.
+	lacking int
+}
+
+// Keyspace is what a Cursor knows of a keyspace. Its messages are replaced, and never changed.
+type Keyspace struct {
+	Position *metastorepb.ChangesPosition
+	// Description is nil until an answer has brought it.
+	Description *metastorepb.KeyspaceDescription
+	// Whole says that the answers so far hold all keys.
+	Whole bool
+}
+
+// Resume adds a keyspace that an earlier cursor has followed.
+func (c *Cursor) Resume(p *metastorepb.ChangesPosition, whole bool) {
+	c.set(p.Origin, &Keyspace{Position: p, Whole: whole})
+}
+
+// set replaces a keyspace; nil removes it.
+func (c *Cursor) set(origin uint32, k *Keyspace) {
+	if was := c.keyspaces[origin]; was != nil && !was.Whole {
+		c.lacking--
+	}
+	if k == nil {
+		delete(c.keyspaces, origin)
+		return
+	}
+	if !k.Whole {
+		c.lacking++
+	}
+	if c.keyspaces == nil {
+		c.keyspaces = map[uint32]*Keyspace{}
+	}
+	c.keyspaces[origin] = k
+}
+
+// Request returns the next request.
+func (c *Cursor) Request(caller uint64) *metastorepb.ChangesRequest {
+	r := &metastorepb.ChangesRequest{ClusterId: c.ClusterID, Caller: caller}
+	for _, k := range c.Keyspaces() {
+		r.Positions = append(r.Positions, k.Position)
+	}
+	return r
+}
+
+// BeginCopy makes the next requests ask for all keys and descriptions. A new cursor can then follow the answers
+// from here on.
+func (c *Cursor) BeginCopy() {
+	for _, k := range c.keyspaces {
+		k.Position = proto.CloneOf(k.Position)
+		k.Position.Copying, k.Position.CopyFrom, k.Position.Description = true, nil, 0
+	}
+}
+
+// Add takes the next answer. An answer of another cluster makes the cursor forget all keyspaces first. The error
+// says that the answer does not follow the last one.
+func (c *Cursor) Add(r *metastorepb.ChangesResponse) error {
+	if r.ClusterId != c.ClusterID {
+		*c = Cursor{ClusterID: r.ClusterId}
+	}
+	for _, origin := range r.Deleted {
+		c.set(origin, nil)
+	}
+	for _, changed := range r.Keyspaces {
+		if changed.Position == nil {
+			return fmt.Errorf("%w: a keyspace has no position", ErrDamaged)
+		}
+		k := &Keyspace{Position: changed.Position, Description: changed.Description, Whole: changed.Copied}
+		if was := c.keyspaces[k.Position.Origin]; was != nil && !Begins(changed) {
+			if changed.AfterRevision != was.Position.Revision {
+				return fmt.Errorf("%w: those after revision %d follow revision %d", ErrDamaged, changed.AfterRevision, was.Position.Revision)
+			}
+			k.Description, k.Whole = cmp.Or(k.Description, was.Description), k.Whole || was.Whole
+		}
+		c.set(k.Position.Origin, k)
+	}
+	return nil
+}
+
+// Checkpoint returns a response that brings a new cursor to the positions of this one, with the names of
+// the keyspaces. It returns nil while a name is unknown, as after Resume.
+func (c *Cursor) Checkpoint() *metastorepb.ChangesResponse {
+	r := &metastorepb.ChangesResponse{ClusterId: c.ClusterID}
+	for _, k := range c.Keyspaces() {
+		if k.Description == nil {
+			return nil
+		}
+		p := k.Position
+		r.Keyspaces = append(r.Keyspaces, &metastorepb.KeyspaceChanges{
+			Position:    &metastorepb.ChangesPosition{Origin: p.Origin, Id: p.Id, Revision: p.Revision, Sub: p.Sub, Sum: p.Sum, Copying: p.Copying},
+			Description: &metastorepb.KeyspaceDescription{Name: k.Description.Name},
+			Copied:      k.Whole,
+		})
+	}
+	return r
+}
+
+// Begins tells whether the earlier changes of a keyspace no longer count.
+func Begins(c *metastorepb.KeyspaceChanges) bool {
+	return c.Beginning != metastorepb.ChangesBeginning_CHANGES_GO_ON
+}
+
+// Keyspaces lists the keyspaces by their origin. So the default one is the first.
+func (c *Cursor) Keyspaces() []*Keyspace {
+	all := make([]*Keyspace, 0, len(c.keyspaces))
+	for _, origin := range slices.Sorted(maps.Keys(c.keyspaces)) {
+		all = append(all, c.keyspaces[origin])
+	}
+	return all
+}
+
+// Len is the number of keyspaces.
+func (c *Cursor) Len() int { return len(c.keyspaces) }
+
+// Get returns the keyspace with an origin, nil if there is none.
+func (c *Cursor) Get(origin uint32) *Keyspace { return c.keyspaces[origin] }
+
+// Find returns the keyspace with a name, nil if there is none.
+func (c *Cursor) Find(name string) *Keyspace {
+	for _, k := range c.keyspaces {
+		if k.Description.GetName() == name {
+			return k
+		}
+	}
+	return nil
+}
+
+// Whole tells whether the answers so far hold all keys of all keyspaces.
+func (c *Cursor) Whole() bool { return len(c.keyspaces) > 0 && c.lacking == 0 }
+
+// Copying tells whether a copy is under way.
+func (c *Cursor) Copying() bool {
+	for _, k := range c.keyspaces {
+		if k.Position.Copying {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,310 @@
+package changefeed
+
+import (
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"hash/fnv"
+	"maps"
+	"slices"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/store/lease"
+	"metastore.io/metastore/server/store/mvcc"
+	"metastore.io/metastore/server/store/state"
+)
+
+// Source is a keyspace on a member that has all of its acknowledged changes.
+type Source struct {
+	// Origin is the first ID of the keyspace, Name its name, and Settings its settings.
+	Origin   state.KeyspaceID
+	Name     string
+	Settings state.KeyspaceSettings
+	// Keyspace is nil if the member does not have it yet, or has just replaced it. Origin may be wrong then.
+	Keyspace *state.Keyspace
+}
+
+// ReadOptions say how much Read returns.
+type ReadOptions struct {
+	ClusterID uint64
+	// MaxBytes is about the size of the largest answer.
+	MaxBytes int
+	Now      time.Time
+}
+
+// Read answers a request. The sources are all keyspaces that the caller follows. The rows of the answer may be
+// given to mvcc.Recycle.
+func Read(sources []Source, r *metastorepb.ChangesRequest, o ReadOptions) (*metastorepb.ChangesResponse, error) {
+	resp := &metastorepb.ChangesResponse{ClusterId: o.ClusterID}
+	if r.ClusterId != o.ClusterID {
+		resp.More = true
+		return resp, nil
+	}
+	positions := make(map[uint32]*metastorepb.ChangesPosition, len(r.Positions))
+	for _, p := range r.Positions {
+		positions[p.Origin] = p
+	}
+	a := &answer{leftBytes: o.MaxBytes}
+	var all []*reading
+	for _, s := range sources {
+		k := &reading{answer: a, Source: s, was: positions[uint32(s.Origin)]}
+		delete(positions, uint32(s.Origin))
+		if a.leftBytes <= 0 || s.Keyspace == nil {
+			resp.More = true
+			continue
+		}
+		switch err := k.readChanges(); {
+		case k.Keyspace.Gone(): // its rows may have been removed meanwhile, which also explains an error
+			resp.More = true
+		case err != nil:
+			return nil, fmt.Errorf("read the changes of the keyspace %q: %w", s.Name, err)
+		default:
+			resp.More = resp.More || !k.current
+			all = append(all, k)
+		}
+	}
+	for _, k := range all { // the copies get the room that the changes have left
+		err := k.readCopy()
+		if k.Keyspace.Gone() {
+			resp.More = true
+			continue
+		}
+		if err != nil {
+			return nil, fmt.Errorf("copy the keyspace %q: %w", k.Name, err)
+		}
+		k.Keyspace.KeepChanges(state.ChangesReader{ID: r.Caller, OfCluster: k.Origin != state.DefaultKeyspace}, k.out.Position.Revision+1, o.Now)
+		if len(k.out.Rows) > 0 || !proto.Equal(k.out.Position, k.was) || k.out.Beginning != metastorepb.ChangesBeginning_CHANGES_GO_ON {
+			resp.Keyspaces = append(resp.Keyspaces, k.out)
+		}
+	}
+	// A position without a source may belong to a source whose origin is wrong.
+	if !slices.ContainsFunc(sources, func(s Source) bool { return s.Keyspace == nil }) {
+		resp.Deleted = slices.Sorted(maps.Keys(positions))
+	}
+	return resp, nil
+}
+
+// answer is the room in a response.
+type answer struct {
+	leftBytes int
+}
+
+// reading reads one keyspace for a response.
+type reading struct {
+	*answer
+	Source
+	// was is the position in the request; nil: the caller does not know the keyspace.
+	was *metastorepb.ChangesPosition
+	out *metastorepb.KeyspaceChanges
+	// current says that out reaches the newest revision.
+	current bool
+}
+
+// readChanges reads the changes after the position. If they are not there, the keyspace begins anew.
+func (k *reading) readChanges() error {
+	kv, beginning := k.Keyspace.KV(), metastorepb.ChangesBeginning_CHANGES_BEGIN_NEW
+	newest := kv.Rev()
+	if k.was != nil {
+		k.out = &metastorepb.KeyspaceChanges{Position: proto.CloneOf(k.was), AfterRevision: k.was.Revision}
+		err := k.goOn(newest)
+		if !errors.Is(err, mvcc.ErrCompacted) && !errors.Is(err, errOtherHistory) {
+			return errors.Join(err, k.describe())
+		}
+		beginning = metastorepb.ChangesBeginning_CHANGES_BEGIN_GAP
+		if k.was.Id != uint32(k.Keyspace.ID()) && kv.SweptTo()-k.was.Revision >= state.RevisionGap {
+			beginning = metastorepb.ChangesBeginning_CHANGES_BEGIN_RESTORED
+		}
+	}
+	k.out = &metastorepb.KeyspaceChanges{
+		Position:  &metastorepb.ChangesPosition{Origin: uint32(k.Origin), Revision: newest, Copying: true},
+		Beginning: beginning,
+	}
+	k.current = true
+	var err error
+	k.out.Position.Sum, err = k.sumOf(newest)
+	return errors.Join(err, k.describe())
+}
+
+// errOtherHistory says that the keyspace has other revisions than those that the caller has read. That
+// happens after a member that lacked some has begun the cluster anew.
+var errOtherHistory = errors.New("changes: another history")
+
+// goOn reads the changes after the position, up to the revision newest.
+func (k *reading) goOn(newest int64) error {
+	p := k.out.Position
+	if p.Revision < 0 || p.Revision > newest || p.Revision == newest && p.Sub > 0 {
+		return errOtherHistory
+	}
+	switch sum, err := k.sumOf(p.Revision); {
+	case err != nil:
+		return err
+	case sum != 0 && p.Sum != 0 && sum != p.Sum:
+		return errOtherHistory
+	}
+	full, rows := false, mvcc.NewPiece(k.guessBytes(newest-p.Revision))
+	last, err := k.Keyspace.KV().Changes(mvcc.Revision{Main: p.Revision + 1, Sub: p.Sub}, newest, func(at mvcc.Revision, row []byte) bool {
+		if full = len(rows) > 0 && len(rows)+maxRowHead+len(row) > k.leftBytes; full {
+			p.Revision, p.Sub = at.Main-1, at.Sub
+			return false
+		}
+		rows = appendRow(rows, at.Main, at.Tombstone, row)
+		return true
+	})
+	if err != nil {
+		return err
+	}
+	if !full && last > p.Revision {
+		p.Revision, p.Sub = last, 0
+	}
+	k.current = p.Revision == newest
+	k.out.Rows = rows
+	if k.leftBytes -= len(rows); full {
+		k.leftBytes = 0
+	}
+	if p.Revision != k.was.Revision {
+		if p.Sum, err = k.sumOf(p.Revision); err != nil {
+			return err
+		}
+	}
+	return k.noteLeases(rows)
+}
+
+// usualRowBytes is a guess of the length of a revision's rows.
+const usualRowBytes = 384
+
+// guessBytes is how much room the rows of so many revisions get at first. A list that grows takes twice
+// the processor time.
+func (k *reading) guessBytes(revisions int64) int {
+	return min(int(min(revisions, int64(k.leftBytes)))*usualRowBytes, k.leftBytes)
+}
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// sumOf returns ChangesPosition.Sum for a revision.
+func (k *reading) sumOf(rev int64) (sum uint32, err error) {
+	_, err = k.Keyspace.KV().Changes(mvcc.Revision{Main: rev}, rev, func(_ mvcc.Revision, row []byte) bool {
+		sum = crc32.Checksum(row, castagnoli)
+		return false
+	})
+	if errors.Is(err, mvcc.ErrCompacted) {
+		return 0, nil
+	}
+	return sum, err
+}
+
+// noteLeases adds the leases of some rows to the response.
+func (k *reading) noteLeases(rows []byte) error {
+	leases := k.Keyspace.Leases()
+	if leases.Len() == 0 {
+		return nil
+	}
+	var kv mvccpb.KeyValue
+	return eachRow(rows, func(_ int64, _ bool, row []byte) error {
+		if err := decodeRow(row, &kv); err != nil || kv.Lease == 0 || k.out.Leases[kv.Lease] != 0 {
+			return err
+		}
+		if l, ok := leases.Lookup(lease.ID(kv.Lease)); ok {
+			if k.out.Leases == nil {
+				k.out.Leases = map[int64]int64{}
+			}
+			k.out.Leases[kv.Lease] = l.TTLSeconds
+		}
+		return nil
+	})
+}
+
+// describe adds the description of the keyspace, unless the caller has it.
+func (k *reading) describe() error {
+	p, users, s := k.out.Position, k.Keyspace.Auth(), k.Settings
+	p.Id = uint32(k.Keyspace.ID())
+	h := fnv.New64a()
+	_, _ = fmt.Fprintln(h, k.Name, s.QuotaBytes, s.RequestsPerSecond, s.Watchers, s.HistorySeconds, users.Enabled(), users.Revision()) // a hash does not fail
+	_, _ = h.Write(s.ClientCA)
+	if p.Description == h.Sum64()|1 {
+		return nil
+	}
+	p.Description = h.Sum64() | 1
+	d := &metastorepb.KeyspaceDescription{
+		Name: k.Name, AuthEnabled: users.Enabled(), AuthRevision: users.Revision(),
+		Settings: &metastorepb.KeyspaceSettings{
+			QuotaBytes: &s.QuotaBytes, RequestsPerSecond: &s.RequestsPerSecond, Watchers: &s.Watchers,
+			ClientCa: s.ClientCA, HistorySeconds: &s.HistorySeconds,
+		},
+	}
+	var errs [2]error
+	d.Users, errs[0] = encodeAll(users.Users())
+	d.Roles, errs[1] = encodeAll(users.Roles())
+	k.out.Description = d
+	k.leftBytes -= proto.Size(d)
+	return errors.Join(errs[:]...)
+}
+
+func encodeAll[M proto.Message](all []M) (encoded [][]byte, err error) {
+	for _, m := range all {
+		b, err := proto.Marshal(m)
+		if err != nil {
+			return nil, err
+		}
+		encoded = append(encoded, b)
+	}
+	return encoded, nil
+}
+
+// copyKeys is how many keys are read at once for a copy, at most.
+const copyKeys = 256
+
+var errTooLarge = errors.New("changes: too many bytes at once")
+
+// readCopy adds the next part of the copy, as the keys are at the revision of the position.
+func (k *reading) readCopy() error {
+	p := k.out.Position
+	for limit := int64(copyKeys); p.Copying && k.current && k.leftBytes > 0; {
+		bytes := 0
+		o := mvcc.RangeOptions{Rev: p.Revision, Limit: limit, Uncounted: true, Grow: func(n int) error {
+			if bytes += n; limit > 1 && bytes > k.leftBytes {
+				return errTooLarge
+			}
+			return nil
+		}}
+		from := p.CopyFrom
+		if len(from) == 0 {
+			from = []byte{0}
+		}
+		found, err := k.Keyspace.KV().Range(from, []byte{0}, o)
+		switch {
+		case errors.Is(err, errTooLarge):
+			limit = max(limit/4, 1)
+			continue
+		case errors.Is(err, mvcc.ErrCompacted): // the next answer has a newer revision
+			return nil
+		case err != nil:
+			return err
+		}
+		if err := k.addCopy(found.KVs); err != nil {
+			return err
+		}
+		if n := len(found.KVs); int64(n) < limit {
+			p.Copying, p.CopyFrom, k.out.Copied = false, nil, true
+		} else {
+			p.CopyFrom = append(slices.Clone(found.KVs[n-1].Key), 0)
+		}
+	}
+	return nil
+}
+
+func (k *reading) addCopy(kvs []*mvccpb.KeyValue) (err error) {
+	var row []byte
+	before := len(k.out.Rows)
+	for _, kv := range kvs {
+		if row, err = (proto.MarshalOptions{}).MarshalAppend(row[:0], kv); err != nil {
+			return err
+		}
+		k.out.Rows = appendRow(k.out.Rows, kv.ModRevision, false, row)
+	}
+	k.leftBytes -= len(k.out.Rows) - before
+	return k.noteLeases(k.out.Rows[before:])
+}

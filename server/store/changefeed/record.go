@@ -1,0 +1,59 @@
+package changefeed
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+)
+
+// Contents sorts rows as records of this format, which exists only in temporary files:
+//
+//	key:   | generation (4 bytes, big-endian) | key |
+//	value: | row length | revision | lease TTL | offset of the key in the row | row without the key |
+//
+// The numbers in the value are uvarints. A tombstone has an empty value. If only sizes are needed, a hash replaces the
+// key and the value ends after the row length, so that verifying an archive needs little disk space and writes no
+// decrypted data.
+const (
+	generationBytes = 4
+	keyHashBytes    = 16
+)
+
+func appendRecordKey(b []byte, generation uint32, key []byte, sizesOnly bool) []byte {
+	b = binary.BigEndian.AppendUint32(b, generation)
+	if sizesOnly {
+		hash := sha256.Sum256(key)
+		return append(b, hash[:keyHashBytes]...)
+	}
+	return append(b, key...)
+}
+
+// appendRecordValue encodes a row, which must contain key.
+func appendRecordValue(b []byte, rev, ttlSeconds int64, row, key []byte, sizesOnly bool) []byte {
+	if b = binary.AppendUvarint(b, uint64(len(row))); sizesOnly {
+		return b
+	}
+	before, after, _ := bytes.Cut(row, key)
+	for _, n := range [...]int64{rev, ttlSeconds, int64(len(before))} {
+		b = binary.AppendUvarint(b, uint64(n))
+	}
+	return append(append(b, before...), after...)
+}
+
+func recordGeneration(key []byte) uint32 { return binary.BigEndian.Uint32(key) }
+
+func recordRowBytes(value []byte) int64 { return cutUvarint(&value) }
+
+// decodeRecord appends the row of a record to b.
+func decodeRecord(b, key, value []byte) (rev, ttlSeconds int64, row []byte) {
+	cutUvarint(&value) // the row length
+	rev, ttlSeconds = cutUvarint(&value), cutUvarint(&value)
+	keyOffset := cutUvarint(&value)
+	return rev, ttlSeconds, append(append(append(b, value[:keyOffset]...), key[generationBytes:]...), value[keyOffset:]...)
+}
+
+func cutUvarint(b *[]byte) int64 {
+	v, n := binary.Uvarint(*b)
+	*b = (*b)[n:]
+	return int64(v)
+}

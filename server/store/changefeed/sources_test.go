@@ -1,0 +1,60 @@
+package changefeed
+
+import (
+	"context"
+	"slices"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/store/state"
+)
+
+// replacedCatalog lists a keyspace, and has forgotten it by the next call.
+type replacedCatalog struct{ listed *state.Keyspace }
+
+func (c replacedCatalog) Keyspaces() []*state.Keyspace               { return []*state.Keyspace{c.listed} }
+func (replacedCatalog) Find(string) *state.Keyspace                  { return nil }
+func (replacedCatalog) InfoOf(k *state.Keyspace) *state.KeyspaceInfo { return k.Info() }
+func (replacedCatalog) Origin(id state.KeyspaceID) state.KeyspaceID  { return id }
+
+// A keyspace that moves during a call loses the ID by which the member would find its origin.
+func TestReplacedKeyspaceIsNotDeleted(t *testing.T) {
+	const origin = 65536
+	m := newMember(t)
+	read := func(catalog Catalog) *metastorepb.ChangesResponse {
+		sources, err := Sources(t.Context(), m.Keyspace, catalog, func(context.Context, *state.Keyspace) error { return nil })
+		m.must(err)
+		request := &metastorepb.ChangesRequest{ClusterId: 7, Positions: []*metastorepb.ChangesPosition{{Origin: origin}}}
+		r, err := Read(sources, request, ReadOptions{ClusterID: 7, MaxBytes: 1000})
+		m.must(err)
+		return r
+	}
+	if r := read(replacedCatalog{newMember(t).Keyspace}); len(r.Deleted) > 0 || !r.More {
+		t.Errorf("while a keyspace is replaced: deleted %v, more %v; want none, and more", r.Deleted, r.More)
+	}
+	if r := read(nil); !slices.Equal(r.Deleted, []uint32{origin}) || r.More {
+		t.Errorf("without keyspaces: deleted %v, more %v; want %d, and no more", r.Deleted, r.More, origin)
+	}
+}
+
+// A call has found its sources, and waits for its turn. Meanwhile the rows of one of them are removed.
+func TestKeyspaceIsRemovedDuringACall(t *testing.T) {
+	m := newMember(t)
+	m.apply(state.CreateKeyspace("one", state.KeyspaceSettings{}, false))
+	k := m.Find("one")
+	body, err := proto.Marshal(&pb.PutRequest{Key: []byte("a")})
+	m.must(err)
+	m.apply(state.Command{Kind: state.KindPut, Keyspace: k.ID(), Body: body})
+	m.apply(state.DeleteKeyspace(k.ID()))
+	for more := true; more; {
+		more, err = m.Step(1000, nil)
+		m.must(err)
+	}
+	r, err := Read([]Source{{Origin: k.ID(), Name: "one", Keyspace: k}}, &metastorepb.ChangesRequest{ClusterId: 7}, ReadOptions{ClusterID: 7, MaxBytes: 1000})
+	if err != nil || !r.More || len(r.Keyspaces) > 0 {
+		t.Errorf("got %v, %v; want an answer without keyspaces that promises more", r, err)
+	}
+}

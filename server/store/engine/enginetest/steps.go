@@ -1,0 +1,92 @@
+package enginetest
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"testing"
+
+	"metastore.io/metastore/server/store/engine"
+)
+
+// testScanStep: steps find all rows once and in order, and none takes long, also where the engine
+// still has deleted rows.
+func testScanStep(t *testing.T, o engine.Opener) {
+	const rows, stepRows = 5000, 100
+	e := openNew(t, o)
+	key := func(i int) string { return fmt.Sprintf("%06d", i) }
+	number := func(key []byte) int {
+		n, _ := strconv.Atoi(string(key)) // 0 for the bound ""
+		return n
+	}
+	e.apply(func(b *engine.Batch) {
+		for i := range rows {
+			b.Put(revisions, []byte(key(i)), []byte("v"))
+		}
+	})
+	kept, err := e.Snapshot() // it keeps the deleted rows
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer kept.Close()
+	var want []string
+	e.apply(func(b *engine.Batch) {
+		for i := range rows {
+			if i > 1000 && i < 1300 || i%1900 == 7 {
+				want = append(want, key(i))
+			} else {
+				b.Delete(revisions, []byte(key(i)))
+			}
+		}
+	})
+	steps := func(from, to string) (got []string) {
+		t.Helper()
+		for next := bound(from); ; {
+			last, found := number(next), 0
+			var err error
+			next, err = e.ScanStep(revisions, next, bound(to), stepRows, func(k, v []byte) error {
+				if string(v) != "v" {
+					t.Errorf("row %s has the value %q", k, v)
+				}
+				got, found = append(got, string(k)), found+1
+				return nil
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if found > stepRows {
+				t.Errorf("a step has %d rows, not up to %d", found, stepRows)
+			}
+			if next == nil {
+				return got
+			}
+			if n := number(next) - last; n <= 0 || n > 2*stepRows {
+				t.Fatalf("a step goes from %d to %s", last, next)
+			}
+		}
+	}
+	if got := steps("", ""); !slices.Equal(got, want) {
+		t.Errorf("got rows %v, want %v", got, want)
+	}
+	if got := steps(key(1100), key(1250)); !slices.Equal(got, want[slices.Index(want, key(1100)):slices.Index(want, key(1250))]) {
+		t.Errorf("got rows %v of a part", got)
+	}
+	if got := steps("b", "a"); len(got) > 0 {
+		t.Errorf("got rows %v from b to a", got)
+	}
+	e.apply(func(b *engine.Batch) {
+		for i := range 3 {
+			b.Put(meta, []byte{byte(i)}, make([]byte, engine.StepBytes))
+		}
+	})
+	large := 0
+	next, err := e.ScanStep(meta, nil, nil, stepRows, func(_, _ []byte) error { large++; return nil })
+	if err != nil || large != 1 || string(next) != "\x01" {
+		t.Errorf("a step has %d large rows, goes on with %x, and fails with %v", large, next, err)
+	}
+	refused := errors.New("refused")
+	if _, err := e.ScanStep(revisions, nil, nil, stepRows, func(_, _ []byte) error { return refused }); !errors.Is(err, refused) {
+		t.Errorf("got error %v, want that of the caller", err)
+	}
+}

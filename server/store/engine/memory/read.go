@@ -1,0 +1,220 @@
+package memory
+
+import (
+	"slices"
+	"sync/atomic"
+
+	"metastore.io/metastore/server/store/engine"
+)
+
+const (
+	// A scan reads firstChunkRows when it first holds the lock, since many scans stop
+	// early, and then more each time, up to maxChunkRows.
+	firstChunkRows, maxChunkRows = 16, 512
+	// getChunkKeys is how many keys GetMany looks up while it holds the lock.
+	getChunkKeys = 256
+)
+
+// newest is a sequence number at which reads find the newest version.
+const newest = seqMask
+
+// Get reads the newest version of a key.
+func (e *memory) Get(s engine.Space, key []byte) ([]byte, bool, error) {
+	return e.get(s, key, newest)
+}
+
+// GetMany reads several keys as of the same moment. It copies no values, so it always looks
+// up all keys.
+func (e *memory) GetMany(s engine.Space, keys, values [][]byte, _ *engine.Scratch) (int, error) {
+	if len(keys) <= getChunkKeys {
+		return len(keys), e.getMany(s, keys, values, newest)
+	}
+	snap, err := e.snapshot()
+	if err != nil {
+		return 0, err
+	}
+	defer snap.release()
+	return snap.GetMany(s, keys, values, nil)
+}
+
+// Scan reads rows as of the same moment, from a snapshot.
+func (e *memory) Scan(s engine.Space, from, to []byte, fn func(key, value []byte) (bool, error)) error {
+	snap, err := e.snapshot()
+	if err != nil {
+		return err
+	}
+	defer snap.release()
+	return snap.Scan(s, from, to, fn)
+}
+
+// ScanStep is one step of a scan. It needs no snapshot, which would keep deleted rows.
+func (e *memory) ScanStep(s engine.Space, from, to []byte, maxRows int, fn func(key, value []byte) error) (next []byte, err error) {
+	if err := checkSpace(s); err != nil {
+		return nil, err
+	}
+	n := max(min(maxRows, maxChunkRows), 1)
+	rows, buffers := make([]pair, 0, n), make([]keyBuffer, n)
+	for bytes := 0; ; {
+		if rows, from, err = e.chunk(s, rows[:0], buffers, from, to, newest, n); err != nil {
+			return nil, err
+		}
+		for _, r := range rows {
+			if bytes >= engine.StepBytes {
+				return slices.Clone(r.key), nil
+			}
+			if err := fn(r.key, r.value); err != nil {
+				return nil, err
+			}
+			bytes += len(r.key) + len(r.value)
+		}
+		if maxRows -= n; from == nil || maxRows <= 0 {
+			return from, nil
+		}
+	}
+}
+
+// Snapshot returns a view of the newest state.
+func (e *memory) Snapshot() (engine.Snapshot, error) {
+	s, err := e.snapshot()
+	if err != nil {
+		return nil, err // not s: it would be a non-nil interface
+	}
+	return s, nil
+}
+
+func (e *memory) snapshot() (*snapshot, error) {
+	e.mu.RLock()
+	defer e.mu.RUnlock()
+	if e.closed {
+		return nil, engine.ErrClosed
+	}
+	e.snapshots.add(e.seq)
+	return &snapshot{e: e, seq: e.seq}, nil
+}
+
+func (e *memory) get(s engine.Space, key []byte, seq uint64) ([]byte, bool, error) {
+	if err := checkSpace(s); err != nil {
+		return nil, false, err
+	}
+	e.mu.RLock()
+	defer e.mu.RUnlock()
+	if e.closed {
+		return nil, false, engine.ErrClosed
+	}
+	sp := e.spaces[s]
+	if r := sp.tree.get(key); r != nil {
+		if r = sp.at(r, seq); r != nil {
+			var buf keyBuffer
+			_, value, _ := sp.heap.row(r.place, &buf)
+			return value, true, nil
+		}
+	}
+	return nil, false, nil
+}
+
+// getMany looks up keys while it holds the lock.
+func (e *memory) getMany(s engine.Space, keys, values [][]byte, seq uint64) error {
+	if err := checkSpace(s); err != nil {
+		return err
+	}
+	e.mu.RLock()
+	defer e.mu.RUnlock()
+	if e.closed {
+		return engine.ErrClosed
+	}
+	sp := e.spaces[s]
+	var near finger
+	var buf keyBuffer
+	for i, key := range keys {
+		values[i] = nil
+		if r := sp.tree.getNear(&near, key); r != nil {
+			if r = sp.at(r, seq); r != nil {
+				_, values[i], _ = sp.heap.row(r.place, &buf)
+			}
+		}
+	}
+	return nil
+}
+
+// chunk returns references to the next rows of a scan. It looks at up to limit rows.
+func (e *memory) chunk(s engine.Space, dst []pair, buffers []keyBuffer, from, to []byte, seq uint64, limit int) (rows []pair, next []byte, err error) {
+	e.mu.RLock()
+	defer e.mu.RUnlock()
+	if e.closed {
+		return nil, nil, engine.ErrClosed
+	}
+	rows, next = e.spaces[s].chunk(dst, buffers, from, to, seq, limit)
+	return rows, next, nil
+}
+
+// snapshot implements engine.Snapshot.
+type snapshot struct {
+	e   *memory
+	seq uint64
+	// closed makes a second Close harmless.
+	closed atomic.Bool
+}
+
+func (s *snapshot) Get(sp engine.Space, key []byte) ([]byte, bool, error) {
+	if s.closed.Load() {
+		return nil, false, engine.ErrClosed
+	}
+	return s.e.get(sp, key, s.seq)
+}
+
+func (s *snapshot) GetMany(sp engine.Space, keys, values [][]byte, _ *engine.Scratch) (int, error) {
+	for done := 0; done < len(keys); {
+		if s.closed.Load() {
+			return done, engine.ErrClosed
+		}
+		to := min(len(keys), done+getChunkKeys)
+		if err := s.e.getMany(sp, keys[done:to], values[done:to], s.seq); err != nil {
+			return done, err
+		}
+		done = to
+	}
+	return len(keys), nil
+}
+
+// Scan takes references to some rows under the lock, calls fn for them without it, and goes
+// on with the next rows. The rows that it refers to never change.
+func (s *snapshot) Scan(sp engine.Space, from, to []byte, fn func(key, value []byte) (bool, error)) error {
+	if err := checkSpace(sp); err != nil {
+		return err
+	}
+	rows, buffers := make([]pair, 0, firstChunkRows), make([]keyBuffer, firstChunkRows)
+	for {
+		if s.closed.Load() {
+			return engine.ErrClosed
+		}
+		var err error
+		rows, from, err = s.e.chunk(sp, rows[:0], buffers, from, to, s.seq, maxChunkRows)
+		if err != nil {
+			return err
+		}
+		for i := range rows {
+			if more, err := fn(rows[i].key, rows[i].value); err != nil || !more {
+				return err
+			}
+		}
+		if from == nil {
+			return nil
+		}
+		if n := cap(rows); n < maxChunkRows {
+			n = min(4*n, maxChunkRows)
+			rows, buffers = make([]pair, 0, n), make([]keyBuffer, n)
+		}
+	}
+}
+
+// Close lets the engine free the rows that only this snapshot sees.
+func (s *snapshot) Close() error {
+	s.release()
+	return nil
+}
+
+func (s *snapshot) release() {
+	if s.closed.CompareAndSwap(false, true) {
+		s.e.snapshots.remove(s.seq)
+	}
+}

@@ -1,0 +1,75 @@
+//go:build rocksdb
+
+package rocksdb
+
+import (
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"metastore.io/metastore/server/store/engine"
+)
+
+// After a flush has failed for lack of room, no later flush may claim that rows are durable
+// if they are not: the raft log would be shortened, and a crash would lose them. Here, there
+// is room again soon.
+func TestSoakFlushAfterOneWithoutRoom(t *testing.T) {
+	small, dir := onSmallVolume(t, 160, 0, 0)
+	e := small.(*rocks)
+	r := rand.NewChaCha8([32]byte{})
+	rows := func(first, mib int) *engine.Batch {
+		b := engine.NewBatch()
+		for i := range mib {
+			value := make([]byte, 1<<20)
+			_, _ = r.Read(value) // never fails
+			b.Put(engine.Revisions, []byte{byte(first + i)}, value)
+		}
+		return b
+	}
+	// RocksDB goes on by itself if there is room for a buffer of 8 MiB.
+	const leftMiB, flushMiB = 12, 20
+	others := filepath.Join(dir, "others")
+	f, err := os.Create(others)
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = unix.Fallocate(int(f.Fd()), 0, 0, int64(roomMiB(t, dir)-leftMiB)<<20)
+	if err := f.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, b := range []*engine.Batch{rows(0, flushMiB), rows(flushMiB, 1)} { // the second one begins the flush
+		if err := e.Apply(b); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for e.db.GetProperty("rocksdb.background-errors") == "0" {
+		time.Sleep(time.Millisecond)
+	}
+	if err := os.Remove(others); err != nil {
+		t.Fatal(err)
+	}
+
+	last := rows(100, flushMiB)
+	for begin := time.Now(); e.Apply(last) != nil; time.Sleep(10 * time.Millisecond) {
+		if time.Since(begin) > 2*time.Second { // RocksDB needs one
+			return // the engine takes no more writes, so that the member stops
+		}
+	}
+	if err := e.Flush(); err != nil {
+		return
+	}
+	if err := e.Close(); err != nil { // it does not flush
+		t.Fatal(err)
+	}
+	e = openRocks(t, DefaultOptions(), filepath.Join(dir, "engine"))
+	if _, durable, err := e.Get(engine.Revisions, []byte{100}); err != nil || !durable {
+		t.Errorf("a row that was flushed is there: %v, %v", durable, err)
+	}
+}

@@ -1,0 +1,133 @@
+//go:build rocksdb
+
+package rocksdb
+
+// #include "shim.h"
+import "C"
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"unsafe"
+
+	"metastore.io/metastore/server/store/engine"
+)
+
+// loadChunkBytes is the size of the chunks in which rows are passed to RocksDB.
+const loadChunkBytes = 256 << 10
+
+// Load writes table files without going through the memtables, and adds them in one step.
+// Each part has its own files and its own goroutine, since writing is most of the work.
+func (e *rocks) Load(s engine.Space, parts ...engine.Part) error {
+	if err := checkSpace(s); err != nil {
+		return fmt.Errorf("load: %w", err)
+	}
+	if !e.gate.enter() {
+		return engine.ErrClosed
+	}
+	defer e.gate.leave()
+	l := &load{loaders: make([]*loader, len(parts))}
+	for i := range parts {
+		l.loaders[i] = &loader{load: l, c: C.ms_load_open(e.h.db, e.h.cfs[s], C.size_t(i))}
+	}
+	defer l.close()
+	if err := l.run(parts); err != nil {
+		return fmt.Errorf("load: %w", err)
+	}
+	e.sizes.expire()
+	return nil
+}
+
+// load is one call of Load.
+type load struct {
+	loaders []*loader
+	// failed is set when a part has failed, so that the others end early.
+	failed atomic.Bool
+}
+
+func (l *load) close() {
+	for _, part := range l.loaders {
+		C.ms_load_close(part.c)
+	}
+}
+
+func (l *load) run(parts []engine.Part) error {
+	errs := make([]error, len(parts))
+	var running sync.WaitGroup
+	for i, rows := range parts {
+		running.Go(func() {
+			if errs[i] = l.loaders[i].fill(rows); errs[i] != nil {
+				l.failed.Store(true)
+			}
+		})
+	}
+	running.Wait()
+	for i, err := range errs {
+		if errors.Is(err, errOtherPart) {
+			errs[i] = nil
+		}
+	}
+	if err := errors.Join(errs...); err != nil || len(parts) == 0 {
+		return err
+	}
+	all := make([]unsafe.Pointer, len(parts))
+	for i, part := range l.loaders {
+		all[i] = part.c
+	}
+	var text *C.char
+	C.ms_load_add(&all[0], C.size_t(len(all)), &text)
+	return takeError(text)
+}
+
+// loader writes the files of one part.
+type loader struct {
+	load *load
+	c    unsafe.Pointer
+	// chunk has the rows that are passed on next, encoded as for a scan.
+	chunk []byte
+}
+
+// errOtherPart ends a part after another part has failed.
+var errOtherPart = errors.New("another part of the rows failed")
+
+func (l *loader) fill(rows engine.Part) error {
+	l.chunk = make([]byte, 0, loadChunkBytes)
+	if err := rows(l.put); err != nil {
+		return err
+	}
+	if err := l.write(); err != nil {
+		return err
+	}
+	var text *C.char
+	C.ms_load_end(l.c, &text)
+	return takeError(text)
+}
+
+func (l *loader) put(key, value []byte) error {
+	if len(l.chunk) > 0 && len(l.chunk)+rowHeaderBytes+len(key)+len(value) > loadChunkBytes {
+		if err := l.write(); err != nil {
+			return err
+		}
+	}
+	l.chunk = binary.NativeEndian.AppendUint32(l.chunk, uint32(len(key)))
+	l.chunk = binary.NativeEndian.AppendUint32(l.chunk, uint32(len(value)))
+	l.chunk = append(append(l.chunk, key...), value...)
+	return nil
+}
+
+// write passes the chunk to RocksDB.
+func (l *loader) write() error {
+	if l.load.failed.Load() {
+		return errOtherPart
+	}
+	var text *C.char
+	C.ms_load_rows(l.c, chars(l.chunk), C.size_t(len(l.chunk)), &text)
+	if cap(l.chunk) > loadChunkBytes { // it had a single large row
+		l.chunk = make([]byte, 0, loadChunkBytes)
+	}
+	l.chunk = l.chunk[:0]
+	return takeError(text)
+}

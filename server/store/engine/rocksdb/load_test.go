@@ -1,0 +1,57 @@
+//go:build rocksdb
+
+package rocksdb
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"testing"
+
+	"metastore.io/metastore/server/store/engine"
+)
+
+// loadLarge loads rows of a megabyte, and then what end returns.
+func loadLarge(e engine.Engine, rows int, end error) error {
+	value := bytes.Repeat([]byte("value"), 1<<20/5)
+	return e.Load(engine.Revisions, func(put func(key, value []byte) error) error {
+		for i := range rows {
+			if err := put(fmt.Appendf(nil, "%04d", i), value); err != nil {
+				return err
+			}
+		}
+		return end
+	})
+}
+
+// Rows that fill several files are all there after the next opening. After an error, the
+// files of the load are removed, even if one is still being written.
+func TestSoakLoadOfSeveralFiles(t *testing.T) {
+	const rows = 150
+	for _, end := range []error{nil, errors.New("broken")} {
+		dir := filepath.Join(t.TempDir(), "1")
+		e := openRocks(t, DefaultOptions(), dir)
+		if err := loadLarge(e, rows, end); !errors.Is(err, end) {
+			t.Fatalf("the load ends with %v, want %v", err, end)
+		}
+		if err := e.Close(); err != nil {
+			t.Fatal(err)
+		}
+		if left, err := filepath.Glob(filepath.Join(dir, "load-*")); err != nil || len(left) > 0 {
+			t.Errorf("%v is left: %v", left, err)
+		}
+		tables, err := filepath.Glob(filepath.Join(dir, "*.sst"))
+		if err != nil || end == nil && len(tables) < 3 {
+			t.Errorf("the tables are %v: %v", tables, err)
+		}
+		n := 0
+		err = openRocks(t, DefaultOptions(), dir).Scan(engine.Revisions, nil, nil, func(_, value []byte) (bool, error) {
+			n++
+			return len(value) > 1<<19, nil
+		})
+		if want := map[bool]int{true: rows}[end == nil]; err != nil || n != want {
+			t.Errorf("there are %d rows, want %d: %v", n, want, err)
+		}
+	}
+}

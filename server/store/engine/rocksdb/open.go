@@ -1,0 +1,235 @@
+//go:build rocksdb
+
+package rocksdb
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/linxGnu/grocksdb"
+
+	"metastore.io/metastore/server/store/engine"
+)
+
+// Built tells whether this program holds RocksDB.
+const Built = true
+
+// familyNames are the column families, which are part of the stored format. RocksDB
+// requires the default one, which has no rows. The spaces follow.
+var familyNames = [1 + engine.SpaceCount]string{"default", "meta", "revisions"}
+
+// Open opens the database in a folder, or creates one if the folder is empty.
+func (o Opener) Open(dir string) (engine.Engine, error) {
+	o, err := o.withDefaults()
+	if err != nil {
+		return nil, err
+	}
+	e, err := o.open(dir, true)
+	if err != nil {
+		return nil, fmt.Errorf("open RocksDB in %s: %w", dir, err)
+	}
+	o.Logger.Info("opened RocksDB", "dir", dir, "options", o.Options)
+	return e, nil
+}
+
+// open opens the database. Without compact, RocksDB does not rewrite table files by itself.
+func (o Opener) open(dir string, compact bool) (*rocks, error) {
+	if err := prepareDir(dir); err != nil {
+		return nil, err
+	}
+	if err := checkManifest(dir); err != nil {
+		return nil, err
+	}
+	b := o.Budget
+	if b == nil {
+		b = NewBudget()
+	}
+	parts, cache := b.use(o.Options)
+	e, err := o.openWith(dir, compact, parts, cache)
+	if err != nil {
+		b.leave(nil)
+		return nil, err
+	}
+	if err := b.add(e, o, parts); err != nil {
+		return nil, errors.Join(err, e.Close())
+	}
+	return e, nil
+}
+
+// openWith opens the database with its part of a budget that is divided into the given number
+// of parts.
+func (o Opener) openWith(dir string, compact bool, parts int, cache *grocksdb.Cache) (*rocks, error) {
+	part, p := o.part(parts)
+	s, err := newSettings(part, p, cache)
+	if err != nil {
+		return nil, err
+	}
+	defer s.destroy()
+	s.opts.SetDisableAutoCompactions(!compact)
+	if err := logTo(s.opts, o.Logger); err != nil {
+		return nil, err
+	}
+	families := []*grocksdb.Options{s.opts, s.opts, s.opts}
+	if err := outliveFullVolume(s.opts); err != nil {
+		return nil, err
+	}
+	writers, err := newWriters(s.opts)
+	if err != nil {
+		return nil, err
+	}
+	db, cfs, err := grocksdb.OpenDbColumnFamilies(s.opts, dir, familyNames[:], families)
+	if err != nil {
+		return nil, openError(err)
+	}
+	e, err := newRocks(db, cfs, writers, p)
+	if err != nil {
+		for _, cf := range cfs {
+			cf.Destroy()
+		}
+		db.Close()
+		return nil, err
+	}
+	return e, nil
+}
+
+// prepareDir makes the folder durable. It refuses a folder that has table files but not the
+// file CURRENT, which names the manifest: RocksDB would treat it as empty and begin a new
+// database over the old one.
+func prepareDir(dir string) error {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	parent, err := os.Open(filepath.Dir(dir))
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(parent.Sync(), parent.Close()); err != nil {
+		return err
+	}
+	current := filepath.Join(dir, "CURRENT")
+	if _, err := os.Stat(current); err == nil || !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	tables, err := filepath.Glob(filepath.Join(dir, "*.sst"))
+	if err == nil && len(tables) > 0 {
+		err = fmt.Errorf("%w: %s is missing beside %d table files", engine.ErrCorrupt, current, len(tables))
+	}
+	return err
+}
+
+// openError explains an error of RocksDB.
+func openError(err error) error {
+	text := err.Error()
+	for _, sign := range []string{"While lock file", "lock hold by current process", "No locks available"} {
+		if strings.Contains(text, sign) {
+			return fmt.Errorf("another process has it open (%s)", text)
+		}
+	}
+	return wrapError(err)
+}
+
+// settings holds grocksdb's values for opening a database. RocksDB copies them.
+type settings struct {
+	opts  *grocksdb.Options
+	table *grocksdb.BlockBasedTableOptions
+}
+
+// fixedOptions are options without a setter in grocksdb. Close need not flush, since the
+// raft log has the rows. Flushes run one after the other. With two at a time, the later one
+// could end first, and batches would become durable out of order.
+const fixedOptions = "avoid_flush_during_shutdown=true;max_background_flushes=1"
+
+func newSettings(o Options, p pieces, cache *grocksdb.Cache) (*settings, error) {
+	base := grocksdb.NewDefaultOptions()
+	defer base.Destroy()
+	text := fixedOptions
+	for name, value := range p.resizable(o) {
+		text += fmt.Sprintf(";%s=%d", name, value)
+	}
+	opts, err := grocksdb.GetOptionsFromString(base, text)
+	if err != nil {
+		return nil, fmt.Errorf("options %s: %w", text, err)
+	}
+	s := &settings{opts: opts, table: grocksdb.NewDefaultBlockBasedTableOptions()}
+	s.setTable(o, cache)
+	s.setKnobs(o)
+	s.setFixed()
+	return s, nil
+}
+
+// blockBytes is the size of the blocks in which rows are compressed and read. With
+// RocksDB's default of 4 KiB, writing a million rows takes a quarter longer, and the
+// indexes need four times the memory.
+const blockBytes = 16 << 10
+
+// tableFormatVersion is the newest SST format that RocksDB 7.8 reads. Later releases default to
+// newer formats, which would prevent a rollback to a binary that links an older RocksDB.
+const tableFormatVersion = 5
+
+// setTable keeps indexes and filters in the block cache, so that its size
+// bounds the memory of reads.
+func (s *settings) setTable(o Options, cache *grocksdb.Cache) {
+	s.table.SetBlockCache(cache)
+	s.table.SetCacheIndexAndFilterBlocks(true)
+	s.table.SetCacheIndexAndFilterBlocksWithHighPriority(true)
+	s.table.SetPinL0FilterAndIndexBlocksInCache(true)
+	s.table.SetFormatVersion(tableFormatVersion)
+	s.table.SetBlockSize(blockBytes)
+	if o.BloomBitsPerKey > 0 {
+		s.table.SetFilterPolicy(grocksdb.NewBloomFilterFull(float64(o.BloomBitsPerKey)))
+	}
+	s.opts.SetBlockBasedTableFactory(s.table)
+}
+
+func (s *settings) setKnobs(o Options) {
+	s.opts.SetMaxWriteBufferNumber(o.MaxWriteBufferNumber)
+	s.setJobs(o.MaxBackgroundJobs)
+	s.opts.SetCompression(map[Compression]grocksdb.CompressionType{
+		None: grocksdb.NoCompression, Snappy: grocksdb.SnappyCompression,
+		LZ4: grocksdb.LZ4Compression, ZSTD: grocksdb.ZSTDCompression,
+	}[o.Compression])
+	s.opts.SetLevel0FileNumCompactionTrigger(o.Level0FileNumCompactionTrigger)
+	s.opts.SetMaxOpenFiles(o.MaxOpenFiles)
+	s.opts.SetBytesPerSync(uint64(o.BytesPerSync))
+}
+
+// setJobs divides the background jobs as RocksDB does by itself: a quarter of them flush. An
+// engine has only one flush at a time (fixedOptions), but all engines share the threads.
+func (s *settings) setJobs(n int) {
+	flushes := max(n/4, 1)
+	s.opts.SetMaxBackgroundJobs(n)
+	s.opts.SetMaxBackgroundCompactions(max(n-flushes, 1)) //nolint:staticcheck // RocksDB sets it to 1 beside max_background_flushes
+	env := grocksdb.NewDefaultEnv()
+	defer env.Destroy()
+	env.SetHighPriorityBackgroundThreads(flushes)
+}
+
+// manifestStepBytes is how much room RocksDB reserves for a manifest at a time. Each opening
+// begins a manifest, also on a nearly full volume. RocksDB's default is 4 MiB.
+const manifestStepBytes = 64 << 10
+
+// newManifestBytes is the size at which RocksDB begins another manifest, which lists only the files
+// that are left. That is enough for 20,000 files. RocksDB's default is 1 GiB, which a small volume
+// does not have, and which each start would have to read.
+const newManifestBytes = 4 << 20
+
+// setFixed sets the options that the contract of package engine depends on.
+func (s *settings) setFixed() {
+	s.opts.SetCreateIfMissing(true)
+	s.opts.SetCreateIfMissingColumnFamilies(true)
+	s.opts.SetParanoidChecks(true)
+	s.opts.SetAtomicFlush(true)
+	s.opts.SetLevelCompactionDynamicLevelBytes(true)
+	s.opts.SetStatsDumpPeriodSec(0)
+	s.opts.SetStatsPersistPeriodSec(0)
+	s.opts.SetManifestPreallocationSize(manifestStepBytes)
+	s.opts.SetMaxManifestFileSize(newManifestBytes)
+}
+
+func (s *settings) destroy() {
+	s.opts.Destroy()
+	s.table.Destroy()
+}

@@ -1,0 +1,124 @@
+//go:build rocksdb
+
+package rocksdb
+
+import (
+	"metastore.io/metastore/server/store/engine"
+)
+
+// getManyKeys is how many keys a GetMany looks up at most. Their values are in memory twice
+// for a moment, in RocksDB and here.
+const getManyKeys = 4096
+
+// Get reads the newest version of a key.
+func (e *rocks) Get(s engine.Space, key []byte) ([]byte, bool, error) {
+	return e.get(s, nil, key)
+}
+
+// GetMany reads several keys as of the same moment.
+func (e *rocks) GetMany(s engine.Space, keys, values [][]byte, mem *engine.Scratch) (int, error) {
+	return e.getMany(s, nil, keys, values, mem)
+}
+
+// Scan reads rows as of the same moment, since an iterator does not see later writes.
+func (e *rocks) Scan(s engine.Space, from, to []byte, fn func(key, value []byte) (bool, error)) error {
+	return e.scan(s, nil, from, to, fn)
+}
+
+// Snapshot returns a view of the newest state.
+func (e *rocks) Snapshot() (engine.Snapshot, error) {
+	if !e.gate.enter() {
+		return nil, engine.ErrClosed
+	}
+	defer e.gate.leave()
+	s := &snapshot{e: e, gate: newGate(), at: e.h.snapshot()}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.snapshots[s] = struct{}{}
+	return s, nil
+}
+
+func (e *rocks) get(s engine.Space, at view, key []byte) ([]byte, bool, error) {
+	var value [1][]byte
+	_, err := e.getMany(s, at, [][]byte{key}, value[:], nil)
+	return value[0], value[0] != nil, err
+}
+
+func (e *rocks) getMany(s engine.Space, at view, keys, values [][]byte, mem *engine.Scratch) (int, error) {
+	if err := checkSpace(s); err != nil {
+		return 0, err
+	}
+	if !e.gate.enter() {
+		return 0, engine.ErrClosed
+	}
+	defer e.gate.leave()
+	n := min(len(keys), getManyKeys)
+	return e.h.get(s, at, keys[:n], values[:n], mem)
+}
+
+func (e *rocks) scan(s engine.Space, at view, from, to []byte, fn func(key, value []byte) (bool, error)) error {
+	if err := checkSpace(s); err != nil {
+		return err
+	}
+	if !e.gate.enter() {
+		return engine.ErrClosed
+	}
+	defer e.gate.leave()
+	if to != nil && string(from) >= string(to) {
+		return nil
+	}
+	sc := e.h.openScan(s, at, from, to)
+	defer sc.close()
+	return sc.each(func(key, value []byte) (bool, error) {
+		if e.closing.Load() { // Close waits, and fn may take its time
+			return false, engine.ErrClosed
+		}
+		return fn(key, value)
+	})
+}
+
+// snapshot implements engine.Snapshot.
+type snapshot struct {
+	e  *rocks
+	at view
+	// gate makes Close wait for running reads before it releases the snapshot.
+	gate gate
+}
+
+func (s *snapshot) Get(sp engine.Space, key []byte) ([]byte, bool, error) {
+	if !s.gate.enter() {
+		return nil, false, engine.ErrClosed
+	}
+	defer s.gate.leave()
+	return s.e.get(sp, s.at, key)
+}
+
+func (s *snapshot) GetMany(sp engine.Space, keys, values [][]byte, mem *engine.Scratch) (int, error) {
+	if !s.gate.enter() {
+		return 0, engine.ErrClosed
+	}
+	defer s.gate.leave()
+	return s.e.getMany(sp, s.at, keys, values, mem)
+}
+
+func (s *snapshot) Scan(sp engine.Space, from, to []byte, fn func(key, value []byte) (bool, error)) error {
+	if !s.gate.enter() {
+		return engine.ErrClosed
+	}
+	defer s.gate.leave()
+	return s.e.scan(sp, s.at, from, to, fn)
+}
+
+// Close releases the snapshot, unless the engine has done so when it was closed.
+func (s *snapshot) Close() error {
+	if !s.gate.close() {
+		return nil
+	}
+	s.e.mu.Lock()
+	defer s.e.mu.Unlock()
+	if _, open := s.e.snapshots[s]; open {
+		delete(s.e.snapshots, s)
+		s.e.h.release(s.at)
+	}
+	return nil
+}

@@ -1,0 +1,234 @@
+//go:build rocksdb
+
+package rocksdb
+
+// RocksDB is opened and configured through grocksdb. Rows are read and written through a
+// few functions of this package (shim.cc). The C interface of RocksDB 7.8 cannot flush
+// several column families in one step, which this engine needs to be safe in a crash. It
+// also takes several calls and copies for each row, where one call can serve many rows.
+
+// #cgo CXXFLAGS: -std=c++20 -O2
+// #include <stdlib.h>
+// #include "shim.h"
+import "C"
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"reflect"
+	"strings"
+	"sync"
+	"unsafe"
+
+	"github.com/linxGnu/grocksdb"
+
+	"metastore.io/metastore/server/store/engine"
+)
+
+// Version returns the version of the linked RocksDB library, such as "9.10.0".
+func Version() string {
+	text := C.ms_version()
+	defer C.free(unsafe.Pointer(text))
+	return C.GoString(text)
+}
+
+// handle has the C pointers of the database and its column families, for the shim.
+type handle struct {
+	db *C.rocksdb_t
+	// cfs are the spaces, and the default column family at the end. A flush has to name all of
+	// them: RocksDB 7.8 aborts if a flush that waits for its turn has more column families than
+	// the next one.
+	cfs     [engine.SpaceCount + 1]*C.rocksdb_column_family_handle_t
+	writers writers
+}
+
+// writers keeps writes away while a compaction begins its flush.
+type writers unsafe.Pointer
+
+// newWriters returns the writers of the database that is opened with opts next.
+func newWriters(opts *grocksdb.Options) (writers, error) {
+	c := (*C.rocksdb_options_t)(cPointer(opts))
+	if c == nil {
+		return nil, errors.New("grocksdb's options have no field c")
+	}
+	return writers(C.ms_writers(c)), nil
+}
+
+// newHandle reads the C pointers from private fields of grocksdb's values. The database is
+// still closed through grocksdb.
+func newHandle(db *grocksdb.DB, cfs []*grocksdb.ColumnFamilyHandle, w writers) (h handle, err error) {
+	h.writers = w
+	if h.db = (*C.rocksdb_t)(cPointer(db)); h.db == nil {
+		return h, errors.New("grocksdb's database has no field c")
+	}
+	for i, cf := range append(cfs[1:len(cfs):len(cfs)], cfs[0]) {
+		if h.cfs[i] = (*C.rocksdb_column_family_handle_t)(cPointer(cf)); h.cfs[i] == nil {
+			return h, errors.New("grocksdb's column family has no field c")
+		}
+	}
+	return h, nil
+}
+
+// cPointer returns the field c of a value of grocksdb, nil if there is none.
+func cPointer(v any) unsafe.Pointer {
+	f := reflect.ValueOf(v).Elem().FieldByName("c")
+	if !f.IsValid() || f.Kind() != reflect.Pointer {
+		return nil
+	}
+	return f.UnsafePointer()
+}
+
+// view is the state that a read sees: a snapshot, or the newest state if it is nil.
+type view unsafe.Pointer
+
+// takeError returns a Go error with a C text, and frees the text.
+func takeError(text *C.char) error {
+	if text == nil {
+		return nil
+	}
+	defer C.free(unsafe.Pointer(text))
+	return wrapError(errors.New(C.GoString(text)))
+}
+
+// wrapError wraps engine.ErrCorrupt if RocksDB reports corruption.
+func wrapError(err error) error {
+	if err != nil && strings.HasPrefix(err.Error(), "Corruption:") {
+		return fmt.Errorf("%w: %w", engine.ErrCorrupt, err)
+	}
+	return err
+}
+
+func chars(b []byte) *C.char { return (*C.char)(unsafe.Pointer(unsafe.SliceData(b))) }
+
+func (h *handle) write(rep []byte) error {
+	var text *C.char
+	C.ms_write(h.db, unsafe.Pointer(h.writers), chars(rep), C.size_t(len(rep)), &text)
+	freeBlocksLater()
+	return takeError(text)
+}
+
+func (h *handle) flush() error {
+	var text *C.char
+	C.ms_flush(h.db, &h.cfs[0], C.size_t(len(h.cfs)), &text)
+	freeBlocksLater()
+	return takeError(text)
+}
+
+func (h *handle) verify() error {
+	var text *C.char
+	C.ms_verify(h.db, &text)
+	return takeError(text)
+}
+
+// compactionEnd is how a compaction ended.
+type compactionEnd int
+
+const (
+	// compactionCanceled says that the volume had less room than the reserve.
+	compactionCanceled compactionEnd = C.MS_CANCELED
+	// compactionRefused says that RocksDB found no room, now or for an earlier compaction.
+	compactionRefused compactionEnd = C.MS_REFUSED
+)
+
+func (h *handle) compact(s engine.Space, reserve int64) (compactionEnd, error) {
+	var text *C.char
+	end := C.ms_compact(h.db, unsafe.Pointer(h.writers), &h.cfs[0], C.size_t(len(h.cfs)), C.size_t(s),
+		C.uint64_t(reserve), &text)
+	return compactionEnd(end), takeError(text)
+}
+
+func (h *handle) endCompactions() { C.ms_end_compactions(h.db) }
+
+// room is the free space of the volume in bytes.
+func (h *handle) room() int64 { return int64(min(uint64(C.ms_room(h.db)), math.MaxInt64)) }
+
+// packing is how many bytes of table files a byte of rows needs in a space.
+func (h *handle) packing(s engine.Space) float64 {
+	var rows, packed C.uint64_t
+	C.ms_packing(h.db, h.cfs[s], &rows, &packed)
+	if rows == 0 {
+		return 1
+	}
+	return float64(packed) / float64(rows)
+}
+
+func (h *handle) snapshot() view  { return view(C.ms_snapshot(h.db)) }
+func (h *handle) release(at view) { C.ms_release(h.db, unsafe.Pointer(at)) }
+
+// scan reads rows in chunks of one call each.
+type scan struct {
+	c   unsafe.Pointer
+	buf *[]byte
+}
+
+const (
+	// scanBufferBytes is the size of the buffer for a chunk of a scan. A longer row gets a
+	// buffer of its own.
+	scanBufferBytes = 64 << 10
+	// A scan reads chunks of firstChunkRows rows at first, since many scans stop early, and
+	// then larger ones, up to maxChunkRows.
+	firstChunkRows, maxChunkRows = 8, 1024
+
+	rowHeaderBytes = 8
+)
+
+var scanBuffers = sync.Pool{New: func() any { b := make([]byte, scanBufferBytes); return &b }}
+
+func (h *handle) openScan(s engine.Space, at view, from, to []byte) *scan {
+	toChars := chars(to)
+	if to == nil {
+		toChars = nil
+	}
+	return &scan{
+		c: C.ms_scan_open(h.db, h.cfs[s], unsafe.Pointer(at),
+			chars(from), C.size_t(len(from)), toChars, C.size_t(len(to))),
+		buf: scanBuffers.Get().(*[]byte),
+	}
+}
+
+func (s *scan) close() {
+	C.ms_scan_close(s.c)
+	scanBuffers.Put(s.buf)
+}
+
+// each calls fn for the remaining rows of the scan.
+func (s *scan) each(fn func(key, value []byte) (bool, error)) error {
+	buf := *s.buf
+	for limit := firstChunkRows; ; limit = min(4*limit, maxChunkRows) {
+		var text *C.char
+		var need C.size_t
+		rows := int(C.ms_scan_next(s.c, chars(buf), C.size_t(len(buf)), C.size_t(limit), &need, &text))
+		rest := buf
+		for range rows {
+			var key, value []byte
+			key, value, rest = cutRow(rest)
+			if more, err := fn(key, value); err != nil || !more {
+				if text != nil {
+					C.free(unsafe.Pointer(text))
+				}
+				return err
+			}
+		}
+		if text != nil || need == 0 {
+			return takeError(text)
+		}
+		if int(need) > len(buf) {
+			buf = make([]byte, need)
+		}
+	}
+}
+
+func cutRow(b []byte) (key, value, rest []byte) {
+	k := rowHeaderBytes + int(binary.NativeEndian.Uint32(b))
+	v := k + int(binary.NativeEndian.Uint32(b[4:]))
+	return b[rowHeaderBytes:k:k], b[k:v:v], b[v:]
+}
+
+// scan reads the newest rows from <= key < to.
+func (h *handle) scan(s engine.Space, from, to []byte, fn func(key, value []byte) (bool, error)) error {
+	sc := h.openScan(s, nil, from, to)
+	defer sc.close()
+	return sc.each(fn)
+}

@@ -1,0 +1,80 @@
+//go:build rocksdb
+
+package rocksdb
+
+// #include <stdlib.h>
+// #include "shim.h"
+import "C"
+
+import (
+	"unsafe"
+
+	"metastore.io/metastore/server/store/engine"
+)
+
+// ScanStep is one step of a scan. RocksDB steps over deleted rows until a compaction of their
+// table files, which takes as long as reading them.
+func (e *rocks) ScanStep(s engine.Space, from, to []byte, maxRows int, fn func(key, value []byte) error) (next []byte, err error) {
+	if err := checkSpace(s); err != nil {
+		return nil, err
+	}
+	if !e.gate.enter() {
+		return nil, engine.ErrClosed
+	}
+	defer e.gate.leave()
+	if to != nil && string(from) >= string(to) {
+		return nil, nil
+	}
+	pooled := scanBuffers.Get().(*[]byte)
+	defer scanBuffers.Put(pooled)
+	for buf, bytes := *pooled, 0; ; {
+		part, looked, err := e.h.scanStep(s, from, to, buf, maxRows)
+		if err != nil {
+			return nil, err
+		}
+		rest := buf
+		for range part.rows {
+			var key, value []byte
+			key, value, rest = cutRow(rest)
+			if err := fn(key, value); err != nil {
+				return nil, err
+			}
+			bytes += len(key) + len(value)
+		}
+		maxRows -= looked
+		if from = part.next; from == nil || maxRows <= 0 || bytes >= engine.StepBytes {
+			return from, nil
+		}
+		if part.need > len(buf) {
+			buf = make([]byte, part.need)
+		}
+	}
+}
+
+// scanned is the result of a call of scanStep.
+type scanned struct {
+	rows int
+	// next is the key to go on with, nil at the end. need is the size of its row if that did not
+	// fit into the buffer, and otherwise 0.
+	next []byte
+	need int
+}
+
+// scanStep reads rows to buf, and returns how many it has looked at.
+func (h *handle) scanStep(s engine.Space, from, to, buf []byte, maxLooks int) (r scanned, looked int, err error) {
+	toChars := chars(to)
+	if to == nil {
+		toChars = nil
+	}
+	var next, text *C.char
+	var nextLen, need C.size_t
+	looks := C.size_t(max(maxLooks, 1))
+	r.rows = int(C.ms_scan_step(h.db, h.cfs[s], chars(from), C.size_t(len(from)), toChars, C.size_t(len(to)),
+		chars(buf), C.size_t(len(buf)), &looks, &need, &next, &nextLen, &text))
+	if next != nil {
+		r.next = C.GoBytes(unsafe.Pointer(next), C.int(nextLen))
+		C.free(unsafe.Pointer(next))
+	}
+	r.need = int(need)
+	return r, int(looks), takeError(text)
+}

@@ -1,0 +1,118 @@
+package etcdsnap
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"go.etcd.io/bbolt"
+	"go.etcd.io/etcd/api/v3/authpb"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/state"
+)
+
+// authRows returns the rows of users and roles, and whether authentication is on.
+func authRows(s *state.Snapshot) ([]rowPut, error) {
+	a, err := auth.Open(s, s.Prefix)
+	if err != nil {
+		return nil, err
+	}
+	return usersRows(a.Enabled(), a.Revision(), a.Users(), a.Roles())
+}
+
+func usersRows(isEnabled bool, revision uint64, users []*authpb.User, roles []*authpb.Role) ([]rowPut, error) {
+	enabled := []byte{0}
+	if isEnabled {
+		enabled[0] = 1
+	}
+	puts := []rowPut{
+		{bucketAuth, authEnabled, enabled},
+		{bucketAuth, authRevision, uint64Bytes(revision)},
+	}
+	for _, u := range users {
+		v, err := proto.Marshal(u)
+		if err != nil {
+			return nil, fmt.Errorf("encode user %q: %w", u.Name, err)
+		}
+		puts = append(puts, rowPut{bucketAuthUsers, u.Name, v})
+	}
+	for _, r := range roles {
+		v, err := proto.Marshal(r)
+		if err != nil {
+			return nil, fmt.Errorf("encode role %q: %w", r.Name, err)
+		}
+		puts = append(puts, rowPut{bucketAuthRoles, r.Name, v})
+	}
+	return puts, nil
+}
+
+// auth stages users and roles.
+func (c *copier) auth(tx *bbolt.Tx) error {
+	b := tx.Bucket(bucketAuth)
+	if b == nil {
+		return nil
+	}
+	v := b.Get(authEnabled)
+	enabled := len(v) == 1 && v[0] == 1
+	var revision uint64
+	if v = b.Get(authRevision); len(v) == 8 {
+		revision = binary.BigEndian.Uint64(v)
+	}
+	users, err := readUsers(tx)
+	if err != nil {
+		return err
+	}
+	roles, err := readMessages(tx.Bucket(bucketAuthRoles), func() *authpb.Role { return &authpb.Role{} })
+	if err != nil {
+		return fmt.Errorf("role %w", err)
+	}
+	auth.Import(c.batch, c.prefix, enabled, revision, users, roles)
+	return nil
+}
+
+// Users returns the users with their password hashes.
+func (f *File) Users() (users []*authpb.User, err error) {
+	err = f.view(func(tx *bbolt.Tx) error {
+		users, err = readUsers(tx)
+		return err
+	})
+	return users, err
+}
+
+func readUsers(tx *bbolt.Tx) ([]*authpb.User, error) {
+	users, err := readMessages(tx.Bucket(bucketAuthUsers), func() *authpb.User { return &authpb.User{} })
+	if err != nil {
+		return nil, fmt.Errorf("user %w", err)
+	}
+	return users, nil
+}
+
+// named is a message that is stored under its name.
+type named interface {
+	proto.Message
+	GetName() []byte
+}
+
+func readMessages[M named](b *bbolt.Bucket, make func() M) (all []M, err error) {
+	if b == nil {
+		return nil, nil
+	}
+	err = b.ForEach(func(k, v []byte) error {
+		m := make()
+		all = append(all, m)
+		return decodeNamed(k, v, m)
+	})
+	return all, err
+}
+
+func decodeNamed(name, value []byte, m named) error {
+	if err := proto.Unmarshal(value, m); err != nil {
+		return fmt.Errorf("%q: %w: %w", name, err, engine.ErrCorrupt)
+	}
+	if string(m.GetName()) != string(name) {
+		return fmt.Errorf("%q: its row names %q: %w", name, m.GetName(), engine.ErrCorrupt)
+	}
+	return nil
+}

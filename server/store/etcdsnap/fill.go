@@ -1,0 +1,95 @@
+package etcdsnap
+
+import (
+	"bytes"
+	"fmt"
+
+	"go.etcd.io/bbolt"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/lease"
+	"metastore.io/metastore/server/store/mvcc"
+)
+
+// fillBytes is about how much one call of Fill's put gets.
+const fillBytes = 32 << 10
+
+// Fill calls put, in parts, for everything that CopyTo would copy: the rows of the keys in
+// order, and other rows of engine.Meta for a keyspace with the prefix. put must not keep
+// them.
+func (f *File) Fill(prefix engine.Prefix, put func(revisions []mvcc.Row, others *engine.Batch) error) error {
+	return f.view(func(tx *bbolt.Tx) error {
+		c := copier{prefix: prefix, batch: engine.NewBatch(), store: func(b *engine.Batch) error { return put(nil, b) }}
+		var err error
+		if c.contents, err = readContents(tx); err != nil {
+			return err
+		}
+		c.contents.Compaction.Stage(c.batch, prefix)
+		if err := c.auth(tx); err != nil {
+			return err
+		}
+		if err := c.leases(tx); err != nil {
+			return err
+		}
+		if err := c.flush(); err != nil {
+			return err
+		}
+		free, err := f.lostHolders(tx)
+		if err != nil {
+			return err
+		}
+		f.leaseless = len(free)
+		return fillKeys(tx, free, put)
+	})
+}
+
+// fillKeys passes on the rows of the keys. The rows in free lose their lease.
+func fillKeys(tx *bbolt.Tx, free map[string]bool, put func([]mvcc.Row, *engine.Batch) error) error {
+	var part []mvcc.Row
+	size, none := 0, engine.NewBatch()
+	err := tx.Bucket(bucketKey).ForEach(func(k, v []byte) error {
+		if free[string(k)] {
+			var err error
+			if v, err = withoutLease(v); err != nil {
+				return fmt.Errorf("revision %x: %w", k, err)
+			}
+		}
+		part = append(part, mvcc.Row{Key: k, Value: v})
+		if size += len(k) + len(v); size < fillBytes {
+			return nil
+		}
+		err := put(part, none)
+		part, size = part[:0], 0
+		return err
+	})
+	if err != nil || len(part) == 0 {
+		return err
+	}
+	return put(part, none)
+}
+
+// lostHolders returns the newest rows of live keys whose lease the file does not have.
+func (f *File) lostHolders(tx *bbolt.Tx) (map[string]bool, error) {
+	leases, held := tx.Bucket(bucketLease), map[string][]byte{}
+	err := tx.Bucket(bucketKey).ForEach(func(k, v []byte) error {
+		if err := f.rest(len(k) + len(v)); err != nil {
+			return err
+		}
+		var kv mvccpb.KeyValue
+		if err := mvcc.DecodeRow(v, &kv); err != nil {
+			return fmt.Errorf("revision %x: %w", k, err)
+		}
+		if kv.Lease != 0 && (leases == nil || leases.Get(leaseKey(lease.ID(kv.Lease))) == nil) {
+			held[string(kv.Key)] = bytes.Clone(k)
+		} else if len(held) > 0 {
+			delete(held, string(kv.Key)) // it is overwritten or deleted
+		}
+		return nil
+	})
+	rows := make(map[string]bool, len(held))
+	for _, row := range held {
+		rows[string(row)] = true
+	}
+	return rows, err
+}

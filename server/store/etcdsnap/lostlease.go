@@ -1,0 +1,119 @@
+package etcdsnap
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"slices"
+
+	"go.etcd.io/bbolt"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/lease"
+	"metastore.io/metastore/server/store/mvcc"
+)
+
+// In a database of etcd, the lease of a key can be missing. etcd serves such a key: no
+// lease ends it, and TimeToLive says that the lease does not exist. Here a key and its
+// lease are written in the same batch, and a member does not start if the lease is missing.
+// So such a key is copied without its lease.
+
+// freeKeys removes leases that the file does not have from the copied keys, and returns the
+// number of these keys.
+func (c *copier) freeKeys(tx *bbolt.Tx) (keys int, err error) {
+	lost := c.lostLeases(tx)
+	if len(lost) == 0 {
+		return 0, nil
+	}
+	rows, err := c.heldBy(lost)
+	if err != nil {
+		return 0, err
+	}
+	for _, key := range slices.Sorted(maps.Keys(rows)) {
+		if err := c.freeRow(rows[key]); err != nil {
+			return 0, fmt.Errorf("key %q: %w", key, err)
+		}
+		if err := c.full(); err != nil {
+			return 0, err
+		}
+	}
+	if err := c.flush(); err != nil {
+		return 0, err
+	}
+	return len(rows), c.imageAgain()
+}
+
+func (c *copier) lostLeases(tx *bbolt.Tx) map[int64]bool {
+	b, lost := tx.Bucket(bucketLease), map[int64]bool{}
+	for id := range c.loader.Attached() {
+		if b == nil || b.Get(leaseKey(lease.ID(id))) == nil {
+			lost[id] = true
+		}
+	}
+	return lost
+}
+
+// heldBy returns the live keys that have one of the leases, each with the engine key of its
+// newest row.
+func (c *copier) heldBy(leases map[int64]bool) (map[string][]byte, error) {
+	held := map[string][]byte{}
+	return held, c.eachRow(func(key, row []byte) error {
+		var kv mvccpb.KeyValue
+		if err := proto.Unmarshal(row, &kv); err != nil {
+			return fmt.Errorf("row %x: %w: %w", key, err, engine.ErrCorrupt)
+		}
+		if tombstone := len(key) > len(c.prefix.Key())+revisionBytes; tombstone || !leases[kv.Lease] {
+			delete(held, string(kv.Key))
+		} else {
+			held[string(kv.Key)] = bytes.Clone(key)
+		}
+		return nil
+	})
+}
+
+func (c *copier) eachRow(fn func(key, row []byte) error) error {
+	prefix := c.prefix.Key()
+	return c.engine.Scan(engine.Revisions, prefix, engine.PrefixEnd(prefix), func(key, row []byte) (bool, error) {
+		err := fn(key, row)
+		return err == nil, err
+	})
+}
+
+// freeRow writes a row again without its lease.
+func (c *copier) freeRow(key []byte) error {
+	row, ok, err := c.engine.Get(engine.Revisions, key)
+	if err != nil || !ok {
+		return fmt.Errorf("read row %x: %w", key, err)
+	}
+	if row, err = withoutLease(row); err == nil {
+		c.batch.Put(engine.Revisions, key, row)
+	}
+	return err
+}
+
+func withoutLease(row []byte) ([]byte, error) {
+	var kv mvccpb.KeyValue
+	if err := proto.Unmarshal(row, &kv); err != nil {
+		return nil, err
+	}
+	kv.Lease = 0
+	return proto.Marshal(&kv)
+}
+
+// imageAgain replaces the image and the note of the rows' length, since rows have changed.
+func (c *copier) imageAgain() error {
+	c.loader = mvcc.NewLoader(c.prefix)
+	part := c.loader.Part()
+	if err := c.eachRow(part.Add); err != nil {
+		return err
+	}
+	part.End()
+	c.loader.StageSize(c.batch, c.contents.Compaction)
+	if err := c.flush(); err != nil {
+		return err
+	}
+	c.writeImage()
+	return c.imageErr
+}

@@ -1,0 +1,287 @@
+package etcdsnap
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"runtime"
+	"sync"
+	"sync/atomic"
+
+	"go.etcd.io/bbolt"
+
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/mvcc"
+	"metastore.io/metastore/server/store/state"
+)
+
+// Contents are what Inspect finds in a file.
+type Contents struct {
+	// Revision is the newest revision.
+	Revision   int64
+	Compaction mvcc.Compaction
+	// Index and Term belong to the last entry of the raft log that the file includes. They are 0
+	// if the file comes from an old etcd, which did not store them.
+	Index, Term uint64
+}
+
+// Inspect tells what CopyTo would copy. It returns an error if CopyTo could not copy it, or if
+// bump is too large.
+func (f *File) Inspect(bump uint64) (c Contents, err error) {
+	err = f.view(func(tx *bbolt.Tx) error {
+		if c, err = readContents(tx); err != nil {
+			return err
+		}
+		if bump > uint64(math.MaxInt64-1-c.Revision) {
+			return fmt.Errorf("--bump-revision=%d is not valid: its revision is %d, and the sum is too large", bump, c.Revision)
+		}
+		return nil
+	})
+	return c, err
+}
+
+// ImageFile calls write with a new file, and returns when the file is durable.
+type ImageFile func(write func(io.WriterAt) error) error
+
+// CopyTo fills an empty engine with the keys and their history, the compaction state, the
+// leases, the users and the roles of a file that Inspect accepted. It returns the revision.
+// It does not copy the members, their alarms, or the index and term of the log, which belong
+// to another cluster; state.Found writes new ones.
+//
+// image gets the image of the index of the keys, for the state after state.Found, unless a
+// compaction is not finished.
+//
+// bump adds that many revisions and marks everything up to there as compacted, as etcdutl
+// does. Watchers and informers that have seen newer revisions than the file's then
+// start anew, instead of seeing revisions go backwards.
+func (f *File) CopyTo(ctx context.Context, into engine.Engine, prefix engine.Prefix, bump uint64, image ImageFile) (rev int64, err error) {
+	err = f.view(func(tx *bbolt.Tx) error {
+		c := copier{engine: into, store: into.Apply, prefix: prefix, batch: engine.NewBatch(), loader: mvcc.NewLoader(prefix), image: image}
+		defer c.imaging.Wait()
+		if c.contents, err = readContents(tx); err != nil {
+			return err
+		}
+		if bump > 0 {
+			c.contents.Revision += int64(bump)
+			c.contents.Compaction.Scheduled = c.contents.Revision
+		}
+		sources, err := f.sources(tx, tx.Bucket(bucketKey), runtime.GOMAXPROCS(0))
+		if err != nil {
+			return err
+		}
+		if err := c.keys(ctx, sources, bump > 0); err != nil {
+			return err
+		}
+		if err := c.rest(tx); err != nil {
+			return err
+		}
+		c.imaging.Wait()
+		if c.imageErr != nil {
+			return c.imageErr
+		}
+		if f.leaseless, err = c.freeKeys(tx); err != nil {
+			return fmt.Errorf("keys without their lease: %w", err)
+		}
+		rev = c.loader.Rev(c.contents.Compaction)
+		f.digest = digest(c.keysDigest.Load())
+		return f.digest.addMetadata(tx, c.contents)
+	})
+	return rev, err
+}
+
+// Leaseless is the number of keys that the last CopyTo has copied without their lease,
+// since the file does not have that lease.
+func (f *File) Leaseless() int { return f.leaseless }
+
+func (f *File) view(read func(tx *bbolt.Tx) error) error {
+	err := guard(func() error { return f.db.View(read) })
+	if err != nil {
+		return fmt.Errorf("%s: %w", f.path, err)
+	}
+	return nil
+}
+
+func readContents(tx *bbolt.Tx) (Contents, error) {
+	c, err := readMeta(tx)
+	if err == nil {
+		newest, _ := tx.Bucket(bucketKey).Cursor().Last()
+		err = c.addNewest(newest)
+	}
+	return c, err
+}
+
+// addNewest takes the key of the newest row into account; nil for none.
+func (c *Contents) addNewest(key []byte) error {
+	if key == nil {
+		return nil
+	}
+	rev, err := revisionMain(key)
+	c.Revision = max(c.Revision, rev)
+	return err
+}
+
+// readMeta reads all but the rows of the keys.
+func readMeta(tx *bbolt.Tx) (c Contents, err error) {
+	meta := tx.Bucket(bucketMeta)
+	c.Index, c.Term = metaUint64(meta.Get(metaIndex)), metaUint64(meta.Get(metaTerm))
+	c.Compaction = mvcc.Compaction{Scheduled: -1, Finished: -1}
+	if v := meta.Get(metaScheduled); v != nil {
+		if c.Compaction.Scheduled, err = revisionMain(v); err != nil {
+			return c, err
+		}
+	}
+	if v := meta.Get(metaFinished); v != nil {
+		if c.Compaction.Finished, err = revisionMain(v); err != nil {
+			return c, err
+		}
+	}
+	// etcd may have finished an older compaction without storing that.
+	c.Compaction.Scheduled = max(c.Compaction.Scheduled, c.Compaction.Finished)
+	// The rows of the newest revisions may have been compacted away.
+	c.Revision = max(c.Compaction.Scheduled, 0)
+	return c, nil
+}
+
+// metaUint64 decodes an integer of the bucket meta. It is 0 if there is none.
+func metaUint64(v []byte) uint64 {
+	if len(v) != 8 {
+		return 0
+	}
+	return binary.BigEndian.Uint64(v)
+}
+
+// copier fills an engine, first with the keys and then with the rest.
+type copier struct {
+	engine engine.Engine
+	// store takes a batch of rows, except for the rows of the keys.
+	store    func(*engine.Batch) error
+	prefix   engine.Prefix
+	contents Contents
+	batch    *engine.Batch
+	loader   *mvcc.Loader
+	image    ImageFile
+	// imaging is the goroutine that writes the image after all rows were read. imageErr is
+	// its error.
+	imaging  sync.WaitGroup
+	imageErr error
+	// keysDigest is the sum of the digests of all parts of the key bucket.
+	keysDigest atomic.Uint64
+}
+
+// full writes the batch if it is large enough.
+func (c *copier) full() error {
+	if c.batch.SizeBytes()+c.batch.Len()*rowOverheadBytes < batchBytes {
+		return nil
+	}
+	return c.flush()
+}
+
+func (c *copier) flush() error {
+	if err := c.store(c.batch); err != nil {
+		return fmt.Errorf("store rows: %w", err)
+	}
+	c.batch.Reset()
+	return nil
+}
+
+// cancelRows is how many rows are copied between two checks of the context.
+const cancelRows = 10_000
+
+// keys copies the keys and their history, on all processors. With a bump, it adds an empty
+// row at the new revision, as etcdutl does. That is a row of the empty key, which clients
+// cannot use.
+func (c *copier) keys(ctx context.Context, sources []rowSource, bumped bool) error {
+	if bumped {
+		sources = append(sources, func(fn func(k, v []byte) error) error {
+			return fn(appendRevision(nil, c.contents.Revision), nil)
+		})
+	}
+	var left atomic.Int64
+	left.Store(int64(len(sources)))
+	parts := make([]engine.Part, len(sources))
+	for i, rows := range sources {
+		sorted := c.loader.Part()
+		parts[i] = func(put func(key, value []byte) error) error {
+			err := guard(func() error { return c.part(ctx, rows, sorted, put) })
+			if err == nil && left.Add(-1) == 0 {
+				c.imaging.Go(c.writeImage) // while the engine makes the last rows durable
+			}
+			return err
+		}
+	}
+	if err := c.engine.Load(engine.Revisions, parts...); err != nil {
+		return fmt.Errorf("store keys: %w", err)
+	}
+	return nil
+}
+
+func (c *copier) part(ctx context.Context, rows rowSource, sorted *mvcc.LoaderPart, put func(key, value []byte) error) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	key, n := c.prefix.Key(), 0
+	prefix := len(key)
+	var sum digest
+	err := rows(func(k, v []byte) error {
+		if n++; n%cancelRows == 0 && ctx.Err() != nil {
+			return ctx.Err()
+		}
+		sum.add(bucketKey, k, v)
+		key = append(key[:prefix], k...)
+		if err := sorted.Add(key, v); err != nil {
+			return err
+		}
+		return put(key, v)
+	})
+	sorted.End()
+	c.keysDigest.Add(uint64(sum))
+	return err
+}
+
+// writeImage writes the image. If no image is wanted, it still reads all keys, since
+// lostLeases needs the leases that it finds. Without an image, only the first start takes longer.
+func (c *copier) writeImage() {
+	image := c.image
+	if to := c.contents.Compaction; image == nil || to.Scheduled != to.Finished {
+		image = func(write func(io.WriterAt) error) error { return write(nowhere{}) }
+	}
+	c.imageErr = image(func(w io.WriterAt) error { return c.loader.WriteImage(w, state.First, c.contents.Compaction) })
+	if errors.Is(c.imageErr, mvcc.ErrLongKey) {
+		c.imageErr = nil
+	}
+}
+
+// nowhere discards what is written to it.
+type nowhere struct{}
+
+func (nowhere) WriteAt(b []byte, _ int64) (int, error) { return len(b), nil }
+
+// rest copies everything but the keys.
+func (c *copier) rest(tx *bbolt.Tx) error {
+	c.contents.Compaction.Stage(c.batch, c.prefix)
+	c.loader.StageSize(c.batch, c.contents.Compaction)
+	for _, rows := range []func(*bbolt.Tx) error{c.leases, c.auth} {
+		if err := rows(tx); err != nil {
+			return err
+		}
+	}
+	return c.flush()
+}
+
+func (c *copier) leases(tx *bbolt.Tx) error {
+	b := tx.Bucket(bucketLease)
+	if b == nil {
+		return nil
+	}
+	return b.ForEach(func(k, v []byte) error {
+		l, err := parseLease(k, v)
+		if err != nil {
+			return err
+		}
+		l.Stage(c.batch, c.prefix)
+		return c.full()
+	})
+}

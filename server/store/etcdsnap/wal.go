@@ -1,0 +1,153 @@
+package etcdsnap
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"go.etcd.io/bbolt"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/client/pkg/v3/fileutil"
+	"go.etcd.io/etcd/server/v3/storage/wal"
+	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+)
+
+// ErrBehindWAL is wrapped by the error for a database in an etcd data directory whose WAL has newer
+// writes, or cannot be read. etcd acknowledges a write once it is in the WAL and commits its
+// database only periodically, so the database lacks the last writes after a crash.
+var ErrBehindWAL = errors.New("it may lack acknowledged writes")
+
+// checkWAL compares member/snap/db of an etcd data directory with member/wal. It accepts any other
+// file, and a database whose WAL is elsewhere.
+func checkWAL(path string) error {
+	segments, err := walSegments(path)
+	if err == nil && len(segments) == 0 {
+		return nil
+	}
+	if err == nil {
+		var index uint64
+		if index, err = consistentIndex(path); err != nil {
+			return err
+		}
+		err = requireApplied(segments, index)
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w: %w; start etcd on this data directory, then run etcdctl snapshot save, or stop its clients and shut it down with SIGTERM; "+
+			"to accept the loss instead, copy the file out of the data directory and use the copy", path, ErrBehindWAL, err)
+	}
+	return nil
+}
+
+// walSegments returns the WAL files that belong to a database, oldest first.
+func walSegments(path string) ([]string, error) {
+	abs, err := filepath.Abs(path)
+	if err != nil {
+		return nil, err
+	}
+	isMemberDB := func(p string) bool { return strings.HasSuffix(filepath.ToSlash(p), "/snap/db") }
+	if resolved, err := filepath.EvalSymlinks(abs); err == nil && isMemberDB(resolved) {
+		abs = resolved
+	}
+	if !isMemberDB(abs) {
+		return nil, nil
+	}
+	dir := filepath.Join(filepath.Dir(filepath.Dir(abs)), "wal")
+	entries, err := os.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	var segments []string
+	for _, e := range entries {
+		if filepath.Ext(e.Name()) == ".wal" {
+			segments = append(segments, filepath.Join(dir, e.Name()))
+		}
+	}
+	return segments, err
+}
+
+// consistentIndex returns the index of the last Raft entry that a database includes.
+func consistentIndex(path string) (index uint64, err error) {
+	f, err := Open(path, HashVerified) // the caller checks the rest of the file later
+	if err != nil {
+		return 0, err
+	}
+	err = f.view(func(tx *bbolt.Tx) error {
+		index = metaUint64(tx.Bucket(bucketMeta).Get(metaIndex))
+		return nil
+	})
+	return index, errors.Join(err, f.Close())
+}
+
+// requireApplied returns an error if the WAL has writes after index. Entries beyond the WAL's commit
+// index are included, because etcd does not sync that index before it responds.
+func requireApplied(segments []string, index uint64) error {
+	var files []fileutil.FileReader
+	for _, name := range segments {
+		f, err := os.Open(name)
+		if err != nil {
+			return fmt.Errorf("read etcd's WAL: %w", err)
+		}
+		defer func() { _ = f.Close() }() // only read from
+		files = append(files, fileutil.NewFileReader(f))
+	}
+	writes, snapshotIndex, err := scanWAL(wal.NewDecoder(files...), index)
+	switch {
+	case err != nil:
+		return fmt.Errorf("read etcd's WAL: %w", err)
+	case snapshotIndex > index:
+		return fmt.Errorf("etcd's WAL has a Raft snapshot at index %d, and the database ends at index %d", snapshotIndex, index)
+	case len(writes) > 0:
+		return fmt.Errorf("etcd's WAL has %d writes after index %d, where the database ends", len(writes), index)
+	}
+	return nil
+}
+
+// scanWAL returns the indexes of the writes after index, and the index of the last Raft snapshot.
+func scanWAL(d wal.Decoder, index uint64) (writes []uint64, snapshotIndex uint64, err error) {
+	for {
+		var r walpb.Record
+		if err := d.Decode(&r); errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+			return writes, snapshotIndex, nil // a torn last record was never acknowledged
+		} else if err != nil {
+			return nil, 0, err
+		}
+		switch r.GetType() {
+		case wal.CrcType:
+			d.UpdateCRC(r.GetCrc())
+		case wal.SnapshotType:
+			var s walpb.Snapshot
+			if err := proto.Unmarshal(r.Data, &s); err != nil {
+				return nil, 0, err
+			}
+			snapshotIndex = s.GetIndex()
+		case wal.EntryType:
+			var e raftpb.Entry
+			if err := proto.Unmarshal(r.Data, &e); err != nil {
+				return nil, 0, err
+			}
+			kept, _ := slices.BinarySearch(writes, e.GetIndex()) // a new leader overwrites the end of the log
+			if writes = writes[:kept]; e.GetIndex() > index && changesData(&e) {
+				writes = append(writes, e.GetIndex())
+			}
+		}
+	}
+}
+
+// changesData reports whether an entry can change keys, leases, users or roles.
+func changesData(e *raftpb.Entry) bool {
+	var r pb.InternalRaftRequest
+	if e.GetType() != raftpb.EntryNormal || proto.Unmarshal(e.Data, &r) != nil { // the latter is a v2 request
+		return false
+	}
+	return r.Put != nil || r.DeleteRange != nil || r.Txn != nil || r.LeaseGrant != nil || r.LeaseRevoke != nil ||
+		r.AuthEnable != nil || r.AuthDisable != nil ||
+		r.AuthUserAdd != nil || r.AuthUserDelete != nil || r.AuthUserChangePassword != nil || r.AuthUserGrantRole != nil || r.AuthUserRevokeRole != nil ||
+		r.AuthRoleAdd != nil || r.AuthRoleDelete != nil || r.AuthRoleGrantPermission != nil || r.AuthRoleRevokePermission != nil
+}

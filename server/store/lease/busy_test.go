@@ -1,0 +1,146 @@
+package lease
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"metastore.io/metastore/server/store/engine"
+)
+
+// The goroutine that looks for expired leases sends heartbeats, too. It does not wait for a call
+// that lists a million keys.
+func TestExpiryDoesNotWait(t *testing.T) {
+	r, now := None(1), time.Now()
+	r.Promote(now, 0)
+	if err := r.Grant(engine.NewBatch(), 1, 1); err != nil {
+		t.Fatal(err)
+	}
+	later := now.Add(time.Hour)
+	r.Expired(now, 1) // the clock of the lease starts
+	r.mu.Lock()
+	if _, any := r.NextExpiry(); any || len(expired(r, later, 1)) > 0 {
+		t.Error("there is an answer though the registry is in use")
+	}
+	r.mu.Unlock()
+	if at, any := r.NextExpiry(); !any || at.After(later) || len(expired(r, later, 1)) != 1 {
+		t.Errorf("the next lease expires at %v, %t", at, any)
+	}
+}
+
+// The goroutine that promotes a registry sends heartbeats, too. So the clocks of many leases start in
+// parts, with the same deadlines, while leases come, go and are renewed.
+func TestManyClocksStartInParts(t *testing.T) {
+	const leases, ttl, extend = 10 * maxStarted, 100, 5 * time.Second
+	r, b, now := None(1), engine.NewBatch(), time.Now()
+	for id := range ID(leases) {
+		if err := r.Grant(b, id+1, ttl); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for range 2 { // the second time, all clocks ran before
+		r.Promote(now, extend)
+		calls := 1
+		for before := r.queue.Len(); r.waiting > 0; calls++ {
+			if n := r.queue.Len() - before; n > 2*maxStarted {
+				t.Fatalf("%d clocks started at once", n)
+			}
+			before = r.queue.Len()
+			for _, id := range []ID{ID(calls), leases - ID(calls)} {
+				if _, err := r.Revoke(b, id); err != nil {
+					t.Fatal(err)
+				}
+				if err := r.Grant(b, id, ttl); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if left, err := r.Remaining(leases/2, now.Add(time.Second)); err != nil || left != ttl*time.Second+extend-time.Second {
+				t.Fatalf("%v left, %v", left, err)
+			}
+			if ids := expired(r, now, leases); len(ids) > 0 {
+				t.Fatalf("%d leases have expired", len(ids))
+			}
+		}
+		if calls < leases/maxStarted || r.queue.Len() != leases {
+			t.Errorf("%d of %d clocks run after %d calls", r.queue.Len(), leases, calls)
+		}
+		now = now.Add(time.Minute)
+	}
+	if ids := expired(r, now.Add(time.Hour), leases); len(ids) != leases {
+		t.Errorf("%d leases expire, want %d", len(ids), leases)
+	}
+}
+
+// A put with a lease waits for the registry on the goroutine that applies. It does not wait until
+// somebody has got all keys of a large lease.
+func TestAttachBesideAllKeys(t *testing.T) {
+	const keys = 200_000
+	r := None(1)
+	for id := range ID(2) {
+		if err := r.Grant(engine.NewBatch(), id+1, 10); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for i := range keys {
+		if err := r.Attach(1, fmt.Append(nil, i)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	// The scheduler decides how often a call gives way while this goroutine runs.
+	for range 100 {
+		if attachedBeside(t, r, func() {
+			if got := len(r.Keys(1)); got != keys {
+				t.Errorf("%d keys, want %d", got, keys)
+			}
+		}) > 2 {
+			return
+		}
+	}
+	t.Error("no key was attached while somebody got all keys")
+}
+
+// attachedBeside counts the keys that were attached while read held the registry.
+func attachedBeside(t *testing.T, r *Registry, read func()) (attached int) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		read()
+	}()
+	for {
+		select {
+		case <-done:
+			return attached
+		default:
+		}
+		if r.mu.TryLock() {
+			r.mu.Unlock()
+			continue
+		}
+		if err := r.Attach(2, []byte("k")); err != nil {
+			t.Fatal(err)
+		}
+		attached++
+	}
+}
+
+// A lease that is restored twice exists only once, and renewals still work.
+func TestLeaseFilledInTwice(t *testing.T) {
+	r := None(1)
+	for range 2 {
+		r.restore(Lease{ID: 1, TTLSeconds: 10})
+	}
+	now := time.Unix(1000, 0)
+	r.Promote(now, 0)
+	if _, err := r.Renew(1, now.Add(9*time.Second)); err != nil {
+		t.Fatal(err)
+	}
+	if due := expired(r, now.Add(11*time.Second), 10); len(due) != 0 {
+		t.Errorf("a renewed lease has expired: %v", due)
+	}
+}
+
+// expired returns the leases that Expired lists.
+func expired(r *Registry, now time.Time, limit int) []ID {
+	ids, _ := r.Expired(now, limit)
+	return ids
+}

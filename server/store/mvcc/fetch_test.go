@@ -1,0 +1,186 @@
+package mvcc
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"metastore.io/metastore/server/store/engine"
+)
+
+// An answer may wait long for its client. So it must not take much more memory than its
+// counted size, also when it reuses the memory of an earlier answer.
+func TestAnswersTakeMemoryOfTheirSize(t *testing.T) {
+	for range 10 {
+		Recycle(make([]byte, 0, pieceBytes))
+		for _, size := range []int{20 << 10, pieceBytes / 3} {
+			if got := cap(NewPiece(size)); got < size || got > 2*size {
+				t.Fatalf("an answer of %d bytes takes %d", size, got)
+			}
+		}
+	}
+}
+
+// Large pairs may follow small ones. The limit of an answer still ends the read soon after they
+// begin.
+func TestLargePairsAfterSmallOnesAreCounted(t *testing.T) {
+	const small, large, limit = 2 * fillRows, 40, 3 << 20
+	e := &slow{Engine: openEngine(t, t.TempDir())}
+	s := openStore(t, e)
+	command(t, s, func(w *Writer) {
+		for i := range small {
+			w.Put(fmt.Appendf(nil, "a%06d", i), nil, 0)
+		}
+		for i := range large {
+			w.Put(fmt.Appendf(nil, "b%06d", i), make([]byte, 1<<20), 0)
+		}
+	})
+	for _, tag := range []byte{0, 1<<3 | 2} {
+		counted := 0
+		grow := func(n int) error {
+			if counted += n; counted > limit {
+				return errEnough
+			}
+			return nil
+		}
+		_, err := s.Range([]byte("a"), []byte("c"), RangeOptions{EncodeTag: tag, Grow: grow})
+		if !errors.Is(err, errEnough) || counted > limit+2*engine.ManyBytes {
+			t.Errorf("tag %d: %d bytes were read for an answer of at most %d, error %v", tag, counted, limit, err)
+		}
+		counted = 0
+		everything := func(n int) error { counted += n; return nil }
+		r, err := s.Range([]byte("a"), []byte("c"), RangeOptions{EncodeTag: tag, Grow: everything})
+		if want := small*(pairOverheadBytes+7) + large*(pairOverheadBytes+7+1<<20); err != nil || r.Count != small+large ||
+			counted < want || counted > want+want/100 {
+			t.Errorf("tag %d: %d bytes were counted for %d pairs, want %d, error %v", tag, counted, r.Count, want, err)
+		}
+	}
+}
+
+// copying is an engine that remembers the rows that it has returned.
+type copying struct {
+	engine.Engine
+	rows [][]byte
+}
+
+func (e *copying) GetMany(s engine.Space, keys, values [][]byte, mem *engine.Scratch) (int, error) {
+	n, err := e.Engine.GetMany(s, keys, values, mem)
+	for i := range values[:n] {
+		values[i] = bytes.Clone(values[i])
+	}
+	e.rows = append(e.rows, values[:n]...)
+	return n, err
+}
+
+// A list of old keys does not keep their rows, with values of any size, in memory.
+func TestOldKeysDoNotLieInTheirRows(t *testing.T) {
+	e := &copying{Engine: openEngine(t, t.TempDir())}
+	s := openStore(t, e)
+	var old int64
+	for range 2 {
+		old = s.Rev()
+		command(t, s, func(w *Writer) {
+			w.Put([]byte("k1"), []byte("v"), 0)
+			w.Put([]byte("k2"), []byte("v"), 0)
+		})
+	}
+	e.rows = nil
+	r, err := s.Range([]byte("k"), []byte("l"), RangeOptions{Rev: old, KeysOnly: true})
+	if err != nil || len(e.rows) != 2 {
+		t.Fatalf("%d rows were read, %v", len(e.rows), err)
+	}
+	for _, row := range e.rows {
+		clear(row)
+	}
+	if got, want := showRange(r, nil), "count 2 at 3\nk1= c2 m2 v1\nk2= c2 m2 v1\n"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+// However large an encoded answer is, no piece of it is larger than pieceBytes or its only pair.
+func TestLargeAnswersComeInPieces(t *testing.T) {
+	s := openStore(t, openEngine(t, t.TempDir()))
+	const keys, largest = 600, 2*pieceBytes + 5
+	valueBytes := func(i int) int {
+		if i%300 == 0 {
+			return largest
+		}
+		return 10 * i
+	}
+	command(t, s, func(w *Writer) {
+		for i := range keys {
+			w.Put(fmt.Appendf(nil, "k%03d", i), []byte(strings.Repeat("v", valueBytes(i))), 0)
+		}
+	})
+	old := s.Rev()
+	put(t, s, "l", "v")
+	for _, rev := range []int64{0, old} { // at an old revision, the number of pairs is not known at first
+		r, err := s.Range([]byte("k"), []byte("l"), RangeOptions{Rev: rev, EncodeTag: 1<<3 | 2})
+		if err != nil {
+			t.Fatal(err)
+		}
+		n := 0
+		for i, piece := range append([][]byte{r.Encoded}, r.More...) {
+			if cap(piece) > pieceBytes && (cap(piece) > largest+100 || len(piece) < largest) {
+				t.Errorf("piece %d has %d bytes, and takes %d", i, len(piece), cap(piece))
+			}
+			for ; len(piece) > 0; n++ {
+				row, size := protowire.ConsumeBytes(piece[1:])
+				if size < valueBytes(n) || !strings.Contains(string(row[:20]), fmt.Sprintf("k%03d", n)) {
+					t.Fatalf("pair %d has %d bytes: %q…", n, size, row[:20])
+				}
+				piece = piece[1+size:]
+			}
+		}
+		if n != keys || len(r.More) < 3 {
+			t.Errorf("%d pairs in %d pieces", n, 1+len(r.More))
+		}
+	}
+}
+
+// A slow watcher may keep previous values for long. They must not lie in the engine's memory, which
+// would then stay with all that is around them.
+func TestPreviousValuesAreCopies(t *testing.T) {
+	e := openEngine(t, t.TempDir()).(*slow).Engine
+	s := openStore(t, e)
+	put(t, s, "k", "old")
+	old := s.index.Newest(s.index.Find([]byte("k")))
+	_, evs := command(t, s, func(w *Writer) { w.Put([]byte("k"), []byte("new"), 0) })
+	row, _, err := e.Get(engine.Revisions, appendRowKey(nil, s.prefix, old))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var stored mvccpb.KeyValue
+	if err := DecodeRow(row, &stored); err != nil {
+		t.Fatal(err)
+	}
+	if prev := evs[0].PrevKv; string(prev.GetValue()) != "old" || &prev.Value[0] == &stored.Value[0] {
+		t.Errorf("the previous value %q lies in the engine's memory", prev.GetValue())
+	}
+}
+
+// The limit of previous values holds although large ones follow small ones.
+func TestPreviousValuesAreCountedWhileTheyAreCopied(t *testing.T) {
+	const large, limit = 100, 1 << 20
+	s := openStore(t, openEngine(t, t.TempDir()).(*slow).Engine)
+	command(t, s, func(w *Writer) {
+		for i := range firstPart {
+			w.Put(fmt.Appendf(nil, "a%d", i), nil, 0)
+		}
+		for i := range large {
+			w.Put(fmt.Appendf(nil, "b%d", i), make([]byte, 200<<10), 0)
+		}
+	})
+	w := s.Writer(engine.NewBatch())
+	w.Begin()
+	w.DeleteRange([]byte("a"), []byte("c"))
+	w.End()
+	if bytes, err := w.Finish(limit); err != nil || bytes > limit+partBytes+200<<10 {
+		t.Errorf("%d bytes were read, %v; the limit is %d", bytes, err, limit)
+	}
+}

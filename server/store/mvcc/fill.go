@@ -1,0 +1,101 @@
+package mvcc
+
+import (
+	"errors"
+	"fmt"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/mvcc/keyindex"
+)
+
+// ErrNoRow says that a row does not decode, or does not follow the rows before it.
+var ErrNoRow = errors.New("mvcc: not the next row of a store")
+
+// Filler fills a store with the rows of another one, in the order of their revisions. The
+// engine serves other stores meanwhile, but nobody may read this one. Only the goroutine that
+// applies may use a Filler.
+type Filler struct {
+	s    *Store
+	last keyindex.Revision
+}
+
+// NewFiller goes on after the rows that the engine has already.
+func NewFiller(e engine.Engine, prefix engine.Prefix, m *Memory) (*Filler, error) {
+	f := &Filler{s: newShared(e, prefix, Compaction{Scheduled: notCompacted, Finished: notCompacted}, m)}
+	var err error
+	if f.last, err = f.s.restore(maxSortedBytes); err != nil {
+		return nil, fmt.Errorf("restore the revisions with the prefix %d: %w", prefix, err)
+	}
+	return f, nil
+}
+
+// Row is a row of the space Revisions. Key is without the prefix of the keyspace.
+type Row struct{ Key, Value []byte }
+
+// Add stages the next rows. It calls moved for each key whose lease changes; 0 is none. Errors
+// wrap ErrNoRow, and nothing is staged then.
+func (f *Filler) Add(b *engine.Batch, rows []Row, moved func(key []byte, from, to int64)) error {
+	pairs, at := make([]mvccpb.KeyValue, len(rows)), make([]keyindex.Revision, len(rows))
+	last := f.last
+	var key []byte
+	for i, r := range rows {
+		var err error
+		key = append(f.s.prefix.Append(key[:0]), r.Key...)
+		if at[i], err = readRow(key, r.Value, &pairs[i]); err != nil {
+			return fmt.Errorf("%w: %w", ErrNoRow, err)
+		}
+		if !last.Before(at[i]) {
+			return fmt.Errorf("%w: revision %d.%d after %d.%d", ErrNoRow, at[i].Main, at[i].Sub, last.Main, last.Sub)
+		}
+		last = at[i]
+	}
+	for i, r := range rows {
+		kv := &pairs[i]
+		if x := f.s.index; kv.Lease != 0 || x.HasLeases() {
+			if was := x.Lease(x.Find(kv.Key)); was != kv.Lease {
+				moved(kv.Key, was, kv.Lease)
+			}
+		}
+		f.s.index.Restore(kv.Key, at[i], kv.CreateRevision, kv.Version, kv.Lease)
+		key = appendRowKey(key[:0], f.s.prefix, at[i])
+		b.Put(engine.Revisions, key, r.Value)
+		f.s.rowBytes.Add(rowLen(key, r.Value))
+	}
+	f.last = last
+	return nil
+}
+
+// AttachedKeys is Store.AttachedKeys for the rows so far.
+func (f *Filler) AttachedKeys(fn func(lease int64, key []byte)) { f.s.AttachedKeys(fn) }
+
+// Store returns the filled store. Its compaction comes from the markers in the engine.
+func (f *Filler) Store() (*Store, error) {
+	c, err := ReadCompaction(f.s.engine, f.s.prefix)
+	if err != nil {
+		return nil, err
+	}
+	f.s.finished.Store(c.Finished)
+	f.s.resumed = c.Scheduled
+	f.s.compacted.Store(c.Scheduled)
+	f.s.sweptTo.Store(c.Scheduled)
+	f.s.begin(c.newest(f.last.Main))
+	return f.s, nil
+}
+
+// RowBytes is the length of the rows so far.
+func (f *Filler) RowBytes() int64 { return f.s.RowBytes() }
+
+// EachRow calls fn for the rows of the revisions from..to, in order. They are valid
+// only during the call.
+func EachRow(r engine.Reader, prefix engine.Prefix, from, to int64, fn func(Row) error) error {
+	err := r.Scan(engine.Revisions, appendMain(nil, prefix, from), appendMain(nil, prefix, to+1), func(key, value []byte) (bool, error) {
+		err := fn(Row{Key: key[len(prefix.Key()):], Value: value})
+		return err == nil, err
+	})
+	if err != nil {
+		return fmt.Errorf("read revisions from %d: %w", from, err)
+	}
+	return nil
+}

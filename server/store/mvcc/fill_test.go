@@ -1,0 +1,36 @@
+package mvcc
+
+import (
+	"testing"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/mvcc/keyindex"
+)
+
+// The end of a lease does not detach a key that is deleted already. So the next start would miss the lease.
+func TestImportedTombstoneHasNoLease(t *testing.T) {
+	e := openEngine(t, t.TempDir())
+	f, err := NewFiller(e, 1, &Memory{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	value, err := proto.Marshal(&mvccpb.KeyValue{Key: []byte("k"), Lease: 7})
+	if err != nil {
+		t.Fatal(err)
+	}
+	key := appendRowKey(nil, 1, keyindex.Revision{Main: 2, Tombstone: true})[prefixLen:]
+	b := engine.NewBatch()
+	err = f.Add(b, []Row{{Key: key, Value: value}}, func(key []byte, _, to int64) { t.Errorf("%q gets the lease %d", key, to) })
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := e.Apply(b); err != nil {
+		t.Fatal(err)
+	}
+	attached := func(lease int64, key []byte) { t.Errorf("%q has the lease %d", key, lease) }
+	f.AttachedKeys(attached)
+	openStore(t, e).AttachedKeys(attached)
+}

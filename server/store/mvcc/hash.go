@@ -1,0 +1,242 @@
+package mvcc
+
+import (
+	"fmt"
+	"hash/crc32"
+	"slices"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/mvcc/keyindex"
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// hashSeed is the name of etcd's bucket. etcd's hash begins with it.
+const hashSeed = "key"
+
+// maxHashes is how many hashes of compactions are remembered, as in etcd.
+const maxHashes = 10
+
+// hashStepRows is how many rows are hashed in a step, which takes about half a
+// millisecond.
+const hashStepRows = 1024
+
+// compactionHash is the hash of the rows up to rev before the compaction to rev removed
+// any. compacted was the compact revision then.
+type compactionHash struct {
+	rev, compacted int64
+	hash           uint32
+}
+
+// HashKV returns the CRC-32C of the rows up to a revision, 0 for the newest, as etcd
+// computes it (server/node/storage/mvcc/hash.go of v3.7). It covers key and value of each
+// row in order, but not the rows that compactions make unreadable, whether they are
+// removed yet or not. It also returns the compact revision that it is based on, and the
+// newest revision.
+//
+// For the revisions of the last compactions since the start, it returns the hash from
+// before that compaction, as etcd does. So hashes of members can be compared, whether
+// they have compacted yet or not.
+//
+// The error is ErrDeleting while a large delete up to the revision lacks rows.
+func (s *Store) HashKV(rev int64) (hash uint32, compactRev, currentRev int64, err error) {
+	return s.HashKVInSteps(rev, func() error { return nil })
+}
+
+// HashKVInSteps is HashKV, but calls pause after each hashStepRows rows. An error of
+// pause ends it. Compactions remove nothing until it returns.
+func (s *Store) HashKVInSteps(rev int64, pause func() error) (hash uint32, compactRev, currentRev int64, err error) {
+	s.mu.RLock()
+	h := hasher{store: s, compacted: s.compacted.Load()}
+	currentRev = s.published.Load()
+	if i := slices.IndexFunc(s.hashes, func(c compactionHash) bool { return c.rev == rev }); i >= 0 {
+		c := s.hashes[i]
+		s.mu.RUnlock()
+		return c.hash, c.compacted, currentRev, nil
+	}
+	switch {
+	case rev > 0 && rev < h.compacted:
+		err = ErrCompacted
+	case rev > currentRev:
+		err = ErrFutureRev
+	}
+	if rev == 0 {
+		rev = currentRev
+	}
+	if lacking := s.index.NextDeletion(0); err == nil && lacking != 0 && lacking <= rev {
+		err = ErrDeleting
+	}
+	if err != nil {
+		s.mu.RUnlock()
+		return 0, h.compacted, currentRev, err
+	}
+	defer s.pin().unpin()
+	s.mu.RUnlock()
+
+	h.begin(rev)
+	for done := false; !done; {
+		if done, err = h.run(hashStepRows); err == nil && !done {
+			err = pause()
+		}
+		if err != nil {
+			return 0, h.compacted, currentRev, err
+		}
+	}
+	return h.sum, h.compacted, currentRev, nil
+}
+
+// Hash is the hash of the rows up to Rev, from the time when CompactRev was the compact
+// revision.
+type Hash struct {
+	Rev, CompactRev int64
+	Sum             uint32
+}
+
+// CompactionHashes returns the hashes of the last compactions since the start, the
+// newest first.
+func (s *Store) CompactionHashes() []Hash {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	hashes := make([]Hash, len(s.hashes))
+	for i, c := range s.hashes {
+		hashes[len(hashes)-1-i] = Hash{Rev: c.rev, CompactRev: c.compacted, Sum: c.hash}
+	}
+	return hashes
+}
+
+// remember keeps the hash of a compaction, and forgets the oldest one if there are too
+// many. It skips a compaction to revision 0, since HashKV(0) asks for the newest
+// revision. etcd does not skip it, and from then on answers HashKV(0) with the hash of
+// no rows.
+func (s *Store) remember(c compactionHash) {
+	if c.rev == 0 {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.hashes) == maxHashes {
+		s.hashes = slices.Delete(s.hashes, 0, 1)
+	}
+	s.hashes = append(s.hashes, c)
+}
+
+// hasher computes one hash in steps. It belongs to a pinned reader or to the sweep, which waits
+// for it.
+type hasher struct {
+	store     *Store
+	compacted int64
+	// rev is the hashed revision. Rows up to compacted are hashed only if they are visible at
+	// keepAt. As in etcd, keepAt is rev if any key is visible there, and otherwise
+	// compacted. look searches for such a key until looked is set.
+	rev, keepAt int64
+	look        walker
+	looked      bool
+	sum         uint32
+	// freedBytes is the length of the rows that a compaction to sweepTo removes. It is
+	// not computed if sweepTo is 0.
+	sweepTo, freedBytes int64
+	// The rows from next to end are still to be hashed.
+	next, end []byte
+}
+
+func (h *hasher) begin(rev int64) {
+	h.rev, h.keepAt = rev, h.compacted
+	h.sum = crc32.Update(0, castagnoli, []byte(hashSeed))
+	prefix := h.store.prefix
+	h.next, h.end = prefix.Key(), appendMain(nil, prefix, rev+1)
+	if rev < 0 {
+		h.end = h.next
+	}
+}
+
+// run hashes up to maxRows rows and tells whether none is left.
+func (h *hasher) run(maxRows int) (done bool, err error) {
+	for visits := maxRows * visitsPerRow; !h.looked; visits -= rangeChunk {
+		if visits <= 0 {
+			return false, nil
+		}
+		h.lookOn()
+	}
+	h.next, err = h.store.engine.ScanStep(engine.Revisions, h.next, h.end, maxRows, h.row)
+	if err != nil {
+		return false, fmt.Errorf("hash rows: %w", err)
+	}
+	return h.next == nil, nil
+}
+
+// lookOn looks for a visible key among the next ones.
+func (h *hasher) lookOn() {
+	x, found := h.store.index, false
+	h.store.mu.RLock()
+	more := h.look.chunk(x, func(id keyindex.ID, _ bool) bool {
+		_, found = x.Visible(id, h.rev)
+		return !found
+	})
+	h.store.mu.RUnlock()
+	if found {
+		h.keepAt = h.rev
+	}
+	h.looked = found || !more
+}
+
+func (h *hasher) row(key, row []byte) error {
+	at, err := parseRowKey(key)
+	if err != nil {
+		return err
+	}
+	if h.sweepTo > 0 {
+		if err := h.countFreed(at, key, row); err != nil {
+			return err
+		}
+	}
+	hashed := true
+	if at.Main <= h.compacted {
+		if hashed, err = h.kept(at, row); err != nil {
+			return err
+		}
+	}
+	if hashed {
+		h.sum = crc32.Update(h.sum, castagnoli, key[prefixLen:])
+		h.sum = crc32.Update(h.sum, castagnoli, row)
+	}
+	return nil
+}
+
+// countFreed adds a row to freedBytes if the sweep removes it.
+func (h *hasher) countFreed(at keyindex.Revision, key, row []byte) error {
+	var kv mvccpb.KeyValue
+	if err := DecodeRow(row, &kv); err != nil {
+		return fmt.Errorf("revision %d.%d: %w", at.Main, at.Sub, err)
+	}
+	h.store.mu.RLock()
+	defer h.store.mu.RUnlock()
+	x := h.store.index
+	if id := x.Find(kv.Key); id == 0 || x.IsGarbage(id, at, h.sweepTo) {
+		h.freedBytes += rowLen(key, row)
+	}
+	return nil
+}
+
+// kept tells whether a row up to the compact revision is hashed. A tombstone never is:
+// compaction removes it below the compact revision, and etcd leaves it out at the
+// compact revision.
+func (h *hasher) kept(at keyindex.Revision, row []byte) (bool, error) {
+	if at.Tombstone {
+		return false, nil
+	}
+	var kv mvccpb.KeyValue
+	if err := DecodeRow(row, &kv); err != nil {
+		return false, fmt.Errorf("revision %d.%d: %w", at.Main, at.Sub, err)
+	}
+	h.store.mu.RLock()
+	defer h.store.mu.RUnlock()
+	x := h.store.index
+	id := x.Find(kv.Key)
+	if id == 0 {
+		return false, nil
+	}
+	seen, ok := x.Visible(id, h.keepAt)
+	return ok && seen.Same(at), nil
+}

@@ -1,0 +1,292 @@
+package mvcc
+
+import (
+	"bytes"
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"testing"
+	"testing/synctest"
+
+	"metastore.io/metastore/server/store/engine"
+)
+
+var imageAt = Applied{Index: 77, Term: 5}
+
+func atImage() Applied { return imageAt }
+
+// memoryFile is a file in memory.
+type memoryFile struct{ data []byte }
+
+func (f *memoryFile) WriteAt(b []byte, at int64) (int, error) {
+	if end := int(at) + len(b); end > len(f.data) {
+		f.data = append(f.data, make([]byte, end-len(f.data))...)
+	}
+	return copy(f.data[at:], b), nil
+}
+
+// busyStore returns a store after random commands and compactions. It has histories,
+// tombstones, leases, and revisions that changed several keys.
+func busyStore(t testing.TB, seed uint64, commands int) *Store {
+	t.Helper()
+	r := rand.New(rand.NewPCG(seed, 1))
+	s := openStore(t, openEngine(t, t.TempDir()))
+	key := func() []byte { return fmt.Appendf(nil, "%.*s/%d", r.IntN(9), "/registry", r.IntN(1+commands/3)) }
+	compactEvery := 50
+	if commands > 10_000 { // Each compaction reads all rows.
+		compactEvery = commands / 5
+	}
+	for range commands {
+		command(t, s, func(w *Writer) {
+			for range 1 + r.IntN(3) {
+				switch r.IntN(8) {
+				case 0, 1:
+					w.DeleteRange(key(), nil)
+				case 2:
+					w.Put(key(), []byte("leased"), r.Int64N(9)-4)
+				default:
+					w.Put(key(), []byte("v"), 0)
+				}
+			}
+		})
+		if r.IntN(compactEvery) == 0 {
+			if rev := s.Rev() - r.Int64N(20); rev > s.CompactRev() && rev > 0 {
+				compact(t, s, rev)
+				sweepAll(t, s, 100)
+			}
+		}
+	}
+	return s
+}
+
+func imageOf(t testing.TB, s *Store) []byte {
+	t.Helper()
+	var f memoryFile
+	if err := s.WriteImage(&f, atImage); err != nil {
+		t.Fatal(err)
+	}
+	return f.data
+}
+
+// A store that is opened with its image equals one that is opened from its rows, and
+// stays equal to it through further changes.
+func TestImage(t *testing.T) { testImage(t, 0, 5) }
+
+func TestSoakImage(t *testing.T) { testImage(t, 5, 40) }
+
+func testImage(t *testing.T, firstSeed, endSeed uint64) {
+	for seed := firstSeed; seed < endSeed; seed++ {
+		s := busyStore(t, seed, []int{0, 1, 30, 300, 3000}[seed%5])
+		image := imageOf(t, s)
+		read, _, err := OpenImage(s.engine, 1, bytes.NewReader(image), imageAt)
+		if err != nil {
+			t.Fatalf("seed %d: %v", seed, err)
+		}
+		scanned := openStore(t, s.engine)
+		for _, other := range []*Store{scanned, s} {
+			if err := read.CompareIndex(other); err != nil {
+				t.Fatalf("seed %d: the image differs: %v", seed, err)
+			}
+		}
+		if again := imageOf(t, read); !bytes.Equal(again, image) {
+			t.Errorf("seed %d: the image of what was read from an image is another", seed)
+		}
+		goOn(t, read, seed)
+	}
+}
+
+// goOn changes a store and compares it with one that is opened from its rows.
+func goOn(t *testing.T, s *Store, seed uint64) {
+	t.Helper()
+	r := rand.New(rand.NewPCG(seed, 2))
+	for range 300 {
+		key := fmt.Sprintf("%.*s/%d", r.IntN(9), "/registry", r.IntN(900))
+		if r.IntN(3) == 0 {
+			del(t, s, key, "")
+		} else {
+			put(t, s, key, "later")
+		}
+	}
+	compact(t, s, s.Rev()-5)
+	sweepAll(t, s, 10)
+	if err := s.CompareIndex(openStore(t, s.engine)); err != nil {
+		t.Errorf("seed %d: some changes later it differs: %v", seed, err)
+	}
+}
+
+// An image is refused where the engine holds other rows than it was written of.
+func TestImageOfAnotherMoment(t *testing.T) {
+	s := busyStore(t, 1, 50)
+	image := imageOf(t, s)
+	refused := func(what string, e engine.Engine, prefix engine.Prefix, at Applied) {
+		t.Helper()
+		if _, _, err := OpenImage(e, prefix, bytes.NewReader(image), at); !errors.Is(err, ErrNoImage) {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
+	refused("an earlier entry", s.engine, 1, Applied{imageAt.Index - 1, imageAt.Term})
+	refused("another term", s.engine, 1, Applied{imageAt.Index, imageAt.Term + 1})
+	refused("another prefix", s.engine, 2, imageAt)
+	last := s.engine
+	for range minNewer + 1 {
+		put(t, s, "many", "more")
+	}
+	refused("many revisions more", last, 1, imageAt)
+	image = imageOf(t, s)
+	b := engine.NewBatch()
+	b.DeleteRange(engine.Revisions, appendMain(nil, 1, s.Rev()), nil)
+	if err := last.Apply(b); err != nil {
+		t.Fatal(err)
+	}
+	refused("a revision less", last, 1, imageAt)
+
+	s = busyStore(t, 1, 50)
+	image = imageOf(t, s)
+	compact(t, s, s.Rev())
+	refused("a compaction", s.engine, 1, imageAt)
+	if err := s.WriteImage(new(memoryFile), atImage); !errors.Is(err, errUnsettled) {
+		t.Errorf("an image amid a compaction: %v", err)
+	}
+	sweepAll(t, s, 1)
+	refused("a compaction that is done", s.engine, 1, imageAt)
+	image = imageOf(t, s)
+	if _, _, err := OpenImage(s.engine, 1, bytes.NewReader(image), imageAt); err != nil {
+		t.Error(err)
+	}
+}
+
+// changingFile changes a store between the writes of its image.
+type changingFile struct {
+	memoryFile
+	change func()
+}
+
+func (f *changingFile) WriteAt(b []byte, at int64) (int, error) {
+	f.change()
+	return f.memoryFile.WriteAt(b, at)
+}
+
+// An image that was written while the store changed gives the same index as all rows, also when
+// the store has changed further since.
+func TestImageOfAChangingStore(t *testing.T) { testImageOfAChangingStore(t, 0, 2) }
+
+func TestSoakImageOfAChangingStore(t *testing.T) { testImageOfAChangingStore(t, 2, 20) }
+
+func testImageOfAChangingStore(t *testing.T, firstSeed, endSeed uint64) {
+	for seed := firstSeed; seed < endSeed; seed++ {
+		s := busyStore(t, seed, 3000)
+		r := rand.New(rand.NewPCG(seed, 3))
+		const long = "/reg/long" // it has more revisions than are read at once
+		for range 3 * imageRevisions {
+			put(t, s, long, "")
+		}
+		change := func() {
+			put(t, s, long, "")
+			for range r.IntN(12) {
+				key := fmt.Sprintf("%.*s/%d", r.IntN(9), "/registry", r.IntN(1200))
+				if r.IntN(3) == 0 {
+					del(t, s, key, "")
+				} else {
+					command(t, s, func(w *Writer) { w.Put([]byte(key), nil, r.Int64N(3)) })
+				}
+			}
+		}
+		f := &changingFile{change: change}
+		if err := s.WriteImage(f, atImage); err != nil {
+			t.Fatal(err)
+		}
+		change()
+		later := Applied{imageAt.Index + seed%2, imageAt.Term + seed%2}
+		read, of, err := OpenImage(s.engine, 1, bytes.NewReader(f.data), later)
+		if err != nil || of != imageAt {
+			t.Fatalf("seed %d: image of %v, %v", seed, of, err)
+		}
+		if err := read.CompareIndex(s); err != nil {
+			t.Fatalf("seed %d: the image differs: %v", seed, err)
+		}
+		goOn(t, read, seed)
+	}
+}
+
+// A compaction ends the writing of an image, because it may remove rows that are in the image.
+func TestCompactionDuringAnImage(t *testing.T) {
+	s := busyStore(t, 1, 3000)
+	f := &changingFile{change: func() {
+		if s.Settled() {
+			compact(t, s, s.Rev())
+		}
+	}}
+	if err := s.WriteImage(f, atImage); !errors.Is(err, errUnsettled) {
+		t.Errorf("got %v", err)
+	}
+}
+
+// A batch changes the index before it changes the engine. An image with such changes would be
+// wrong after a crash.
+func TestImageAmidABatch(t *testing.T) { synctest.Test(t, testImageAmidABatch) }
+
+func testImageAmidABatch(t *testing.T) {
+	s := openStore(t, openEngine(t, t.TempDir()))
+	for range 3 {
+		put(t, s, "a", "")
+	}
+	batch(t, s, func(w *Writer) {
+		w.Begin()
+		w.Put([]byte("a"), nil, 0)
+		w.End()
+		if err := s.WriteImage(new(memoryFile), atImage); !errors.Is(err, errUnapplied) {
+			t.Errorf("got %v", err)
+		}
+	})
+	f := new(memoryFile)
+	if err := s.WriteImage(f, atImage); err != nil {
+		t.Fatal(err)
+	}
+}
+
+var writeImage = flag.Bool("image.write", false, "write testdata/image-v1")
+
+// The bytes of an image change only with the version of the format.
+func TestImageGolden(t *testing.T) {
+	const name = "testdata/image-v1"
+	s := openStore(t, openEngine(t, t.TempDir()))
+	put(t, s, "a", "1")
+	put(t, s, "a", "2")
+	del(t, s, "a", "")
+	command(t, s, func(w *Writer) { w.Put([]byte("ab"), nil, 7); w.Put([]byte("b"), nil, 0) })
+	put(t, s, "b", "4")
+	compact(t, s, 3)
+	sweepAll(t, s, 10)
+	image := imageOf(t, s)
+	if *writeImage {
+		if err := os.WriteFile(name, image, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	want, err := os.ReadFile(name)
+	if err != nil || !bytes.Equal(image, want) {
+		t.Errorf("got %x, want %x, %v", image, want, err)
+	}
+}
+
+// BenchmarkImage reads and writes the image of a million keys.
+func BenchmarkImage(b *testing.B) {
+	const n = 1_000_000
+	s, _ := benchFull(b, n)
+	image := imageOf(b, s)
+	b.Run("read", func(b *testing.B) {
+		for b.Loop() {
+			if _, _, err := OpenImage(s.engine, 1, bytes.NewReader(image), imageAt); err != nil {
+				b.Fatal(err)
+			}
+		}
+		b.ReportMetric(float64(len(image))/n, "bytes/key")
+	})
+	b.Run("write", func(b *testing.B) {
+		for b.Loop() {
+			imageOf(b, s)
+		}
+	})
+}

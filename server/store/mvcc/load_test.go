@@ -1,0 +1,100 @@
+package mvcc
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/mvcc/keyindex"
+)
+
+// A Loader makes the same image of a store's rows as the store itself, whatever the
+// order of their keys and wherever its parts end.
+func TestLoaderWritesTheImageOfTheStore(t *testing.T) { testLoaderWritesTheImageOfTheStore(t, 0, 5) }
+
+func TestSoakLoaderWritesTheImageOfTheStore(t *testing.T) {
+	testLoaderWritesTheImageOfTheStore(t, 5, 40)
+}
+
+func testLoaderWritesTheImageOfTheStore(t *testing.T, firstSeed, endSeed uint64) {
+	for seed := firstSeed; seed < endSeed; seed++ {
+		s := busyStore(t, seed, []int{0, 1, 30, 300, 3000}[seed%5])
+		for _, every := range []int{100, 1000, 1 << 30} {
+			if got, want := loadedImage(t, s, every), imageOf(t, s); !bytes.Equal(got, want) {
+				t.Fatalf("seed %d, parts of %d rows: the image is another: %d and %d bytes", seed, every, len(got), len(want))
+			}
+		}
+	}
+}
+
+// loadedImage is the image that a Loader makes of a store's rows, in parts of partRows.
+func loadedImage(t *testing.T, s *Store, partRows int) []byte {
+	t.Helper()
+	l, n := NewLoader(s.prefix), 0
+	part := l.Part()
+	err := s.engine.Scan(engine.Revisions, nil, nil, func(key, row []byte) (bool, error) {
+		err := part.Add(key, row)
+		if n++; n%partRows == 0 {
+			part.End()
+			part = l.Part()
+		}
+		return true, err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	part.End()
+	c, err := ReadCompaction(s.engine, s.prefix)
+	if err != nil {
+		t.Fatal(err)
+	}
+	image := writtenImage(t, l, c)
+	attached := map[int64]bool{}
+	s.AttachedKeys(func(lease int64, _ []byte) { attached[lease] = true })
+	if got := l.Attached(); len(got) != len(attached) || l.Rev(c) != s.Rev() {
+		t.Fatalf("leases %v at revision %d, want %v at %d", got, l.Rev(c), attached, s.Rev())
+	}
+	return image
+}
+
+func writtenImage(t *testing.T, l *Loader, c Compaction) []byte {
+	t.Helper()
+	f, err := os.Create(filepath.Join(t.TempDir(), "image"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	if err := l.WriteImage(f, imageAt, c); err != nil {
+		t.Fatal(err)
+	}
+	image, err := os.ReadFile(f.Name())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return image
+}
+
+// The index is the same if the memory for sorting is too small for all rows.
+func TestRestoreSortsTheFirstRows(t *testing.T) {
+	s := busyStore(t, 3, 60_000)
+	if n := rowCount(t, s); n < 2*32<<10 {
+		t.Fatalf("%d rows are too few to be sorted in several runs", n)
+	}
+	c, err := ReadCompaction(s.engine, s.prefix)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, sortedBytes := range []int{1, 1 << 30} {
+		read := newStore(s.engine, s.prefix, c, keyindex.New(), new(Memory))
+		last, err := read.restore(sortedBytes)
+		if err != nil {
+			t.Fatal(err)
+		}
+		read.begin(c.newest(last.Main))
+		if err := s.CompareIndex(read); err != nil {
+			t.Errorf("with %d bytes for sorting: %v", sortedBytes, err)
+		}
+	}
+}

@@ -1,0 +1,273 @@
+package mvcc
+
+import (
+	"bytes"
+	"slices"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"metastore.io/metastore/server/store/mvcc/keyindex"
+)
+
+// rangeChunk is how many keys a reader visits at most while it holds the lock of the
+// index.
+const rangeChunk = 256
+
+const (
+	// fillRows is how many rows are read from the engine at once, at most.
+	fillRows = 16 * rangeChunk
+	// If the size of an answer matters, firstPart rows are read first. Their size tells how
+	// many rows make up partBytes, and that many are then read at once.
+	firstPart = 8
+	partBytes = 1 << 20
+	// pairOverheadBytes is the size of an encoded pair without its key and value.
+	pairOverheadBytes = 24
+)
+
+// Range reads the pairs of key <= k < end at one revision. A nil or empty end
+// is the single key; "\0" is unbounded; any other end at or below key is an
+// empty range.
+func (s *Store) Range(key, end []byte, o RangeOptions) (RangeResult, error) {
+	s.mu.RLock()
+	v := view{store: s, current: s.published.Load(), compacted: s.compacted.Load()}
+	rev, err := v.resolve(o.Rev)
+	if err != nil {
+		s.mu.RUnlock()
+		return RangeResult{Rev: v.current}, err
+	}
+	p := s.pin()
+	defer p.unpin()
+	return v.read(key, end, rev, o)
+}
+
+// view is the state that a read sees: the published state, or the state of the writer.
+type view struct {
+	store              *Store
+	current, compacted int64
+	// staged holds the rows that the engine does not have yet; nil for readers.
+	staged *Writer
+	// before is set for a read inside of a command, see Moment. The read sees the changes before it.
+	before Revision
+}
+
+// visible returns the revision of a key that a read at rev finds. The caller holds mu.
+func (v *view) visible(id keyindex.ID, rev int64) (Revision, bool) {
+	if v.before.Main != 0 {
+		return v.store.index.VisibleBefore(id, v.before)
+	}
+	return v.store.index.Visible(id, rev)
+}
+
+// resolve returns the revision to read at when rev was asked for.
+func (v *view) resolve(rev int64) (int64, error) {
+	switch {
+	case rev <= 0:
+		return v.current, nil
+	case rev > v.current:
+		return 0, ErrFutureRev
+	case rev < v.compacted:
+		return 0, ErrCompacted
+	}
+	return rev, nil
+}
+
+// UpperBound translates the end of a range from etcd's form; nil is unbounded.
+func UpperBound(end []byte) []byte {
+	if len(end) == 1 && end[0] == 0 {
+		return nil
+	}
+	return end
+}
+
+// read is called with mu read-locked and releases it.
+func (v *view) read(key, end []byte, rev int64, o RangeOptions) (RangeResult, error) {
+	if len(end) == 0 && v.staged == nil && !o.CountOnly && !o.KeysOnly {
+		return v.readOne(key, rev, o)
+	}
+	if o.NowBytes > 0 {
+		v.store.mu.RUnlock()
+		return RangeResult{}, ErrWouldWait
+	}
+	res := RangeResult{Rev: v.current}
+	f := fetches.Get().(*fetch)
+	defer f.release()
+	if len(end) == 0 {
+		if id := v.store.index.Find(key); id != 0 && v.collect(f, id, rev, o) {
+			res.Count = 1
+		}
+		v.store.mu.RUnlock()
+		return res, v.load(f, &res, o)
+	}
+	to := UpperBound(end)
+	known := rev == v.current && v.before.Main == 0
+	if known {
+		res.Count = v.count(key, to)
+		if o.CountOnly {
+			v.store.mu.RUnlock()
+			return res, nil
+		}
+		f.wanted = wanted(res.Count, o.Limit)
+	}
+	return res, v.readRange(f, &res, key, to, rev, o, known)
+}
+
+// single holds the answer to a read of a single key, so that it needs only one allocation.
+type single struct {
+	kv  mvccpb.KeyValue
+	kvs [1]*mvccpb.KeyValue
+}
+
+// readOne reads one key that is not staged. It is called with mu read-locked and
+// releases it.
+func (v *view) readOne(key []byte, rev int64, o RangeOptions) (RangeResult, error) {
+	s, res := v.store, RangeResult{Rev: v.current}
+	var at keyindex.Revision
+	id, ok := s.index.Find(key), false
+	if id != 0 {
+		at, ok = v.visible(id, rev)
+	}
+	s.mu.RUnlock()
+	if !ok {
+		return res, nil
+	}
+	sizeBytes := pairOverheadBytes
+	err := s.withRow(at, o.NowBytes, func(row []byte, mayKeep bool) error {
+		if sizeBytes += len(row); o.EncodeTag != 0 {
+			res.Encoded = appendEncoded(slices.Grow(o.EncodeTo, encodedBytes(row)), o.EncodeTag, row)
+			return nil
+		}
+		if !mayKeep {
+			row = bytes.Clone(row)
+		}
+		answer := new(single)
+		answer.kvs[0], res.KVs = &answer.kv, answer.kvs[:]
+		return (&pendingPair{kv: &answer.kv, at: at}).take(row)
+	})
+	if err == nil && o.Grow != nil {
+		err = o.Grow(sizeBytes)
+	}
+	if err != nil {
+		return RangeResult{Rev: v.current}, err
+	}
+	res.Count = 1
+	return res, nil
+}
+
+// wanted is how many pairs a range of count pairs yields under a limit.
+func wanted(count, limit int64) int64 {
+	if limit > 0 {
+		return min(count, limit)
+	}
+	return count
+}
+
+// count is how many keys there are at the newest revision of the view. The caller
+// holds mu.
+func (v *view) count(from, to []byte) int64 {
+	if v.staged != nil {
+		return v.store.index.Count(from, to)
+	}
+	return v.store.index.CountPublished(from, to)
+}
+
+// readRange reads the range in chunks. It is called with mu read-locked and releases it.
+// Each chunk takes the lock anew. That is safe: revisions up to rev do not change, later
+// ones are ignored, and the pin keeps the sweep from removing any.
+func (v *view) readRange(f *fetch, res *RangeResult, from, to []byte, rev int64, o RangeOptions, known bool) error {
+	walk := walker{from: from, to: to}
+	pairs := !o.CountOnly
+	limit := o.Limit
+	var total, pairsRead int64
+	for {
+		more := walk.chunk(v.store.index, func(id keyindex.ID, _ bool) bool {
+			full := o.CountOnly || limit > 0 && pairsRead >= limit
+			if full {
+				if known || o.Uncounted && pairs {
+					return false
+				}
+				if _, ok := v.visible(id, rev); ok {
+					total++
+				}
+				return true
+			}
+			if v.collect(f, id, rev, o) {
+				total++
+				pairsRead++
+			}
+			return true
+		})
+		v.store.mu.RUnlock()
+		if pairs && (!more || len(f.pending) >= fillRows || len(f.kvs) > len(f.pending)) {
+			if err := v.load(f, res, o); err != nil {
+				return err
+			}
+		}
+		if !more {
+			break
+		}
+		if o.Grow != nil { // ask whether the caller still waits for the answer
+			if err := o.Grow(0); err != nil {
+				return err
+			}
+		}
+		v.store.mu.RLock()
+	}
+	if !known {
+		res.Count = total
+	}
+	return nil
+}
+
+// walker goes through a range of the index in chunks of bounded length.
+type walker struct {
+	from, to []byte
+	// next is memory for from after the first chunk.
+	next []byte
+}
+
+// chunk calls fn for the next keys until it returns false, and tells whether more keys
+// follow. The caller holds mu.
+func (w *walker) chunk(x *keyindex.Index, fn func(id keyindex.ID, live bool) bool) (more bool) {
+	n := 0
+	x.Ascend(w.from, w.to, func(id keyindex.ID, live bool) bool {
+		if n == rangeChunk {
+			w.next = x.AppendKey(w.next[:0], id)
+			w.from, more = w.next, true
+			return false
+		}
+		n++
+		return fn(id, live)
+	})
+	return more
+}
+
+// collect adds the pair of a key if it is visible at rev, and tells whether it is. The
+// caller holds mu.
+func (v *view) collect(f *fetch, id keyindex.ID, rev int64, o RangeOptions) bool {
+	x := v.store.index
+	at, ok := v.visible(id, rev)
+	if !ok || o.CountOnly {
+		return ok
+	}
+	if o.EncodeTag != 0 {
+		f.pending = append(f.pending, pendingPair{at: at})
+		return true
+	}
+	kv := f.pairs.next()
+	f.kvs = append(f.kvs, kv)
+	switch {
+	case o.KeysOnly && at.Same(x.Newest(id)):
+		kv.Key = x.AppendKey(nil, id)
+		kv.CreateRevision, kv.Version = x.Generation(id)
+		kv.ModRevision = at.Main
+	case v.staged != nil && at.Main > v.staged.base:
+		row := v.staged.row(at)
+		kv.Key, kv.CreateRevision, kv.ModRevision, kv.Version = row.Key, row.CreateRevision, row.ModRevision, row.Version
+		if !o.KeysOnly {
+			kv.Value, kv.Lease = row.Value, row.Lease
+		}
+	default:
+		f.pending = append(f.pending, pendingPair{kv: kv, at: at, keysOnly: o.KeysOnly})
+	}
+	return true
+}

@@ -1,0 +1,168 @@
+package mvcc
+
+import (
+	"math"
+	"runtime/debug"
+	"runtime/metrics"
+	"sync"
+
+	"metastore.io/metastore/server/store/mvcc/keyindex"
+)
+
+const (
+	// rowCacheBytes bounds the cache of a store, and sharedCacheBytes the cache of a shared
+	// store. Rows are dropped in chunks of rowChunkBytes; the first chunks are smaller. A
+	// row of more than a quarter of rowChunkBytes is not cached.
+	rowCacheBytes    = 64 << 20
+	sharedCacheBytes = 1 << 20
+	rowChunkBytes    = 64 << 10
+	// The cache shrinks when Go uses more than one shortShare-th of its memory limit.
+	shortShare = 2
+	// The cache keeps at most twice as many rows as there are keys, and extraRows more.
+	// Most rows beyond that have been overwritten.
+	extraRows = 1 << 10
+	// At most droppedChunks are dropped for a new one, since readers wait meanwhile.
+	droppedChunks = 8
+)
+
+// rowCache keeps the rows that were read last, for an engine on disk. It never has to
+// be told of changes: the row of a revision does not change, and a row that a sweep has
+// removed is not asked for, since its revision is not in the index any more. All methods
+// may run concurrently.
+type rowCache struct {
+	mu     sync.RWMutex
+	places rowTables
+	// chunks hold the rows, the oldest chunk first. first is its number; the others
+	// count on from there.
+	chunks []rowChunk
+	first  uint32
+	// keys returns the number of keys in the store.
+	keys     func() int
+	maxBytes int
+}
+
+// rowID is the revision of a row.
+type rowID struct {
+	main int64
+	sub  uint32
+}
+
+type rowPlace struct{ chunk, from, to uint32 }
+
+type rowChunk struct {
+	data []byte
+	rows []rowID
+}
+
+// cachedRow is a row to keep.
+type cachedRow struct {
+	id  rowID
+	row []byte
+}
+
+func newRowCache(keys func() int) *rowCache {
+	return &rowCache{keys: keys, maxBytes: rowCacheBytes}
+}
+
+func idOf(at keyindex.Revision) rowID { return rowID{at.Main, at.Sub} }
+
+// get returns a row, nil if it is not cached. The row keeps its whole chunk in memory,
+// so the caller copies it.
+func (c *rowCache) get(id rowID) []byte {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return c.find(id)
+}
+
+// find is get with mu held.
+func (c *rowCache) find(id rowID) []byte {
+	p, ok := c.places.get(id)
+	if !ok {
+		return nil
+	}
+	return c.chunks[p.chunk-c.first].data[p.from:p.to:p.to]
+}
+
+// fill gives the pairs their rows, as far as these are cached.
+func (c *rowCache) fill(part []pendingPair) error {
+	size := 0
+	c.mu.RLock()
+	for i := range part {
+		part[i].row = c.find(idOf(part[i].at))
+		size += len(part[i].row)
+	}
+	c.mu.RUnlock()
+	if size == 0 || part[0].kv == nil {
+		return nil
+	}
+	all := make([]byte, 0, size)
+	for i := range part {
+		if row := part[i].row; row != nil {
+			all = append(all, row...)
+			if err := part[i].take(last(all, len(row))); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// add copies rows to the cache.
+func (c *rowCache) add(rows []cachedRow) {
+	if len(rows) == 0 {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, r := range rows {
+		if _, known := c.places.get(r.id); known || len(r.row) > rowChunkBytes/4 {
+			continue
+		}
+		if n := len(c.chunks); n == 0 || cap(c.chunks[n-1].data)-len(c.chunks[n-1].data) < len(r.row) {
+			c.makeRoom()
+			c.chunks = append(c.chunks, rowChunk{data: make([]byte, 0, c.nextChunkBytes(len(r.row)))})
+		}
+		last := &c.chunks[len(c.chunks)-1]
+		from := len(last.data)
+		last.data, last.rows = append(last.data, r.row...), append(last.rows, r.id)
+		c.places.put(r.id, rowPlace{c.first + uint32(len(c.chunks)) - 1, uint32(from), uint32(len(last.data))})
+	}
+}
+
+// nextChunkBytes is the size of the next chunk, which has to hold a row. It is twice the
+// size of the last one, so that a few rows take little memory.
+func (c *rowCache) nextChunkBytes(row int) int {
+	last := 0
+	if n := len(c.chunks); n > 0 {
+		last = cap(c.chunks[n-1].data)
+	}
+	return min(max(2*last, 4*row), rowChunkBytes)
+}
+
+// makeRoom drops the oldest chunks to make room for a new one.
+func (c *rowCache) makeRoom() {
+	most := c.maxBytes/rowChunkBytes - 1
+	if memoryIsShort() {
+		most = len(c.chunks) / 2
+	}
+	rows := 2*c.keys() + extraRows
+	for n := 0; n < droppedChunks && len(c.chunks) > 0 && (len(c.chunks) > most || c.places.taken > rows); n++ {
+		for _, id := range c.chunks[0].rows {
+			c.places.remove(id)
+		}
+		c.chunks[0] = rowChunk{}
+		c.chunks = c.chunks[1:]
+		c.first++
+	}
+}
+
+// memoryIsShort tells whether Go uses more than one shortShare-th of its memory limit.
+func memoryIsShort() bool {
+	limit := debug.SetMemoryLimit(-1)
+	if limit == math.MaxInt64 {
+		return false
+	}
+	now := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
+	metrics.Read(now)
+	return now[0].Value.Uint64()-now[1].Value.Uint64() > uint64(limit/shortShare)
+}

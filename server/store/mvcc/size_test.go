@@ -1,0 +1,88 @@
+package mvcc
+
+import (
+	"bytes"
+	"testing"
+
+	"metastore.io/metastore/server/store/engine"
+)
+
+// wantRowBytes compares RowBytes with the length of the rows.
+func wantRowBytes(t *testing.T, when string, s *Store) {
+	t.Helper()
+	var want int64
+	err := s.engine.Scan(engine.Revisions, nil, nil, func(key, row []byte) (bool, error) {
+		want += rowLen(key, row)
+		return true, nil
+	})
+	if got := s.RowBytes(); err != nil || got != want {
+		t.Errorf("%s: got %d bytes, the rows have %d, %v", when, got, want, err)
+	}
+}
+
+// An engine on disk does not know how much of it is in use: the store counts its rows.
+func TestRowBytes(t *testing.T) {
+	for seed := range uint64(10) {
+		s := busyStore(t, seed, 300)
+		wantRowBytes(t, "after commands and compactions", s)
+		compact(t, s, s.Rev())
+		for range 3 {
+			if _, err := s.CompactStep(7, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		s = openStore(t, s.engine)
+		wantRowBytes(t, "opened amid a compaction", s)
+		sweepAll(t, s, 10)
+		wantRowBytes(t, "after the rest of it", s)
+	}
+}
+
+// A start with an image reads only the rows since the last note.
+func TestRowBytesBesideAnImage(t *testing.T) {
+	s := busyStore(t, 3, 300)
+	compact(t, s, s.Rev()-5)
+	sweepAll(t, s, 10)
+	put(t, s, "after", "the note")
+	open := func(when string) {
+		t.Helper()
+		read, _, err := OpenImage(s.engine, 1, bytes.NewReader(imageOf(t, s)), imageAt)
+		if err != nil {
+			t.Fatal(err)
+		}
+		wantRowBytes(t, when, read)
+	}
+	open("with a note")
+	b := engine.NewBatch()
+	rowSize{rev: s.Rev(), finished: s.finished.Load() - 1, bytes: 1}.stage(b, 1)
+	if err := s.engine.Apply(b); err != nil {
+		t.Fatal(err)
+	}
+	open("with the note of another compaction")
+	b.Reset()
+	b.DeleteRange(engine.Meta, engine.LocalRows.Key(), nil)
+	if err := s.engine.Apply(b); err != nil {
+		t.Fatal(err)
+	}
+	open("without a note")
+}
+
+// A store that is full of keys has room again when some were deleted and compacted.
+func TestFull(t *testing.T) {
+	s := openStore(t, openEngine(t, t.TempDir()))
+	s.maxKeys = 2
+	put(t, s, "a", "v")
+	if s.Full() {
+		t.Error("one key of two is enough")
+	}
+	put(t, s, "b", "v")
+	if !s.Full() {
+		t.Error("two keys of two are not enough")
+	}
+	del(t, s, "a", "")
+	compact(t, s, put(t, s, "b", "v"))
+	sweepAll(t, s, 10)
+	if s.Full() {
+		t.Error("no room after a compaction")
+	}
+}

@@ -1,0 +1,283 @@
+package state
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/store/engine/memory"
+)
+
+// A batch reads only so much for answers, and nothing if nobody waits for them: all members apply a command,
+// and do so again after a restart. The rest is read later, whatever has happened to the keys meanwhile.
+func TestAnswersOfWritesAreReadLater(t *testing.T) {
+	const keys, few = 10, 40_000
+	all := &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true}
+	list := &pb.RangeRequest{Key: all.Key, RangeEnd: all.RangeEnd}
+	first := &pb.RangeRequest{Key: all.Key, RangeEnd: all.RangeEnd, Limit: 1, SortTarget: pb.RangeRequest_CREATE}
+	one := &pb.RangeRequest{Key: []byte("k0")}
+	txn := func(r *pb.RangeRequest, compares ...*pb.Compare) *pb.TxnRequest {
+		put := &pb.PutRequest{Key: []byte("other"), Value: []byte("v")}
+		read := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: r}}
+		return &pb.TxnRequest{Compare: compares, Success: []*pb.RequestOp{
+			{Request: &pb.RequestOp_RequestPut{RequestPut: put}}, read,
+		}, Failure: []*pb.RequestOp{read}}
+	}
+	replace := &pb.TxnRequest{}
+	for i := range keys {
+		put := &pb.PutRequest{Key: fmt.Append(nil, "k", i), PrevKv: true}
+		replace.Success = append(replace.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
+	}
+	fails := &pb.Compare{Key: []byte("k"), Target: pb.Compare_VERSION, TargetUnion: &pb.Compare_Version{Version: 1}}
+	for name, c := range map[string]struct {
+		kind       Kind
+		body       proto.Message
+		limitBytes int
+		unanswered bool
+		later      bool // the batch leaves something to read
+		pairs      int  // in the answer
+	}{
+		"delete":                    {KindDeleteRange, all, 1 << 20, false, false, keys},
+		"delete, large":             {KindDeleteRange, all, few, false, true, keys},
+		"delete, nobody waits":      {KindDeleteRange, all, few, true, false, 0},
+		"transaction":               {KindTxn, txn(list), 1 << 20, false, false, keys},
+		"transaction, large":        {KindTxn, txn(list), few, false, true, keys},
+		"transaction, nobody waits": {KindTxn, txn(list), few, true, false, 0},
+		"only a list, large":        {KindTxn, txn(list, fails), few, false, true, keys},
+		"the oldest":                {KindTxn, txn(first), few, false, false, 1},
+		"puts":                      {KindTxn, replace, 1 << 20, false, false, keys},
+		"puts, large":               {KindTxn, replace, few, false, true, keys},
+		"one key":                   {KindTxn, txn(one), 1, false, false, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := withValues(t, keys, c.limitBytes)
+			e := m.entry(command(t, c.kind, c.body))
+			e.Unanswered = c.unanswered
+			r := m.apply(e).Entries[0].Results[0]
+			if r.Err != nil || (r.Unread != nil) != c.later {
+				t.Fatalf("the error is %v, and %v is left to read", r.Err, r.Unread)
+			}
+			m.do(KindPut, put("k0", "newer"))
+			m.do(KindCompact, &pb.CompactionRequest{Revision: m.KV().Rev()})
+			for range 10 {
+				if _, err := m.Step(100, nil); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if c.later {
+				if err := r.Unread.Read(nil); err != nil {
+					t.Fatal(err)
+				}
+			}
+			pairs := pairsOf(r.Response)
+			if len(pairs) != c.pairs || slices.ContainsFunc(pairs, func(kv *mvccpb.KeyValue) bool { return len(kv.Value) != 10_000 }) {
+				t.Errorf("the answer has %d pairs, want %d with their old values", len(pairs), c.pairs)
+			}
+			if _, err := m.Step(100, nil); err != nil || m.KV().SweptTo() != m.KV().CompactRev() {
+				t.Errorf("the compaction still waits: %v", err)
+			}
+		})
+	}
+}
+
+// withValues returns a machine with so many keys that begin with k. Each has a value of 10,000 bytes.
+func withValues(t *testing.T, keys, maxAnswersBytes int) *testMachine {
+	t.Helper()
+	m := openMachineOf(t, memory.Opener{}, t.TempDir(), Options{Group: testGroup, MaxAnswersBytes: maxAnswersBytes})
+	m.bootstrap()
+	for i := range keys {
+		m.do(KindPut, &pb.PutRequest{Key: fmt.Append(nil, "k", i), Value: make([]byte, 10_000)})
+	}
+	return m
+}
+
+func pairsOf(response proto.Message) (pairs []*mvccpb.KeyValue) {
+	if r, ok := response.(*pb.DeleteRangeResponse); ok {
+		return r.PrevKvs
+	}
+	for _, r := range response.(*pb.TxnResponse).Responses {
+		pairs = append(pairs, r.GetResponseRange().GetKvs()...)
+		if prev := r.GetResponsePut().GetPrevKv(); prev != nil {
+			pairs = append(pairs, prev)
+		}
+	}
+	return pairs
+}
+
+// A client must not repeat a command because its answer could not be read. So the error hides its cause.
+func TestAnswerThatCannotBeRead(t *testing.T) {
+	full := errors.New("no memory")
+	list := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}}}
+	for effect, c := range map[string]Command{
+		"the change took effect": command(t, KindDeleteRange, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true}),
+		"nothing was changed":    command(t, KindTxn, &pb.TxnRequest{Success: []*pb.RequestOp{list}}),
+	} {
+		r := withValues(t, 3, 1).runAll(c).Entries[0].Results[0]
+		err := r.Unread.Read(func(int) error { return full })
+		if !errors.Is(err, ErrNoAnswer) || errors.Is(err, full) || !strings.Contains(err.Error(), effect) {
+			t.Errorf("the error is %v, want %v and %q", err, ErrNoAnswer, effect)
+		}
+	}
+}
+
+// If a client gives up, its answer is never read. A compaction waits only answerTime for such an answer.
+func TestAnswerThatNobodyReads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := withValues(t, 3, 1)
+		m.do(KindDeleteRange, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true})
+		m.do(KindCompact, &pb.CompactionRequest{Revision: m.KV().Rev()})
+		for _, waits := range []bool{true, false} {
+			if _, err := m.Step(100, nil); err != nil || (m.KV().SweptTo() < m.KV().CompactRev()) != waits {
+				t.Errorf("want that the compaction waits: %t; %v", waits, err)
+			}
+			time.Sleep(answerTime)
+		}
+	})
+}
+
+// An answer gets answerTime from the compaction that passes it, within KeepTime. Neither the wait for another
+// reader nor the time of the answer's batch counts.
+func TestAnswerAfterASlowReader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := withValues(t, 3, 1)
+		step := func() {
+			if _, err := m.Step(100, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		reader := ChangesReader{ID: 1}
+		m.KeepChanges(reader, 1, time.Now())
+		m.do(KindCompact, &pb.CompactionRequest{Revision: m.KV().Rev()})
+		step()
+		time.Sleep(2 * answerTime)
+
+		r := m.run(KindDeleteRange, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true})
+		time.Sleep(2 * answerTime)
+		m.do(KindCompact, &pb.CompactionRequest{Revision: m.KV().Rev()})
+		m.KeepChanges(reader, m.KV().Rev(), time.Now()) // the reader has caught up
+		step()
+		if err := r.Unread.Read(nil); err != nil || len(pairsOf(r.Response)) != 3 {
+			t.Errorf("the answer has %d pairs, want 3; %v", len(pairsOf(r.Response)), err)
+		}
+		if step(); m.KV().SweptTo() != m.KV().CompactRev() {
+			t.Error("the compaction still waits")
+		}
+	})
+}
+
+// Deleted keys take time, too, although they add nothing to the answer.
+func TestListOfDeletedKeysIsReadLater(t *testing.T) {
+	m := withValues(t, 0, 2*stepBytes)
+	for i := range 2000 {
+		m.do(KindPut, put(fmt.Sprint("k", i), ""))
+	}
+	all := &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}
+	m.do(KindDeleteRange, all)
+	if all.PrevKv = true; m.run(KindDeleteRange, all).Unread == nil {
+		t.Error("the batch has gone through all deleted keys")
+	}
+}
+
+// Events of a command that changes very many keys have no previous values: watchers read them
+// from history, and others need not wait.
+func TestEventsOfALargeDelete(t *testing.T) {
+	m := newMachine(t)
+	for keys, want := range map[int]bool{10: true, 2000: false} {
+		for i := range keys {
+			m.do(KindPut, &pb.PutRequest{Key: fmt.Append(nil, "k", i), Value: []byte("v")})
+		}
+		out := m.runAll(command(t, KindDeleteRange, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}))
+		r := out.Events[len(out.Events)-1]
+		if len(r.Events) != keys || r.NoPrevValues == want || (r.Events[keys-1].PrevKv != nil) != want {
+			t.Errorf("%d events without previous values: %t; the last one has %v", len(r.Events), r.NoPrevValues, r.Events[keys-1].PrevKv)
+		}
+	}
+}
+
+// The same holds for a command that changes much data.
+func TestEventsOfLargeValues(t *testing.T) {
+	const keys = 3 * maxPrevBytes >> 20
+	m := newMachine(t)
+	for i := range keys {
+		m.do(KindPut, &pb.PutRequest{Key: fmt.Append(nil, "k", i), Value: make([]byte, 1<<20)})
+	}
+	small := m.runAll(command(t, KindPut, &pb.PutRequest{Key: []byte("k0")}))
+	large := m.runAll(command(t, KindDeleteRange, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}))
+	if r := small.Events[0]; r.NoPrevValues || len(r.Events[0].PrevKv.GetValue()) != 1<<20 {
+		t.Error("the event of one put lacks the value before it")
+	}
+	if r := large.Events[0]; !r.NoPrevValues || len(r.Events) != keys || r.Events[0].PrevKv != nil {
+		t.Errorf("%d events without previous values: %t; the first one has any: %t", len(r.Events), r.NoPrevValues, r.Events[0].PrevKv != nil)
+	}
+}
+
+// A compare over a range looks at all its keys, even if they are not in memory all at
+// once.
+func TestComparesOfManyKeys(t *testing.T) {
+	const keys = 3*comparedAtOnce + 1
+	m := newMachine(t)
+	for i := range keys {
+		m.do(KindPut, &pb.PutRequest{Key: fmt.Appendf(nil, "k%04d", i), Value: []byte("v")})
+	}
+	holds := func(key, end string) bool {
+		r := m.do(KindTxn, &pb.TxnRequest{
+			Compare: []*pb.Compare{{Key: []byte(key), RangeEnd: []byte(end), Target: pb.Compare_VALUE, TargetUnion: &pb.Compare_Value{Value: []byte("v")}}},
+			Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("other")}}}},
+		})
+		return r.(*pb.TxnResponse).Succeeded
+	}
+	if !holds("k", "l") || !holds("k", "k0128") || holds("l", "m") {
+		t.Error("equal values differ, or a range without keys has one")
+	}
+	last := fmt.Appendf(nil, "k%04d", keys-1)
+	m.do(KindPut, &pb.PutRequest{Key: last, Value: []byte("w")})
+	if holds("k", "l") || !holds("k", string(last)) {
+		t.Error("the last key does not count")
+	}
+}
+
+// Entries that write very much are applied in several batches.
+func TestLargeBatchesAreDivided(t *testing.T) {
+	m := newMachine(t)
+	first := m.entry(command(t, KindPut, &pb.PutRequest{Key: []byte("k"), Value: make([]byte, maxBatchBytes/4)}))
+	entries := make([]Entry, 10)
+	for i := range entries {
+		entries[i] = first
+		entries[i].Index += uint64(i)
+	}
+	out := m.apply(entries...)
+	if len(out.Entries) != len(entries) || len(out.Events) != len(entries) || out.Rev != m.KV().Rev() || out.Rev != 1+int64(len(entries)) {
+		t.Errorf("%d entries and %d revisions up to %d, want %d", len(out.Entries), len(out.Events), out.Rev, len(entries))
+	}
+	if n := m.batch.SizeBytes(); n > maxBatchBytes {
+		t.Errorf("the last batch has %d bytes", n)
+	}
+}
+
+// A read that begins anew counts as large as its largest try.
+func TestGrowOfAnotherTry(t *testing.T) {
+	total, grown := 0, 0
+	grow := Grow(func(n int) error { total += n; return nil })
+	for _, try := range [][]int{{3, 4}, {5}, {6, 3, 1}} {
+		again := grow.beyond(&grown)
+		for _, n := range try {
+			if err := again(n); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	if total != 10 {
+		t.Errorf("%d bytes were counted, want 10", total)
+	}
+	if Grow(nil).beyond(&grown) != nil {
+		t.Error("a read without a limit has one now")
+	}
+}

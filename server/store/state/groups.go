@@ -1,0 +1,136 @@
+package state
+
+import (
+	"encoding/binary"
+	"math"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"metastore.io/metastore/server/store/engine"
+)
+
+// GroupID is the ID of a Raft group. Groups count up from FirstGroup.
+type GroupID uint32
+
+// Prefix is what the keys of the group's own rows and of its default keyspace begin with.
+func (g GroupID) Prefix() engine.Prefix { return engine.Prefix(g) }
+
+// FirstGroup is the group that every cluster has. It also knows the members, the other groups
+// and which keyspaces there are.
+const FirstGroup GroupID = 1
+
+// MaxGroups is how many groups a cluster may have.
+const MaxGroups = 64
+
+// GroupInfo is what the first group knows about another one.
+type GroupInfo struct {
+	ID GroupID
+	// First are the members that the group began with; only ID and Learner are set. Any other
+	// member gets its state from the group's leader.
+	First []Member
+}
+
+// AddGroup is the command that adds a group. id is the next one after the last of Groups. Its
+// body is the ID (4 bytes, big endian).
+func AddGroup(id GroupID) Command {
+	return Command{Kind: KindGroupAdd, Body: appendID(nil, id)}
+}
+
+// LeaveMember is the command that announces the removal of a member: first from the other
+// groups, and then from this one. Its body is the ID (8 bytes, big endian).
+func LeaveMember(id uint64) Command {
+	return Command{Kind: KindMemberLeave, Body: binary.BigEndian.AppendUint64(nil, id)}
+}
+
+// Groups lists the groups beside the first one, by ID. They must not be changed.
+func (m *Machine) Groups() []GroupInfo { return m.published.Load().cluster.groups }
+
+// Leaving lists the members that are to be removed, by ID. It must not be changed.
+func (m *Machine) Leaving() []uint64 { return m.published.Load().cluster.leaving }
+
+func (c *cluster) hasGroup(id GroupID) bool {
+	return slices.ContainsFunc(c.groups, func(g GroupInfo) bool { return g.ID == id })
+}
+
+func putGroup(b *engine.Batch, prefix engine.Prefix, i *GroupInfo) {
+	v := binary.AppendUvarint([]byte{rowVersion}, uint64(len(i.First)))
+	for _, m := range i.First {
+		flags := byte(0)
+		if m.Learner {
+			flags = memberLearner
+		}
+		v = append(binary.BigEndian.AppendUint64(v, m.ID), flags)
+	}
+	b.Put(engine.Meta, rowKey(prefix, rowGroup, uint64(i.ID)), v)
+}
+
+func (d *decoder) group(id uint64) GroupInfo {
+	if id > math.MaxUint32 {
+		d.fail("group %d", id)
+	}
+	g := GroupInfo{ID: GroupID(id)}
+	for n := d.count(9); n > 0 && d.err == nil; n-- {
+		m := Member{ID: d.uint64()}
+		flags := d.byte()
+		if flags&^memberLearner != 0 {
+			d.fail("unknown member flags %#x", flags)
+		}
+		m.Learner = flags&memberLearner != 0
+		g.First = append(g.First, m)
+	}
+	return g
+}
+
+func (a *applier) addGroup(body []byte) (proto.Message, error) {
+	if err := a.auth.CheckAdmin(a.by); err != nil {
+		return nil, err
+	}
+	d := decoder{b: body}
+	i := GroupInfo{ID: GroupID(d.uint32())}
+	if err := d.ended(); err != nil {
+		return nil, err
+	}
+	next := FirstGroup + 1
+	if n := len(a.cluster.groups); n > 0 {
+		next = a.cluster.groups[n-1].ID + 1
+	}
+	switch {
+	case a.m.group != FirstGroup:
+		return nil, ErrNotDefault
+	case i.ID != next:
+		return nil, ErrGroupExists
+	case len(a.cluster.groups)+1 >= MaxGroups:
+		return nil, ErrTooManyGroups
+	}
+	for _, m := range a.cluster.members {
+		if !slices.Contains(a.cluster.leaving, m.ID) {
+			i.First = append(i.First, Member{ID: m.ID, Learner: m.Learner})
+		}
+	}
+	putGroup(a.batch, a.prefix, &i)
+	c := *a.cluster
+	c.groups = append(slices.Clone(c.groups), i)
+	a.cluster = &c
+	return &pb.StatusResponse{Header: a.header()}, nil
+}
+
+func (a *applier) memberLeave(body []byte) (proto.Message, error) {
+	d := decoder{b: body}
+	id := d.uint64()
+	if err := d.ended(); err != nil {
+		return nil, err
+	}
+	if err := a.cluster.check(MemberChange{Kind: Remove, Member: Member{ID: id}}); err != nil {
+		return nil, err
+	}
+	if i, found := slices.BinarySearch(a.cluster.leaving, id); !found {
+		a.batch.Put(engine.Meta, rowKey(a.prefix, rowLeaving, id), []byte{rowVersion})
+		c := *a.cluster
+		c.leaving = slices.Insert(slices.Clone(c.leaving), i, id)
+		a.cluster = &c
+	}
+	return &pb.StatusResponse{Header: a.header()}, nil
+}

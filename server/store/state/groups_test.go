@@ -1,0 +1,132 @@
+package state
+
+import (
+	"errors"
+	"reflect"
+	"testing"
+
+	"metastore.io/metastore/server/store/engine"
+)
+
+// TestAddGroup: a group begins with the current members that are not leaving, also after a
+// restart.
+func TestAddGroup(t *testing.T) {
+	for name, opener := range testEngines() {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			m := openMachineOf(t, opener, dir, Options{Group: FirstGroup})
+			m.bootstrap()
+			m.change(MemberChange{Kind: AddLearner, Member: Member{ID: 25, PeerURLs: []string{"http://25"}}})
+			m.must(LeaveMember(30))
+			if r := m.runAll(AddGroup(3)).Entries[0].Results[0]; !errors.Is(r.Err, ErrGroupExists) {
+				t.Errorf("group 3 comes before group 2: %v", r.Err)
+			}
+			m.must(AddGroup(2))
+			m.must(AddGroup(3))
+			m.must(CreateKeyspaceIn(2, "there", KeyspaceSettings{QuotaBytes: 5}, true))
+			if r := m.runAll(CreateKeyspaceIn(4, "nowhere", KeyspaceSettings{}, false)).Entries[0].Results[0]; !errors.Is(r.Err, ErrGroupNotFound) {
+				t.Errorf("a keyspace in a group that is missing: %v", r.Err)
+			}
+			check := func(m *testMachine) {
+				t.Helper()
+				var first []Member
+				for _, v := range m.Members() {
+					if v.ID != 30 {
+						first = append(first, Member{ID: v.ID, Learner: v.Learner})
+					}
+				}
+				if want := []GroupInfo{{2, first}, {3, first}}; !reflect.DeepEqual(m.Groups(), want) {
+					t.Errorf("got the groups %+v, want %+v", m.Groups(), want)
+				}
+				if l := m.Leaving(); !reflect.DeepEqual(l, []uint64{30}) {
+					t.Errorf("leaving: %x", l)
+				}
+				k := m.Find("there")
+				if i := k.Info(); i.Group != 2 || !i.Filling || i.Settings.QuotaBytes != 5 || k.Ready() {
+					t.Errorf("the keyspace is %+v", i)
+				}
+				if r := m.in(k.ID(), KindPut, put("a", "b")); !errors.Is(r.Err, ErrKeyspaceNotFound) {
+					t.Errorf("a put to a keyspace of another group: %v", r.Err)
+				}
+			}
+			check(m)
+			if _, err := m.Flush(); err != nil {
+				t.Fatal(err)
+			}
+			if err := m.Close(); err != nil {
+				t.Fatal(err)
+			}
+			m = openMachineOf(t, opener, dir, Options{Group: FirstGroup})
+			check(m)
+			m.must(OpenKeyspace(m.Find("there").ID()))
+			if m.Find("there").Info().Filling {
+				t.Error("it is still being filled")
+			}
+			if r := m.change(MemberChange{Kind: Remove, Member: Member{ID: 20}}); !errors.Is(r.Err, ErrNotLeaving) {
+				t.Errorf("a member is removed that other groups have: %v", r.Err)
+			}
+			m.change(MemberChange{Kind: Remove, Member: Member{ID: 30}})
+			if l := m.Leaving(); len(l) > 0 {
+				t.Errorf("a removed member is still leaving: %x", l)
+			}
+			m.must(LeaveMember(10))
+			for id, want := range map[uint64]error{10: nil, 20: ErrLastVoter, 25: nil} {
+				if err := m.CheckChange(MemberChange{Kind: Remove, Member: Member{ID: id}}); !errors.Is(err, want) {
+					t.Errorf("removing %d while the voter 10 leaves: %v, want %v", id, err, want)
+				}
+			}
+			for _, id := range []uint64{20, 25} {
+				m.must(LeaveMember(id))
+				if r := m.change(MemberChange{Kind: Remove, Member: Member{ID: id}}); r.Err != nil {
+					t.Error(r.Err)
+				}
+			}
+			if l := m.Leaving(); len(l) > 0 {
+				t.Errorf("the last member is still leaving: %x", l)
+			}
+		})
+	}
+}
+
+// TestPlacement: a further group has the keyspaces that it is given. If one was taken away, a
+// leader that knows an old state cannot bring it back.
+func TestPlacement(t *testing.T) {
+	for name, opener := range testEngines() {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			home := newMachine(t)
+			open := func() *testMachine {
+				return openMachineOf(t, opener, dir, Options{Group: 2, Home: func() *Machine { return home.Machine }})
+			}
+			m := open()
+			m.bootstrap()
+			one := &KeyspaceInfo{ID: KeyspaceID(engine.FirstKeyspace) + 7, Name: "one"}
+			m.must(PlaceKeyspace(10, one))
+			m.must(PlaceKeyspace(11, one)) // who lost the answer asks again
+			if r := m.in(one.ID, KindPut, put("a", "b")); r.Err != nil {
+				t.Fatal(r.Err)
+			}
+			m.must(DisplaceKeyspace(20, one.ID))
+			for range 2 {
+				if r := m.runAll(PlaceKeyspace(19, one)).Entries[0].Results[0]; !errors.Is(r.Err, ErrOldPlacement) || m.FindID(one.ID) != nil {
+					t.Errorf("a keyspace that was taken away came back: %v", r.Err)
+				}
+				m.must(PlaceKeyspace(20, &KeyspaceInfo{ID: one.ID + 1, Name: "two"}))
+				if k := m.Find("two"); k == nil || !k.Ready() || m.DisplacedAt() != 20 {
+					t.Fatalf("the next keyspace is %+v, displaced at %d", k, m.DisplacedAt())
+				}
+				if _, err := m.Flush(); err != nil {
+					t.Fatal(err)
+				}
+				if err := m.Close(); err != nil {
+					t.Fatal(err)
+				}
+				m = open()
+			}
+			home.runAll(Command{Kind: KindClusterVersion, Body: []byte("3.7.0")})
+			if v := m.Find("two").ClusterVersion(); v != "3.7.0" {
+				t.Errorf("the cluster's version is %q in the second group", v)
+			}
+		})
+	}
+}

@@ -1,0 +1,319 @@
+package state
+
+import (
+	"errors"
+	"fmt"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/lease"
+	"metastore.io/metastore/server/store/mvcc"
+)
+
+const firstKeyspace = KeyspaceID(engine.FirstKeyspace)
+
+// anyCommand is a command for any keyspace, or one that creates, fills or deletes some.
+func (g *generator) anyCommand(t *testing.T, term uint64) Command {
+	id := firstKeyspace + KeyspaceID(g.rng.Intn(8))
+	name := string(rune('a' + g.rng.Intn(5)))
+	switch n := g.rng.Intn(100); {
+	case n < 70:
+		return g.command(t, term)
+	case n < 92:
+		c := g.command(t, term)
+		c.Keyspace = id
+		return c
+	case n < 95:
+		return CreateKeyspace(name, KeyspaceSettings{QuotaBytes: int64(n)}, g.chance(40))
+	case n < 96 && g.chance(50):
+		watchers := int64(n)
+		return ChangeKeyspace(name, SettingsChange{Watchers: &watchers, HistorySeconds: &watchers, ClientCA: []byte("ca")})
+	case n < 96:
+		return SetKeyspace(name, KeyspaceSettings{Watchers: int64(n), ClientCA: []byte("ca")})
+	case n < 97:
+		return FillKeyspace(id, fillingOf(t, id, g.rng.Intn(3), g.rng.Intn(3)))
+	case n < 99:
+		return OpenKeyspace(id)
+	}
+	switch g.rng.Intn(6) {
+	case 0:
+		return DiscardKeyspace(id, int64(g.rng.Intn(9)))
+	case 1, 2:
+		return RetireKeyspace(id, int64(g.rng.Intn(9)), time.UnixMilli(int64(g.rng.Intn(9))))
+	case 3:
+		return ReviveKeyspace(id, name)
+	case 4:
+		return PurgeKeyspace(&KeyspaceInfo{ID: id, DeletedAt: int64(g.rng.Intn(9))})
+	}
+	return DeleteKeyspace(id)
+}
+
+// fillingOf has a row of each revision from first on, and a lease.
+func fillingOf(t testing.TB, id KeyspaceID, first, rows int) (f Filling) {
+	t.Helper()
+	for rev := first + 2; rev < first+2+rows; rev++ {
+		value := fmt.Sprintf("\x0a\x01k\x10%c\x18%c\x20\x01\x2a\x01v", rev, rev)
+		key := fmt.Sprintf("%s%c_%s", strings.Repeat("\x00", 7), rev, strings.Repeat("\x00", 8))
+		f.Revisions = append(f.Revisions, mvcc.Row{Key: []byte(key), Value: []byte(value)})
+	}
+	b := engine.NewBatch()
+	lease.Lease{ID: 1, TTLSeconds: 9}.Stage(b, KeyspacePrefix(id))
+	others, err := FillBatch(b)
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.Others = others
+	return f
+}
+
+// describeKeyspaces tells all that can be seen of the keyspaces.
+func (m *testMachine) describeKeyspaces() string {
+	m.t.Helper()
+	var s strings.Builder
+	for _, k := range append(m.Keyspaces(), m.Retired()...) {
+		fmt.Fprintf(&s, "%+v", *k.Info())
+		if k.Ready() {
+			hash, err := k.Hash()
+			hashKV, _, _, err2 := k.KV().HashKV(0)
+			if err := errors.Join(err, err2); err != nil {
+				m.t.Fatal(err)
+			}
+			fmt.Fprintf(&s, " %x %x %d %d %v %v %d", hash, hashKV, k.KV().Rev(), k.KV().CompactRev(), k.Leases().List(), k.Alarms(), k.Size().UsedBytes)
+		}
+		s.WriteString("\n")
+	}
+	return s.String()
+}
+
+// in is run for another keyspace.
+func (m *testMachine) in(id KeyspaceID, k Kind, body proto.Message) Result {
+	m.t.Helper()
+	c := command(m.t, k, body)
+	c.Keyspace = id
+	return m.runAll(c).Entries[0].Results[0]
+}
+
+// TestKeyspaces: what is done to one keyspace is not seen in another, and outlives a restart.
+func TestKeyspaces(t *testing.T) {
+	for name, opener := range testEngines() {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			m := openMachine(t, opener, dir)
+			m.bootstrap()
+			m.do(KindPut, put("a", "default"))
+			m.must(CreateKeyspace("one", KeyspaceSettings{QuotaBytes: 5}, false))
+			m.must(CreateKeyspace("two", KeyspaceSettings{}, false))
+			one, two := m.Find("one"), m.Find("two")
+			for i := range 20 {
+				m.in(one.ID(), KindPut, put("a", fmt.Sprint(i)))
+			}
+			if r := m.in(one.ID(), KindLeaseGrant, &pb.LeaseGrantRequest{ID: 7, TTL: 60}); r.Err != nil {
+				t.Fatal(r.Err)
+			}
+			m.in(two.ID(), KindAlarm, &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE, MemberID: 10})
+			if r := m.in(two.ID(), KindPut, put("a", "x")); !errors.Is(r.Err, ErrNoSpace) {
+				t.Errorf("a full keyspace takes a put: %v", r.Err)
+			}
+			if r := m.in(one.ID(), KindCompact, &pb.CompactionRequest{Revision: 20}); r.Err != nil {
+				t.Fatal(r.Err)
+			}
+			m.settle()
+			check := func(m *testMachine) {
+				t.Helper()
+				one, two := m.Find("one"), m.Find("two")
+				if m.KV().Rev() != 2 || one.KV().Rev() != 21 || two.KV().Rev() != 1 || one.KV().CompactRev() != 20 {
+					t.Errorf("revisions %d, %d and %d", m.KV().Rev(), one.KV().Rev(), two.KV().Rev())
+				}
+				if m.Leases().Len() != 0 || one.Leases().Len() != 1 || len(m.Alarms()) != 0 || len(two.Alarms()) != 1 {
+					t.Error("leases or alarms are in another keyspace")
+				}
+				r, err := one.Range(&pb.RangeRequest{Key: []byte("a")})
+				if err != nil || string(r.Kvs[0].Value) != "19" {
+					t.Errorf("read %v, %v", r, err)
+				}
+				if n := one.Size().UsedBytes; n < 50 || n > 200 {
+					t.Errorf("two rows count as %d bytes", n)
+				}
+			}
+			check(m)
+			before := m.describeKeyspaces()
+			if _, err := m.Flush(); err != nil {
+				t.Fatal(err)
+			}
+			if err := m.Close(); err != nil {
+				t.Fatal(err)
+			}
+			m = openMachine(t, opener, dir)
+			check(m)
+			if now := m.describeKeyspaces(); now != before {
+				t.Errorf("before a restart\n%s\nand after it\n%s", before, now)
+			}
+		})
+	}
+}
+
+func (m *testMachine) must(c Command) {
+	m.t.Helper()
+	if r := m.runAll(c).Entries[0].Results[0]; r.Err != nil {
+		m.t.Fatal(r.Err)
+	}
+}
+
+// TestDeletedKeyspace: it refuses commands at once, its rows go, and its ID is never used
+// again.
+func TestDeletedKeyspace(t *testing.T) {
+	for name, opener := range testEngines() {
+		t.Run(name, func(t *testing.T) {
+			m := openMachine(t, opener, t.TempDir())
+			m.bootstrap()
+			m.must(CreateKeyspace("one", KeyspaceSettings{}, false))
+			k := m.Find("one")
+			for i := range 500 {
+				m.in(k.ID(), KindPut, put(fmt.Sprint(i), "v"))
+			}
+			m.must(DeleteKeyspace(k.ID()))
+			if m.Find("one") != nil || !k.Gone() {
+				t.Error("it is still there")
+			}
+			if r := m.in(k.ID(), KindPut, put("a", "x")); !errors.Is(r.Err, ErrKeyspaceNotFound) {
+				t.Errorf("it takes a put: %v", r.Err)
+			}
+			m.settle()
+			from := k.prefix.Key()
+			for s := engine.Space(0); s < engine.SpaceCount; s++ {
+				err := m.engine.Scan(s, from, engine.PrefixEnd(from), func(key, _ []byte) (bool, error) {
+					return false, fmt.Errorf("row %x is left", key)
+				})
+				if err != nil {
+					t.Error(err)
+				}
+			}
+			if m.keyspaceBytes.Load() != 0 {
+				t.Errorf("%d bytes are counted", m.keyspaceBytes.Load())
+			}
+			m.must(CreateKeyspace("one", KeyspaceSettings{}, false))
+			if again := m.Find("one"); again.ID() == k.ID() || again.KV().Rev() != 1 {
+				t.Errorf("the new one has the ID %d and revision %d", again.ID(), again.KV().Rev())
+			}
+		})
+	}
+}
+
+// TestFilledKeyspace: it cannot be used before it is whole, also after a restart.
+func TestFilledKeyspace(t *testing.T) {
+	for name, opener := range testEngines() {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			m := openMachine(t, opener, dir)
+			m.bootstrap()
+			m.must(CreateKeyspace("one", KeyspaceSettings{}, true))
+			id := m.Find("one").ID()
+			m.must(FillKeyspace(id, fillingOf(t, id, 0, 2)))
+			if r := m.in(id, KindPut, put("a", "x")); !errors.Is(r.Err, ErrKeyspaceNotFound) || m.Find("one").Ready() {
+				t.Errorf("it takes a put: %v", r.Err)
+			}
+			if _, err := m.Flush(); err != nil {
+				t.Fatal(err)
+			}
+			if err := m.Close(); err != nil {
+				t.Fatal(err)
+			}
+			m = openMachine(t, opener, dir)
+			if r := m.runAll(FillKeyspace(id, fillingOf(t, id, 1, 2))).Entries[0].Results[0]; !errors.Is(r.Err, ErrMalformed) {
+				t.Errorf("it takes a revision again: %v", r.Err)
+			}
+			m.must(FillKeyspace(id, fillingOf(t, id, 2, 2)))
+			m.must(OpenKeyspace(id))
+			k := m.Find("one")
+			if !k.Ready() || k.KV().Rev() != 5 || k.Leases().Len() != 1 {
+				t.Fatalf("ready %v at revision %d with %d leases", k.Ready(), k.KV().Rev(), k.Leases().Len())
+			}
+			if r := m.in(id, KindPut, put("a", "x")); r.Err != nil || k.KV().Rev() != 6 {
+				t.Errorf("a put: %v, revision %d", r.Err, k.KV().Rev())
+			}
+			if r := m.runAll(FillKeyspace(id, Filling{})).Entries[0].Results[0]; !errors.Is(r.Err, ErrKeyspaceExists) {
+				t.Errorf("an open keyspace can be filled: %v", r.Err)
+			}
+		})
+	}
+}
+
+func TestKeyspaceNames(t *testing.T) {
+	for name, valid := range map[string]bool{
+		"a": true, "tenant-1": true, "0": true, strings.Repeat("x", 63): true,
+		"": false, "A": false, "a.b": false, "-a": false, "a-": false, "default": false, "ü": false, strings.Repeat("x", 64): false,
+	} {
+		if err := CheckKeyspaceName(name); (err == nil) != valid {
+			t.Errorf("%q: %v", name, err)
+		}
+	}
+}
+
+// TestIdleKeyspaceIsSmall: with 100 keys it takes at most 100 KiB, rows included.
+func TestIdleKeyspaceIsSmall(t *testing.T) {
+	const count = 100
+	m := newMachine(t)
+	heap := func() int64 {
+		runtime.GC()
+		runtime.GC() // the first one may leave what pools and finalizers held, also of earlier tests
+		var s runtime.MemStats
+		runtime.ReadMemStats(&s)
+		return int64(s.HeapAlloc)
+	}
+	before := heap()
+	for i := range count {
+		name := fmt.Sprint("k", i)
+		m.must(CreateKeyspace(name, KeyspaceSettings{}, false))
+		txn := &pb.TxnRequest{}
+		for k := range 100 {
+			put := &pb.PutRequest{Key: fmt.Appendf(nil, "/registry/things/%d", k), Value: make([]byte, 256)}
+			txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
+		}
+		if r := m.in(m.Find(name).ID(), KindTxn, txn); r.Err != nil {
+			t.Fatal(r.Err)
+		}
+	}
+	if each := (heap() - before) / count; each > 100<<10 {
+		t.Errorf("an idle keyspace takes %d bytes", each)
+	}
+	runtime.KeepAlive(m)
+}
+
+// TestCommandsOfManyKeyspaces: a command takes no longer because a batch has commands for many other
+// keyspaces.
+func TestCommandsOfManyKeyspaces(t *testing.T) {
+	const keyspaces, calls = 2000, 1000
+	m := newMachine(t)
+	var ids []KeyspaceID
+	for i := range keyspaces {
+		m.must(CreateKeyspace(fmt.Sprint("k", i), KeyspaceSettings{}, false))
+		ids = append(ids, m.Find(fmt.Sprint("k", i)).ID())
+	}
+	a := m.begin(m.published.Load(), nil)
+	for _, id := range ids {
+		a.in(id)
+	}
+	find := func(id KeyspaceID) time.Duration {
+		shortest := time.Hour // others use the processor, too
+		for range 20 {
+			began := time.Now()
+			for range calls {
+				if a.in(id).k.id != id {
+					t.Fatal("it is another one's")
+				}
+			}
+			shortest = min(shortest, time.Since(began))
+		}
+		return shortest
+	}
+	if first, last := find(ids[0]), find(ids[keyspaces-1]); last > 20*first {
+		t.Errorf("%d calls take %v for the last keyspace, and %v for the first", calls, last, first)
+	}
+}

@@ -1,0 +1,138 @@
+package state
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/engine/memory"
+	"metastore.io/metastore/server/store/mvcc"
+)
+
+// withLeasedKeys returns a machine that deletes ranges in steps if its level allows that. The lease 1 has the
+// key a, and so many keys that begin with z.
+func withLeasedKeys(t *testing.T, level Level, keys int) *testMachine {
+	t.Helper()
+	m := openMachineOf(t, memory.Opener{}, t.TempDir(), Options{Group: testGroup, MaxDeletedKeys: 1})
+	m.bootstrap()
+	m.runAll(RaiseLevel(level, []uint64{10, 20, 30}))
+	m.do(KindLeaseGrant, &pb.LeaseGrantRequest{ID: 1, TTL: 60})
+	m.do(KindPut, putLeased("a", 1))
+	for i := range keys {
+		m.do(KindPut, putLeased(fmt.Sprint("z", i), 1))
+	}
+	return m
+}
+
+var deleteZ = &pb.DeleteRangeRequest{Key: []byte("z"), RangeEnd: []byte{0}}
+
+// Members of older versions would not finish such a delete.
+func TestDeletesInStepsNeedTheirLevel(t *testing.T) {
+	for level, inSteps := range map[Level]bool{LargeDeletesLevel - 1: false, LargeDeletesLevel: true} {
+		m := withLeasedKeys(t, level, 3)
+		r := m.runAll(command(t, KindDeleteRange, deleteZ)).Events[0]
+		if m.KV().Deleting() != inSteps || (len(r.Deletions) == 1) != inSteps || (len(r.Events) == 3) == inSteps {
+			t.Errorf("at level %d, a delete is published as %+v", level, r)
+		}
+	}
+}
+
+func TestRevokesInStepsNeedTheirLevel(t *testing.T) {
+	for level, inSteps := range map[Level]bool{LargeLeasesLevel - 1: false, LargeLeasesLevel: true} {
+		m := withLeasedKeys(t, level, 3)
+		m.do(KindPut, put("other", "stays"))
+		r := m.runAll(command(t, KindLeaseRevoke, &pb.LeaseRevokeRequest{ID: 1})).Events[0]
+		if m.KV().Deleting() != inSteps || (len(r.Deletions) == 1) != inSteps || (len(r.Events) == 4) == inSteps {
+			t.Errorf("at level %d, a revocation is published as %+v", level, r)
+		}
+		// The same ID may come back before the rows are written.
+		m.do(KindLeaseGrant, &pb.LeaseGrantRequest{ID: 1, TTL: 60})
+		m.do(KindPut, putLeased("z1", 1))
+		for range 2 {
+			all, err := m.Range(&pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
+			if keys := fmt.Sprintf("%s", m.LeaseKeys(1)); err != nil || all.Count != 2 || len(all.Kvs) != 2 || keys != "[z1]" {
+				t.Errorf("at level %d, %v is left, and the lease has %s: %v", level, all, keys, err)
+			}
+			m.settle()
+		}
+	}
+}
+
+// A deleted key has left its lease at once. Otherwise answers would depend on how far a member is with its steps.
+func TestLeasesOfALargeDelete(t *testing.T) {
+	for _, keys := range []int{3, 2 * fewLeaseKeys} {
+		m := withLeasedKeys(t, NewestLevel, keys)
+		wantKeys := func(want string) {
+			t.Helper()
+			if got := fmt.Sprintf("%s", m.LeaseKeys(1)); got != want {
+				t.Errorf("with %d keys, the lease has %s, want %s", keys, got, want)
+			}
+		}
+		asRoot := func(k Kind, r proto.Message) {
+			t.Helper()
+			if err := m.runAs(m.as("root"), k, r); err != nil {
+				t.Fatal(err)
+			}
+		}
+		withUsers(t, m)
+		if err := m.runAs(m.as("u"), KindPut, putLeased("b", 1)); !errors.Is(err, auth.ErrPermissionDenied) {
+			t.Errorf("with %d keys, a put with the lease of others' keys: %v", keys, err)
+		}
+		asRoot(KindDeleteRange, deleteZ)
+		wantKeys("[a]")
+		if err := m.runAs(m.as("u"), KindPut, putLeased("b", 1)); err != nil {
+			t.Errorf("with %d keys, a put with the lease of deleted keys: %v", keys, err)
+		}
+
+		asRoot(KindPut, put("z0", "without a lease"))
+		asRoot(KindLeaseRevoke, &pb.LeaseRevokeRequest{ID: 1})
+		asRoot(KindLeaseGrant, &pb.LeaseGrantRequest{ID: 1, TTL: 60})
+		asRoot(KindPut, putLeased("z1", 1))
+		wantKeys("[z1]")
+		m.settle()
+		wantKeys("[z1]")
+		if r, err := m.Range(&pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}); err != nil || r.Count != 2 {
+			t.Errorf("with %d keys, these are left: %v, %v; want z0 and z1", keys, r, err)
+		}
+	}
+}
+
+func TestRetryWhileDeleting(t *testing.T) {
+	stopped, stop := context.WithCancel(t.Context())
+	stop()
+	for name, c := range map[string]struct {
+		ctx       context.Context
+		meanwhile func(*testMachine)
+		want      error
+	}{
+		"the delete is finished": {t.Context(), (*testMachine).settle, nil},
+		"there are no steps":     {t.Context(), func(m *testMachine) { _ = m.FinishDeletes() }, nil},
+		"the caller gives up":    {stopped, func(*testMachine) {}, context.Canceled},
+		"the state is closed":    {t.Context(), func(m *testMachine) { _ = m.Close() }, engine.ErrClosed},
+	} {
+		m := withLeasedKeys(t, NewestLevel, 3)
+		m.do(KindDeleteRange, deleteZ)
+		tries := 0
+		err := m.RetryWhileDeleting(c.ctx, func() error {
+			_, _, _, err := m.KV().HashKV(0)
+			if tries++; tries == 1 {
+				_, hashErr := m.Hash()
+				_, copyErr := m.CopyRevisions(0, 1, nil)
+				if !errors.Is(hashErr, mvcc.ErrDeleting) || !errors.Is(copyErr, mvcc.ErrDeleting) {
+					t.Errorf("%s: hash %v, copy %v; want %v", name, hashErr, copyErr, mvcc.ErrDeleting)
+				}
+				c.meanwhile(m)
+			}
+			return err
+		})
+		if !errors.Is(err, c.want) {
+			t.Errorf("%s: %v, want %v", name, err, c.want)
+		}
+	}
+}

@@ -1,0 +1,165 @@
+package state
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/lease"
+)
+
+func (a *applier) leaseGrant(body []byte) (proto.Message, error) {
+	r := &pb.LeaseGrantRequest{}
+	if err := decode(body, r); err != nil {
+		return nil, err
+	}
+	if err := a.checkAlarms(true); err != nil {
+		return nil, err
+	}
+	id := lease.ID(r.ID)
+	if err := a.leases.Grant(a.batch, id, r.TTL); err != nil {
+		return nil, err
+	}
+	granted, _ := a.leases.Lookup(id)
+	return &pb.LeaseGrantResponse{Header: a.header(), ID: r.ID, TTL: granted.TTLSeconds}, nil
+}
+
+func (a *applier) leaseRevoke(body []byte) (proto.Message, error) {
+	r := &pb.LeaseRevokeRequest{}
+	if err := decode(body, r); err != nil {
+		return nil, err
+	}
+	if err := a.checkAlarms(false); err != nil {
+		return nil, err
+	}
+	if err := a.auth.CheckLeaseWrite(a.by, r.ID, a.leaseKeys); err != nil {
+		return nil, err
+	}
+	if err := a.revoke(lease.ID(r.ID)); err != nil {
+		return nil, err
+	}
+	return &pb.LeaseRevokeResponse{Header: a.header()}, nil
+}
+
+// writer is a caller, and the revision of users and roles when it called.
+type writer struct {
+	auth.Identity
+	at uint64
+}
+
+func (a *applier) writer() writer { return writer{a.by, a.auth.Revision()} }
+
+const (
+	// fewLeaseKeys is how many keys of a lease are checked each time.
+	fewLeaseKeys = 64
+	// maxLeaseCallers is how many callers are remembered for a lease with more keys.
+	maxLeaseCallers = 16
+)
+
+// leaseCaller is what is known of a caller and a lease.
+type leaseCaller struct {
+	writer
+	// barred is a key of the lease that the caller may not write; empty: it may write all.
+	barred string
+}
+
+// leaseKeys returns the keys of a lease that the caller needs permissions for. If the lease has many,
+// it returns only one that the caller may not write, if there is one, and remembers that: to check
+// all keys each time would hold up others.
+func (a *applier) leaseKeys(id int64) [][]byte {
+	l := lease.ID(id)
+	if a.leases.KeyCount(l) <= fewLeaseKeys {
+		return a.k.LeaseKeys(l)
+	}
+	c := leaseCaller{writer: a.writer()}
+	callers := a.k.leaseCallers[l]
+	for _, o := range callers {
+		switch {
+		case o.writer != c.writer:
+		case o.barred == "":
+			return nil
+		case a.k.hasLease([]byte(o.barred), l):
+			return [][]byte{[]byte(o.barred)}
+		}
+	}
+	var barred [][]byte
+	if key, found := a.findBarred(l); found {
+		c.barred, barred = string(key), [][]byte{key}
+	}
+	callers = slices.DeleteFunc(callers, func(o leaseCaller) bool { return o.writer == c.writer || o.at != c.at })
+	if len(callers) == maxLeaseCallers {
+		callers = slices.Delete(callers, 0, 1)
+	}
+	if a.k.leaseCallers == nil {
+		a.k.leaseCallers = map[lease.ID][]leaseCaller{}
+	}
+	a.k.leaseCallers[l] = append(callers, c)
+	return barred
+}
+
+// findBarred returns a key of a lease that the caller may not write. It goes through the keys of the lease,
+// or through all keys that the caller may not write, whichever is faster.
+func (a *applier) findBarred(id lease.ID) (key []byte, found bool) {
+	barred, others := a.auth.Unwritable(a.by), int64(0)
+	for from, to := range barred {
+		others += a.w.Count(from, to)
+	}
+	if others == 0 {
+		return nil, false
+	}
+	if !a.w.IsSearchFaster(others, a.leases.KeyCount(id)) {
+		return a.leases.Find(id, func(key []byte) bool { return a.auth.CheckWrite(a.by, key, nil) != nil && a.k.hasLease(key, id) })
+	}
+	return a.w.FindLeased(barred, int64(id))
+}
+
+// noteLeaseKey notes that a key is attached to a lease, which some callers may not write.
+func (a *applier) noteLeaseKey(id lease.ID, key []byte) {
+	callers := a.k.leaseCallers[id]
+	for i := range callers {
+		if c := &callers[i]; c.barred == "" && a.auth.CheckWrite(c.Identity, key, nil) != nil {
+			c.barred = string(key)
+		}
+	}
+}
+
+// leaseExpire revokes many leases, one revision each. It passes over leases that are gone,
+// because they were revoked meanwhile or proposed twice. It passes over all if the entry is not
+// of the term whose leader saw them expire.
+func (a *applier) leaseExpire(body []byte) (proto.Message, error) {
+	term, ids, err := decodeLeaseExpire(body)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrMalformed, err)
+	}
+	if err := a.checkAlarms(false); err != nil {
+		return nil, err
+	}
+	if term != a.term {
+		ids = nil
+	}
+	for _, id := range ids {
+		if err := a.revoke(id); err != nil && !errors.Is(err, lease.ErrNotFound) {
+			return nil, err
+		}
+	}
+	return &pb.LeaseRevokeResponse{Header: a.header()}, nil
+}
+
+// revoke removes a lease and deletes its keys in one revision, in sorted order:
+// every member stages the same rows.
+func (a *applier) revoke(id lease.ID) error {
+	delete(a.k.leaseCallers, id)
+	revoked, err := a.leases.Revoke(a.batch, id)
+	if err != nil {
+		return err
+	}
+	c := a.begin()
+	c.dirty = c.w.DeleteLeased(int64(id), revoked, a.k.Level() >= LargeLeasesLevel) > 0
+	c.end()
+	return nil
+}

@@ -1,0 +1,162 @@
+package state
+
+import (
+	"testing"
+	"time"
+
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/engine/memory"
+)
+
+// alone has the groups of a member that is about to go on alone.
+type alone struct {
+	*testMachine
+	others []*testMachine
+}
+
+func newAlone(t *testing.T) *alone {
+	t.Helper()
+	a := &alone{testMachine: openMachineOf(t, memory.Opener{}, t.TempDir(), Options{Group: FirstGroup})}
+	a.bootstrap()
+	a.must(RaiseLevel(NewestLevel, []uint64{10, 20, 30}))
+	for g := GroupID(2); g <= 3; g++ {
+		a.must(AddGroup(g))
+		o := openMachineOf(t, memory.Opener{}, t.TempDir(), Options{Group: g, Home: func() *Machine { return a.Machine }})
+		o.bootstrap()
+		a.others = append(a.others, o)
+	}
+	return a
+}
+
+func (a *alone) goOn() {
+	a.t.Helper()
+	var others []*Machine
+	for _, o := range a.others {
+		others = append(others, o.Machine)
+	}
+	if err := a.GoOnWith(others, deletedAt); err != nil {
+		a.t.Fatal(err)
+	}
+}
+
+// make makes a keyspace with some keys in a group.
+func (a *alone) make(name string, in *testMachine, filling bool) KeyspaceID {
+	a.t.Helper()
+	a.must(CreateKeyspaceIn(in.group, name, KeyspaceSettings{}, filling))
+	k := a.Find(name)
+	in.must(PlaceKeyspace(1, k.Info()))
+	if filling {
+		in.must(OpenKeyspace(k.id))
+	}
+	in.mustPut(k.id)
+	return k.id
+}
+
+func (m *testMachine) mustPut(id KeyspaceID) {
+	m.t.Helper()
+	if r := m.in(id, KindPut, put("k", "v")); r.Err != nil {
+		m.t.Fatal(r.Err)
+	}
+}
+
+// The first group may have missed the last step of an import or a move. Its keyspace is complete then, and stays.
+func TestGoOnWithACompleteKeyspace(t *testing.T) {
+	t.Parallel()
+	a := newAlone(t)
+	imported := a.make("imported", a.others[0], true)
+	a.goOn()
+	if k := a.FindID(imported); k == nil || k.Info().Filling {
+		t.Errorf("the first group still takes it for an import: %+v", k)
+	}
+	for name, c := range map[string]struct {
+		after    func(source, target KeyspaceID)
+		replaced bool
+	}{
+		"frozen":          {func(KeyspaceID, KeyspaceID) {}, true},
+		"already-deleted": {func(source, _ KeyspaceID) { a.others[0].must(DisplaceKeyspace(1, source)) }, true},
+		"given-up": {func(source, target KeyspaceID) {
+			a.others[0].must(FreezeKeyspace(source, target, false))
+			a.others[0].mustPut(source)
+		}, false},
+	} {
+		source := a.make(name, a.others[0], false)
+		m := &mover{t: t, home: a.testMachine, from: a.others[0], to: a.others[1], source: source, partBytes: 300}
+		m.begin(3)
+		m.copyAll()
+		c.after(source, m.target)
+		a.goOn()
+		want := source
+		if c.replaced {
+			want = m.target
+		}
+		if k := a.Find(name); k == nil || k.id != want || k.Info().From != 0 || k.Info().Filling {
+			t.Errorf("%s: the first group has %+v, want the ID %d", name, k.Info(), want)
+		}
+	}
+}
+
+// A group that removes the rows of a keyspace must not get it back from a first group that has missed the deletion.
+func TestGoOnWithoutADeletedKeyspace(t *testing.T) {
+	t.Parallel()
+	testGoOnWithoutADeletedKeyspace(t, func(*testMachine) {})
+	testGoOnWithoutADeletedKeyspace(t, (*testMachine).settle) // the group has removed all rows
+}
+
+func testGoOnWithoutADeletedKeyspace(t *testing.T, remove func(*testMachine)) {
+	t.Helper()
+	a := newAlone(t)
+	in := a.others[0]
+	live, retired, unfinished := a.make("live", in, false), a.make("retired", in, false), a.make("unfinished", in, true)
+	a.must(RetireKeyspace(retired, 5, deletedAt))
+	for _, id := range []KeyspaceID{live, retired, unfinished} {
+		in.must(DisplaceKeyspace(900, id))
+	}
+	remove(in)
+	a.goOn()
+	for _, id := range []KeyspaceID{live, retired, unfinished} {
+		if !a.Deleted(id) {
+			t.Errorf("keyspace %d is placed again: %+v, %+v", id, a.FindID(id), a.FindRetired(id))
+		}
+	}
+	if at := in.DisplacedAt(); at >= 900 {
+		t.Errorf("the group takes no keyspace before index %d", at)
+	}
+}
+
+// Of two missed keyspaces with one name, the newest can come back under it. Its clients know the latest revisions.
+func TestTheNewestMissedKeyspaceComesBack(t *testing.T) {
+	t.Parallel()
+	a := newAlone(t)
+	for i, in := range a.others { // the first of the groups has the newest keyspace
+		id := KeyspaceID(engine.FirstKeyspace) + KeyspaceID(20-i)
+		in.must(PlaceKeyspace(1, &KeyspaceInfo{ID: id, Name: "one"}))
+	}
+	a.goOn()
+	a.must(ReviveKeyspace(KeyspaceID(engine.FirstKeyspace)+20, "one"))
+}
+
+// If the first group has missed that a keyspace came back, the time to bring it back begins anew.
+func TestGoOnWithARevivedKeyspace(t *testing.T) {
+	t.Parallel()
+	a := newAlone(t)
+	in, earlier := a.others[0], deletedAt.Add(-time.Second/2)
+	ids := map[string]KeyspaceID{}
+	for _, name := range []string{"back", "deleted-again", "deleted"} {
+		ids[name] = a.make(name, in, false)
+	}
+	for _, id := range ids {
+		a.must(RetireKeyspace(id, 2, earlier))
+		at, _ := a.Applied()
+		in.must(ShelveKeyspace(at, a.FindRetired(id).Info()))
+	}
+	for _, name := range []string{"back", "deleted-again"} {
+		in.must(PlaceKeyspace(900, &KeyspaceInfo{ID: ids[name], Name: name}))
+	}
+	in.must(ShelveKeyspace(901, &KeyspaceInfo{ID: ids["deleted-again"], DeletedAt: earlier.UnixMilli() + 1}))
+	a.goOn()
+	for name, want := range map[string]time.Time{"back": deletedAt, "deleted-again": deletedAt, "deleted": earlier} {
+		if got := a.FindRetired(ids[name]).Info().DeletedAt; got != want.UnixMilli() {
+			t.Errorf("%s counts as deleted at %d, want %d", name, got, want.UnixMilli())
+		}
+	}
+}

@@ -1,0 +1,96 @@
+package state
+
+import (
+	"bytes"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/store/mvcc"
+)
+
+// FuzzDecodePut compares decodePut with protobuf on any bytes.
+func FuzzDecodePut(f *testing.F) {
+	for _, r := range []*pb.PutRequest{
+		{}, {Key: []byte("k")}, {Key: []byte("k"), Value: []byte("v"), Lease: -1, PrevKv: true},
+		{Key: bytes.Repeat([]byte("k"), 300), IgnoreValue: true, IgnoreLease: true, Lease: 7},
+	} {
+		body, err := proto.Marshal(r)
+		if err != nil {
+			f.Fatal(err)
+		}
+		f.Add(body)
+	}
+	f.Add([]byte{tagPutKey, 0})                                         // an empty field
+	f.Add([]byte{tagPutKey, 1, 'a', tagPutKey, 1, 'b', tagPutValue, 9}) // the last one counts; the end is missing
+	f.Add([]byte{tagPutPrevKv, 0x80, 0x00, tagPutLease, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f})
+	f.Add([]byte{tagPutKey | 1, 1, 'a'})
+	f.Add([]byte{7<<3 | 2, 1, 'a', tagPutKey, 1, 'b'}) // a field of a later version
+	f.Fuzz(func(t *testing.T, body []byte) {
+		got, want := &pb.PutRequest{Key: []byte("left over"), IgnoreLease: true}, &pb.PutRequest{}
+		err, wantErr := DecodePut(body, got), decode(body, want)
+		if (err == nil) != (wantErr == nil) {
+			t.Fatalf("error %v, protobuf's %v", err, wantErr)
+		}
+		if err == nil && !proto.Equal(got, want) {
+			t.Fatalf("got %v, protobuf has %v", got, want)
+		}
+	})
+}
+
+// A command's bytes belong to the log: neither events, nor the rows, nor answers
+// change with them.
+func TestPutsKeepNothingOfTheirCommands(t *testing.T) {
+	m := newMachine(t)
+	put := &pb.PutRequest{Key: []byte("key"), Value: []byte("value"), PrevKv: true}
+	large := &pb.PutRequest{Key: []byte("large"), Value: bytes.Repeat([]byte("v"), 100_000)}
+	txn := &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: put}}}}
+	cmds := []Command{command(t, KindPut, put), command(t, KindPut, large), command(t, KindTxn, txn), command(t, KindPut, put)}
+	out := m.runAll(cmds...)
+	for _, c := range cmds {
+		clear(c.Body)
+	}
+	for i, want := range []*pb.PutRequest{put, large, put, put} {
+		kv := out.Events[i].Events[0].Kv
+		if !bytes.Equal(kv.Key, want.Key) || !bytes.Equal(kv.Value, want.Value) {
+			t.Errorf("event %d changed: %q", i, kv.Key)
+		}
+		found, err := m.KV().Range(want.Key, nil, mvcc.RangeOptions{Rev: out.Events[i].Rev})
+		if err != nil || len(found.KVs) != 1 || !proto.Equal(found.KVs[0], kv) {
+			t.Errorf("row %d changed: %v", i, err)
+		}
+	}
+	if prev := out.Entries[0].Results[3].Response.(*pb.PutResponse).PrevKv; string(prev.GetValue()) != "value" {
+		t.Errorf("previous value changed: %v", prev)
+	}
+}
+
+// The key of a command is found in what clients send, and nothing in what is damaged.
+func TestChangedKey(t *testing.T) {
+	encode := func(m proto.Message) []byte {
+		b, err := proto.Marshal(m)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return b
+	}
+	created := &pb.Compare{Target: pb.Compare_CREATE, Key: []byte("k"), TargetUnion: &pb.Compare_CreateRevision{}}
+	change := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("other")}}}
+	put := encode(&pb.PutRequest{Key: []byte("k"), Value: []byte("v"), Lease: 7})
+	for _, c := range []struct {
+		command Command
+		want    string
+	}{
+		{Command{Kind: KindPut, Body: put}, "k"},
+		{Command{Kind: KindPut, Body: put[:2]}, ""},
+		{Command{Kind: KindPut, Body: encode(&pb.PutRequest{Value: []byte("v")})}, ""},
+		{Command{Kind: KindTxn, Body: encode(&pb.TxnRequest{Compare: []*pb.Compare{created}, Success: []*pb.RequestOp{change}})}, "k"},
+		{Command{Kind: KindTxn, Body: encode(&pb.TxnRequest{Success: []*pb.RequestOp{change}})}, ""},
+		{Command{Kind: KindDeleteRange, Body: put}, ""},
+	} {
+		if got := changedKey(c.command); string(got) != c.want {
+			t.Errorf("kind %d, %x: got %q, want %q", c.command.Kind, c.command.Body, got, c.want)
+		}
+	}
+}

@@ -1,0 +1,279 @@
+package state
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/engine/memory"
+)
+
+// fillSome gives a keyspace keys with a history, a lease with a key, a user and an alarm.
+func (m *testMachine) fillSome(id KeyspaceID) {
+	m.t.Helper()
+	for _, c := range []Command{
+		command(m.t, KindPut, put("a", "1")), command(m.t, KindPut, put("a", "2")),
+		command(m.t, KindLeaseGrant, &pb.LeaseGrantRequest{ID: 7, TTL: 60}),
+		command(m.t, KindPut, &pb.PutRequest{Key: []byte("leased"), Lease: 7}),
+		command(m.t, KindUserAdd, &pb.AuthUserAddRequest{Name: "u", HashedPassword: "b25l"}),
+		command(m.t, KindAlarm, &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE, MemberID: 10}),
+	} {
+		c.Keyspace = id
+		m.must(c)
+	}
+}
+
+func (m *testMachine) wantError(c Command, want error) {
+	m.t.Helper()
+	if r := m.runAll(c).Entries[0].Results[0]; !errors.Is(r.Err, want) {
+		m.t.Errorf("got %v, want %v", r.Err, want)
+	}
+}
+
+var deletedAt = time.UnixMilli(1_000)
+
+// A deleted keyspace comes back with all that it had, also after a restart, and under another name if its
+// own is taken.
+func TestRetiredKeyspaceComesBack(t *testing.T) {
+	for name, opener := range testEngines() {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			m := openMachineOf(t, opener, dir, Options{Group: FirstGroup})
+			m.bootstrap()
+			m.must(CreateKeyspace("one", KeyspaceSettings{Watchers: 5}, false))
+			k := m.Find("one")
+			id := k.ID()
+			m.fillSome(id)
+			before := answer(t, k)
+			for i, as := range []string{"one", "other"} {
+				m.must(RetireKeyspace(id, k.KV().Rev(), deletedAt))
+				if m.Find(k.Info().Name) != nil || m.FindID(id) != nil || m.Current(id) != nil || !k.Gone() || m.Deleted(id) {
+					t.Error("readers find it, or it cannot come back")
+				}
+				if at, _ := m.Applied(); m.FindRetired(id).RetiredAt() != at {
+					t.Errorf("it was retired at %d, want %d", m.FindRetired(id).RetiredAt(), at)
+				}
+				c := command(t, KindPut, put("a", "x"))
+				c.Keyspace = id
+				m.wantError(c, ErrKeyspaceNotFound)
+				m.settle()
+				if i == 1 {
+					m.must(CreateKeyspace("one", KeyspaceSettings{}, true))
+					m.wantError(ReviveKeyspace(id, "one"), ErrKeyspaceExists)
+					if _, err := m.Flush(); err != nil {
+						t.Fatal(err)
+					}
+					if err := m.Close(); err != nil {
+						t.Fatal(err)
+					}
+					m = openMachineOf(t, opener, dir, Options{Group: FirstGroup})
+				}
+				if all := m.Retired(); len(all) != 1 || all[0].ID() != id || all[0].Info().DeletedAt != deletedAt.UnixMilli() {
+					t.Fatalf("retired: %v", all)
+				}
+				m.must(ReviveKeyspace(id, as))
+				if k = m.Find(as); k == nil || k.ID() != id || k.Gone() || k.Info().Settings.Watchers != 5 || len(m.Retired()) != 0 {
+					t.Fatalf("it comes back as %+v", k)
+				}
+				if now := answer(t, k); now != before {
+					t.Errorf("it had\n%s\nand has\n%s", before, now)
+				}
+			}
+			if r := m.in(id, KindDeleteRange, &pb.DeleteRangeRequest{Key: []byte("a")}); r.Err != nil {
+				t.Errorf("it takes no commands: %v", r.Err)
+			}
+			if size := m.keyspaceBytes.Load(); size != k.Size().UsedBytes {
+				t.Errorf("%d bytes are counted, and it has %d", size, k.Size().UsedBytes)
+			}
+		})
+	}
+}
+
+// Once a retired keyspace is purged, it cannot come back, and its rows go. Only a purge of this very
+// deletion counts.
+func TestRetiredKeyspaceEnds(t *testing.T) {
+	m := newMachine(t)
+	m.must(CreateKeyspace("one", KeyspaceSettings{}, false))
+	id := m.Find("one").ID()
+	m.fillSome(id)
+	leases := m.Find("one").Leases()
+	leases.Promote(time.Now(), 0)
+	m.must(RetireKeyspace(id, 4, deletedAt))
+	if leases.IsPrimary() {
+		t.Error("its leases may expire")
+	}
+	m.settle()
+	if m.keyspaceBytes.Load() == 0 {
+		t.Error("its rows do not count")
+	}
+	m.wantError(AbandonKeyspace(id), ErrKeyspaceNotFound) // it may come late, for a restore that has ended
+	m.wantError(PurgeKeyspace(&KeyspaceInfo{ID: id, DeletedAt: 999}), ErrKeyspaceNotFound)
+	m.must(PurgeKeyspace(m.FindRetired(id).Info()))
+	m.wantError(ReviveKeyspace(id, "one"), ErrKeyspaceNotFound)
+	m.settle()
+	if n := m.keyspaceBytes.Load(); n != 0 || !m.Deleted(id) || len(m.Retired()) != 0 {
+		t.Errorf("%d bytes are counted, or it is still there", n)
+	}
+	from := engine.Prefix(id).Key()
+	for s := engine.Space(0); s < engine.SpaceCount; s++ {
+		if err := m.engine.Scan(s, from, engine.PrefixEnd(from), func(key, _ []byte) (bool, error) {
+			t.Errorf("row %x is left", key)
+			return true, nil
+		}); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// The clients of a name may know revisions of each keyspace that had it. Only the last one may take it
+// again.
+func TestRetiredKeyspaceTakesNoUsedName(t *testing.T) {
+	dir := t.TempDir()
+	m := openMachine(t, memory.Opener{}, dir)
+	m.bootstrap()
+	m.must(CreateKeyspace("one", KeyspaceSettings{}, false))
+	first := m.Find("one").ID()
+	m.must(RetireKeyspace(first, 5, deletedAt))
+	m.must(CreateKeyspace("one", KeyspaceSettings{}, true))
+	second := m.Find("one").ID()
+	m.must(OpenKeyspace(second))
+	m.must(RetireKeyspace(second, 9, deletedAt))
+	m.wantError(ReviveKeyspace(first, "one"), ErrFormerName)
+	m.must(ReviveKeyspace(second, "one"))
+	m.must(ReviveKeyspace(first, "another"))
+	m.must(RetireKeyspace(first, 6, deletedAt))
+	m.must(ReviveKeyspace(first, "third"))
+	m.must(RetireKeyspace(first, 7, deletedAt))
+	check := func() {
+		t.Helper()
+		for name, want := range map[string]int64{"one": 9, "another": 6, "third": 7} {
+			if got := m.FormerRev(name); got != want {
+				t.Errorf("%s was at revision %d, want %d", name, got, want)
+			}
+		}
+	}
+	check()
+	if _, err := m.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	if err := m.Close(); err != nil {
+		t.Fatal(err)
+	}
+	m = openMachine(t, memory.Opener{}, dir)
+	check()
+	m.must(CreateKeyspace("new", KeyspaceSettings{}, false))
+	if id := m.Find("new").ID(); id != second+2 {
+		t.Errorf("a new keyspace has the ID %d", id)
+	}
+}
+
+// If one entry brings a keyspace back and deletes it again, no reader finds the keyspace.
+func TestKeyspaceThatIsBackAndGoneIsNotSeen(t *testing.T) {
+	m := newMachine(t)
+	var seen atomic.Bool
+	var reader sync.WaitGroup
+	ctx, stop := context.WithCancel(t.Context())
+	defer reader.Wait()
+	defer stop()
+	reader.Go(func() {
+		for ctx.Err() == nil {
+			if slices.ContainsFunc(m.Keyspaces(), func(k *Keyspace) bool { return k.BackAt() != 0 }) {
+				seen.Store(true)
+			}
+		}
+	})
+	for round := 0; round < 500 && !seen.Load(); round++ {
+		name := fmt.Sprint("k", round)
+		m.must(CreateKeyspace(name, KeyspaceSettings{}, false))
+		id := m.Find(name).ID()
+		m.must(RetireKeyspace(id, 1, deletedAt))
+		for _, r := range m.runAll(ReviveKeyspace(id, name), DeleteKeyspace(id)).Entries[0].Results {
+			if r.Err != nil {
+				t.Fatal(r.Err)
+			}
+		}
+	}
+	if seen.Load() {
+		t.Error("a reader has found it")
+	}
+}
+
+// The move of a keyspace does not end after the keyspace was deleted and has come back.
+func TestRetiredKeyspaceDoesNotMove(t *testing.T) {
+	m := openMachineOf(t, testEngines()["memory"], t.TempDir(), Options{Group: FirstGroup})
+	m.bootstrap()
+	m.must(AddGroup(2))
+	m.must(CreateKeyspace("one", KeyspaceSettings{}, false))
+	id := m.Find("one").ID()
+	m.must(MoveKeyspace(id, 2))
+	target := m.Target(id).ID()
+	m.must(FreezeKeyspace(id, target, true))
+	m.must(RetireKeyspace(id, 5, deletedAt))
+	m.must(ReviveKeyspace(id, "one"))
+	m.wantError(SwitchKeyspace(target, 0), ErrKeyspaceNotFound)
+	if r := m.in(id, KindPut, put("a", "x")); r.Err != nil {
+		t.Errorf("it takes no puts: %v", r.Err)
+	}
+}
+
+// In its own group, a keyspace follows the newest state of the first group that was seen.
+func TestShelvedKeyspace(t *testing.T) {
+	m := newMachine(t)
+	i := &KeyspaceInfo{ID: firstKeyspace, Name: "one"}
+	m.must(PlaceKeyspace(5, i))
+	m.fillSome(i.ID)
+	before := answer(t, m.Find("one"))
+	deleted := *i
+	deleted.DeletedAt = 7
+	m.must(ShelveKeyspace(10, &deleted))
+	if m.Find("one") != nil || m.FindRetired(i.ID) == nil {
+		t.Error("it is not retired")
+	}
+	m.wantError(PlaceKeyspace(9, i), ErrOldPlacement)
+	i.Name = "other"
+	m.must(PlaceKeyspace(11, i))
+	m.wantError(ShelveKeyspace(10, &deleted), ErrOldPlacement)
+	if now := answer(t, m.Find("other")); now != before {
+		t.Errorf("it had\n%s\nand has\n%s", before, now)
+	}
+	m.must(ShelveKeyspace(12, &deleted))
+	m.must(DisplaceKeyspace(13, i.ID))
+	m.settle()
+	if n := m.keyspaceBytes.Load(); n != 0 || len(m.Retired()) != 0 {
+		t.Errorf("%d bytes are left", n)
+	}
+}
+
+// One entry may delete a keyspace and bring it back. The second command is then refused, whatever else is in
+// the batch.
+func TestRetireAndReviveAtOnce(t *testing.T) {
+	m := newMachine(t)
+	m.must(CreateKeyspace("one", KeyspaceSettings{}, false))
+	id := m.Find("one").ID()
+	write := command(t, KindPut, put("a", "x"))
+	write.Keyspace = id
+	out := m.runAll(write, RetireKeyspace(id, 2, deletedAt), ReviveKeyspace(id, "one"))
+	if err := out.Entries[0].Results[2].Err; !errors.Is(err, ErrKeyspaceMoving) {
+		t.Errorf("got %v", err)
+	}
+	m.must(ReviveKeyspace(id, "one"))
+	index, term := m.Applied()
+	out = m.apply(
+		Entry{Index: index + 1, Term: term, Commands: []Command{write, RetireKeyspace(id, 3, deletedAt)}},
+		Entry{Index: index + 2, Term: term, Commands: []Command{ReviveKeyspace(id, "one"), write}},
+	)
+	if err := out.Entries[1].Results[1].Err; err != nil {
+		t.Error(err)
+	}
+	if k := m.Find("one"); k == nil || k.KV().Rev() != 4 || m.keyspaceBytes.Load() != k.Size().UsedBytes {
+		t.Errorf("a write is lost, or not counted: %+v", k)
+	}
+}

@@ -1,0 +1,125 @@
+package state
+
+import (
+	"encoding/binary"
+	"fmt"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/mvcc"
+)
+
+// rowsOf counts the rows of a keyspace, whether it was deleted or not.
+func (m *testMachine) rowsOf(id KeyspaceID) (n int) {
+	m.t.Helper()
+	prefix := KeyspacePrefix(id).Key()
+	for s := range engine.Space(engine.SpaceCount) {
+		err := m.engine.Scan(s, prefix, engine.PrefixEnd(prefix), func(_, _ []byte) (bool, error) { n++; return true, nil })
+		if err != nil {
+			m.t.Fatal(err)
+		}
+	}
+	return n
+}
+
+// manyRows fills in one put for each revision.
+func manyRows(t testing.TB, first, n int) (f Filling) {
+	t.Helper()
+	for rev := int64(first + 2); len(f.Revisions) < n; rev++ {
+		row, err := proto.Marshal(&mvccpb.KeyValue{Key: fmt.Append(nil, rev), CreateRevision: rev, ModRevision: rev, Version: 1})
+		if err != nil {
+			t.Fatal(err)
+		}
+		key := append(binary.BigEndian.AppendUint64(nil, uint64(rev)), '_')
+		f.Revisions = append(f.Revisions, mvcc.Row{Key: binary.BigEndian.AppendUint64(key, 0), Value: row})
+	}
+	return f
+}
+
+// TestRemovalInSteps: no entry and no step removes more than a few rows of a deleted keyspace,
+// whatever way it was filled. The removal goes on after a restart, and its name can be used anew.
+func TestRemovalInSteps(t *testing.T) {
+	const rows, stepRows = 2000, 100
+	ways := map[string]func(m *testMachine) (KeyspaceID, Command){
+		"deleted": func(m *testMachine) (KeyspaceID, Command) {
+			m.must(CreateKeyspace("one", KeyspaceSettings{}, false))
+			id := m.Find("one").ID()
+			var cmds []Command
+			for i := range rows / 2 {
+				for kind, body := range map[Kind]proto.Message{
+					KindPut: put(fmt.Sprint(i), "v"), KindLeaseGrant: &pb.LeaseGrantRequest{ID: int64(i + 1), TTL: 60},
+				} {
+					c := command(m.t, kind, body)
+					c.Keyspace = id
+					cmds = append(cmds, c)
+				}
+			}
+			m.runAll(cmds...)
+			return id, DeleteKeyspace(id)
+		},
+		"import given up": func(m *testMachine) (KeyspaceID, Command) {
+			m.must(CreateKeyspace("one", KeyspaceSettings{}, true))
+			id := m.Find("one").ID()
+			for first := 0; first < rows; first += 100 {
+				m.must(FillKeyspace(id, manyRows(m.t, first, 100)))
+			}
+			return id, AbandonKeyspace(id)
+		},
+	}
+	for name, opener := range testEngines() {
+		for way, fill := range ways {
+			t.Run(name+"/"+way, func(t *testing.T) {
+				dir := t.TempDir()
+				m := openMachine(t, opener, dir)
+				m.bootstrap()
+				id, end := fill(m)
+				left := m.rowsOf(id)
+				if left < rows {
+					t.Fatalf("there are only %d rows", left)
+				}
+				step := func(do func()) {
+					t.Helper()
+					before := left
+					do()
+					if left = m.rowsOf(id); before-left > stepRows {
+						t.Fatalf("%d rows went at once, of %d", before-left, before)
+					}
+				}
+				step(func() { m.must(end) })
+				m.must(CreateKeyspace("one", KeyspaceSettings{}, false))
+				again := m.Find("one").ID()
+				for n, more := 0, true; more; n++ {
+					step(func() {
+						var err error
+						if more, err = m.Step(stepRows, nil); err != nil {
+							t.Fatal(err)
+						}
+					})
+					if r := m.in(again, KindPut, put("a", fmt.Sprint(n))); r.Err != nil {
+						t.Fatal(r.Err)
+					}
+					if n == 5 {
+						if _, err := m.Flush(); err != nil {
+							t.Fatal(err)
+						}
+						if err := m.Close(); err != nil {
+							t.Fatal(err)
+						}
+						m = openMachine(t, opener, dir)
+					}
+				}
+				if left > 0 || len(m.gone) > 0 {
+					t.Errorf("%d rows are left, and %d marks", left, len(m.gone))
+				}
+				if r, err := m.Find("one").Range(&pb.RangeRequest{Key: []byte("a")}); err != nil || r.Count != 1 {
+					t.Errorf("the new keyspace has %v, %v", r, err)
+				}
+			})
+		}
+	}
+}

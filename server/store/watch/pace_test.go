@@ -1,0 +1,105 @@
+package watch
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"metastore.io/metastore/server/sys/pace"
+)
+
+// TestReplayRestsWhileOthersAreServed has a watcher far behind beside a live one
+// of the same stream. Each response takes a millisecond to send.
+func TestReplayRestsWhileOthersAreServed(t *testing.T) {
+	const share, behind, sending = 0.2, 3 * farRevisions, time.Millisecond
+	synctest.Test(t, func(t *testing.T) {
+		st := newStore()
+		for range behind {
+			st.write(put("old", "v"))
+		}
+		h := NewHub(st, Options{})
+		s := h.NewStream()
+		for id, r := range []Request{{Key: []byte("old"), StartRevision: 2}, {Key: []byte("new")}} {
+			r.ID = int64(id + 1)
+			if err := s.Create(t.Context(), r); err != nil {
+				t.Fatal(err)
+			}
+		}
+		served := uint64(0)
+		pacer := pace.New(share, func() uint64 { served++; return served })
+		ctx, cancel := context.WithCancel(t.Context())
+		var far, near time.Duration // until the old watcher was near, and from then on
+		var farSteps, nearSteps int
+		var published, begin time.Time
+		ended := make(chan error)
+		begin = time.Now()
+		go func() {
+			ended <- s.Run(ctx, pacer, func(r Response) error {
+				time.Sleep(sending)
+				switch {
+				case r.Created:
+				case r.WatchID == 2:
+					// One step may be under way.
+					if wait := time.Since(published); wait > 2*sending {
+						t.Errorf("the live watcher waited %v for its event", wait)
+					}
+				case behind-r.Revision > farRevisions:
+					farSteps++
+					far = time.Since(begin)
+				default:
+					nearSteps++
+					near = time.Since(begin) - far
+				}
+				if r.WatchID == 1 && !r.Created && r.Revision > behind {
+					cancel()
+				}
+				return nil
+			})
+		}()
+		time.Sleep(20 * sending)
+		published = time.Now()
+		publish(h, st.write(put("new", "v")))
+		<-ended
+		if want := time.Duration(float64(farSteps)*float64(sending)/share) - 10*sending; farSteps < 10 || far < want {
+			t.Errorf("%d steps far behind took %v, want at least %v", farSteps, far, want)
+		}
+		if most := time.Duration(nearSteps+10) * sending; nearSteps < 5 || near > most {
+			t.Errorf("%d steps from near took %v, want at most %v", nearSteps, near, most)
+		}
+	})
+}
+
+// Writers are faster than a replay with pauses, but slower than one without. The watcher catches up
+// before they have written as much again as it was behind.
+func TestReplayGainsOnWriters(t *testing.T) {
+	const behind, sending, writesPerSending = 2 * farRevisions, time.Millisecond, 200
+	synctest.Test(t, func(t *testing.T) {
+		st := newStore()
+		for range behind {
+			st.write(put("k", "v"))
+		}
+		h := NewHub(st, Options{})
+		s := h.NewStream()
+		if err := s.Create(t.Context(), Request{Key: []byte("k"), StartRevision: 2}); err != nil {
+			t.Fatal(err)
+		}
+		var running sync.WaitGroup
+		running.Go(func() {
+			pacer := pace.New(0.05, func() uint64 { return uint64(st.Rev()) })
+			_ = s.Run(t.Context(), pacer, func(Response) error { time.Sleep(sending); return nil })
+		})
+		for h.Stats().Lagging > 0 && st.Rev() < 2*behind {
+			for range writesPerSending {
+				publish(h, st.write(put("k", "v")))
+			}
+			time.Sleep(sending)
+		}
+		if h.Stats().Lagging > 0 {
+			t.Errorf("the watcher still lags at revision %d", st.Rev())
+		}
+		s.Close()
+		running.Wait()
+	})
+}

@@ -1,0 +1,259 @@
+package watch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"metastore.io/metastore/server/store/mvcc"
+	"metastore.io/metastore/server/store/state"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+)
+
+const (
+	// joinRevisions is how many revisions apart watchers may be to replay history
+	// together.
+	joinRevisions = 1024
+	// farRevisions is how far behind a watcher must be for its replay to be slowed down
+	// in favor of requests. Others catch up as fast as they can.
+	farRevisions = 10_000
+	// minReplaySpeed is how many revisions a replay must have covered for each one written meanwhile
+	// before it may pause. So pauses never keep a watcher from catching up.
+	minReplaySpeed = 2
+	// pollersPerPause is how many lagging watchers may check for the rows of a large delete in each
+	// state.DeletePause. If there are more, each checks less often, so that waiting has a fixed cost.
+	pollersPerPause = 100
+)
+
+// step is one read of history for a group of lagging watchers. It runs on a goroutine of its own, so
+// that the stream serves its live watchers while the step waits for a reader slot or for the disk.
+// That goroutine owns the step until it closes done.
+type step struct {
+	group    []*watcher
+	src      Source
+	from, to int64
+	// lagging is how many watchers of the hub lagged when the step began.
+	lagging int
+	// endTurn is set if the stream has the turn for a large revision.
+	endTurn func()
+	done    chan struct{}
+
+	// next and err are the results of Source.History. The events are in watcher.replayed.
+	next int64
+	err  error
+	took time.Duration
+	// release is called once the events are sent or discarded.
+	release func()
+}
+
+// beginStep starts a step for some of the lagging watchers, if any still need one. Watchers that need a
+// large revision wait for a turn, unless the stream has it: then endTurn ends it.
+func (s *Stream) beginStep(ctx context.Context, endTurn func()) {
+	st := s.nextStep()
+	if st == nil {
+		if endTurn != nil {
+			endTurn()
+		}
+		return
+	}
+	st.endTurn, st.done, st.release = endTurn, make(chan struct{}), func() {}
+	s.step = st
+	go func() {
+		defer close(st.done)
+		s.runStep(ctx, st)
+	}()
+}
+
+// nextStep first makes all watchers live that have caught up with the published events. It holds
+// the lock of Publish, so that such a watcher has replayed all earlier events and gets all later
+// ones. Then nextStep removes the next lagging watcher from the queue, with others that are
+// about as far behind. Watchers of a single key, such as locks, are not grouped with watchers of
+// a range, because those may have to wait for a turn.
+func (s *Stream) nextStep() *step {
+	h := s.hub
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.held {
+		return nil
+	}
+	var group []*watcher
+	rest := s.lagging[:0]
+	for _, w := range s.lagging {
+		switch {
+		case w.state != lagging:
+		case h.hasCaughtUp(w):
+			h.makeLive(w)
+		case len(group) == 0 || w.single == group[0].single && w.next >= group[0].next && w.next <= group[0].next+joinRevisions:
+			if w.tail == nil && h.rev-w.next <= farRevisions {
+				h.startTail(w)
+			}
+			group = append(group, w)
+		default:
+			rest = append(rest, w)
+		}
+	}
+	clear(s.lagging[len(rest):])
+	s.lagging = rest
+	if rev, ok := h.progressRequests[s]; ok {
+		h.answerProgress(s, rev)
+	}
+	if len(group) == 0 {
+		return nil
+	}
+	return &step{group: group, src: h.src, from: group[0].next, to: h.rev, lagging: h.stats.Lagging}
+}
+
+// runStep waits for a reader slot and reads. A large revision needs no slot: the turn already
+// limits those reads, and they would block the slot for long.
+func (s *Stream) runStep(ctx context.Context, st *step) {
+	h := s.hub
+	if st.endTurn == nil {
+		leave, err := s.enterBoth(ctx, h.readers, h.load.readers)
+		if st.err = err; err != nil {
+			return
+		}
+		defer leave()
+	}
+	share := max(h.o.ReplaysBytes/h.replaying.Add(1), minReplayBytes)
+	maxBytes, large := int(min(share, int64(h.o.ReplayBytes))), largeBytes(share)
+	if st.endTurn != nil {
+		large = mvcc.AnySize
+	}
+	begin := time.Now()
+	st.next, st.err = st.read(maxBytes, large)
+	st.took = time.Since(begin)
+	st.release = func() { h.replaying.Add(-1) }
+	if st.endTurn != nil {
+		expiry := time.AfterFunc(turnTime, st.endTurn)
+		st.release = func() {
+			h.replaying.Add(-1)
+			expiry.Stop()
+			st.endTurn()
+		}
+	}
+}
+
+// read collects the events of the group, up to about maxBytes, and returns the next revision to read,
+// as Source.History does. It does not change the watchers' next.
+func (st *step) read(maxBytes, largeBytes int) (int64, error) {
+	x := newIndex()
+	ranges := make([]mvcc.KeyRange, len(st.group))
+	for i, w := range st.group {
+		x.add(w)
+		ranges[i] = w.keyRange()
+	}
+	wanted := mvcc.Wanted{Keys: mvcc.NewKeySet(ranges...), Prev: x.wantsPrev()}
+	next, err := st.src.History(st.from, st.to, maxBytes, largeBytes, wanted, func(rev int64, evs []*mvccpb.Event) error {
+		r := run{withPrevs: evs}
+		for i, ev := range evs {
+			x.match(ev.Kv.Key, func(g *group) {
+				for w := range g.watchers {
+					if rev >= w.next && !w.filtered(ev) {
+						w.replayed = append(w.replayed, r.allFor(w)[i])
+					}
+				}
+			})
+		}
+		return nil
+	})
+	if err == nil && next <= st.from {
+		return 0, fmt.Errorf("watch: history from revision %d did not advance", st.from)
+	}
+	return next, err
+}
+
+// abandonStep waits for the running step, and discards its events. The stream is closed.
+func (s *Stream) abandonStep() {
+	if s.step != nil {
+		<-s.step.done
+		s.step.release()
+	}
+}
+
+// finishStep sends the events of the step that is done, and queues its watchers again.
+func (s *Stream) finishStep(ctx context.Context, c *clock, send func(Response) error) error {
+	st, begin := s.step, time.Now()
+	s.step = nil
+	defer st.release()
+	replaced := !s.hub.has(st.src) // then it may have lacked rows
+	if st.err != nil || replaced {
+		for _, w := range st.group {
+			w.replayed = nil
+		}
+	}
+	if errors.Is(st.err, mvcc.ErrLargeRevision) && !replaced {
+		for _, w := range st.group { // nothing before it is wanted
+			w.next = max(w.next, st.next)
+		}
+		s.lagging = append(s.lagging, s.awaitTurn(ctx, st.group, st.next)...)
+		return nil
+	}
+	s.lagging = append(s.lagging, st.group...)
+	switch {
+	case replaced:
+		return nil
+	case errors.Is(st.err, mvcc.ErrDeleting):
+		c.pause(state.DeletePause * time.Duration(1+st.lagging/pollersPerPause))
+		return nil
+	case errors.Is(st.err, mvcc.ErrCompacted):
+		return s.endCompacted(st, send)
+	case st.err != nil:
+		return fmt.Errorf("replay events from revision %d: %w", st.from, st.err)
+	}
+	for _, w := range st.group {
+		evs := w.replayed
+		w.replayed = nil
+		w.next = max(w.next, st.next)
+		if len(evs) == 0 {
+			continue
+		}
+		if err := s.sendEvents(w, st.next-1, []*Events{{List: evs}}, send); err != nil {
+			return err
+		}
+	}
+	if st.to-st.next > farRevisions {
+		if d := c.pacer.After(st.took + time.Since(begin)); d > 0 && s.mayPause() {
+			c.pause(d)
+		}
+	}
+	return nil
+}
+
+// mayPause reports whether all lagging watchers of the stream are far behind, and have gained enough on
+// the writers since they began to lag.
+func (s *Stream) mayPause() bool {
+	rev := s.hub.Rev()
+	for _, w := range s.lagging {
+		if rev-w.next <= farRevisions || w.next-w.lagFrom < minReplaySpeed*(rev-w.lagHubRev) {
+			return false
+		}
+	}
+	return true
+}
+
+// endCompacted ends the watchers of a step whose next revision is compacted.
+func (s *Stream) endCompacted(st *step, send func(Response) error) error {
+	h := s.hub
+	h.mu.Lock()
+	var ended []*watcher
+	for _, w := range st.group {
+		if w.next == st.from && w.state == lagging {
+			h.end(w)
+			w.state = compacted
+			ended = append(ended, w)
+		}
+	}
+	compact, rev := st.src.CompactRev(), h.rev
+	h.mu.Unlock()
+	for _, w := range ended {
+		if w.dropped {
+			continue
+		}
+		if err := send(Response{WatchID: w.id, Revision: rev, Canceled: true, CompactRevision: compact}); err != nil {
+			return err
+		}
+	}
+	return nil
+}

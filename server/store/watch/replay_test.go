@@ -1,0 +1,136 @@
+package watch
+
+import (
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"metastore.io/metastore/server/store/mvcc"
+	"metastore.io/metastore/server/store/state"
+)
+
+// A watcher becomes live even if something is published during every step of its replay.
+func TestReplayEndsWhileWritesContinue(t *testing.T) {
+	for name, written := range map[string]string{"of its key": "a", "of other keys": "b"} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				st := newStore()
+				st.write(put("a", "1"))
+				st.gate = make(chan struct{})
+				h := NewHub(st, Options{})
+				c := connect(t, h)
+				defer close(st.gate)
+				c.create(Request{Key: []byte("a"), StartRevision: 2})
+				c.want("0@2 created")
+				synctest.Wait()
+				publish(h, st.write(put(written, "2")))
+				st.gate <- struct{}{} // allows one step
+				c.want("0@2 a=1/2")
+				if written == "a" {
+					c.want("0@3 a=2/3")
+				}
+				synctest.Wait()
+				if lagging, unsent := h.Stats().Lagging, h.unsent.Load(); lagging != 0 || unsent != 0 {
+					t.Errorf("%d watchers lag, and %d bytes are held", lagging, unsent)
+				}
+			})
+		})
+	}
+}
+
+// Only Options.Readers streams read at a time, and hubs alternate. A stream that waits for a slot
+// serves its live watchers, and sends nothing to a watcher that was canceled meanwhile.
+func TestReadersAreLimited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		st := newStore()
+		st.write(put("old", "v"))
+		other := st.clone()
+		st.reads, st.gate = make(chan struct{}, 100), make(chan struct{})
+		h := NewHub(st, Options{Readers: 1})
+		var clients []*client
+		for _, hub := range []*Hub{h, h, h, h.Beside(other)} {
+			c := connect(t, hub)
+			c.create(Request{Key: []byte("old"), StartRevision: 2})
+			c.want("0@2 created")
+			synctest.Wait()
+			clients = append(clients, c)
+		}
+		if n := len(st.reads); n != 1 {
+			t.Errorf("%d streams read, want 1", n)
+		}
+		waiting := clients[2]
+		waiting.create(Request{Key: []byte("new")})
+		waiting.want("1@2 created")
+		publish(h, st.write(put("new", "1")))
+		waiting.want("1@3 new=1/3")
+		if err := waiting.s.Cancel(t.Context(), 0); err != nil {
+			t.Fatal(err)
+		}
+		waiting.want("0@3 canceled")
+
+		st.gate <- struct{}{}
+		clients[0].want("0@2 old=v/2")
+		clients[3].want("0@2 old=v/2")
+		close(st.gate)
+		clients[1].want("0@2 old=v/2")
+		synctest.Wait()
+		publish(h, st.write(put("new", "2")))
+		waiting.want("1@4 new=2/4")
+	})
+}
+
+// The tails of a stream whose replay is stuck hold no more than an outbox, and no event is lost.
+func TestTailsAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const outboxEvents = 4
+		st := newStore()
+		st.write(put("a", "v"))
+		st.gate = make(chan struct{})
+		h := NewHub(st, Options{OutboxEvents: outboxEvents})
+		c := connect(t, h)
+		c.create(Request{Key: []byte("a"), StartRevision: 2})
+		c.want("0@2 created")
+		synctest.Wait()
+		var want strings.Builder
+		for range outboxEvents + 1 {
+			r := st.write(put("a", "v"))
+			publish(h, r)
+			fmt.Fprintf(&want, " a=v/%d", r.Rev)
+		}
+		if n := h.unsent.Load(); n != 0 {
+			t.Errorf("a tail that is too long holds %d bytes", n)
+		}
+		close(st.gate)
+		c.want("0@2 a=v/2", fmt.Sprint("0@", st.Rev(), want.String()))
+	})
+}
+
+// Many watchers that wait for the rows of a large delete do not check for them more often than a few.
+func TestWaitingForALargeDeleteHasAFixedCost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const streams, refusals, pauses = 5 * pollersPerPause, 1 << 30, 30
+		st := &unfinished{store: newStore()}
+		st.refusals.Store(refusals)
+		h := NewHub(st, Options{})
+		var delivered atomic.Int32
+		for range streams {
+			c := connect(t, h)
+			c.create(Request{Key: []byte("a")})
+			c.want("0@1 created")
+			go func() { <-c.resp; delivered.Add(1) }()
+		}
+		deleted := st.write(del("a"))
+		publish(h, state.RevisionEvents{Rev: deleted.Rev, Deletions: []mvcc.Deletion{{From: []byte("a"), Keys: 1}}})
+		time.Sleep(pauses * state.DeletePause)
+		if n, most := refusals-st.refusals.Swap(0), int32(streams+pauses*pollersPerPause); n > most {
+			t.Errorf("%d reads failed, want at most %d", n, most)
+		}
+		time.Sleep(pauses * state.DeletePause)
+		if n := delivered.Load(); n != streams {
+			t.Errorf("%d of %d watchers got the event", n, streams)
+		}
+	})
+}

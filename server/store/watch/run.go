@@ -1,0 +1,200 @@
+package watch
+
+import (
+	"context"
+	"runtime"
+	"time"
+
+	"metastore.io/metastore/server/sys/pace"
+)
+
+const (
+	// joinedBytes limits the events that are joined into a single response.
+	joinedBytes = 256 << 10
+	// keepItems is the largest outbox that is reused.
+	keepItems = 256
+)
+
+// Run sends the stream's responses, in order, until ctx ends, send fails, the hub is closed,
+// or history cannot be read. Then it closes the stream. Call it once. send may block; other
+// streams do not wait for it. pacer slows down the replay for watchers that are far behind;
+// nil: no slowdown.
+func (s *Stream) Run(ctx context.Context, pacer *pace.Pacer, send func(Response) error) error {
+	defer s.asking.Wait()
+	defer s.abandonStep()
+	defer s.Close()
+	c := clock{progress: time.NewTimer(s.hub.o.progressInterval()), pacer: pacer}
+	defer c.progress.Stop()
+	for {
+		items := s.take()
+		if err := s.deliverAll(items, send); err != nil {
+			return err
+		}
+		// The events that the lagging watchers got while they were live have been sent: take
+		// returned them together with the watchers.
+		if s.step == nil {
+			select {
+			case endTurn := <-s.turn: // before all else, since others wait for it
+				s.takeTurn(ctx, endTurn)
+			default:
+				if len(s.lagging) > 0 && !c.paused {
+					s.beginStep(ctx, nil)
+				}
+			}
+		}
+		if err := s.wait(ctx, &c, len(items) == 0, send); err != nil {
+			return err
+		}
+	}
+}
+
+// clock has the timers of a stream.
+type clock struct {
+	progress *time.Timer
+	pacer    *pace.Pacer
+	// replay ends a pause of the replay; nil: there was none yet.
+	replay <-chan time.Time
+	paused bool // the replay waits for that
+}
+
+// pause delays the next step of the replay.
+func (c *clock) pause(d time.Duration) { c.replay, c.paused = time.After(d), true }
+
+// wait handles a timer, a turn or the end of a step, and returns an error if the stream has to end.
+// If the stream is idle, it waits until there is work.
+func (s *Stream) wait(ctx context.Context, c *clock, idle bool, send func(Response) error) error {
+	wake, turn := s.wake, s.turn
+	if !idle {
+		wake = workToDo
+	}
+	var stepDone <-chan struct{}
+	if s.step != nil {
+		stepDone, turn = s.step.done, nil
+	}
+	select {
+	case <-s.hub.done:
+		return ErrClosed
+	case <-s.done:
+		return ErrClosed
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-c.progress.C:
+		s.progressTick()
+		c.progress.Reset(s.hub.o.progressInterval())
+	case endTurn := <-turn:
+		s.takeTurn(ctx, endTurn)
+	case <-stepDone:
+		return s.finishStep(ctx, c, send)
+	case <-c.replay:
+		c.paused = false
+	case <-wake:
+		// Let others run first, so that there is more to send at once.
+		runtime.Gosched()
+	}
+	return nil
+}
+
+// workToDo is always ready. A stream that has work uses it in place of wake.
+var workToDo = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
+
+// take removes and returns the responses in the outbox, and takes over the watchers
+// that began to lag.
+func (s *Stream) take() []item {
+	if cap(s.spare) > keepItems {
+		s.spare = nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	items := s.outbox
+	s.outbox, s.spare = s.spare[:0], items
+	s.sending = len(items) > 0
+	s.outboxBytes, s.outboxEvents, s.replies = 0, 0, 0
+	s.lagging = append(s.lagging, s.newLagging...)
+	clear(s.newLagging)
+	s.newLagging = s.newLagging[:0]
+	if s.room != nil {
+		close(s.room)
+		s.room = nil
+	}
+	return items
+}
+
+// deliverAll sends items, and releases their events.
+func (s *Stream) deliverAll(items []item, send func(Response) error) error {
+	s.join(items)
+	for i := range items {
+		if err := s.deliver(items, i, send); err != nil {
+			releaseAll(items[i:])
+			return err
+		}
+		releaseAll(items[i : i+1])
+		items[i] = item{}
+	}
+	return nil
+}
+
+// join merges the items with events for the same watcher into the first of them, so
+// that a client that is behind gets fewer and larger responses. It does not move events
+// past a reply or a progress notification, since those tell what was sent before them.
+func (s *Stream) join(items []item) {
+	s.joinRound++
+	for i := range items {
+		it := &items[i]
+		if it.kind != eventsItem {
+			s.joinRound++
+			continue
+		}
+		if it.w.joinRound == s.joinRound {
+			if head := &items[it.w.joinInto]; head.bytes+it.evs.bytes <= joinedBytes {
+				items[head.last].next = i
+				head.joined, head.last, head.rev = head.joined+1, i, it.rev
+				head.bytes += it.evs.bytes
+				it.kind = joinedItem
+				continue
+			}
+		}
+		it.last, it.bytes = i, it.evs.bytes
+		it.w.joinRound, it.w.joinInto = s.joinRound, i
+	}
+}
+
+// parts returns the events of an item and of the items that were joined to it.
+func (it *item) parts(items []item) []*Events {
+	parts := make([]*Events, 0, 1+it.joined)
+	for {
+		parts = append(parts, it.evs)
+		if it.next == 0 {
+			return parts
+		}
+		it = &items[it.next]
+	}
+}
+
+// deliver sends the item at a position.
+func (s *Stream) deliver(items []item, at int, send func(Response) error) error {
+	it := &items[at]
+	r := Response{WatchID: it.id, Revision: it.rev}
+	switch it.kind {
+	case eventsItem:
+		return s.sendEvents(it.w, it.rev, it.parts(items), send)
+	case joinedItem:
+		return nil
+	case createdItem:
+		r.Created, r.Err, r.Watcher = true, it.err, it.w
+		r.Canceled = it.err != nil
+	case canceledItem:
+		r.Canceled = true
+		it.w.dropped = true // a step may be reading events for it
+	}
+	return send(r)
+}
+
+func (s *Stream) sendEvents(w *watcher, rev int64, parts []*Events, send func(Response) error) error {
+	if w.dropped {
+		return nil
+	}
+	w.busy = true
+	r := Response{WatchID: w.id, Watcher: w, Revision: rev, Parts: parts, Fragment: w.fragment}
+	s.sent.Add(uint64(r.Count()))
+	return send(r)
+}

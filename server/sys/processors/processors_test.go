@@ -1,0 +1,119 @@
+package processors
+
+import (
+	"runtime"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"metastore.io/metastore/server/sys/pace"
+)
+
+// after takes in the same sample for some time, and tells whether one processor is used then.
+func after(c *choice, d time.Duration, s sample) bool {
+	for ; d > 0; d -= interval {
+		c.next(s)
+	}
+	return c.one
+}
+
+func TestChoice(t *testing.T) {
+	var c choice
+	quiet, crowded := sample{waiting: 0.2, used: 0.8}, sample{waiting: 5, used: 0.8}
+	step := func(what string, d time.Duration, s sample, want bool) {
+		t.Helper()
+		if one := after(&c, d, s); one != want {
+			t.Errorf("%s: one processor %v, want %v", what, one, want)
+		}
+	}
+	step("soon after the start", calmTime/2, quiet, false)
+	step("with much to do", time.Minute, sample{used: 1.5}, false)
+	step("with little to do", calmTime, quiet, true)
+	step("while one is enough", time.Hour, quiet, true)
+	step("when many wait", interval, crowded, false)
+	step("after a calm second", calmTime, quiet, true)
+	step("when many wait again", interval, crowded, false)
+	step("the second try takes longer", calmTime, quiet, false)
+	step("and comes", calmTime, quiet, true)
+	for range 20 {
+		after(&c, interval, crowded)
+		after(&c, longestPause-interval, quiet)
+	}
+	step("never longer than the longest pause", interval, quiet, true)
+	step("with a large heap", interval, sample{heapBytes: largeHeapBytes + 1}, false)
+	step("as long as the heap is large", time.Hour, sample{heapBytes: largeHeapBytes + 1}, false)
+}
+
+// A member is not held on one processor while it has use for more, even if few goroutines wait.
+func TestOneProcessorIsGivenUp(t *testing.T) {
+	for what, c := range map[string]struct {
+		s      sample
+		within time.Duration
+	}{
+		"the processor is full": {sample{waiting: 1, used: 1}, 1200 * time.Millisecond},
+		"a large list is read":  {sample{used: 0.3, longWork: true}, interval},
+	} {
+		var choice choice
+		if !after(&choice, time.Minute, sample{}) || after(&choice, c.within, c.s) {
+			t.Errorf("one processor is still used %v after %s", c.within, what)
+		}
+	}
+}
+
+func TestPacedWorkIsNoticed(t *testing.T) {
+	m := newMeter()
+	if err := pace.New(1, func() uint64 { return 0 }).Pause(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if !m.read().longWork || m.read().longWork {
+		t.Error("a step of long work was not noticed, or twice")
+	}
+}
+
+// An idle process uses one processor, and all of them once goroutines have to wait.
+func TestFollow(t *testing.T) {
+	all := runtime.GOMAXPROCS(0)
+	if all == 1 {
+		t.Skip("there is one processor")
+	}
+	t.Setenv("GOMAXPROCS", "")
+	stop := Follow()
+	await := func(what string, n int) {
+		t.Helper()
+		for deadline := time.Now().Add(30 * time.Second); runtime.GOMAXPROCS(0) != n; time.Sleep(interval) {
+			if time.Now().After(deadline) {
+				t.Fatalf("%s: %d processors are used, want %d", what, runtime.GOMAXPROCS(0), n)
+			}
+		}
+	}
+	await("idle", 1)
+	var done atomic.Bool
+	for range 8 {
+		go func() {
+			for !done.Load() {
+				for began := time.Now(); time.Since(began) < time.Millisecond; {
+				}
+				runtime.Gosched()
+			}
+		}()
+	}
+	await("busy", all)
+	done.Store(true)
+	await("idle again", 1)
+	stop()
+	if n := runtime.GOMAXPROCS(0); n != all {
+		t.Errorf("%d processors are used in the end, want %d", n, all)
+	}
+}
+
+// A user's choice stays.
+func TestFollowObeys(t *testing.T) {
+	t.Setenv("GOMAXPROCS", "2")
+	defer runtime.SetDefaultGOMAXPROCS()
+	runtime.GOMAXPROCS(2)
+	defer Follow()()
+	time.Sleep(calmTime + 3*interval)
+	if n := runtime.GOMAXPROCS(0); n != 2 {
+		t.Errorf("%d processors are used, want 2", n)
+	}
+}

@@ -1,0 +1,421 @@
+package differential
+
+import (
+	"bytes"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"go.etcd.io/etcd/api/v3/authpb"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+)
+
+var (
+	// The default covers the NOSPACE alarm, and authentication both disabled and enabled.
+	wantedOps = flag.Int("difftest.ops", 9_000, "requests of the differential workload")
+	seed      = flag.Uint64("difftest.seed", 0, "seed of the differential workload; 0 takes a new one")
+)
+
+// soakOps is enough to also cover lease expiry, the CORRUPT alarm, and every error in checkErrorsMet.
+const soakOps = 50_000
+
+// The workload goes in rounds: batches of requests, then all watchers catch up
+// and are compared, then keys are compacted, and watchers end.
+const (
+	batchesPerRound = 5
+	opsPerBatch     = 200
+	roundsPerPhase  = 7 // with users checked, then without
+	mostWatchers    = 60
+)
+
+// watcher is one that lives on every side.
+type watcher struct {
+	as      string
+	id      int64
+	request *pb.WatchCreateRequest
+	// from is the first revision that was not compared yet.
+	from int64
+	// doomed: it asked for what is compacted.
+	doomed bool
+	// settled: its first events were compared.
+	settled bool
+}
+
+// workload is the progress of one run.
+type workload struct {
+	t     *testing.T
+	seed  uint64
+	sides []*side
+	// inKeyspace: the clients of a keyspace may not change members.
+	inKeyspace bool
+	g          *generator
+	ops        int
+	watchers   []*watcher
+	// history has the events of the revisions that are not compacted.
+	history []*mvccpb.Event
+	// compactions are the revisions that were compacted to.
+	compactions []int64
+	// met counts the errors by their text, calls by their method.
+	met, calls map[string]int
+}
+
+// The same long workload on a real etcd and on every engine: every answer,
+// every event and every error.
+func TestSameAnswersAsEtcd(t *testing.T) { testSameAnswersAsEtcd(t, *wantedOps) }
+
+func TestSoakSameAnswersAsEtcd(t *testing.T) { testSameAnswersAsEtcd(t, soakOps) }
+
+func testSameAnswersAsEtcd(t *testing.T, ops int) {
+	w := newWorkload(t, startSides(t, limits{}))
+	w.run(ops)
+	if ops >= soakOps {
+		w.checkErrorsMet()
+	}
+}
+
+func newWorkload(t *testing.T, sides []*side) *workload {
+	w := &workload{t: t, seed: *seed, sides: sides, met: map[string]int{}, calls: map[string]int{}}
+	if w.seed == 0 {
+		w.seed = rand.Uint64()>>16 | 1
+	}
+	w.g = &generator{rng: rand.New(rand.NewPCG(w.seed, 0)), rev: 1}
+	return w
+}
+
+// run goes on until ops requests were compared.
+func (w *workload) run(ops int) {
+	w.t.Logf("seed %d", w.seed)
+	defer w.play(closeWatches{})
+	w.watchAll()
+	w.play(w.call("", pb.KV_Put_FullMethodName, &pb.PutRequest{Key: []byte("a")}))
+	for round := 0; w.ops < ops; round++ {
+		if round%roundsPerPhase == roundsPerPhase-1 {
+			w.changePhase()
+		}
+		for range batchesPerRound {
+			var batch []step
+			for range opsPerBatch {
+				next := w.next()
+				if w.g.checked && takesRights(next) {
+					batch = append(batch, closeWatches{losers: true})
+				}
+				batch = append(batch, next)
+			}
+			w.play(batch...)
+		}
+		w.settle()
+		w.endRound(round)
+	}
+	w.settle()
+	w.t.Logf("%d requests without a difference, revision %d", w.ops, w.g.rev)
+	w.t.Logf("requests: %v", w.calls)
+	w.t.Logf("errors: %v", w.met)
+}
+
+// watchAll lets the witness watch from now on.
+func (w *workload) watchAll() {
+	w.t.Helper()
+	w.play(createWatch{witness, &pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}, PrevKv: true, StartRevision: w.g.rev + 1}})
+}
+
+// play does the steps in order on every side at once, and compares.
+func (w *workload) play(steps ...step) {
+	w.t.Helper()
+	answers := make([][]answer, len(w.sides))
+	var all sync.WaitGroup
+	for i, s := range w.sides {
+		all.Go(func() {
+			for _, step := range steps {
+				a := step.play(w.t.Context(), s)
+				if answers[i] = append(answers[i], a); stuck(a.err) {
+					return
+				}
+			}
+		})
+	}
+	all.Wait()
+	for n, step := range steps {
+		w.ops++
+		for i, s := range w.sides {
+			if a := answers[i][n]; stuck(a.err) {
+				w.t.Fatalf("%s is stuck: seed %d, request %d\n%v\n%v", s.name, w.seed, w.ops, step, a)
+			}
+		}
+		want := answers[0][n]
+		for i, s := range w.sides[1:] {
+			if what := difference(want, answers[i+1][n]); what != "" {
+				w.t.Fatalf("%s differs: seed %d, request %d (%s)\n%v\n%s:\n     %v\netcd:\n     %v",
+					what, w.seed, w.ops, w.replayCommand(), step, s.name, answers[i+1][n], want)
+			}
+		}
+		w.learn(step, want)
+	}
+}
+
+// replayCommand returns the command that repeats the run up to the current request.
+func (w *workload) replayCommand() string {
+	test, ops := "TestSameAnswersAsEtcd", w.ops
+	if w.inKeyspace {
+		test, ops = "TestSameAnswersAsEtcdInKeyspaces", w.ops*keyspaceShare
+	}
+	return fmt.Sprintf("go test ./server/test/differential -run '%s$' -difftest.seed=%d -difftest.ops=%d", test, w.seed, ops)
+}
+
+// learn keeps what the next requests are made from.
+func (w *workload) learn(s step, a answer) {
+	if a.err != nil {
+		w.met[status.Convert(a.err).Message()]++
+	}
+	for _, m := range a.messages {
+		if h, ok := m.(interface{ GetHeader() *pb.ResponseHeader }); ok {
+			w.g.rev = max(w.g.rev, h.GetHeader().GetRevision())
+		}
+	}
+	switch s := s.(type) {
+	case call:
+		w.calls[s.method[strings.LastIndex(s.method, "/")+1:]]++
+		w.learnCall(s, a)
+	case createWatch:
+		w.calls["Watch"]++
+		if a.err != nil || s.as == witness {
+			return
+		}
+		r := a.messages[0].(*pb.WatchResponse)
+		if r.Canceled {
+			w.met[r.CancelReason]++
+			return
+		}
+		start := s.request.StartRevision
+		w.watchers = append(w.watchers, &watcher{
+			as: s.as, id: r.WatchId, request: s.request, doomed: start > 0 && start < w.g.compacted,
+			from: max(start, 0),
+		})
+		if start == 0 {
+			w.watchers[len(w.watchers)-1].from = r.Header.Revision + 1
+		}
+	case cancelWatch:
+		w.forget(func(v *watcher) bool { return v.as == s.as && v.id == s.id })
+	case closeWatches:
+		w.forget(func(v *watcher) bool { return s.has(v.as) })
+	case catchUp:
+		w.history = append(w.history, a.messages[0].(*pb.WatchResponse).Events...)
+	}
+}
+
+func (w *workload) learnCall(c call, a answer) {
+	if a.err != nil {
+		return
+	}
+	switch r := c.request.(type) {
+	case *pb.CompactionRequest:
+		w.g.compacted = r.Revision
+		w.compactions = append(w.compactions, r.Revision)
+		w.history = slices.DeleteFunc(w.history, func(e *mvccpb.Event) bool { return e.Kv.ModRevision < r.Revision })
+	case *pb.AuthEnableRequest:
+		w.g.checked = true
+	case *pb.AuthDisableRequest:
+		w.g.checked = false
+	}
+}
+
+func (w *workload) forget(gone func(*watcher) bool) { w.watchers = slices.DeleteFunc(w.watchers, gone) }
+
+func (w *workload) call(as, method string, r proto.Message) step { return call{as, method, r} }
+
+// settle waits until every watcher has got what the witness saw for it.
+func (w *workload) settle() {
+	w.t.Helper()
+	// A revision of its own, so that there is something to wait for.
+	w.play(w.call("root", pb.KV_Put_FullMethodName, &pb.PutRequest{Key: []byte("a")}))
+	w.g.recreates = false
+	now := w.g.rev
+	w.play(catchUp{now})
+	var steps []step
+	streams := map[string]bool{}
+	for _, v := range w.watchers {
+		e := expect{as: v.as, id: v.id, canceled: v.doomed, early: v.request.StartRevision > 0 && !v.settled}
+		v.settled = true
+		if !v.doomed {
+			e.events = v.count(w.history)
+			v.from = max(v.from, now+1)
+		}
+		steps = append(steps, e)
+		if _, ok := streams[v.as]; !ok {
+			streams[v.as] = true
+		}
+		if v.request.StartRevision > now {
+			streams[v.as] = false // a watcher of the future has no progress
+		}
+	}
+	w.play(steps...)
+	for _, v := range slices.Clone(w.watchers) {
+		if v.doomed { // etcd tells no progress until they are cancelled as well
+			w.play(cancelWatch{v.as, v.id})
+		}
+	}
+	for _, v := range w.watchers {
+		if streams[v.as] {
+			streams[v.as] = false
+			w.play(requestProgress{v.as, now})
+		}
+	}
+}
+
+// endRound ends some watchers, compacts, and now and then does what takes time.
+func (w *workload) endRound(round int) {
+	w.t.Helper()
+	g := w.g
+	for _, v := range slices.Clone(w.watchers) {
+		if g.chance(25) {
+			w.play(cancelWatch{v.as, v.id})
+		}
+	}
+	if low := g.compacted + 1; low <= g.rev && g.chance(60) {
+		rev := low + g.rng.Int64N(g.rev-low+1)
+		for w.recreates(rev) {
+			rev++
+		}
+		w.play(w.call("root", pb.KV_Compact_FullMethodName, &pb.CompactionRequest{Revision: rev, Physical: g.chance(50)}))
+	}
+	switch round % 20 {
+	case 3:
+		w.alarm(pb.AlarmType(1 + round/20%2)) // NOSPACE, then CORRUPT
+	case 13:
+		w.expire()
+	}
+}
+
+// recreates tells whether a revision deletes a key and writes it anew. At just that
+// revision etcd takes the key for deleted: a hash leaves it out, and a compaction removes
+// its row.
+func (w *workload) recreates(rev int64) bool {
+	deleted := map[string]bool{}
+	for _, e := range w.history {
+		if e.Kv.ModRevision != rev {
+			continue
+		}
+		if e.Type == mvccpb.Event_DELETE {
+			deleted[string(e.Kv.Key)] = true
+		} else if deleted[string(e.Kv.Key)] {
+			return true
+		}
+	}
+	return false
+}
+
+// alarm raises an alarm, sends some requests, and clears it again.
+func (w *workload) alarm(kind pb.AlarmType) {
+	w.t.Helper()
+	alarm := func(action pb.AlarmRequest_AlarmAction, kind pb.AlarmType) step {
+		return w.call("root", pb.Maintenance_Alarm_FullMethodName, &pb.AlarmRequest{Action: action, Alarm: kind, MemberID: 7})
+	}
+	steps := []step{alarm(pb.AlarmRequest_ACTIVATE, kind), alarm(pb.AlarmRequest_ACTIVATE, kind), alarm(pb.AlarmRequest_GET, pb.AlarmType_NONE)}
+	for range 30 {
+		steps = append(steps, w.next())
+	}
+	w.play(append(steps, alarm(pb.AlarmRequest_DEACTIVATE, kind), alarm(pb.AlarmRequest_DEACTIVATE, kind), alarm(pb.AlarmRequest_GET, kind))...)
+}
+
+// expire lets a lease end, which takes a key along.
+func (w *workload) expire() {
+	w.t.Helper()
+	const id = 99
+	w.play(
+		w.call("root", pb.Lease_LeaseGrant_FullMethodName, &pb.LeaseGrantRequest{ID: id, TTL: 6}), // the put has to come in time
+		w.call("root", pb.KV_Put_FullMethodName, &pb.PutRequest{Key: []byte("a/1"), Lease: id}),
+		awaitExpiry{id},
+		w.call("root", pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte("a/1")}),
+	)
+}
+
+// firstPermissions are the first permissions of the role r1.
+var firstPermissions = []*authpb.Permission{
+	{PermType: authpb.Permission_READWRITE, Key: []byte("a"), RangeEnd: []byte("c")},
+	{PermType: authpb.Permission_READ, Key: []byte("k/"), RangeEnd: []byte("k0")},
+	{PermType: authpb.Permission_WRITE, Key: []byte("k/1"), RangeEnd: []byte("k/3")},
+}
+
+// changePhase has users checked from now on, or not any more. No watch goes on: those without a user
+// would end here, but not in etcd.
+func (w *workload) changePhase() {
+	w.t.Helper()
+	w.settle()
+	w.play(closeWatches{})
+	defer w.watchAll()
+	if w.g.checked {
+		w.play(w.call("root", pb.Auth_AuthDisable_FullMethodName, &pb.AuthDisableRequest{}))
+		return
+	}
+	steps := []step{
+		w.call("", pb.Auth_UserAdd_FullMethodName, &pb.AuthUserAddRequest{Name: "root", Password: "root"}),
+		w.call("", pb.Auth_RoleAdd_FullMethodName, &pb.AuthRoleAddRequest{Name: "root"}),
+		w.call("", pb.Auth_UserGrantRole_FullMethodName, &pb.AuthUserGrantRoleRequest{User: "root", Role: "root"}),
+		w.call("", pb.Auth_RoleAdd_FullMethodName, &pb.AuthRoleAddRequest{Name: "r1"}),
+	}
+	for _, r := range firstPermissions {
+		steps = append(steps, w.call("", pb.Auth_RoleGrantPermission_FullMethodName, &pb.AuthRoleGrantPermissionRequest{Name: "r1", Perm: r}))
+	}
+	for _, u := range [][2]string{{"u1", "r1"}, {"u2", "r1"}, {witness, "root"}} {
+		steps = append(steps,
+			w.call("", pb.Auth_UserAdd_FullMethodName, &pb.AuthUserAddRequest{Name: u[0], Password: u[0]}),
+			w.call("", pb.Auth_UserGrantRole_FullMethodName, &pb.AuthUserGrantRoleRequest{User: u[0], Role: u[1]}))
+	}
+	steps = append(steps, w.call("", pb.Auth_AuthEnable_FullMethodName, &pb.AuthEnableRequest{}))
+	for _, user := range []string{"root", "u1", "u2", witness} {
+		steps = append(steps, w.call("", pb.Auth_Authenticate_FullMethodName, &pb.AuthenticateRequest{Name: user, Password: user}))
+	}
+	w.play(steps...)
+}
+
+// count returns how many events of the history the watcher gets from v.from on.
+func (v *watcher) count(history []*mvccpb.Event) int {
+	n := 0
+	for _, e := range history {
+		if e.Kv.ModRevision >= v.from && v.wants(e) {
+			n++
+		}
+	}
+	return n
+}
+
+func (v *watcher) wants(e *mvccpb.Event) bool {
+	for _, f := range v.request.Filters {
+		if f == pb.WatchCreateRequest_NOPUT && e.Type == mvccpb.Event_PUT || f == pb.WatchCreateRequest_NODELETE && e.Type == mvccpb.Event_DELETE {
+			return false
+		}
+	}
+	key, end := v.request.Key, v.request.RangeEnd
+	switch {
+	case len(end) == 0 && len(key) == 0:
+		return bytes.Equal(e.Kv.Key, []byte{0})
+	case len(end) == 0:
+		return bytes.Equal(e.Kv.Key, key)
+	case bytes.Equal(end, []byte{0}):
+		return bytes.Compare(e.Kv.Key, key) >= 0
+	}
+	return bytes.Compare(e.Kv.Key, key) >= 0 && bytes.Compare(e.Kv.Key, end) < 0
+}
+
+// checkErrorsMet checks that a long run has met the errors that it should meet.
+func (w *workload) checkErrorsMet() {
+	w.t.Helper()
+	for _, want := range []error{
+		rpctypes.ErrGRPCCompacted, rpctypes.ErrGRPCFutureRev, rpctypes.ErrGRPCKeyNotFound, rpctypes.ErrGRPCDuplicateKey,
+		rpctypes.ErrGRPCValueProvided, rpctypes.ErrGRPCLeaseProvided, rpctypes.ErrGRPCLeaseNotFound, rpctypes.ErrGRPCLeaseExist,
+		rpctypes.ErrGRPCLeaseTTLTooLarge, rpctypes.ErrGRPCNoSpace, rpctypes.ErrGRPCCorrupt, rpctypes.ErrGRPCUserEmpty,
+		rpctypes.ErrGRPCPermissionDenied, rpctypes.ErrGRPCInvalidAuthToken, rpctypes.ErrGRPCAuthFailed,
+		rpctypes.ErrGRPCMemberNotFound, rpctypes.ErrGRPCMemberBadURLs,
+	} {
+		if text := status.Convert(want).Message(); w.met[text] == 0 {
+			w.t.Errorf("the run never met %q", text)
+		}
+	}
+}

@@ -1,0 +1,324 @@
+package sim
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/lease"
+	"metastore.io/metastore/server/store/mvcc"
+	"metastore.io/metastore/server/store/state"
+)
+
+// This file has what administrators do to keyspaces, while clients use them.
+
+// maxKeyspaces is how many keyspaces there are at most beside the default one, those whose
+// creation had an unknown outcome, and one more for each further group.
+const maxKeyspaces = 3
+
+func (w *world) beginAdministrators() {
+	w.admins = rand.New(rand.NewPCG(w.seed, 998))
+	if w.p.keyspaces {
+		w.after(about(w.admins, 200*millisecond), w.raiseLevel)
+	}
+}
+
+// raiseLevel brings the cluster to the newest level. Keyspaces need it.
+func (w *world) raiseLevel() {
+	if w.calm {
+		return
+	}
+	again := func() { w.after(about(w.admins, 200*millisecond), w.raiseLevel) }
+	r := w.anyProcess()
+	if r == nil {
+		again()
+		return
+	}
+	r.request("raise the level", func(ctx context.Context) error {
+		var ids []uint64
+		for _, m := range r.first.machine().Members() {
+			ids = append(ids, m.ID)
+		}
+		result, _, err := r.first.host.Propose(ctx, state.RaiseLevel(state.NewestLevel, ids))
+		return cmp.Or(err, result.Err)
+	}, func(err error) {
+		if err != nil {
+			again()
+			return
+		}
+		w.beginKeyspaces()
+	})
+}
+
+func (w *world) beginKeyspaces() {
+	w.after(about(w.admins, 500*millisecond), w.administer)
+	w.after(second, w.endImports)
+	w.after(about(w.admins, second), w.undeleteAny)
+	if w.p.restores {
+		w.after(about(w.admins, second), w.restoreAny)
+	}
+	if w.p.groups > 0 {
+		w.after(about(w.admins, 500*millisecond), w.addGroup)
+	}
+	if w.p.moves {
+		w.after(about(w.admins, 2*second), w.moveAny)
+	}
+}
+
+// addGroup adds a group, unless there are enough.
+func (w *world) addGroup() {
+	r := w.anyProcess()
+	if w.calm || len(w.truth.groups) > w.p.groups {
+		return
+	}
+	again := func() { w.after(about(w.admins, second), w.addGroup) }
+	if r == nil {
+		again()
+		return
+	}
+	r.request("add a group", func(ctx context.Context) error {
+		s, err := r.all.AddGroup(ctx, auth.Identity{})
+		if err == nil && s.Leader == 0 {
+			err = errors.New("it has no leader")
+		}
+		return err
+	}, func(err error) {
+		if err == nil {
+			w.stats[groupsCount]++
+		}
+		again()
+	})
+}
+
+// administer creates, imports, limits or deletes a keyspace.
+func (w *world) administer() {
+	if w.calm {
+		return
+	}
+	w.after(about(w.admins, 700*millisecond), w.administer)
+	r := w.anyProcess()
+	if r == nil {
+		return
+	}
+	all, n := w.truth.current, w.admins.IntN(10)
+	if len(all) == 0 || (n < 4 && len(all) < maxKeyspaces+w.p.groups) {
+		r.create(w.admins.IntN(5) < 2)
+		return
+	}
+	k := all[w.admins.IntN(len(all))]
+	usable, _ := k.life.usable(k.group.index)
+	full, _ := k.full.at(k.group.index)
+	switch {
+	case n < 5:
+		r.delete(k)
+	case n < 6:
+		r.retire(k)
+	case usable && full:
+		w.call(r, other(k, nospace(w, pb.AlarmRequest_DEACTIVATE), nil))
+	case usable && n < 8:
+		w.call(r, other(k, nospace(w, pb.AlarmRequest_ACTIVATE), nil))
+	}
+}
+
+// nospace switches the alarm by which a keyspace is limited.
+func nospace(w *world, do pb.AlarmRequest_AlarmAction) state.Command {
+	return command(w, state.KindAlarm, &pb.AlarmRequest{Action: do, Alarm: pb.AlarmType_NOSPACE, MemberID: 1})
+}
+
+// create makes a keyspace. Few names are used, so that most of them come again.
+func (r *process) create(filling bool) {
+	w := r.w
+	i := state.KeyspaceInfo{Name: fmt.Sprintf("t%d", w.admins.IntN(maxKeyspaces+1+w.p.groups)), Filling: filling}
+	i.Settings.QuotaBytes = w.admins.Int64N(3)
+	end := func() {}
+	if filling {
+		end = r.all.BeginImport(i.Name)
+	}
+	var made *state.Keyspace
+	r.request("create "+i.Name, func(ctx context.Context) (err error) {
+		made, err = r.all.Create(ctx, auth.Identity{}, i)
+		return err
+	}, func(err error) {
+		var k *keyspace
+		if err == nil {
+			k = w.truth.keyspaces[made.ID()]
+		}
+		if k == nil || !filling {
+			end()
+			return
+		}
+		if k.home.opened != never {
+			w.failf("member %d makes a keyspace for an import, and gets%s, which somebody else uses", r.m.id, k)
+		}
+		r.fillImport(k, made, w.contents(k), end)
+	})
+}
+
+// endImports has the leader look for imports and restores that nobody makes any more, as node does.
+func (w *world) endImports() {
+	w.after(second, w.endImports)
+	r := w.leader()
+	if r == nil || w.planted == plantLeftovers || len(r.requests[importsLane]) > 0 {
+		return
+	}
+	if slices.ContainsFunc(r.first.machine().Keyspaces(), func(k *state.Keyspace) bool { return k.Info().Filling || k.Info().From != 0 }) {
+		r.ask(importsLane, "end imports", r.all.AbandonImports, func(error) {})
+	}
+}
+
+// delete deletes a keyspace. Once that is acknowledged, nobody can use it.
+func (r *process) delete(k *keyspace) {
+	s := r.all.Machine().Find(k.name)
+	if s == nil || r.w.truth.places[s.ID()] == nil || r.w.truth.places[s.ID()].in != k {
+		return
+	}
+	r.request("delete "+k.name, func(ctx context.Context) error {
+		return r.all.Delete(ctx, auth.Identity{}, s.ID())
+	}, func(err error) {
+		if err == nil && k.deletedAt == 0 {
+			k.deletedAt = r.w.stamp()
+		}
+	})
+}
+
+// fillImport imports one part after the other, and then opens the keyspace. It gives up if it does
+// not know the outcome. Then it calls end.
+func (r *process) fillImport(k *keyspace, target *state.Keyspace, parts []state.Filling, end func()) {
+	next := state.OpenKeyspace(k.id)
+	if len(parts) > 0 {
+		next = state.FillKeyspace(k.id, parts[0])
+	}
+	r.request("import "+k.name, func(ctx context.Context) error {
+		return r.all.ProposeFor(ctx, auth.Identity{}, target, next)
+	}, func(err error) {
+		w := r.w
+		refused := errors.Is(err, state.ErrKeyspaceNotFound) || errors.Is(err, state.ErrKeyspaceExists) || errors.Is(err, state.ErrMalformed)
+		switch {
+		case refused && !k.wasMissing(0):
+			w.failf("member %d refuses to import%s: %v", r.m.id, k, err)
+		case err == nil && len(parts) > 0 && !w.calm:
+			r.fillImport(k, target, parts[1:], end)
+			return
+		case err == nil && len(parts) == 0:
+			w.stats[importsCount]++
+		}
+		end()
+	})
+}
+
+// contents are some puts, in parts, and a lease with one of the keys. The simulator notes
+// them as if they had been published.
+func (w *world) contents(k *keyspace) (parts []state.Filling) {
+	h := w.newLease(k, 1+w.rng.Int64N(3))
+	b := engine.NewBatch()
+	lease.Lease{ID: h.id, TTLSeconds: h.ttl / second}.Stage(b, state.KeyspacePrefix(k.id))
+	others, err := state.FillBatch(b)
+	if err != nil {
+		w.failf("stage a lease: %v", err)
+	}
+	parts = []state.Filling{{Others: others}}
+	for range w.rng.IntN(12) {
+		i := w.rng.IntN(w.p.keys)
+		kv := &mvccpb.KeyValue{Key: []byte(keyName(i)), Value: []byte(w.freshValue())}
+		if w.chance(0.1) {
+			kv = &mvccpb.KeyValue{Key: []byte(leaseKey(h.id, i)), Value: []byte("x"), Lease: int64(h.id)}
+		} else {
+			k.imported[i] = string(kv.Value)
+		}
+		row := k.importing(w, kv)
+		if w.chance(0.3) {
+			parts = append(parts, state.Filling{})
+		}
+		last := &parts[len(parts)-1]
+		last.Revisions = append(last.Revisions, row)
+	}
+	return parts
+}
+
+// importing notes a put in the next revision, and returns its row.
+func (k *keyspace) importing(w *world, kv *mvccpb.KeyValue) mvcc.Row {
+	kv.CreateRevision, kv.ModRevision, kv.Version = k.rev+1, k.rev+1, 1
+	for _, ev := range k.list {
+		if string(ev.Kv.Key) == string(kv.Key) {
+			kv.CreateRevision, kv.Version = ev.Kv.CreateRevision, ev.Kv.Version+1
+		}
+	}
+	k.rev++
+	k.note(w, k.rev, &mvccpb.Event{Kv: kv})
+	value, err := proto.Marshal(kv)
+	if err != nil {
+		w.failf("encode a pair: %v", err)
+	}
+	key := append(binary.BigEndian.AppendUint64(nil, uint64(k.rev)), '_')
+	return mvcc.Row{Key: binary.BigEndian.AppendUint64(key, 0), Value: value}
+}
+
+// anyKeyspace is the default one, or one of the others, which may be deleted or not open.
+func (w *world) anyKeyspace(rng *rand.Rand) *keyspace {
+	n := rng.IntN(100)
+	if others := w.truth.current; n < 25*(1+w.p.groups) && len(others) > 0 {
+		return others[n%len(others)]
+	}
+	if n == 99 && w.truth.gone != nil {
+		return w.truth.gone
+	}
+	return w.truth.first
+}
+
+// find returns a keyspace as a member has it; nil: it cannot be used there. It checks that
+// this follows from the indexes of the member, and that a member that answers clients has not
+// gone back.
+func (r *process) find(k *keyspace) *state.Keyspace {
+	if k.id == state.DefaultKeyspace {
+		return r.first.machine().Keyspace
+	}
+	home := r.first.applied()
+	s, p := r.all.Find(k.nameAt(home)), k.placeAt(home)
+	if s != nil && (s.ID() != p.id || !s.Ready()) {
+		s = nil
+	}
+	in := r.in(p.group.id).applied()
+	listed, _ := p.home.usable(home)
+	usable, _ := p.life.usable(in)
+	answered := r.answers(k) && r.m.answeredRev[k.id] > 0 && home < p.home.deleted && in < p.life.deleted
+	answered = answered && (p.from == nil || usable) // it may have answered at another place
+	answered = answered && !p.home.away.after(home) && !p.life.away.after(in)
+	lost := s == nil && (p.home.mustBe(home) && p.life.mustBe(in) || answered)
+	if lost || (s != nil && !(listed && usable)) {
+		r.w.failf("member %d has the keyspace%s at index %d, %d in its group: %v; the catalogue has it at %+v, and the group at %+v",
+			r.m.id, k, home, in, s != nil, *p.home, *p.life)
+	}
+	return s
+}
+
+// answers tells whether clients of a keyspace may see a member's state, as rpc does.
+func (r *process) answers(k *keyspace) bool {
+	g := r.in(k.placeAt(r.first.applied()).group.id)
+	return r.first.host.Current() && g != nil && g.host.Current() || r.w.planted == plantOldState
+}
+
+// checkPurged checks that a member has no rows of deleted keyspaces.
+func (g *groupHost) checkPurged() {
+	m := g.machine()
+	for s := range engine.Space(engine.SpaceCount) {
+		err := m.Options().Engine.Scan(s, engine.FirstKeyspace.Key(), engine.LocalRows.Key(), func(key, _ []byte) (bool, error) {
+			if id := state.KeyspaceID(binary.BigEndian.Uint32(key)); m.FindID(id) == nil && m.FindRetired(id) == nil {
+				return false, fmt.Errorf("row %x of a deleted keyspace is left", key)
+			}
+			return true, nil
+		})
+		if err != nil {
+			g.r.w.failf("member %s: %v", g, err)
+		}
+	}
+}

@@ -1,0 +1,73 @@
+package sim
+
+import (
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/store/state"
+)
+
+// This file has the planted defects that change the commands of keyspaces before they are applied. All
+// members change them alike.
+
+// altering are these defects.
+var altering = []planted{
+	plantStrayExpiry, plantLateFreeze, plantEarlySwitch, plantNoGap, plantHalfRestored, plantForgetRevs,
+}
+
+// altered builds the planted defects in.
+func (w *world) altered(a *replica.Apply) *replica.Apply {
+	if !slices.Contains(altering, w.planted) {
+		return a
+	}
+	changed := *a
+	changed.Entries = slices.Clone(a.Entries)
+	for i, e := range a.Entries {
+		if e.GetType() != raftpb.EntryNormal || len(e.GetData()) == 0 {
+			continue
+		}
+		origin, seq, commands, err := state.DecodeCommands(e.GetData())
+		if err != nil {
+			w.failf("decode entry %d: %v", e.GetIndex(), err)
+		}
+		for j := range commands {
+			w.alter(&commands[j], e.GetIndex())
+		}
+		changed.Entries[i] = proto.CloneOf(e)
+		changed.Entries[i].Data = state.EncodeCommands(origin, seq, commands)
+	}
+	return &changed
+}
+
+func (w *world) alter(c *state.Command, index uint64) {
+	switch c.Kind {
+	case state.KindLeaseExpire:
+		if w.planted == plantStrayExpiry {
+			c.Keyspace = state.DefaultKeyspace
+		}
+	case state.KindKeyspaceFreeze:
+		if w.neverFreezes(w.truth.placeIn(c.Body[4:])) {
+			c.Body = append(slices.Clone(c.Body[:8]), 0) // only the switch ends the writes
+		}
+	case state.KindKeyspaceFill:
+		if p := w.truth.placeIn(c.Body); p == nil || !p.restores() {
+			return
+		}
+		last := compactedBy(c.Body) != 0
+		if last && w.planted == plantNoGap || !last && w.planted == plantHalfRestored && index%2 == 0 {
+			c.Body = append(slices.Clone(c.Body[:4]), 0, 0) // no rows
+		}
+	case state.KindKeyspaceDiscard, state.KindKeyspaceRetire:
+		if w.planted == plantForgetRevs {
+			c.Body = slices.Concat(c.Body[:4], make([]byte, 8), c.Body[12:])
+		}
+	}
+}
+
+// neverFreezes tells whether a planted defect keeps a keyspace in use until target has replaced it.
+func (w *world) neverFreezes(target *place) bool {
+	return target != nil && (w.planted == plantEarlySwitch && target.restores() || w.planted == plantLateFreeze && !target.restores())
+}

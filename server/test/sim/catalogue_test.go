@@ -1,0 +1,231 @@
+package sim
+
+import (
+	"bytes"
+	"encoding/binary"
+	"iter"
+	"maps"
+	"slices"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/store/state"
+)
+
+// life has the indexes of a group's log between which a keyspace can be used there.
+type life struct {
+	// At the index seen, some member had the keyspace.
+	seen uint64
+	// opened is the index of the command from which on the keyspace can be used: the one that
+	// ends an import, or the one that makes it in a further group. 0: some index before seen.
+	opened uint64
+	// deleted is the index of the first command that deletes the keyspace for good.
+	deleted uint64
+	// away has the commands that delete the keyspace so that it can come back, and that bring it back.
+	away switches
+}
+
+// usable tells whether the keyspace takes commands at an index. At the index that opens or
+// deletes it, that depends on the order within the entry, and sure is false.
+func (l *life) usable(index uint64) (usable, sure bool) {
+	_, known := l.away.at(index)
+	return index >= l.opened && index < l.deleted && !l.away.after(index), index != l.opened && index != l.deleted && known
+}
+
+// mustBe tells whether a member that has applied an index has the keyspace.
+func (l *life) mustBe(index uint64) bool {
+	usable, _ := l.usable(index)
+	return usable && index >= l.seen
+}
+
+// usable tells whether the keyspace can be used once all members are up to date.
+func (k *keyspace) usable() bool {
+	listed, _ := k.home.usable(k.group.groups[0].index)
+	usable, _ := k.life.usable(k.group.index)
+	return listed && usable
+}
+
+// over tells whether the keyspace was deleted.
+func (k *keyspace) over() bool { return k.home.deleted != never || k.life.deleted != never }
+
+// on lists the keyspaces that can be used on a member, as the simulator and as the member
+// have them. It leaves out those that only this member has ever listed: nobody uses them.
+func (t *groupTruth) on(m *state.Machine) iter.Seq2[*place, *state.Keyspace] {
+	return func(yield func(*place, *state.Keyspace) bool) {
+		if t.isFirst() && !yield(t.first.place, m.Keyspace) {
+			return
+		}
+		for _, s := range m.Keyspaces() {
+			if p := t.places[s.ID()]; p != nil && !p.filling() && s.Ready() && !yield(p, s) {
+				return
+			}
+		}
+	}
+}
+
+// list takes in the keyspaces of the newest index, and asserts that no ID comes back.
+func (t *groupTruth) list(w *world, m *state.Machine) {
+	if t.isFirst() {
+		t.current = t.current[:0]
+	}
+	for _, s := range m.Keyspaces() {
+		p, from := t.places[s.ID()], s.Info().From
+		switch {
+		case p != nil || !t.isFirst():
+		case from != 0:
+			p = t.target(w, s)
+		default:
+			p = t.discover(w, s).place
+		}
+		if p == nil {
+			continue // nobody uses it
+		}
+		l := p.life
+		if t.isFirst() && from != s.ID() {
+			l = p.home
+		}
+		if t.isFirst() && from == 0 {
+			t.current = append(t.current, p.in)
+		}
+		if !t.isFirst() && p.group != t {
+			w.failf("the keyspace%s is also in group %d", p.in, t.id)
+		}
+		// A move or a restore that was given up leaves a keyspace behind, maybe with an earlier name.
+		// Its group may have opened it before it hears of that.
+		remains := from != 0 || s.Info().Frozen != 0 || !t.isFirst() && (s.Info().Filling || p.home.deleted != never)
+		if l.deleted <= t.index {
+			w.failf("the keyspace %q has the ID of %q, which was deleted at %d", s.Info().Name, p.in.name, l.deleted)
+		}
+		if p.in.name != s.Info().Name && !remains {
+			w.failf("group %d has the keyspace%s as %+v", t.id, p.in, *s.Info())
+		}
+	}
+}
+
+// discover notes a new keyspace of the catalogue.
+func (t *groupTruth) discover(w *world, s *state.Keyspace) *keyspace {
+	i := s.Info()
+	if last := slices.Max(slices.Collect(maps.Keys(t.places))); last > s.ID() {
+		w.failf("the new keyspace %q has the ID %d after %d", i.Name, s.ID(), last)
+	}
+	k := newKeyspace(t, s.ID(), i.Name)
+	if i.Group != 0 {
+		k.group = t.group(i.Group)
+		k.life = &life{opened: never, deleted: never}
+		w.stats[placedCount]++
+	}
+	k.home.seen, k.termBase = t.index, i.TermBase
+	if i.Filling {
+		k.home.opened = never
+	}
+	t.keyspaces[k.id], t.places[k.id] = k, k.place
+	if k.former = t.named[k.name]; k.former != nil {
+		w.stats[reusedCount]++
+	}
+	t.named[k.name] = k
+	w.stats[keyspacesCount]++
+	w.watchKeyspace(k, "")
+	return k
+}
+
+// noteLife notes the commands of an entry that open, delete or limit a keyspace.
+func (t *groupTruth) noteLife(g *groupHost, index uint64, data []byte) {
+	w := g.r.w
+	_, _, commands, err := state.DecodeCommands(data)
+	if err != nil {
+		w.failf("decode entry %d: %v", index, err)
+	}
+	for _, c := range commands {
+		switch c.Kind {
+		case state.KindKeyspaceFill:
+			if p := t.placeIn(c.Body); p != nil && p.life.opened == never {
+				p.compacted = max(p.compacted, compactedBy(c.Body))
+			}
+		case state.KindKeyspaceOpen:
+			if p := t.placeIn(c.Body); p != nil {
+				t.open(index, p)
+			}
+		case state.KindKeyspaceDelete, state.KindKeyspaceDiscard:
+			if p := t.placeIn(c.Body); p != nil && p.home.deleted == never && !p.home.away.last() { // it has not moved away
+				p.home.deleted, t.gone = index, p.in
+				if p.group == t {
+					p.life.deleted = index
+				}
+			}
+		case state.KindKeyspacePlace:
+			t.place(w, index, c.Body)
+		case state.KindKeyspaceDisplace:
+			t.displacedAt = max(t.displacedAt, binary.BigEndian.Uint64(c.Body))
+			if p := t.placeIn(c.Body[8:]); p != nil {
+				p.life.deleted = min(p.life.deleted, index)
+			}
+		case state.KindKeyspaceFreeze, state.KindKeyspaceSwitch, state.KindKeyspaceAbandon:
+			t.noteMove(g, index, c)
+		case state.KindKeyspaceRetire, state.KindKeyspaceRevive, state.KindKeyspaceShelve, state.KindKeyspacePurge:
+			t.noteRetirement(w, index, c)
+		case state.KindAlarm:
+			r := &pb.AlarmRequest{}
+			if err := proto.Unmarshal(c.Body, r); err != nil {
+				w.failf("decode an alarm: %v", err)
+			}
+			p := t.places[c.Keyspace]
+			if !p.frozen.last() && !p.life.away.last() {
+				p.full = append(p.full, switched{index, r.Action == pb.AlarmRequest_ACTIVATE})
+			}
+		}
+	}
+}
+
+// open notes a state.OpenKeyspace.
+func (t *groupTruth) open(index uint64, p *place) {
+	l := t.lifeOf(p)
+	if p.group == t && p.from == nil && l.opened == never && p.compacted > p.in.rev {
+		p.in.goesOn(p.compacted) // its name belonged to a deleted keyspace
+	}
+	l.opened = min(l.opened, index)
+}
+
+// compactedBy returns the revision to which a state.FillKeyspace compacts a keyspace; 0: to none. The
+// row's value begins with its length and its version.
+func compactedBy(body []byte) int64 {
+	_, value, ok := bytes.Cut(body, []byte("mvcc/compact-scheduled"))
+	if !ok {
+		return 0
+	}
+	return int64(binary.BigEndian.Uint64(value[2:]))
+}
+
+// place notes a state.PlaceKeyspace. It has no effect if it is older than a deletion, or if
+// the keyspace is there. One that is to be filled is opened later.
+func (t *groupTruth) place(w *world, index uint64, body []byte) {
+	at, filling := binary.BigEndian.Uint64(body), body[12] != 0
+	p := t.placeIn(body[8:])
+	if p != nil && at >= t.displacedAt && p.life.away.last() && p.life.deleted == never {
+		if p.life.cameBack(index) {
+			p.leases.restartClocks()
+			t.displacedAt = at
+		}
+		return
+	}
+	if p == nil || at < t.displacedAt || p.life.seen != 0 {
+		return
+	}
+	p.life.seen = index
+	if !filling {
+		p.life.opened = index
+	}
+}
+
+// placeIn returns the place whose ID begins the body of a command; nil: nobody has seen it.
+func (t *truth) placeIn(body []byte) *place {
+	return t.places[state.KeyspaceID(binary.BigEndian.Uint32(body))]
+}
+
+// lifeOf returns what a command in the group that opens a keyspace begins.
+func (t *groupTruth) lifeOf(p *place) *life {
+	if p.group == t {
+		return p.life
+	}
+	return p.home
+}

@@ -1,0 +1,253 @@
+package sim
+
+import (
+	"fmt"
+	"hash/fnv"
+	"maps"
+	"slices"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"metastore.io/metastore/server/store/state"
+)
+
+const (
+	// healTime is how long the cluster may take to recover once all faults are over.
+	healTime = 90 * second
+	// checkTime is how long porcupine may search. Histories that take longer are counted.
+	checkTime = 3 * time.Second
+)
+
+// heal ends all faults and all load. Then it reads each key on each member, and waits
+// until the cluster has settled.
+func (w *world) heal() {
+	w.tracef("all faults are over")
+	w.calm = true
+	clear(w.net.broken)
+	w.mend()
+	for _, m := range w.members {
+		m.pausedUntil = 0
+		m.room = noLimit
+		m.clock.set(w.now, 0, m.clock.drift)
+		m.disk.FailSync(-1)
+		m.disk.CrashAfter(-1)
+		if m.process != nil {
+			m.process.fs.killIn = -1
+			for _, g := range m.process.groups {
+				g.idleUntil = 0
+			}
+		}
+		m.stalledUntil, m.hangsUntil = 0, 0
+		m.start()
+	}
+	w.runUntil(w.now+2*requestTimeout, nil)
+	for deadline := w.now + healTime; w.leader() == nil && w.now < deadline; {
+		w.runUntil(w.now+second, nil)
+	}
+	w.runUntil(w.now+second, nil) // the leader applies what its log has
+	for _, m := range w.members {
+		if r := m.process; r != nil && !w.isMember(m.id) && r.first.applied() == 0 {
+			w.tracef("%d ends, since its addition was lost", m.id)
+			r.end()
+			m.gone = true
+		}
+	}
+	for _, m := range w.members {
+		if m.process == nil || !w.isMember(m.id) {
+			continue
+		}
+		for k := range w.p.keys {
+			w.call(m.process, &op{in: w.truth.first, kind: opGet, reads: []int{k}})
+		}
+		for _, in := range w.truth.current {
+			w.call(m.process, &op{in: in, kind: opGet, reads: []int{0}})
+		}
+	}
+	w.settle()
+	if w.p.fillLog {
+		w.fillLog()
+		w.settle()
+	}
+}
+
+// settle waits until the cluster has nothing left to do.
+func (w *world) settle() {
+	var reason string
+	for deadline := w.now + healTime; w.now < deadline; {
+		w.runUntil(w.now+500*millisecond, nil)
+		w.replaceLost()
+		if reason = w.unsettled(); reason == "" {
+			return
+		}
+	}
+	w.failf("the cluster does not recover: %s", reason)
+}
+
+func (w *world) isMember(id uint64) bool {
+	return isIn(w.truth.first.group.conf, id)
+}
+
+func isIn(c state.ConfState, id uint64) bool {
+	return slices.Contains(c.Voters, id) || slices.Contains(c.Learners, id)
+}
+
+// unsettled tells what the cluster still has to do; "": nothing.
+func (w *world) unsettled() string {
+	if w.clients.pending > 0 {
+		return fmt.Sprintf("%d operations wait", w.clients.pending)
+	}
+	for _, m := range w.members {
+		if !w.isMember(m.id) {
+			continue
+		}
+		if m.process == nil {
+			return fmt.Sprintf("member %d is down", m.id)
+		}
+		for _, t := range w.truth.groups {
+			if reason := m.process.unsettledIn(t); reason != "" {
+				return reason
+			}
+		}
+		if n := len(m.process.tasks); n > 0 {
+			return fmt.Sprintf("the disk of member %d has %d tasks", m.id, n)
+		}
+	}
+	return w.unfollowed()
+}
+
+// unsettledIn is unsettled for a member of a group.
+func (r *process) unsettledIn(t *groupTruth) string {
+	g := r.in(t.id)
+	if g == nil {
+		return fmt.Sprintf("member %d does not have group %d", r.m.id, t.id)
+	}
+	if applied := g.applied(); applied != t.index {
+		return fmt.Sprintf("member %s is at index %d of %d", g, applied, t.index)
+	}
+	m := g.machine()
+	for p, s := range t.on(m) {
+		if s.Leases().Len() > 0 {
+			return fmt.Sprintf("member %s holds the leases %v%s", g, s.Leases().List(), p.in)
+		}
+	}
+	if more, err := m.Step(1, nil); more || err != nil {
+		return fmt.Sprintf("member %s compacts, %v", g, err)
+	}
+	return ""
+}
+
+// check asserts what has to hold at the end.
+func (w *world) check() {
+	w.checkMembers()
+	w.checkAcknowledged()
+	for _, x := range w.watches {
+		x.collect(noLimit)
+		if !x.in.usable() {
+			continue
+		}
+		for _, m := range w.members {
+			if w.isMember(m.id) {
+				x.drain(m.process)
+			}
+		}
+		if x.next != x.in.rev+1 && x.in.rev > 1 {
+			w.failf("watcher of %q%s ends at revision %d of %d", x.prefix, x.in, x.next, x.in.rev)
+		}
+	}
+}
+
+// checkHistories checks the histories of all keyspaces. It is called outside of the bubble,
+// whose clock would stand still while porcupine searches.
+func (w *world) checkHistories() {
+	for _, id := range slices.Sorted(maps.Keys(w.truth.keyspaces)) {
+		w.checkHistory(w.truth.keyspaces[id])
+	}
+}
+
+// checkMembers checks that all members have the same state, byte for byte.
+func (w *world) checkMembers() {
+	var first *member
+	var firstHash uint64
+	for _, m := range w.members {
+		if !w.isMember(m.id) {
+			continue
+		}
+		hash := w.hashOf(m)
+		w.tracef("%d ends with hash %x", m.id, hash)
+		for _, g := range m.process.groups {
+			g.truth.compare(g, g.truth.index)
+			w.checkRevoked(g)
+			g.checkPurged()
+		}
+		if first == nil {
+			first, firstHash = m, hash
+		}
+		if hash != firstHash {
+			w.failf("member %d holds other bytes than member %d: hash %x, not %x", m.id, first.id, hash, firstHash)
+		}
+	}
+}
+
+// hashOf hashes the rows of all keyspaces on a member, and checks their revisions.
+func (w *world) hashOf(m *member) uint64 {
+	all := fnv.New64a()
+	for _, g := range m.process.groups {
+		for p, s := range g.truth.on(g.machine()) {
+			k := p.in
+			hash, err := s.Hash()
+			if err != nil {
+				w.failf("member %s: hash%s: %v", g, k, err)
+			}
+			fmt.Fprint(all, k.id, hash)
+			if rev := s.KV().Rev(); rev != k.rev {
+				w.failf("member %s is at revision %d of %d%s", g, rev, k.rev, k)
+			}
+			k.checkContents(g, s)
+		}
+	}
+	return all.Sum64()
+}
+
+// checkContents checks all keys of a keyspace on a member that is up to date.
+func (k *keyspace) checkContents(g *groupHost, s *state.Keyspace) {
+	all, err := s.Range(&pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
+	if err != nil {
+		g.r.w.failf("member %s: read all keys%s: %v", g, k, err)
+	}
+	got := map[string]string{}
+	for _, kv := range all.Kvs {
+		got[string(kv.Key)] = string(kv.Value)
+	}
+	for key := range k.versions {
+		if want := k.at(key, k.rev); got[key] != want {
+			g.r.w.failf("member %s ends with %s = %q%s, want %q", g, key, got[key], k, want)
+		}
+	}
+}
+
+// checkAcknowledged checks that all members have applied every acknowledged write.
+func (w *world) checkAcknowledged() {
+	for _, k := range w.truth.keyspaces {
+		for _, o := range k.history {
+			if !o.known || o.reading() || o.index == 0 { // host does not tell the index after a move
+				continue
+			}
+			if e, ok := o.at.group.entries[o.index]; !ok || e.term != o.term || o.index > o.at.group.index {
+				w.failf("%s was acknowledged at index %d of term %d, which holds term %d", o, o.index, o.term, e.term)
+			}
+		}
+	}
+}
+
+// checkRevoked checks that a member has no lease whose revocation was acknowledged.
+func (w *world) checkRevoked(g *groupHost) {
+	for p, s := range g.truth.on(g.machine()) {
+		k := p.in
+		for id, h := range p.leases.known {
+			if _, there := s.Leases().Lookup(id); h.revoked && there {
+				w.failf("member %s: lease %x%s was revoked and goes on", g, id, k)
+			}
+		}
+	}
+}

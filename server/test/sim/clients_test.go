@@ -1,0 +1,240 @@
+package sim
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/store/mvcc"
+	"metastore.io/metastore/server/store/state"
+)
+
+// requestTimeout is how long a client waits.
+const requestTimeout = 5 * second
+
+// client makes operations whose history is checked. It has random numbers of its own,
+// so that it does the same if something else is left out of the run.
+type client struct {
+	id  int
+	rng *rand.Rand
+	// count numbers its operations.
+	count int
+}
+
+// clients is what the clients know together.
+type clients struct {
+	values  int
+	pending int
+}
+
+// guess is a value and the revision that put it; 0: unknown.
+type guess struct {
+	value string
+	rev   int64
+}
+
+func (w *world) beginClients() {
+	for i := range w.p.clients {
+		c := &client{id: i, rng: rand.New(rand.NewPCG(w.seed, uint64(1000+i)))}
+		w.after(w.about(w.p.pause), func() { w.act(c) })
+	}
+}
+
+// act is a client's next operation.
+func (w *world) act(c *client) {
+	if w.calm {
+		return
+	}
+	c.count++
+	n, pause := c.rng.IntN(100), int64(c.rng.ExpFloat64()*float64(w.p.pause))
+	again := func(*op) { w.after(min(pause, 20*w.p.pause), func() { w.act(c) }) }
+	o := w.newOp(n, w.anyKeyspace(c.rng), c.rng)
+	o.then = again
+	if c.rng.IntN(20) == 0 {
+		o.limit = 1 + c.rng.Int64N(second) // it gives up early
+	}
+	r := w.anyProcess()
+	if r == nil || w.left(c.id, c.count) {
+		again(nil)
+		return
+	}
+	if n == 0 {
+		w.peek(r)
+		again(nil)
+		return
+	}
+	w.call(r, o)
+}
+
+// newOp is a random operation in a keyspace.
+func (w *world) newOp(n int, in *keyspace, rng *rand.Rand) *op {
+	key, other := rng.IntN(w.p.keys), rng.IntN(w.p.keys)
+	g := in.guesses[key]
+	switch {
+	case n < 30:
+		return &op{in: in, kind: opPut, writes: []pair{{key, w.freshValue()}}}
+	case n < 38:
+		return &op{in: in, kind: opDelete, writes: []pair{{key, ""}}}
+	case n < 50:
+		return &op{in: in, kind: opSwap, compares: []compare{{key: key, guess: g}}, writes: []pair{{key, w.freshValue()}}, reads: []int{key}}
+	case n < 75 || !w.p.txns:
+		return &op{in: in, kind: opGet, reads: []int{key}}
+	case n < 90:
+		o := &op{in: in, kind: opTxn, nested: rng.IntN(5) == 0, reads: w.allKeys()}
+		o.compares = []compare{{key: key, guess: g, target: rng.IntN(3)}}
+		if rng.IntN(3) == 0 && other != key {
+			o.compares = append(o.compares, compare{key: other, guess: in.guesses[other]})
+		}
+		o.writes = []pair{{other, w.freshValue()}}
+		if key != other {
+			o.writes = append(o.writes, pair{key, []string{"", w.freshValue()}[rng.IntN(2)]})
+		}
+		return o
+	}
+	return &op{in: in, kind: opRange, reads: w.allKeys()}
+}
+
+func (w *world) allKeys() (all []int) {
+	for k := range w.p.keys {
+		all = append(all, k)
+	}
+	return all
+}
+
+func (w *world) freshValue() string {
+	w.clients.values++
+	return fmt.Sprintf("v%d", w.clients.values)
+}
+
+// peek makes a serializable read on a member, of the newest or an earlier revision. The
+// result has to be right for that revision, and the member's newest revision must not
+// be lower than in any earlier answer.
+func (w *world) peek(r *process) {
+	k := w.anyKeyspace(w.rng)
+	if !r.answers(k) {
+		return // rpc refuses it
+	}
+	m := r.seen(k)
+	if m == nil {
+		return
+	}
+	if now := m.KV().Rev(); now < r.m.answeredRev[k.id] {
+		w.failf("member %d answers from revision %d%s, but has answered from %d before", r.m.id, now, k, r.m.answeredRev[k.id])
+	}
+	r.m.answeredRev[k.id] = m.KV().Rev()
+	rev := max(0, m.KV().Rev()-w.rng.Int64N(10))
+	resp, err := m.Range(&pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), Revision: rev, Serializable: true})
+	if errors.Is(err, mvcc.ErrCompacted) && rev < m.KV().CompactRev() {
+		return
+	}
+	if err != nil {
+		w.failf("member %d: read at revision %d%s: %v", r.m.id, rev, k, err)
+	}
+	if rev == 0 {
+		rev = resp.Header.Revision
+	}
+	var got kvs
+	r.fill(&got, resp)
+	for i := range w.p.keys {
+		if want := k.at(keyName(i), rev); got[i].value != want {
+			w.failf("member %d has %s = %q at revision %d%s, which is %q there", r.m.id, keyName(i), got[i].value, rev, k, want)
+		}
+	}
+}
+
+// anyProcess returns the process of a random member; nil: none runs.
+func (w *world) anyProcess() *process {
+	var up []*process
+	for _, m := range w.members {
+		if m.process != nil {
+			up = append(up, m.process)
+		}
+	}
+	if len(up) == 0 {
+		return nil
+	}
+	return up[w.rng.IntN(len(up))]
+}
+
+// call hands an operation to a member. In a further group, the member may first have to hear
+// of the keyspace, as in rpc.
+func (w *world) call(r *process, o *op) {
+	if r.seen(o.in) != nil {
+		w.callIn(r, o)
+		return
+	}
+	known, asked := o.in.home.opened != never, w.stamp()
+	r.request("find "+o.in.name, func(ctx context.Context) error { return r.all.Await(ctx, o.in.name) }, func(err error) {
+		switch {
+		case err != nil:
+		case r.seen(o.in) != nil:
+			w.callIn(r, o)
+			return
+		case known && !o.in.wasMissing(asked):
+			w.failf("member %d does not know the keyspace%s after it has waited for it", r.m.id, o.in)
+		}
+		if o.refused = true; o.then != nil {
+			o.then(o)
+		}
+	})
+}
+
+// callIn hands an operation to a member's host.
+func (w *world) callIn(r *process, o *op) {
+	if o.at = o.in.place; o.in != w.truth.first {
+		o.host = r.hostFor(o.in)
+		o.at = w.truth.places[o.host.Keyspace().ID()]
+	}
+	g := r.in(o.at.group.id)
+	o.process, o.floorIndex, o.call = r, o.at.group.ackedIndex, w.stamp()
+	o.floor, o.floorTerm = o.in.acked()
+	w.clients.pending++
+	w.tracef("%d is asked: %s", r.m.id, o)
+	if o.reading() {
+		done, err := g.replica.Reads.Add()
+		if err != nil {
+			w.failf("read: %v", err)
+		}
+		if o.read = done; w.planted == plantStaleRead {
+			o.read = answered()
+		}
+	} else {
+		o.proposed = o.command(w)
+		waiter, err := g.replica.Proposals.Add(o.proposed)
+		if err != nil {
+			w.failf("propose: %v", err)
+		}
+		o.waiter = waiter
+	}
+	r.ops = append(r.ops, o)
+	g.wake(raftOwner)
+	w.after(cmp.Or(o.limit, requestTimeout), func() {
+		if !o.ended {
+			o.gaveUp = w.now
+			if o.waiter != nil {
+				g.replica.Proposals.Forget(o.waiter)
+			}
+			w.end(o)
+		}
+	})
+}
+
+// answered returns a round of reads that has succeeded without asking anybody.
+func answered() <-chan error {
+	c := make(chan error, 1)
+	c <- nil
+	return c
+}
+
+func command(w *world, k state.Kind, m proto.Message) state.Command {
+	b, err := proto.Marshal(m)
+	if err != nil {
+		w.failf("encode a command: %v", err)
+	}
+	return state.Command{Kind: k, Body: b}
+}

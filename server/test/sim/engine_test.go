@@ -1,0 +1,128 @@
+package sim
+
+import (
+	"bytes"
+	"encoding/binary"
+
+	"metastore.io/metastore/server/store/engine"
+)
+
+// checkedEngine is the engine in use. It checks invariant 1: the applied index is in
+// the same batch as its effects.
+type checkedEngine struct {
+	engine.Engine
+	g     *groupHost
+	inUse bool
+	// applied is the index of the newest batch, revs the newest revision's row of each
+	// keyspace, by prefix.
+	applied uint64
+	revs    map[string][]byte
+	// held is planted: the applied index of a batch that waits for the next one.
+	held []engine.Op
+}
+
+// checkedOpener makes checked engines.
+type checkedOpener struct {
+	engine.Opener
+	g *groupHost
+}
+
+func (o checkedOpener) Open(dir string) (engine.Engine, error) {
+	e, err := o.Opener.Open(dir)
+	if err != nil {
+		return nil, err
+	}
+	return &checkedEngine{Engine: e, g: o.g, revs: map[string][]byte{}}, nil
+}
+
+// use begins the checks, once the engine is filled and a state works with it.
+func (e *checkedEngine) use() {
+	e.inUse = true
+	if v, ok, err := e.Get(engine.Meta, e.g.appliedKey()); ok && err == nil {
+		e.applied = binary.BigEndian.Uint64(v[1:]) // behind the version
+	}
+}
+
+// appliedKey is the key of the applied index, see package state.
+func (g *groupHost) appliedKey() []byte { return g.id.Prefix().Key([]byte("state/applied")) }
+
+func (e *checkedEngine) Apply(b *engine.Batch) error {
+	if !e.inUse {
+		return e.Engine.Apply(b)
+	}
+	w := e.g.r.w
+	var index uint64
+	var revs [][]byte
+	if err := b.Each(func(op engine.Op) error {
+		switch {
+		case op.Space == engine.Meta && bytes.Equal(op.Key, e.g.appliedKey()):
+			index = binary.BigEndian.Uint64(op.Value[1:]) // behind the version
+		case op.Space == engine.Revisions && op.Kind == engine.OpPut:
+			revs = append(revs, bytes.Clone(op.Key))
+		}
+		return nil
+	}); err != nil {
+		return err
+	}
+	if w.planted == plantSplitBatch {
+		return e.Engine.Apply(e.split(b))
+	}
+	switch {
+	case len(revs) > 0 && index == 0:
+		w.failf("member %s: a batch writes revision %x without the applied index", e.g, revs[0])
+	case index != 0 && index <= e.applied:
+		w.failf("member %s: a batch writes the applied index %d after %d", e.g, index, e.applied)
+	}
+	for _, rev := range revs {
+		prefix := string(rev[:4])
+		if last := e.revs[prefix]; bytes.Compare(rev, last) <= 0 {
+			w.failf("member %s: a batch writes revision %x after %x", e.g, rev, last)
+		}
+		e.revs[prefix] = rev
+	}
+	if index != 0 {
+		e.applied = index
+	}
+	return e.Engine.Apply(b)
+}
+
+// Flush notes what is durable after it.
+func (e *checkedEngine) Flush() error {
+	if !e.inUse {
+		return e.Engine.Flush()
+	}
+	if e.g.r.w.planted == plantNoFlush {
+		return nil
+	}
+	applied := e.applied
+	err := e.Engine.Flush()
+	if err == nil {
+		e.g.durable.flushedIndex = max(e.g.durable.flushedIndex, applied)
+		e.g.r.w.tracef("%s flushed %d", e.g, applied)
+	}
+	return err
+}
+
+// split is the planted defect: the applied index comes one batch late.
+func (e *checkedEngine) split(b *engine.Batch) *engine.Batch {
+	out := engine.NewBatch()
+	for _, op := range e.held {
+		out.Put(op.Space, op.Key, op.Value)
+	}
+	e.held = nil
+	_ = b.Each(func(op engine.Op) error { // returns only what the function does
+		switch {
+		case op.Kind == engine.OpDelete:
+			out.Delete(op.Space, op.Key)
+		case op.Kind == engine.OpDeleteRange:
+			out.DeleteRange(op.Space, op.Key, op.To)
+		case op.Space == engine.Meta && bytes.Equal(op.Key, e.g.appliedKey()):
+			op.Key, op.Value = bytes.Clone(op.Key), bytes.Clone(op.Value)
+			e.held = append(e.held, op)
+		default:
+			out.Put(op.Space, op.Key, op.Value)
+		}
+		return nil
+	})
+	return out
+}

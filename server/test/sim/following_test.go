@@ -1,0 +1,110 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+
+	"metastore.io/metastore/server/store/state"
+)
+
+// This file has the checks that all groups follow the first one.
+
+// unfollowed tells what a further group still has to take over from the first one; "": nothing.
+// All members are at the newest index of each group.
+func (w *world) unfollowed() string {
+	for _, m := range w.members {
+		if !w.isMember(m.id) {
+			continue
+		}
+		if reason := m.process.unfinished(); reason != "" {
+			return reason
+		}
+	}
+	if len(w.truth.groups) == 1 {
+		return ""
+	}
+	first := w.truth.groups[0]
+	for _, t := range w.truth.groups[1:] {
+		if !slices.Equal(t.conf.Voters, first.conf.Voters) || !slices.Equal(t.conf.Learners, first.conf.Learners) {
+			return fmt.Sprintf("group %d has the members %+v, and the first group %+v", t.id, t.conf, first.conf)
+		}
+	}
+	for _, m := range w.members {
+		if !w.isMember(m.id) {
+			continue
+		}
+		if reason := m.process.unplaced(); reason != "" {
+			return reason
+		}
+	}
+	return w.unspread()
+}
+
+// unfinished tells what is left of a move, a restore or an import; "": nothing.
+func (r *process) unfinished() string {
+	for _, g := range r.groups {
+		for _, k := range g.machine().Keyspaces() {
+			if i := k.Info(); i.From != 0 || i.Frozen != 0 || i.Filling {
+				return fmt.Sprintf("member %s has a keyspace that is not finished: %+v", g, *i)
+			}
+		}
+	}
+	return ""
+}
+
+// unplaced tells which keyspace is not where the catalogue says, or which member is leaving.
+func (r *process) unplaced() string {
+	home := r.first.machine()
+	if ids := home.Leaving(); len(ids) > 0 {
+		return fmt.Sprintf("the members %v are leaving", ids)
+	}
+	for _, g := range r.groups[1:] {
+		here, listed := g.machine(), 0
+		for _, k := range home.Keyspaces() {
+			if k.Info().Group != g.id {
+				continue
+			}
+			if listed++; here.FindID(k.ID()) == nil {
+				return fmt.Sprintf("member %s does not have the keyspace %q", g, k.Info().Name)
+			}
+		}
+		if n := len(here.Keyspaces()); n != listed {
+			return fmt.Sprintf("member %s has %d keyspaces, and the catalogue %d", g, n, listed)
+		}
+		for _, k := range here.Retired() {
+			if home.FindRetired(k.ID()) == nil {
+				return fmt.Sprintf("member %s keeps the deleted keyspace %q", g, k.Info().Name)
+			}
+		}
+	}
+	return ""
+}
+
+// unspread tells which member leads too many groups.
+func (w *world) unspread() string {
+	led := map[uint64]int{}
+	for _, t := range w.truth.groups {
+		g := w.leaderOf(t.id)
+		if g == nil {
+			return fmt.Sprintf("group %d has no leader", t.id)
+		}
+		led[g.r.m.id]++
+	}
+	for _, a := range w.truth.groups[0].conf.Voters {
+		for _, b := range w.truth.groups[0].conf.Voters {
+			if led[a] > led[b]+1 {
+				return fmt.Sprintf("member %d leads %d groups, and member %d leads %d", a, led[a], b, led[b])
+			}
+		}
+	}
+	return ""
+}
+
+// checkMembers checks that a further group has not removed a member that stays in the cluster.
+func (t *groupTruth) checkMembers(w *world, m *state.Machine) {
+	for _, id := range t.groups[0].conf.Voters {
+		if m.Removed(id) && !slices.Contains(t.leaving, id) {
+			w.failf("group %d has removed member %d, which stays in the cluster", t.id, id)
+		}
+	}
+}

@@ -1,0 +1,254 @@
+package sim
+
+import (
+	"cmp"
+	"time"
+
+	"metastore.io/metastore/server/raft/driver"
+	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/wal"
+	"metastore.io/metastore/server/store/lease"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/store/watch"
+)
+
+// firstGroup is the group that every process has.
+const firstGroup = state.FirstGroup
+
+// owner is one of host's goroutines.
+type owner int
+
+const (
+	raftOwner owner = iota
+	logOwner
+	applyOwner
+	upkeepOwner
+	readOwner
+	owners
+)
+
+// groupHost is the host of a process for one group, with all that the group has for itself.
+type groupHost struct {
+	r  *process
+	id state.GroupID
+	// durable is what this member has made durable, and truth what all members have applied.
+	durable *durable
+	truth   *groupTruth
+
+	engines *replica.Engines
+	// opened is the state as the start found it; see machine.
+	opened  *state.Machine
+	hub     *watch.Hub
+	host    driver.Manual
+	replica *replica.Replica
+
+	// busy: the goroutine is in a turn. awake: it will get one soon. again: it was woken
+	// during its turn, and needs another one.
+	busy, awake, again [owners]bool
+	// ticked: the clock has ticked since the last turn of raft.
+	ticked bool
+	// flushNow: the next turn of upkeep flushes also if that is not due.
+	flushNow bool
+	// idleUntil is when apply gets its next turn.
+	idleUntil int64
+	// stepsLater: apply will be woken for the next step of a compaction, see stepLater.
+	stepsLater bool
+
+	// installing: the state may come from a snapshot, while the log is not reset yet.
+	installing bool
+	// installs counts the snapshots that were installed.
+	installs     int
+	appliedIndex uint64
+	// strayLeases are planted: leases whose clocks run on a member that leads no more.
+	strayLeases *lease.Registry
+	leaderTerm  uint64
+	// known are the members of the first group when this one was opened.
+	known state.ConfState
+
+	receiving *transfer
+	queued    []*transfer
+	transfers []*transfer
+}
+
+// String names the member.
+func (g *groupHost) String() string { return nameIn(g.r.m.id, g.id) }
+
+// machine returns the current state.
+func (g *groupHost) machine() *state.Machine {
+	if g.host.Host != nil {
+		return g.host.Machine()
+	}
+	return g.opened
+}
+
+// applied returns the applied index; 0 also where the member does not have the group yet.
+func (g *groupHost) applied() uint64 {
+	if g == nil {
+		return 0
+	}
+	index, _ := g.machine().Applied()
+	return index
+}
+
+func (g *groupHost) log() *wal.Group { return replica.LogOf(g.r.log, g.id) }
+
+// isLeader tells whether the member believes that it leads the group.
+func (g *groupHost) isLeader() bool { return g.replica.Status().IsLeader() }
+
+// wakeOwners gives a turn to each of host's goroutines that it has woken.
+func (g *groupHost) wakeOwners() {
+	raft, log, apply, upkeep, read := g.host.Woken()
+	for o, woken := range [owners]bool{raft, log, apply, upkeep, read} {
+		if woken {
+			g.wake(owner(o))
+		}
+	}
+}
+
+// wake gives an owner a turn soon.
+func (g *groupHost) wake(o owner) {
+	if g.awake[o] {
+		return
+	}
+	g.awake[o] = true
+	w := g.r.w
+	delay := w.between(5, 100)
+	if w.chance(0.05) {
+		delay += w.about(5 * millisecond)
+	}
+	if o == applyOwner {
+		delay = max(delay, g.idleUntil-w.now)
+	}
+	g.r.after(delay, func() {
+		g.awake[o] = false
+		g.turn(o)
+	})
+}
+
+// turn runs a turn of an owner as a task. If the owner is in a turn already, it gets
+// another one later.
+func (g *groupHost) turn(o owner) {
+	if g.busy[o] {
+		g.again[o] = true
+		return
+	}
+	g.busy[o], g.again[o] = true, false
+	g.r.spawn(func() {
+		more, err := g.takeTurn(o)
+		if err != nil {
+			g.r.fail(err)
+			return
+		}
+		g.busy[o] = false
+		switch {
+		case more && !g.again[o] && g.mayWaitForArchiver():
+			g.stepLater()
+		case more || g.again[o]:
+			g.wake(o)
+		}
+	})
+}
+
+func (g *groupHost) takeTurn(o owner) (more bool, err error) {
+	switch o {
+	case raftOwner:
+		ticked := g.ticked
+		g.ticked = false
+		err = g.host.RaftTurn(ticked)
+		if err == nil && g.r.m.process == g.r {
+			g.plantClocks(ticked)
+			g.removeUnknown()
+		}
+	case logOwner:
+		err = g.host.LogTurn()
+	case applyOwner:
+		more, err = g.host.ApplyTurn()
+	case upkeepOwner:
+		// Sometimes flush although none is due.
+		now := g.flushNow || g.r.w.chance(0.02)
+		g.flushNow = false
+		err = cmp.Or(g.host.UpkeepTurn(now), g.compactAll())
+	case readOwner:
+		err = g.host.ReadTurn()
+	}
+	return more, err
+}
+
+// later has the next turn of raft call f.
+func (g *groupHost) later(f func(*replica.Replica) error) {
+	g.host.Do(f)
+	g.wakeOwners()
+}
+
+// transferTo gives the leadership to a member.
+func (g *groupHost) transferTo(id uint64) {
+	g.later(func(p *replica.Replica) error { p.TransferLeader(id); return nil })
+}
+
+// begin starts the clock.
+func (g *groupHost) begin() {
+	g.wake(raftOwner)
+	g.wake(applyOwner)
+	g.r.after(g.r.w.between(0, g.r.w.p.tick), g.tick)
+}
+
+func (g *groupHost) tick() {
+	r := g.r
+	g.beatOn()
+	if r.m.clock.rate > 0 {
+		g.ticked = true
+		g.turn(raftOwner)
+	}
+	if r.m.process == r && g == r.first {
+		r.leave()
+	}
+	if r.m.process == r {
+		r.after(r.m.untilTick(), g.tick)
+	}
+}
+
+// checkState checks what has to hold between any two steps.
+func (g *groupHost) checkState() {
+	w, s, m, log := g.r.w, g.replica.Status(), g.machine(), g.log()
+	applied, _ := m.Applied()
+	switch {
+	case applied < g.appliedIndex:
+		w.failf("member %s: the applied index fell from %d to %d", g, g.appliedIndex, applied)
+	case !g.installing && applied > log.LastIndex():
+		w.failf("member %s: applied %d, beyond the log's last index %d", g, applied, log.LastIndex())
+	case s.Applied > s.Committed:
+		w.failf("member %s: applied %d, committed %d", g, s.Applied, s.Committed)
+	case log.FirstIndex() > g.durable.flushedIndex+1:
+		w.failf("member %s: the log begins at %d, but only %d is durable in the engine", g, log.FirstIndex(), g.durable.flushedIndex)
+	case g.hub.Rev() != m.KV().Rev():
+		w.failf("member %s: revision %d is published and %d readable", g, g.hub.Rev(), m.KV().Rev())
+	}
+	if s.IsLeader() {
+		g.truth.leads(w, s.Term, g.r.m.id)
+	}
+}
+
+func (g *groupHost) noVoteTerm() uint64 {
+	if g.id != firstGroup {
+		return 0
+	}
+	return g.r.m.noVoteTerm
+}
+
+// config is what the host is made with.
+func (g *groupHost) config() driver.Config {
+	r := g.r
+	p := &r.w.p
+	return driver.Config{
+		ID: r.m.id, ClusterID: clusterID, Group: g.id, Groups: r.all, Incarnation: r.incarnation, Newcomer: r.newcomer && g.id == firstGroup, NoVoteTerm: g.noVoteTerm(),
+		Log: &hostLog{Log: r.log, g: g}, Engines: g.engines, Machine: g.opened, Hub: g.hub, Events: hostEvents{g.hub, g},
+		Runtime: hostRuntime{r}, Observer: hostObserver{driver.Unobserved{}, g}, Logger: quiet,
+		WrapApplier:  func(a driver.Applier) driver.Applier { return hostApplier{a, g} },
+		WrapEvents:   func(e replica.Events) replica.Events { return groupEvents{e, g} },
+		TickInterval: time.Duration(p.tick) * time.Microsecond, ElectionTicks: electionTicks,
+		PreVote: p.preVote, InitialElectionTickAdvance: true,
+		SnapshotEntries: p.snapshotEntries, CatchUpEntries: p.catchUpEntries, CompactRows: p.compactRows, MinImageKeys: p.minImageKeys, LogLimits: p.logLimits,
+		RequestTimeout: time.Duration(requestTimeout) * time.Microsecond,
+		OnGroups:       r.openMissing, OnRemoved: r.removedByPeers,
+	}
+}

@@ -1,0 +1,181 @@
+package sim
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/store/state"
+)
+
+// never is the index of what has not happened.
+const never = math.MaxUint64
+
+// keyspace is what the simulator knows of one of the cluster's keyspaces. The first member
+// that publishes a revision sets it, and all others are compared with it.
+type keyspace struct {
+	// id is the first ID that it had.
+	id   state.KeyspaceID
+	name string
+	// former is the keyspace that had the name before; nil: there was none.
+	former *keyspace
+	// place is where it is now, and places has all places where it was.
+	*place
+	places []*place
+
+	// events has the events of each revision, list all of them, and versions the history
+	// of each key. rev is the newest revision.
+	events   map[int64]string
+	list     []*mvccpb.Event
+	versions map[string][]version
+	rev      int64
+	// breaks are the revisions at which the keyspace went on after a gap. Earlier revisions can no
+	// longer be read or watched.
+	breaks []int64
+	// copy is an earlier state that it may be restored from; nil: none was kept.
+	copy *earlierState
+
+	// history has the operations of the clients. ackedRev is the highest revision in any
+	// answer. guesses has the newest known value of each key, for the compares of
+	// transactions.
+	history  []*op
+	ackedRev int64
+	guesses  [maxKeys]guess
+
+	// ackedTerm is the highest term in the answer to any write.
+	ackedTerm uint64
+	// imported are the values that an import brought.
+	imported [maxKeys]string
+	// deletedAt is when the deletion was first acknowledged; 0: it is not deleted. backAt is when the
+	// keyspace came back for the last time; 0: it never did.
+	deletedAt, backAt int64
+	// names has its earlier names, and the index of the first group up to which it had them.
+	names []formerName
+}
+
+// version is the value of a key from a revision on. gone: the key was deleted there.
+type version struct {
+	rev   int64
+	value string
+	gone  bool
+}
+
+func newKeyspace(in *groupTruth, id state.KeyspaceID, name string) *keyspace {
+	here := &life{deleted: never}
+	k := &keyspace{
+		id: id, name: name, rev: 1,
+		events: map[int64]string{}, versions: map[string][]version{},
+	}
+	k.place = &place{in: k, id: id, group: in, life: here, home: here, leases: newLeases()}
+	k.places = []*place{k.place}
+	return k
+}
+
+func (k *keyspace) String() string {
+	if k.id == state.DefaultKeyspace {
+		return ""
+	}
+	if !k.group.isFirst() {
+		return fmt.Sprintf(" in %s (%d, group %d)", k.name, k.place.id, k.group.id)
+	}
+	return fmt.Sprintf(" in %s (%d)", k.name, k.place.id)
+}
+
+// acked returns the highest revision in any answer to clients of the keyspace's name, and the highest
+// term in any answer of the keyspace itself. Another keyspace with the name is another cluster.
+func (k *keyspace) acked() (rev int64, term uint64) {
+	term = k.ackedTerm
+	for ; k != nil; k = k.former {
+		rev = max(rev, k.ackedRev)
+	}
+	return rev, term
+}
+
+// goesOn notes that the keyspace goes on at a revision after a gap.
+func (k *keyspace) goesOn(rev int64) {
+	k.rev, k.breaks = rev, append(k.breaks, rev)
+}
+
+// checkRefusal checks that a command was refused if and only if its keyspace could not be
+// used, or was full.
+func (w *world) checkRefusal(o *op, reply replica.Reply) (refused bool) {
+	err := reply.Result.Err
+	missing, noSpace, moving := errors.Is(err, state.ErrKeyspaceNotFound), errors.Is(err, state.ErrNoSpace), errors.Is(err, state.ErrKeyspaceMoving)
+	if usable, sure := o.at.life.usable(reply.Index); sure && missing == usable {
+		w.failf("%s on member %d gives %v at index %d; the keyspace is opened at %d and deleted at %d",
+			o, o.process.m.id, err, reply.Index, o.at.life.opened, o.at.life.deleted)
+	}
+	if frozen, sure := o.at.frozen.at(reply.Index); sure && !missing && moving != frozen {
+		w.failf("%s on member %d gives %v at index %d; is the keyspace frozen: %v", o, o.process.m.id, err, reply.Index, frozen)
+	}
+	if full, sure := o.at.full.at(reply.Index); sure && !missing && !moving && noSpace != (full && o.adds) {
+		w.failf("%s on member %d gives %v at index %d; is the keyspace full: %v", o, o.process.m.id, err, reply.Index, full)
+	}
+	return missing || noSpace || moving
+}
+
+// publishing asserts that all members publish the same events, and keeps them.
+func (p *place) publishing(g *groupHost, revisions []state.RevisionEvents) {
+	k := p.in
+	for _, rev := range revisions {
+		var text strings.Builder
+		for _, ev := range rev.Events {
+			text.WriteString(describe(ev))
+		}
+		was, ok := k.events[rev.Rev]
+		switch {
+		case ok && was != text.String():
+			g.r.w.failf("member %s publishes other events at revision %d%s:\n%s\nnot\n%s", g, rev.Rev, k, &text, was)
+		case ok:
+			continue
+		case rev.Rev != k.rev+1:
+			g.r.w.failf("member %s publishes revision %d after %d%s", g, rev.Rev, k.rev, k)
+		}
+		k.rev, k.events[rev.Rev] = rev.Rev, text.String()
+		for _, ev := range rev.Events {
+			k.note(g.r.w, rev.Rev, ev)
+			if id, ok := leaseOf(string(ev.Kv.Key)); ok && ev.Type == mvccpb.Event_DELETE {
+				g.truth.leasesGone = append(g.truth.leasesGone, goneLease{p, id})
+			}
+		}
+	}
+}
+
+func describe(ev *mvccpb.Event) string {
+	kv := ev.Kv
+	return fmt.Sprintf("%s %s=%q create %d mod %d version %d lease %x\n", ev.Type, kv.Key, kv.Value, kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease)
+}
+
+// note remembers an event. Clients never put a value twice, in whatever keyspace, so the
+// cluster must not either.
+func (k *keyspace) note(w *world, rev int64, ev *mvccpb.Event) {
+	key, t := string(ev.Kv.Key), &w.truth
+	gone := ev.Type == mvccpb.Event_DELETE
+	if _, leased := leaseOf(key); !leased && !gone && t.values[string(ev.Kv.Value)] != 0 {
+		w.failf("revision %d%s puts %s = %q a second time", rev, k, key, ev.Kv.Value)
+	}
+	k.list = append(k.list, ev)
+	k.versions[key] = append(k.versions[key], version{rev: rev, value: string(ev.Kv.Value), gone: gone})
+	if !gone {
+		t.values[string(ev.Kv.Value)] = w.stamp()
+	}
+}
+
+// at returns the value of a key at a revision; empty: there was none.
+func (k *keyspace) at(key string, rev int64) string {
+	for _, v := range slices.Backward(k.versions[key]) {
+		switch {
+		case v.rev > rev:
+		case v.gone:
+			return ""
+		default:
+			return v.value
+		}
+	}
+	return ""
+}

@@ -1,0 +1,244 @@
+package sim
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"metastore.io/metastore/server/store/lease"
+	"metastore.io/metastore/server/store/state"
+)
+
+// leases has the leases of the clients in a keyspace. The IDs of all keyspaces begin with 1,
+// so that a lease of the wrong one would be found.
+type leases struct {
+	next  lease.ID
+	known map[lease.ID]*clientLease
+}
+
+func newLeases() *leases { return &leases{known: map[lease.ID]*clientLease{}} }
+
+// restart has the leases of a restored keyspace begin anew. Those of the keyspace that it replaces
+// may be in the copy, or be granted or revoked in it by requests that are under way.
+func (l *leases) restart(w *world, was *leases) {
+	l.next = max(l.next, was.next)
+	for id, old := range was.known {
+		if l.known[id] == nil {
+			l.known[id] = &clientLease{in: old.in, id: id, ttl: old.ttl, promised: w.readClocks(), due: map[placeTerm]int64{}}
+		}
+		l.known[id].revoking = l.known[id].revoking || old.revoking
+	}
+}
+
+// clientLease is what a client knows of its lease.
+type clientLease struct {
+	in  *keyspace
+	id  lease.ID
+	ttl int64 // of virtual time
+	// promised has the clocks when the last successful grant or renewal began. By no
+	// member's clock may the lease expire earlier than its TTL after that.
+	promised clocks
+	// due has the leader's clock when it first proposed to revoke the lease in a term.
+	due map[placeTerm]int64
+	// dueBefore is due as it was when the deleted keyspace came back.
+	dueBefore map[placeTerm]int64
+	// revoking: the client has asked to revoke the lease, so it may end at any time.
+	// revoked: that was acknowledged.
+	revoking, revoked bool
+	// ended: some member has applied the revocation.
+	ended bool
+}
+
+// placeTerm is a term of the group where a keyspace is. A group may have the same keyspace at two
+// places, of which it has left one.
+type placeTerm struct {
+	place state.KeyspaceID
+	term  uint64
+}
+
+func leaseKey(id lease.ID, n int) string { return fmt.Sprintf("lease/%d/%d", id, n) }
+
+func leaseOf(key string) (id lease.ID, ok bool) {
+	n, err := fmt.Sscanf(key, "lease/%d/", &id)
+	return id, n == 1 && err == nil
+}
+
+func (w *world) beginLeases() { w.after(w.about(second), w.grant) }
+
+// newLease notes a lease that somebody is about to take.
+func (w *world) newLease(in *keyspace, ttlSeconds int64) *clientLease {
+	in.leases.next++
+	h := &clientLease{in: in, id: in.leases.next, ttl: ttlSeconds * second, promised: w.readClocks(), due: map[placeTerm]int64{}}
+	in.leases.known[h.id] = h
+	return h
+}
+
+// grant takes a lease and attaches keys to it.
+func (w *world) grant() {
+	if w.calm {
+		return
+	}
+	w.after(w.about(800*millisecond), w.grant)
+	r := w.anyProcess()
+	if r == nil {
+		return
+	}
+	in, ttl := w.anyKeyspace(w.rng), 1+w.rng.Int64N(4)
+	h := w.newLease(in, ttl)
+	w.call(r, other(in, command(w, state.KindLeaseGrant, &pb.LeaseGrantRequest{ID: int64(h.id), TTL: ttl}), func(o *op) {
+		if !o.known || o.refused {
+			return
+		}
+		for n := range 1 + w.rng.IntN(3) {
+			if r := w.anyProcess(); r != nil {
+				put := &pb.PutRequest{Key: []byte(leaseKey(h.id, n)), Value: []byte("x"), Lease: int64(h.id)}
+				w.call(r, other(in, command(w, state.KindPut, put), nil))
+			}
+		}
+		w.after(w.about(h.ttl/3), func() { w.keepAlive(h) })
+	}))
+}
+
+// keepAlive renews a lease, revokes it, or lets it expire.
+func (w *world) keepAlive(h *clientLease) {
+	h = h.in.leases.known[h.id] // the keyspace may have been restored
+	switch n := w.rng.IntN(10); {
+	case w.calm || h.ended || n == 0:
+	case n == 1:
+		if r := w.anyProcess(); r != nil {
+			h.revoking = true
+			w.call(r, other(h.in, command(w, state.KindLeaseRevoke, &pb.LeaseRevokeRequest{ID: int64(h.id)}), func(o *op) {
+				h.revoked = o.known && o.did
+			}))
+		}
+	default:
+		w.renew(h)
+		w.after(w.about(h.ttl/3), func() { w.keepAlive(h) })
+	}
+}
+
+// leader returns a member that believes it leads the first group; nil: there is none.
+func (w *world) leader() *process {
+	if g := w.leaderOf(firstGroup); g != nil {
+		return g.r
+	}
+	return nil
+}
+
+// leaderOf is leader for any group.
+func (w *world) leaderOf(id state.GroupID) *groupHost {
+	for _, i := range w.rng.Perm(len(w.members)) {
+		if r := w.members[i].process; r != nil && r.in(id) != nil && r.in(id).isLeader() {
+			return r.in(id)
+		}
+	}
+	return nil
+}
+
+// expiring notes a leader's clock when it first proposes to revoke leases.
+func (g *groupHost) expiring(p *place, term uint64, ids []lease.ID) {
+	g.r.w.tracef("%s expires %v%s in term %d", g, ids, p.in, term)
+	for _, id := range ids {
+		if h, at := p.leases.known[id], (placeTerm{p.id, term}); h.due[at] == 0 {
+			h.due[at] = g.r.m.clock.ran(g.r.w.now)
+		}
+	}
+}
+
+// plantClocks builds the planted defects of leases' clocks in, after a turn of raft.
+func (g *groupHost) plantClocks(ticked bool) {
+	w, now := g.r.w, g.r.m.time()
+	if w.planted != plantOldClocks && w.planted != plantFollowerExpires {
+		return
+	}
+	s, leases := g.replica.Status(), g.machine().Leases()
+	switch {
+	case w.planted == plantOldClocks:
+		if s.IsLeader() && g.leaderTerm != s.Term {
+			leases.Promote(now.Add(-2*time.Second), 0)
+		}
+	case s.IsLeader():
+		g.strayLeases = nil
+	case g.strayLeases != leases && g.leaderTerm != 0:
+		g.strayLeases = leases
+		leases.Promote(now, 0)
+	case g.strayLeases != nil && ticked:
+		if ids, _ := leases.Expired(now, 100); len(ids) > 0 {
+			g.expiring(w.truth.first.place, s.Term, ids)
+			if _, err := g.replica.Proposals.Add(state.LeaseExpire(s.Term, ids)); err != nil {
+				w.failf("propose: %v", err)
+			}
+		}
+	}
+	if s.IsLeader() {
+		g.leaderTerm = s.Term
+	}
+}
+
+// leaseEnded checks that a lease did not end too early, and that its keys are deleted.
+// terms has the terms of the entries that were applied.
+func (w *world) leaseEnded(g *groupHost, p *place, id lease.ID, terms []uint64) {
+	in := p.in
+	h := p.leases.known[id]
+	if h == nil {
+		w.failf("lease %x%s was granted to nobody", id, in)
+	}
+	res, err := p.of(g.machine()).Range(&pb.RangeRequest{Key: []byte(fmt.Sprintf("lease/%d/", id)), RangeEnd: []byte(fmt.Sprintf("lease/%d0", id))})
+	if err != nil || len(res.Kvs) > 0 {
+		w.failf("member %s: lease %x%s ended and left %d keys, %v", g, id, in, len(res.GetKvs()), err)
+	}
+	if h.ended {
+		return
+	}
+	h.ended = true
+	if h.revoking {
+		return
+	}
+	w.stats[expiredCount]++
+	early := int64(math.MaxInt64)
+	for _, t := range terms {
+		due, ok := h.due[placeTerm{p.id, t}]
+		if !ok {
+			due, ok = h.dueBefore[placeTerm{p.id, t}]
+		}
+		if ok {
+			early = min(early, h.promised[g.truth.leaders[t]]+h.ttl-due)
+		}
+	}
+	if early == math.MaxInt64 {
+		w.failf("lease %x%s ended on member %s in the terms %v, whose leaders did not propose it", id, in, g, terms)
+	}
+	if early > 0 {
+		w.failf("lease %x%s ended on member %s %s before its time by the leader's clock, terms %v", id, in, g, time.Duration(early*1000), terms)
+	}
+}
+
+// checkAttached checks that leases and their keys refer to each other.
+func (w *world) checkAttached(g *groupHost) {
+	for p, s := range g.truth.on(g.machine()) {
+		w.checkAttachedIn(g, p.in, s)
+	}
+}
+
+func (w *world) checkAttachedIn(g *groupHost, in *keyspace, m *state.Keyspace) {
+	res, err := m.Range(&pb.RangeRequest{Key: []byte("lease/"), RangeEnd: []byte("lease0")})
+	if err != nil {
+		w.failf("member %s: read the leased keys: %v", g, err)
+	}
+	attached := map[lease.ID]int{}
+	for _, kv := range res.Kvs {
+		id := lease.ID(kv.Lease)
+		attached[id]++
+		if !slices.ContainsFunc(m.Leases().Keys(id), func(k []byte) bool { return string(k) == string(kv.Key) }) {
+			w.failf("member %s: lease %x%s does not know its key %s", g, id, in, kv.Key)
+		}
+	}
+	for _, id := range m.Leases().List() {
+		if keys := m.Leases().Keys(id); len(keys) != attached[id] {
+			w.failf("member %s: lease %x%s holds %d keys, %d are there", g, id, in, len(keys), attached[id])
+		}
+	}
+}

@@ -1,0 +1,241 @@
+package sim
+
+import (
+	"slices"
+
+	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/store/state"
+)
+
+// change is a membership change under way on the leader.
+type change struct {
+	what   state.MemberChange
+	began  int64
+	read   <-chan error
+	waiter *replica.Waiter
+	// leaving: waiter is for the command that says that the member is to be removed.
+	leaving bool
+}
+
+// changeMembers begins a random membership change on the leader.
+func (w *world) changeMembers() {
+	r := w.leader()
+	if r == nil || r.changing != nil {
+		return
+	}
+	if what, ok := w.chooseChange(r); ok {
+		w.change(r, what)
+	}
+}
+
+// change asks a leader for a membership change.
+func (w *world) change(r *process, what state.MemberChange) {
+	read, err := r.first.replica.Reads.Add()
+	if err != nil {
+		w.failf("read: %v", err)
+	}
+	w.tracef("%d is asked to %s %d", r.m.id, what.Kind, what.Member.ID)
+	r.changing = &change{what: what, began: w.now, read: read}
+	r.first.wake(raftOwner)
+}
+
+func (w *world) chooseChange(r *process) (state.MemberChange, bool) {
+	conf := r.first.machine().ConfState()
+	fresh := newcomer(uint64(len(w.members)) + 1)
+	for _, m := range w.members {
+		if m.lost && (slices.Contains(conf.Voters, m.id) || slices.Contains(conf.Learners, m.id)) {
+			return state.MemberChange{Kind: state.Remove, Member: state.Member{ID: m.id}}, true
+		}
+	}
+	switch n := w.rng.IntN(10); {
+	case len(conf.Learners) > 0 && n < 6:
+		return state.MemberChange{Kind: state.Promote, Member: state.Member{ID: conf.Learners[0]}}, true
+	case len(conf.Voters)+len(conf.Learners) < 5 && len(w.members) < 12 && n < 7:
+		kind := state.AddLearner
+		if w.chance(0.3) {
+			kind = state.AddVoter
+		}
+		return state.MemberChange{Kind: kind, Member: fresh}, true
+	case len(conf.Voters) > 1 && !slices.ContainsFunc(w.members, func(m *member) bool { return m.awaitsPeers }):
+		all := append(conf.Voters, conf.Learners...)
+		id := all[w.rng.IntN(len(all))]
+		if id == r.m.id {
+			// A leader cannot be removed: it first transfers its leadership.
+			to := conf.Voters[w.rng.IntN(len(conf.Voters))]
+			r.first.transferTo(to)
+			return state.MemberChange{}, false
+		}
+		return state.MemberChange{Kind: state.Remove, Member: state.Member{ID: id}}, true
+	}
+	return state.MemberChange{}, false
+}
+
+// lose removes a member's machine for ever, if the others can do without it, even after
+// a membership change that is under way. changeMembers then replaces the member first.
+func lose(w *world, r *process) {
+	if !w.mayLose(r) {
+		return
+	}
+	w.tracef("%d is lost with its disk", r.m.id)
+	w.stats[lostCount]++
+	r.end()
+	r.m.gone, r.m.lost = true, true
+}
+
+// mayLose tells whether a member's data may go.
+func (w *world) mayLose(r *process) bool {
+	lost := slices.ContainsFunc(w.members, func(m *member) bool { return (m.lost || m.awaitsPeers) && w.isMember(m.id) })
+	return !lost && w.isMember(r.m.id) && w.canDoWithout(r.m.id)
+}
+
+// canDoWithout tells whether each group keeps a quorum and its data without a member, even after all
+// removals that are under way and another one.
+func (w *world) canDoWithout(id uint64) bool {
+	for _, t := range w.truth.groups {
+		voters := 0
+		for _, v := range t.conf.Voters {
+			if !slices.Contains(w.truth.leaving, v) {
+				voters++
+			}
+		}
+		if voters < 4 && (voters < 2 || !slices.Contains(t.conf.Learners, id)) {
+			return false
+		}
+		if slices.Contains(t.conf.Voters, id) && !w.haveAll(t, id) {
+			return false
+		}
+	}
+	return true
+}
+
+// haveAll tells whether each quorum has all entries of a group, also after one member lost its disk.
+// Entries from before the last change of the voters may be on a quorum of the old ones only.
+func (w *world) haveAll(t *groupTruth, without uint64) bool {
+	voters, have := len(t.conf.Voters), 0
+	for _, v := range t.conf.Voters {
+		if m := w.member(v); v != without && m != nil && m.durableOf(t.id).appliedIndex >= t.votersSince {
+			have++
+		}
+	}
+	quorum := voters/2 + 1
+	return have > voters-quorum
+}
+
+// newLeader ends the time of faults: while a member is away, a new member joins and
+// becomes the leader. The member that was away does not know it.
+func (w *world) newLeader() {
+	r := w.leader()
+	if r == nil || len(r.first.machine().ConfState().Voters) < 3 {
+		return
+	}
+	away := w.anyProcess()
+	if away == r || !w.isMember(away.m.id) {
+		return
+	}
+	w.tracef("%d is away while another member comes, and leads", away.m.id)
+	away.m.awayUntil = w.now + 60*second
+	away.crash(false)
+	w.mend()
+	newest := uint64(len(w.members)) + 1
+	w.runUntil(w.now+15*second, func() bool {
+		l := w.leader()
+		switch {
+		case l == nil || l.m.id == newest:
+		case w.member(newest) == nil && l.changing == nil:
+			w.change(l, state.MemberChange{Kind: state.AddVoter, Member: newcomer(newest)})
+		case slices.Contains(l.first.machine().ConfState().Voters, newest) && w.chance(0.01):
+			l.first.transferTo(newest)
+		}
+		return l != nil && l.m.id == newest
+	})
+}
+
+// replaceLost removes lost members after the load is over.
+func (w *world) replaceLost() {
+	for _, m := range w.members {
+		if m.lost && w.isMember(m.id) {
+			w.changeMembers()
+			return
+		}
+	}
+}
+
+// goOnChanging continues a membership change. It takes the place of host's changeMembers.
+func (r *process) goOnChanging() {
+	c := r.changing
+	switch {
+	case c == nil:
+	case r.w.now-c.began > requestTimeout:
+		r.changing = nil
+		if c.waiter != nil {
+			r.first.replica.Proposals.Forget(c.waiter)
+		}
+	case c.leaving && r.first.machine().Removed(c.what.Member.ID):
+		r.changing = nil
+		r.w.stats[changesCount]++
+	case c.waiter == nil:
+		select {
+		case <-c.read:
+			r.proposeChange(c)
+		default: // not yet
+		}
+	default:
+		select {
+		case reply := <-c.waiter.Done():
+			if c.leaving && reply.Err == nil && reply.Result.Err == nil {
+				return
+			}
+			r.changing = nil
+			r.w.tracef("%d: %s %d: %v, %v", r.m.id, c.what.Kind, c.what.Member.ID, reply.Change, reply.Err)
+			if reply.Change.Applied {
+				r.w.stats[changesCount]++
+			}
+		default: // not yet
+		}
+	}
+}
+
+// readyInOthers tells whether a learner has the log of all groups but the first one.
+func (w *world) readyInOthers(id uint64) bool {
+	for _, t := range w.truth.groups[1:] {
+		g := w.leaderOf(t.id)
+		if g == nil {
+			return false
+		}
+		if s := g.replica.Status(); s.Progress[id]*100 < s.Progress[s.ID]*90 {
+			return false
+		}
+	}
+	return true
+}
+
+func (r *process) proposeChange(c *change) {
+	w, id := r.w, c.what.Member.ID
+	s := r.first.replica.Status()
+	match := s.Progress[id]
+	late := c.what.Kind == state.Promote && match*100 < s.Progress[s.ID]*90
+	late = late || c.what.Kind == state.Promote && !w.readyInOthers(id)
+	if r.first.machine().CheckChange(c.what) != nil || late || !s.IsLeader() {
+		r.changing = nil
+		return
+	}
+	var err error
+	if c.what.Kind == state.Remove && len(r.groups) > 1 && w.planted != plantFirstFirst {
+		c.leaving = true // the groups remove it, see package host
+		c.waiter, err = r.first.replica.Proposals.Add(state.LeaveMember(id))
+	} else {
+		c.waiter, err = r.first.replica.Proposals.AddChange(c.what)
+	}
+	if err != nil {
+		w.failf("propose: %v", err)
+	}
+	if (c.what.Kind == state.AddLearner || c.what.Kind == state.AddVoter) && w.member(id) == nil {
+		m := w.newMember(id, nil)
+		m.contacts = map[uint64][]string{}
+		for _, other := range r.first.machine().Members() {
+			m.contacts[other.ID] = other.PeerURLs
+		}
+		w.after(w.about(500*millisecond), m.start)
+	}
+	r.first.wake(raftOwner)
+}

@@ -1,0 +1,227 @@
+package sim
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/store/changefeed"
+	"metastore.io/metastore/server/store/lease"
+	"metastore.io/metastore/server/store/state"
+)
+
+// This file compares the archiver's answers, and the states that a restore makes of them, with the history.
+
+// moment is an answer without More. A cluster can be restored to each moment.
+type moment struct {
+	// answers is how many answers of the round lead to it.
+	answers int
+	// whole has the positions of the keyspaces whose keys were all known.
+	whole []*metastorepb.ChangesPosition
+}
+
+// keptRows says that a member removes no rows from a revision on, until some time of the bubble.
+type keptRows struct {
+	from  int64
+	until time.Time
+}
+
+// keyspaceOf returns the keyspace with an origin; nil: nobody uses it, see groupTruth.on.
+func (a *archiver) keyspaceOf(origin uint32) *keyspace {
+	p := a.w.truth.places[state.KeyspaceID(origin)]
+	if p == nil {
+		return nil
+	}
+	if p.in.id != p.id {
+		a.w.failf("the archiver knows the keyspace%s as %d, but its first ID is %d", p.in, origin, p.in.id)
+	}
+	return p.in
+}
+
+// source returns what the member has read for a keyspace in its answer.
+func (c *changesCall) source(origin uint32) *state.Keyspace {
+	i := slices.IndexFunc(c.sources, func(s changefeed.Source) bool { return uint32(s.Origin) == origin })
+	return c.sources[i].Keyspace
+}
+
+// checkAnswer checks that an answer makes the archiver forget keys only for a reason.
+func (a *archiver) checkAnswer(c *changesCall, resp *metastorepb.ChangesResponse) {
+	w := a.w
+	for _, origin := range resp.Deleted {
+		if k := a.keyspaceOf(origin); k != nil && !k.wasMissing(c.began) {
+			w.failf("member %d tells the archiver that the keyspace%s is deleted", c.r.m.id, k)
+		}
+	}
+	for _, changed := range resp.Keyspaces {
+		now := changed.Position
+		w.tracef("  keyspace %d: %s, revision %d.%d, %d bytes, copying %v", now.Origin, changed.Beginning, now.Revision, now.Sub, len(changed.Rows), now.Copying)
+		k, was := a.keyspaceOf(now.Origin), a.all.Get(now.Origin)
+		if k == nil || was == nil {
+			continue
+		}
+		from, compacted := was.Position.Revision, c.source(now.Origin).KV().CompactRev()
+		want := metastorepb.ChangesBeginning_CHANGES_GO_ON
+		switch {
+		case slices.ContainsFunc(k.breaks, func(at int64) bool { return from < at && at <= now.Revision }):
+			want = metastorepb.ChangesBeginning_CHANGES_BEGIN_RESTORED
+		case changefeed.Begins(changed) && compacted > from+1:
+			want = metastorepb.ChangesBeginning_CHANGES_BEGIN_GAP
+			w.stats[gapsCount]++
+		}
+		if changed.Beginning != want || now.Revision < from {
+			w.failf("member %d takes the archiver from revision %d to %d%s with %s, want %s; it has compacted up to %d",
+				c.r.m.id, from, now.Revision, k, changed.Beginning, want, compacted)
+		}
+	}
+}
+
+// noteKept notes the rows that the member keeps after an answer.
+func (a *archiver) noteKept(c *changesCall, resp *metastorepb.ChangesResponse) {
+	for _, s := range c.sources { // the member also reads keyspaces that its answer leaves out
+		if kept, ok := a.kept[s.Keyspace]; ok && a.all.Get(uint32(s.Origin)) != nil {
+			a.kept[s.Keyspace] = keptRows{a.all.Get(uint32(s.Origin)).Position.Revision + 1, kept.until}
+		}
+	}
+	for _, changed := range resp.Keyspaces {
+		s, from := c.source(changed.Position.Origin), changed.Position.Revision+1
+		if delete(a.kept, s); from >= s.KV().CompactRev() {
+			a.kept[s] = keptRows{from, time.Now().Add(keepTime)}
+		}
+	}
+}
+
+// checkKept checks that compactions have waited for the archiver.
+func (a *archiver) checkKept(c *changesCall) {
+	for _, s := range c.sources {
+		if kept, ok := a.kept[s.Keyspace]; ok && time.Now().Before(kept.until) && s.Keyspace.KV().SweptTo() > kept.from {
+			a.w.failf("member %d removes rows of %q up to revision %d, but the archiver needs %d", c.r.m.id, s.Name, s.Keyspace.KV().SweptTo(), kept.from)
+		}
+	}
+}
+
+// checkMoment checks the state after an answer without More. It builds that state from all answers, and also from
+// the answers of this round alone.
+func (a *archiver) checkMoment(c *changesCall) {
+	a.w.stats[momentsCount]++
+	a.checkCluster(c, a.all)
+	a.checkCluster(c, a.round.contents)
+	if last := a.round.last; len(last.whole) > 0 && a.rng.IntN(4) == 0 {
+		a.checkBetween(last, last.whole[a.rng.IntN(len(last.whole))])
+	}
+	now := moment{answers: len(a.round.answers)}
+	for _, got := range a.round.contents.Keyspaces() {
+		if got.Whole {
+			now.whole = append(now.whole, got.Position)
+		}
+	}
+	a.round.last = now
+}
+
+// checkCluster checks that the contents have the right keyspaces, with all that was acknowledged before the call.
+func (a *archiver) checkCluster(c *changesCall, contents *changefeed.Contents) {
+	w, id := a.w, c.r.m.id
+	for _, k := range c.usable {
+		if contents.Get(uint32(k.id)) == nil && !k.wasMissing(c.began) {
+			w.failf("the moment from member %d lacks the keyspace%s", id, k)
+		}
+	}
+	for _, got := range contents.Keyspaces() {
+		k := a.keyspaceOf(got.Position.Origin)
+		switch {
+		case k == nil:
+		case k.deletedAt != 0 && k.deletedAt < c.began:
+			w.failf("the moment from member %d has the keyspace%s, which was deleted before the call", id, k)
+		case got.Description.GetName() != k.name && k.backAt < c.began:
+			w.failf("the moment from member %d has the keyspace%s as %q", id, k, got.Description.GetName())
+		case got.Position.Revision < c.acked[k]:
+			w.failf("the moment from member %d has revision %d%s, but %d was acknowledged before the call", id, got.Position.Revision, k, c.acked[k])
+		case got.Whole:
+			a.checkKeys(k, contents)
+		}
+	}
+}
+
+// checkBetween restores a keyspace to a revision between the last moment and the present one, as package backup does.
+func (a *archiver) checkBetween(last moment, from *metastorepb.ChangesPosition) {
+	w, origin, later := a.w, from.Origin, a.round.answers[last.answers:]
+	k, to := a.keyspaceOf(origin), a.round.contents.Get(origin)
+	if k == nil || to == nil || to.Position.Revision == from.Revision || beginsIn(later, origin) {
+		return
+	}
+	rev := from.Revision + 1 + a.rng.Int64N(to.Position.Revision-from.Revision)
+	contents := changefeed.NewContents(changefeed.ContentsOptions{Wanted: func(o uint32) bool { return o == origin }})
+	for _, resp := range a.round.answers[:last.answers] {
+		if err := contents.Add(resp); err != nil {
+			w.failf("replay a round: %v", err)
+		}
+	}
+	for _, resp := range later {
+		reached, err := contents.AddUpTo(resp, origin, rev)
+		if err != nil {
+			w.failf("replay a round up to revision %d%s: %v", rev, k, err)
+		}
+		if reached {
+			w.stats[betweenCount]++
+			a.checkKeys(k, contents)
+			return
+		}
+	}
+	w.failf("the archiver's answers do not reach revision %d%s", rev, k)
+}
+
+// beginsIn tells whether a keyspace begins anew in some answers.
+func beginsIn(answers []*metastorepb.ChangesResponse, origin uint32) bool {
+	return slices.ContainsFunc(answers, func(resp *metastorepb.ChangesResponse) bool {
+		return slices.ContainsFunc(resp.Keyspaces, func(c *metastorepb.KeyspaceChanges) bool {
+			return c.Position.Origin == origin && changefeed.Begins(c)
+		})
+	})
+}
+
+// checkKeys compares a keyspace that is Whole with the history at its revision.
+func (a *archiver) checkKeys(k *keyspace, contents *changefeed.Contents) {
+	w, got := a.w, map[string]string{}
+	parts, err := contents.Parts(uint32(k.id))
+	if err == nil {
+		err = parts.Rows(func(rev int64, row []byte) error {
+			kv := &mvccpb.KeyValue{}
+			if err := proto.Unmarshal(row, kv); err != nil {
+				return err
+			}
+			if rev != kv.ModRevision || rev > parts.Revision || !k.hasPut(kv) {
+				w.failf("the archive of revision %d%s has a row of revision %d that nobody has put: %s", parts.Revision, k, rev, describe(&mvccpb.Event{Kv: kv}))
+			}
+			if kv.Lease != 0 && !slices.ContainsFunc(parts.Leases, func(l lease.Lease) bool { return int64(l.ID) == kv.Lease && l.TTLSeconds > 0 }) {
+				w.failf("the archive of revision %d%s lacks the lease %x of %s", parts.Revision, k, kv.Lease, kv.Key)
+			}
+			got[string(kv.Key)] = string(kv.Value)
+			return nil
+		})
+	}
+	if err != nil {
+		w.failf("restore the keyspace%s from the archive: %v", k, err)
+	}
+	want := map[string]string{}
+	for key := range k.versions {
+		if value := k.at(key, parts.Revision); value != "" {
+			want[key] = value
+		}
+	}
+	if parts.Revision > k.rev || !maps.Equal(got, want) {
+		w.failf("the archive of revision %d of %d%s has %v, want %v", parts.Revision, k.rev, k, got, want)
+	}
+}
+
+// hasPut tells whether the history has a put of exactly this pair, with its revisions, version and lease.
+func (k *keyspace) hasPut(kv *mvccpb.KeyValue) bool {
+	for _, ev := range slices.Backward(k.list) {
+		if ev.Kv.ModRevision == kv.ModRevision && string(ev.Kv.Key) == string(kv.Key) {
+			return ev.Type == mvccpb.Event_PUT && proto.Equal(ev.Kv, kv)
+		}
+	}
+	return false
+}

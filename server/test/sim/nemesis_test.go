@@ -1,0 +1,202 @@
+package sim
+
+import (
+	"fmt"
+	"math/rand/v2"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"metastore.io/metastore/server/store/state"
+)
+
+// nemesis causes faults.
+type nemesis struct {
+	// rng is the nemesis' own, see client. count numbers the faults.
+	rng   *rand.Rand
+	count int
+	// killAtStart: the next process to start is killed during its start.
+	killAtStart bool
+}
+
+// fault is a kind of fault.
+type fault struct {
+	name   string
+	weight int
+	do     func(w *world, r *process)
+}
+
+// faults has all kinds. Each is done to a process.
+var faults = []fault{
+	{"power cut", 3, func(w *world, r *process) { r.crash(true) }},
+	{"kill", 3, func(w *world, r *process) { r.crash(false) }},
+	{"stop", 1, func(w *world, r *process) { r.stop() }},
+	{"power cut at a disk operation", 4, func(w *world, r *process) { r.m.disk.CrashAfter(w.rng.IntN(25)) }},
+	{"kill at a disk operation", 4, func(w *world, r *process) { r.fs.killIn = w.rng.IntN(25) }},
+	{"long absence", 3, longAbsence},
+	{"kill at start", 2, func(w *world, r *process) { w.nemesis.killAtStart = true; r.crash(w.chance(0.5)) }},
+	{"failing sync", 2, func(w *world, r *process) { r.m.disk.FailSync(w.rng.IntN(10)) }},
+	{"full disk", 1, fullDisk},
+	{"slow disk", 1, func(w *world, r *process) { r.m.slowUntil = w.now + w.about(2*second) }},
+	{"stalling disk", 2, func(w *world, r *process) { r.m.stalledUntil = w.now + w.about(1500*millisecond) }},
+	{"hanging disk", 1, hangingDisk},
+	{"flipped bit", 2, rot},
+	{"lost machine", 1, lose},
+	{"empty disk", 2, emptyMember},
+	{"clock jumps", 2, jump},
+	{"clock stands still", 1, standStill},
+	{"all power", 1, allPower},
+	{"isolate", 3, isolate},
+	{"split", 2, split},
+	{"one way", 3, oneWay},
+	{"one way for long", 1, oneWayForLong},
+	{"silent peer", 2, silentPeer},
+	{"connections end", 2, func(w *world, r *process) { w.endConnections(r.m) }},
+	{"mend", 4, func(w *world, r *process) { w.mend() }},
+	{"pause", 3, func(w *world, r *process) { r.m.pausedUntil = w.now + w.about(1500*millisecond) }},
+	{"lost connection", 2, func(w *world, r *process) { r.connectionClosed(r.first.replica.Status().Leader) }},
+	{"transfer", 3, handOver},
+	{"members", 6, func(w *world, r *process) { w.changeMembers() }},
+	{"compact", 3, compact},
+	{"slow apply", 3, slowApply},
+	{"snapshot soon", 2, func(w *world, r *process) { r.groups[w.rng.IntN(len(r.groups))].wake(upkeepOwner) }},
+}
+
+// theNemesis stands for the nemesis where parts are numbered by client.
+const theNemesis = -1
+
+func (w *world) beginNemesis() {
+	w.nemesis.rng = rand.New(rand.NewPCG(w.seed, 999))
+	w.after(w.about(2*second), w.harm)
+}
+
+func (w *world) harm() {
+	if w.calm {
+		return
+	}
+	n := &w.nemesis
+	w.after(min(int64(n.rng.ExpFloat64()*float64(w.p.interval)), 20*w.p.interval)+millisecond, w.harm)
+	n.count++
+	if fault, ok := w.chooseFault(); ok && !w.left(theNemesis, n.count) {
+		w.do(fault)
+	}
+}
+
+func (w *world) chooseFault() (fault, bool) {
+	total := 0
+	for _, n := range w.p.weights {
+		total += n
+	}
+	if total == 0 {
+		return fault{}, false
+	}
+	n := w.nemesis.rng.IntN(total)
+	for i, weight := range w.p.weights {
+		if n -= weight; n < 0 {
+			return faults[i], true
+		}
+	}
+	return fault{}, false
+}
+
+func (w *world) do(d fault) {
+	r := w.anyProcess()
+	if w.chance(0.3) {
+		if l := w.leader(); l != nil {
+			r = l
+		}
+	}
+	if r == nil {
+		return
+	}
+	w.tracef("nemesis: %s, member %d", d.name, r.m.id)
+	w.faults = append(w.faults, fmt.Sprintf("%s: %s, member %d", w.clock(), d.name, r.m.id))
+	d.do(w, r)
+}
+
+// longAbsence stops a member for a long time, in which the cluster may change.
+func longAbsence(w *world, r *process) {
+	r.m.awayUntil = w.now + w.between(3*second, 15*second)
+	r.crash(w.chance(0.5))
+}
+
+func fullDisk(w *world, r *process) {
+	m := r.m
+	m.room = w.rng.IntN(20 << 10)
+	w.after(w.about(3*second), func() { m.room = noLimit })
+}
+
+// slowApply has a group of a member fall behind the others: it applies nothing for a while.
+func slowApply(w *world, r *process) {
+	r.groups[w.rng.IntN(len(r.groups))].idleUntil = w.now + w.about(3*second)
+}
+
+func allPower(w *world, _ *process) {
+	for _, m := range w.members {
+		if m.process != nil {
+			m.process.crash(true)
+		}
+	}
+}
+
+func isolate(w *world, r *process) {
+	for _, m := range w.members {
+		w.net.cut[link{r.m.id, m.id}], w.net.cut[link{m.id, r.m.id}] = true, true
+	}
+}
+
+func split(w *world, _ *process) {
+	var left, right []uint64
+	for _, m := range w.members {
+		if w.chance(0.5) {
+			left = append(left, m.id)
+		} else {
+			right = append(right, m.id)
+		}
+	}
+	for _, a := range left {
+		for _, b := range right {
+			w.net.cut[link{a, b}], w.net.cut[link{b, a}] = true, true
+		}
+	}
+}
+
+// oneWay cuts some or all of a member's links, in one direction.
+func oneWay(w *world, r *process) {
+	deaf, one := w.chance(0.5), w.chance(0.5)
+	for _, m := range w.members {
+		if one && w.chance(0.5) {
+			continue
+		}
+		if deaf {
+			w.net.cut[link{m.id, r.m.id}] = true
+		} else {
+			w.net.cut[link{r.m.id, m.id}] = true
+		}
+	}
+}
+
+func handOver(w *world, _ *process) {
+	g := w.leaderOf(w.truth.groups[w.rng.IntN(len(w.truth.groups))].id)
+	if g == nil {
+		return
+	}
+	voters := g.machine().ConfState().Voters
+	g.transferTo(voters[w.rng.IntN(len(voters))])
+}
+
+func compact(w *world, r *process) {
+	k := w.anyKeyspace(w.rng)
+	s := r.find(k)
+	if s == nil {
+		return
+	}
+	rev := s.KV().Rev() - w.rng.Int64N(20)
+	if rev < 1 {
+		return
+	}
+	w.call(r, other(k, command(w, state.KindCompact, &pb.CompactionRequest{Revision: rev}), func(o *op) {
+		if o.known && o.did {
+			w.stats[compactionsCount]++
+		}
+	}))
+}

@@ -1,0 +1,283 @@
+package sim
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"metastore.io/metastore/server/raft/driver"
+	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/wal"
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/engine/memory"
+	"metastore.io/metastore/server/store/mvcc"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/store/watch"
+	"metastore.io/metastore/server/sys/disk"
+)
+
+// This file has what a process does before its hosts run, as node does it.
+
+// quiet is the log of the members.
+var quiet = slog.New(slog.DiscardHandler)
+
+// open opens the log and the state of the first group, and makes its host. A first member
+// makes its first state.
+func (r *process) open() error {
+	ready, starts, err := r.readMarker()
+	if err != nil {
+		return err
+	}
+	if !ready {
+		if err := errors.Join(r.fs.RemoveAll(logDir), r.fs.RemoveAll(engineDir), r.fs.SyncDir(dataDir)); err != nil {
+			return err
+		}
+	}
+	if err := r.openLog(); err != nil {
+		return err
+	}
+	g := r.newHost(firstGroup)
+	r.first, r.all = g, driver.NewGroups(r.openGroup)
+	if err := g.openState(state.Options{}); err != nil {
+		return err
+	}
+	r.newcomer = !ready && r.m.first != nil && r.w.planted != plantUnasked
+	r.m.awaitsPeers = r.newcomer
+	if !ready && r.m.first != nil {
+		if err := g.bootstrap(r.m.first); err != nil {
+			return err
+		}
+	}
+	if err := g.recover(); err != nil {
+		return err
+	}
+	if starts == 0 {
+		starts = uint64(r.w.rng.Uint32()) << 32 // the disk may be empty because data were lost
+	}
+	r.incarnation = starts + 1
+	if r.w.planted == plantSameIdentity {
+		r.incarnation = 1
+	}
+	if err := r.writeMarker(!r.newcomer); err != nil {
+		return err
+	}
+	g.hub = watch.NewHub(g.source(g.opened), watch.Options{OutboxEvents: r.w.p.outboxEvents, ReplayBytes: r.w.p.replayBytes})
+	return g.start()
+}
+
+func (r *process) readMarker() (ready bool, starts uint64, err error) {
+	b, err := disk.ReadFile(r.fs, dataDir+"/"+marker, 64)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, 0, nil
+	}
+	if err == nil {
+		_, err = fmt.Sscanf(string(b), "%t %d", &ready, &starts)
+	}
+	return ready, starts, err
+}
+
+// writeMarker notes this start, and whether the next one is not the first.
+func (r *process) writeMarker(ready bool) error {
+	return disk.WriteFile(r.fs, dataDir, marker, fmt.Appendf(nil, "%t %d\n", ready, r.incarnation))
+}
+
+func (r *process) openLog() (err error) {
+	w := r.w
+	r.forge()
+	r.log, err = wal.Open(wal.Options{
+		FS: r.fs, Dir: logDir, SegmentSizeBytes: w.p.segmentBytes, CacheBytes: w.p.cacheBytes,
+		Rand: salt{w},
+	})
+	if err != nil {
+		return fmt.Errorf("open the log: %w", err)
+	}
+	return nil
+}
+
+// salt is the source of random numbers for a member's log.
+type salt struct{ w *world }
+
+func (s salt) Read(b []byte) (int, error) {
+	for i := range b {
+		b[i] = byte(s.w.rng.Uint32())
+	}
+	return len(b), nil
+}
+
+func (r *process) newHost(id state.GroupID) *groupHost {
+	return &groupHost{r: r, id: id, durable: r.m.durableOf(id), truth: r.w.truth.group(id)}
+}
+
+// openState opens the engine and the state of the group.
+func (g *groupHost) openState(o state.Options) (err error) {
+	r := g.r
+	if g.engines, o.Engine, err = replica.OpenEngines(r.fs, groupDir(g.id), checkedOpener{memory.Opener{FS: r.fs}, g}); err != nil {
+		return err
+	}
+	g.forgeImage(o.Engine)
+	o.Engine.(*checkedEngine).use()
+	o.Group = g.id
+	if g.opened, err = g.engines.OpenState(o); err != nil {
+		return fmt.Errorf("open the state: %w", err)
+	}
+	return g.checkImaged(o.Engine)
+}
+
+// checkImaged compares an index that came from an image with one from the rows.
+func (g *groupHost) checkImaged(e engine.Engine) error {
+	if g.opened.Imaged() == 0 {
+		return nil
+	}
+	g.r.w.stats[imagesCount]++
+	kv, err := mvcc.Open(e, g.id.Prefix())
+	if err != nil {
+		return err
+	}
+	if err := g.opened.KV().CompareIndex(kv); err != nil {
+		g.r.w.failf("member %s starts with an image that is not of its rows: %v", g, err)
+	}
+	return nil
+}
+
+// groupDir is the folder of a group's engines.
+func groupDir(id state.GroupID) string {
+	if id == firstGroup {
+		return engineDir
+	}
+	return fmt.Sprintf("%s-%d", engineDir, id)
+}
+
+// openMissing opens the groups that the first one knows and the process does not have yet.
+func (r *process) openMissing() {
+	if r.openAgain = true; r.opening {
+		return
+	}
+	r.opening = true
+	r.spawn(func() {
+		for r.openAgain {
+			r.openAgain = false
+			if err := r.all.OpenMissing(); err != nil {
+				r.fail(err)
+				return
+			}
+		}
+		r.opening = false
+	})
+}
+
+// openGroup opens a group beside the first one, and starts its host.
+func (r *process) openGroup(i state.GroupInfo) (*driver.Host, error) {
+	g := r.newHost(i.ID)
+	g.known = r.first.machine().ConfState()
+	if err := g.openState(state.Options{Home: r.first.machine}); err != nil {
+		return nil, err
+	}
+	if err := r.fs.SyncDir(dataDir); err != nil { // before the log says that there is a state
+		return nil, err
+	}
+	err := r.withLog(func() error {
+		if err := g.join(i.First); err != nil {
+			return err
+		}
+		return g.recover()
+	})
+	if err != nil {
+		return nil, err
+	}
+	g.hub = r.first.hub.Beside(g.opened.KV())
+	if err := g.start(); err != nil {
+		return nil, err
+	}
+	r.w.tracef("%s opens the group, applied %d, log %d–%d", g, g.appliedIndex, g.log().FirstIndex(), g.log().LastIndex())
+	g.begin()
+	return g.host.Host, nil
+}
+
+// join writes the first state of a group that is new here, if the group began with this
+// member. Any other member gets its state from the group's leader.
+func (g *groupHost) join(first []state.Member) error {
+	log := g.log()
+	applied, _ := g.opened.Applied()
+	began := slices.ContainsFunc(first, func(m state.Member) bool { return m.ID == g.r.m.id })
+	switch {
+	case !began || log.HardState() != nil || log.LastIndex() > 0 || applied > state.First.Index:
+		return nil
+	case applied == 0:
+		return g.bootstrap(first)
+	}
+	return g.beginLog()
+}
+
+// bootstrap writes the state that all first members of the group begin with.
+func (g *groupHost) bootstrap(first []state.Member) error {
+	if err := g.opened.Bootstrap(clusterID, first); err != nil {
+		return err
+	}
+	g.durable.flushedIndex, _ = g.opened.Applied()
+	return g.beginLog()
+}
+
+// beginLog lets the empty log begin behind the first state.
+func (g *groupHost) beginLog() error {
+	index, term := g.opened.Applied()
+	return g.r.log.Append([]wal.Write{{
+		Group:     g.log().ID(),
+		Reset:     &wal.Position{Index: index, Term: term},
+		HardState: &raftpb.HardState{Term: &term, Commit: &index},
+	}})
+}
+
+// recover makes sure that log and state belong together, and that nothing durable is missing.
+func (g *groupHost) recover() error {
+	g.checkRecovered()
+	applied, _ := g.opened.Applied() // all that an opened engine holds is durable
+	g.durable.flushedIndex = max(g.durable.flushedIndex, applied)
+	if err := replica.Recover(g.r.log, g.opened); err != nil {
+		return err
+	}
+	// Recover may have reset the log to an adopted snapshot. That snapshot is durable
+	// then.
+	g.durable.flushedIndex = max(g.durable.flushedIndex, g.log().FirstIndex()-1)
+	return nil
+}
+
+// checkRecovered checks that a start has found everything that was durable.
+func (g *groupHost) checkRecovered() {
+	w, d := g.r.w, g.durable
+	applied, _ := g.opened.Applied()
+	if applied < d.flushedIndex {
+		w.failf("member %s starts at applied index %d, but %d was made durable", g, applied, d.flushedIndex)
+	}
+	hard := g.log().HardState()
+	switch {
+	case hard.GetTerm() < d.hard.GetTerm():
+		w.failf("member %s starts in term %d, but %d was made durable", g, hard.GetTerm(), d.hard.GetTerm())
+	case hard.GetTerm() == d.hard.GetTerm() && d.hard.GetVote() != 0 && hard.GetVote() != d.hard.GetVote():
+		w.failf("member %s starts with the vote %d in term %d, but %d was made durable", g, hard.GetVote(), hard.GetTerm(), d.hard.GetVote())
+	}
+	if hard != nil {
+		d.hard.Term, d.hard.Vote = hard.Term, hard.Vote
+	}
+}
+
+// start makes the host. The world calls its turns.
+func (g *groupHost) start() error {
+	r := g.r
+	g.appliedIndex, _ = g.opened.Applied()
+	h, err := driver.New(g.config())
+	if err != nil {
+		return err
+	}
+	var contacts map[uint64][]string
+	if g.id == firstGroup && g.appliedIndex == 0 {
+		contacts = r.m.contacts
+	}
+	g.host, err = h.StartManually(hostPeers{g}, contacts)
+	g.replica = g.host.Replica()
+	r.groups = append(r.groups, g)
+	return err
+}

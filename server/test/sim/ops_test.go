@@ -1,0 +1,323 @@
+package sim
+
+import (
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/anishathalye/porcupine"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"metastore.io/metastore/server/raft/driver"
+	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/store/state"
+)
+
+// maxKeys is how many keys the clients use at most.
+const maxKeys = 5
+
+func keyName(k int) string { return fmt.Sprintf("k%d", k) }
+
+// kvs has the values by key; empty: there is none.
+type kvs [maxKeys]guess
+
+type opKind uint8
+
+const (
+	opPut opKind = iota
+	opDelete
+	opSwap // a transaction on one key, which reads when it does not write
+	opTxn  // a transaction on several keys, which always reads
+	opGet
+	opRange
+	opOther   // not in the history
+	opRestore // writes all keys; no client makes it
+)
+
+func (k opKind) String() string {
+	return [...]string{"put", "delete", "swap", "txn", "get", "range", "other", "restore"}[k]
+}
+
+// pair is a key and what is written to it; the empty value deletes.
+type pair struct {
+	key   int
+	value string
+}
+
+// compare checks that a key has a value, or does not exist. No value is put twice, so
+// the revision that put it can be compared as well; target chooses.
+type compare struct {
+	key    int
+	guess  guess
+	target int
+}
+
+// op is an operation of a client in a keyspace. It writes if all compares succeed. It may also read.
+type op struct {
+	in       *keyspace
+	kind     opKind
+	compares []compare
+	writes   []pair
+	reads    []int
+	nested   bool          // the writes are in a nested transaction
+	own      state.Command // of an opOther
+	// adds: the NOSPACE alarm refuses the command.
+	adds bool
+
+	process *process
+	// host is the host of the keyspace; nil for the default one. at is where the keyspace was
+	// at the call. waits: a request goes on with the operation.
+	host     *driver.Keyspace
+	at       *place
+	waits    bool
+	proposed state.Command
+	waiter   *replica.Waiter
+	read     <-chan error
+	// floor is the highest revision of the keyspace's name that any client knew before the call,
+	// and floorIndex the highest index of an acknowledged write.
+	floor      int64
+	floorIndex uint64
+	// floorTerm is the highest term in the answer to a write before the call.
+	floorTerm uint64
+	call, ret int64
+	// limit is how long the client waits; 0: requestTimeout. gaveUp is when it gave up.
+	limit, gaveUp int64
+	ended         bool
+	// refused: there is no such keyspace, or it is full.
+	refused bool
+	// known: the outcome is known. The fields below have it.
+	known       bool
+	err         error // of an opOther
+	rev         int64
+	index, term uint64
+	did         bool // it wrote
+	got         kvs
+	then        func(*op)
+}
+
+func (o *op) String() string {
+	s := o.kind.String()
+	for _, c := range o.compares {
+		s += fmt.Sprintf(" %s=%q?", keyName(c.key), c.guess.value)
+	}
+	for _, p := range o.writes {
+		s += fmt.Sprintf(" %s:=%q", keyName(p.key), p.value)
+	}
+	for _, k := range o.reads {
+		s += " " + keyName(k)
+	}
+	return s + o.in.String()
+}
+
+// reading tells whether the operation only reads, and so needs a round of reads.
+func (o *op) reading() bool { return o.kind == opGet || o.kind == opRange }
+
+// sees tells whether the answer has what was read.
+func (o *op) sees() bool { return o.reading() || o.kind == opTxn || (o.kind == opSwap && !o.did) }
+
+// other returns an operation in a keyspace that is not part of the history.
+func other(in *keyspace, c state.Command, then func(*op)) *op {
+	return &op{in: in, kind: opOther, own: c, then: then}
+}
+
+func (o *op) rangeRequest() *pb.RangeRequest {
+	if len(o.reads) == 1 && o.kind != opRange {
+		return &pb.RangeRequest{Key: []byte(keyName(o.reads[0]))}
+	}
+	return &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}
+}
+
+// command is what the operation proposes.
+func (o *op) command(w *world) state.Command {
+	c := o.request(w)
+	c.Keyspace = o.at.id
+	o.adds = c.Kind == state.KindPut || c.Kind == state.KindTxn || c.Kind == state.KindLeaseGrant
+	return c
+}
+
+func (o *op) request(w *world) state.Command {
+	switch o.kind {
+	case opPut:
+		return command(w, state.KindPut, o.writes[0].request().GetRequestPut())
+	case opDelete:
+		return command(w, state.KindDeleteRange, o.writes[0].request().GetRequestDeleteRange())
+	case opSwap, opTxn:
+		t := o.transaction()
+		if w.planted == plantStaleCompare {
+			judgeEarly(o, t)
+		}
+		return command(w, state.KindTxn, t)
+	}
+	return o.own
+}
+
+// judgeEarly is planted: it evaluates the compares where the client asked, on
+// what that member has applied, and proposes what comes out.
+func judgeEarly(o *op, t *pb.TxnRequest) {
+	hold := true
+	for _, c := range o.compares {
+		s := o.process.seen(o.in)
+		if s == nil {
+			return
+		}
+		res, err := s.Range(&pb.RangeRequest{Key: []byte(keyName(c.key))})
+		value := ""
+		if err == nil && len(res.Kvs) > 0 {
+			value = string(res.Kvs[0].Value)
+		}
+		hold = hold && value == c.guess.value
+	}
+	t.Compare = nil
+	if !hold {
+		t.Compare = []*pb.Compare{{Key: []byte("k"), Target: pb.Compare_VERSION, Result: pb.Compare_LESS, TargetUnion: &pb.Compare_Version{}}}
+	}
+}
+
+func (o *op) transaction() *pb.TxnRequest {
+	t := &pb.TxnRequest{}
+	for _, c := range o.compares {
+		t.Compare = append(t.Compare, c.request())
+	}
+	read := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: o.rangeRequest()}}
+	for _, p := range o.writes {
+		t.Success = append(t.Success, p.request())
+	}
+	if o.nested {
+		t.Success = []*pb.RequestOp{{Request: &pb.RequestOp_RequestTxn{RequestTxn: &pb.TxnRequest{Success: t.Success}}}}
+	}
+	if o.kind == opTxn {
+		t.Success = append(t.Success, read)
+	}
+	t.Failure = []*pb.RequestOp{read}
+	return t
+}
+
+func (p pair) request() *pb.RequestOp {
+	key := []byte(keyName(p.key))
+	if p.value == "" {
+		return &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: key}}}
+	}
+	return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key, Value: []byte(p.value)}}}
+}
+
+func (c compare) request() *pb.Compare {
+	p := &pb.Compare{Key: []byte(keyName(c.key))}
+	switch {
+	case c.guess.value == "" && c.target == 0:
+		p.Target, p.TargetUnion = pb.Compare_VERSION, &pb.Compare_Version{}
+	case c.guess.value == "" && c.target == 1:
+		p.Target, p.TargetUnion = pb.Compare_CREATE, &pb.Compare_CreateRevision{}
+	case c.guess.value == "":
+		p.Target, p.TargetUnion = pb.Compare_MOD, &pb.Compare_ModRevision{}
+	case c.target == 2:
+		p.Target, p.TargetUnion = pb.Compare_MOD, &pb.Compare_ModRevision{ModRevision: c.guess.rev}
+	default:
+		p.Target, p.TargetUnion = pb.Compare_VALUE, &pb.Compare_Value{Value: []byte(c.guess.value)}
+	}
+	return p
+}
+
+// checkHistory checks with porcupine that the history of a keyspace is linearizable. Without
+// transactions, it checks each key by itself.
+func (w *world) checkHistory(in *keyspace) {
+	parts := map[int][]porcupine.Operation{}
+	for _, o := range in.history {
+		ret := o.ret
+		if !o.known {
+			// A write with an unknown outcome took effect no later than a member first
+			// applied it. If no member did, it had no effect; leaving it out makes the
+			// search shorter.
+			applied, ok := w.appliedAt(o)
+			if o.reading() || !ok {
+				continue
+			}
+			ret = max(applied, o.call+1)
+		}
+		of := []int{0}
+		if !w.p.txns {
+			if of = o.keys(); o.kind != opRestore {
+				of = of[:1]
+			}
+		}
+		for _, part := range of {
+			parts[part] = append(parts[part], porcupine.Operation{Input: o, Call: o.call, Output: o, Return: ret})
+		}
+	}
+	model := porcupine.Model{Init: func() any { return in.imported }, Step: step}
+	for part := range maxKeys {
+		switch porcupine.CheckOperationsTimeout(model, parts[part], checkTime) {
+		case porcupine.Illegal:
+			w.failf("the history of key %d%s is not linearizable (all keys: %v)", part, in, w.p.txns)
+		case porcupine.Unknown:
+			w.stats[undecidedCount]++
+		}
+	}
+}
+
+// appliedAt returns when a write was first applied. A delete with an unknown outcome
+// may be any deletion of the key that no other operation explains, or may have had no
+// effect. Its time is then the end of the run, so that porcupine may place it anywhere.
+func (w *world) appliedAt(o *op) (stamp int64, ok bool) {
+	for _, p := range o.writes {
+		if p.value != "" {
+			stamp = w.truth.values[p.value]
+			return stamp, stamp != 0
+		}
+	}
+	return math.MaxInt64, len(o.writes) > 0 && o.in.unclaimed(o.writes[0].key)
+}
+
+// unclaimed tells whether a key was deleted by an operation whose outcome is unknown.
+func (k *keyspace) unclaimed(key int) bool {
+	claimed := map[int64]bool{}
+	for _, o := range k.history {
+		for _, p := range o.writes {
+			if o.known && o.did && p == (pair{key, ""}) {
+				claimed[o.rev] = true
+			}
+		}
+	}
+	return slices.ContainsFunc(k.versions[keyName(key)], func(v version) bool { return v.gone && !claimed[v.rev] })
+}
+
+func (o *op) keys() []int {
+	keys := append([]int(nil), o.reads...)
+	for _, p := range o.writes {
+		keys = append(keys, p.key)
+	}
+	return keys
+}
+
+// step is the step function of porcupine's model of a keyspace, with all keys.
+func step(state, input, _ any) (bool, any) {
+	before, o := state.([maxKeys]string), input.(*op)
+	hold := true
+	for _, c := range o.compares {
+		hold = hold && before[c.key] == c.guess.value
+	}
+	after := before
+	if hold {
+		for _, p := range o.writes {
+			after[p.key] = p.value
+		}
+	}
+	return !o.known || o.fits(before, after, hold), after
+}
+
+// fits tells whether an answer is right for the states before and after the operation.
+func (o *op) fits(before, after [maxKeys]string, hold bool) bool {
+	switch {
+	case o.kind == opDelete:
+		return o.did == (before[o.writes[0].key] != "")
+	case len(o.writes) > 0 && o.did != hold:
+		return false
+	case !o.sees():
+		return true
+	}
+	for _, k := range o.reads {
+		if o.got[k].value != after[k] {
+			return false
+		}
+	}
+	return true
+}

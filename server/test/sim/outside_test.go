@@ -1,0 +1,190 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"metastore.io/metastore/server/raft/driver"
+	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/raft/wal"
+	"metastore.io/metastore/server/store/lease"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/store/watch"
+)
+
+// This file has what a process passes to its host. Each type checks what passes through
+// it, and has the planted defects that belong there.
+
+// hostRuntime is driver.Runtime: the member's own clock, and tasks for goroutines.
+type hostRuntime struct{ r *process }
+
+func (t hostRuntime) Now() time.Time { return t.r.m.time() }
+
+func (t hostRuntime) Go(do func()) { t.r.spawn(do) }
+
+func (t hostRuntime) Wait(_ context.Context, c <-chan struct{}) error {
+	for {
+		select {
+		case <-c:
+			return nil
+		default:
+		}
+		if err := t.r.suspend(t.r.w.between(5, 200)); err != nil {
+			return err
+		}
+	}
+}
+
+// hostLog is the log. It remembers what is durable.
+type hostLog struct {
+	*wal.Log
+	g *groupHost
+	// held are planted: writes that were acknowledged before they were done.
+	held []wal.Write
+}
+
+func (l *hostLog) Append(writes []wal.Write) error {
+	g, w := l.g, l.g.r.w
+	for i := range writes {
+		writes[i] = w.faulty(writes[i])
+	}
+	if w.planted == plantAckBeforeSync {
+		writes, l.held = l.held, writes
+	}
+	if err := g.r.append(writes); err != nil {
+		return err
+	}
+	for _, done := range writes {
+		if h := done.HardState; h != nil {
+			g.durable.hard.Term, g.durable.hard.Vote = h.Term, h.Vote
+		}
+		if done.Reset != nil {
+			g.installing = false
+		}
+	}
+	w.tracef("%s wrote %d appends, log %d–%d", g, len(writes), g.log().FirstIndex(), g.log().LastIndex())
+	return nil
+}
+
+func (l *hostLog) TryAppend(writes []wal.Write) (done bool, err error) {
+	if l.g.r.appending {
+		return false, nil
+	}
+	return true, l.Append(writes)
+}
+
+// hostApplier compares what is applied with what others have applied.
+type hostApplier struct {
+	driver.Applier
+	g *groupHost
+}
+
+func (a hostApplier) Apply(entries *replica.Apply) (replica.Applied, error) {
+	g, w := a.g, a.g.r.w
+	g.truth.applying(g, entries)
+	done, err := a.Applier.Apply(w.altered(w.reordered(entries)))
+	w.letRequestsRun()
+	if err != nil {
+		return done, err
+	}
+	w.tracef("%s applied up to %d, revision %d", g, done.Index, g.machine().KV().Rev())
+	g.truth.applied(g, termsOf(entries), done)
+	g.appliedIndex = done.Index
+	return done, g.r.suspend(w.between(5, 100)) // the other goroutines go on
+}
+
+func (a hostApplier) Installed(index uint64) {
+	g, w := a.g, a.g.r.w
+	g.machine().Options().Engine.(*checkedEngine).use()
+	a.Applier.Installed(index)
+	w.tracef("%s installs snapshot %d, revision %d", g, index, g.machine().KV().Rev())
+	w.stats[snapshotsCount]++
+	g.installing, g.appliedIndex = true, index
+	g.installs++
+	g.durable.flushedIndex = max(g.durable.flushedIndex, index)
+	g.truth.installed(g, index)
+}
+
+func termsOf(entries *replica.Apply) (terms []uint64) {
+	for _, e := range entries.Entries {
+		if n := len(terms); n == 0 || terms[n-1] != e.GetTerm() {
+			terms = append(terms, e.GetTerm())
+		}
+	}
+	return terms
+}
+
+// hostEvents compares what a member publishes with what others have published.
+type hostEvents struct {
+	*watch.Hub
+	g *groupHost
+}
+
+func (e hostEvents) Publish(revisions []state.RevisionEvents) {
+	w := e.g.r.w
+	if e.g != e.g.r.first {
+		w.failf("member %s publishes events outside of any keyspace", e.g)
+	}
+	w.truth.first.publishing(e.g, revisions)
+	if w.planted == plantLostEvents && w.chance(0.02) {
+		revisions = []state.RevisionEvents{{Rev: revisions[len(revisions)-1].Rev}}
+	}
+	e.Hub.Publish(revisions)
+}
+
+// WantsPrevs is sometimes wrong, as if a watcher came just after the call.
+func (e hostEvents) WantsPrevs() bool { return e.Hub.WantsPrevs() && !e.g.r.w.chance(0.1) }
+
+func (e hostEvents) Reset(watch.Source) {
+	if e.g.r.w.planted != plantWatchOldStore {
+		e.Hub.Reset(e.g.source(e.g.machine()))
+	}
+}
+
+// groupEvents does the same for the events of the other keyspaces.
+type groupEvents struct {
+	replica.Events
+	g *groupHost
+}
+
+func (e groupEvents) PublishOthers(events []state.KeyspaceEvents, deleted []*state.Keyspace) {
+	for _, of := range events {
+		p := e.g.truth.places[of.Keyspace.ID()]
+		if p == nil {
+			e.g.r.w.failf("member %s publishes events of the keyspace %d, which nobody uses", e.g, of.Keyspace.ID())
+		}
+		if p.filling() {
+			p.early = append(p.early, of.Events...)
+			continue
+		}
+		p.publishing(e.g, of.Events)
+	}
+	e.Events.PublishOthers(e.g.misdirected(events), deleted)
+}
+
+// hostObserver notes when a leader proposes to revoke expired leases.
+type hostObserver struct {
+	driver.Observer
+	g *groupHost
+}
+
+func (o hostObserver) Expiring(in state.KeyspaceID, term uint64, ids []lease.ID) {
+	o.g.expiring(o.g.truth.places[in], term, ids)
+}
+
+var errLost = errors.New("sim: lost on the way")
+
+// leave does what the transport does for a removed member: it tells the member to stop
+// once a voter that knows of the removal refuses its connection.
+func (r *process) leave() {
+	if !r.first.machine().Removed(r.m.id) {
+		return
+	}
+	for _, m := range r.w.members {
+		if m != r.m && m.process != nil && r.w.connected(r.m.id, m.id) && replica.MustTellRemoved(m.process.first.machine(), m.id, r.m.id) {
+			r.removedByPeers()
+			return
+		}
+	}
+}

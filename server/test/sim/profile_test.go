@@ -1,0 +1,118 @@
+package sim
+
+import "metastore.io/metastore/server/raft/driver"
+
+// profile has the properties of a world. Each seed leaves out some kinds of faults, so
+// that others also occur without them.
+type profile struct {
+	voters int
+	txns   bool // transactions on several keys
+	// keyspaces: there are others than the default one.
+	keyspaces bool
+	// groups is how many groups are added to the first one.
+	groups int
+	// moves: keyspaces move between the groups.
+	moves bool
+	// restores: keyspaces are restored from earlier states.
+	restores bool
+	// fillLog: at the end, only the first group writes.
+	fillLog bool
+	// drift is how far the rates of clocks may differ from 1.
+	drift    float64
+	duration int64
+	tick     int64
+	preVote  bool
+
+	clients, keys, watchers int
+	// pause is the mean time between two operations of a client.
+	pause int64
+
+	// delay is the mean time that a message takes, and sync the mean time of a disk sync.
+	delay, sync  int64
+	drop, double float64
+	// late is the share of messages that take much longer.
+	late float64
+
+	snapshotEntries, catchUpEntries uint64
+	segmentBytes, cacheBytes        int64
+	// logLimits may have applying wait for flushes.
+	logLimits                 driver.LogLimits
+	outboxEvents, replayBytes int
+	compactRows, minImageKeys int
+
+	// interval is the mean time between two faults. weights tells how frequent each
+	// kind is.
+	interval int64
+	weights  []int
+	// newLeader: the time of faults ends with another member as leader.
+	newLeader bool
+	// trial comes after all other faults; nil: there is none.
+	trial *trial
+}
+
+const electionTicks = 10
+
+func newProfile(w *world) profile {
+	pick := func(values ...int) int { return values[w.rng.IntN(len(values))] }
+	p := profile{
+		voters:   pick(1, 3, 3, 3, 3, 5),
+		duration: w.between(8*second, 20*second),
+		tick:     100 * millisecond,
+		preVote:  w.chance(0.8),
+		clients:  pick(2, 3, 4, 6),
+		keys:     pick(1, 2, 3, 5),
+		watchers: pick(1, 2, 3),
+		pause:    int64(pick(20, 50, 100)) * millisecond,
+		delay:    int64(pick(200, 1000, 5000, 20000)),
+		sync:     int64(pick(100, 1000, 10000)),
+
+		snapshotEntries: uint64(pick(5, 20, 60, 200)),
+		catchUpEntries:  uint64(pick(0, 1, 5, 20)),
+		segmentBytes:    int64(pick(4, 8, 16)) << 10,
+		cacheBytes:      int64(pick(1, 1<<20)),
+		outboxEvents:    pick(1, 4, 1000),
+		replayBytes:     pick(1, 200, 1<<20),
+		compactRows:     pick(1, 3, 100),
+		minImageKeys:    pick(1, 20),
+		interval:        int64(pick(150, 400, 1000)) * millisecond,
+	}
+	p.txns = w.chance(0.4)
+	if w.chance(0.4) {
+		p.drift = float64(pick(1, 10)) / 100
+	}
+	if w.chance(0.6) {
+		p.drop = float64(pick(1, 5, 10)) / 100
+	}
+	if w.chance(0.6) {
+		p.double = float64(pick(1, 5, 10)) / 100
+	}
+	if w.chance(0.6) {
+		p.late = float64(pick(1, 5)) / 100
+	}
+	p.newLeader = w.chance(0.2)
+	p.keyspaces = w.chance(0.8)
+	p.restores = p.keyspaces && w.chance(0.6)
+	if p.keyspaces && w.chance(0.4) {
+		p.groups = pick(1, 1, 2)
+		p.moves = w.chance(0.7)
+		if p.fillLog = w.chance(0.3); p.fillLog {
+			p.segmentBytes = 4 << 10
+		}
+	}
+	if w.chance(0.3) {
+		most := int64(pick(200, 1000, 5000))
+		p.logLimits = driver.LogLimits{FlushBytes: most / 4, CatchUpBytes: most / 4, MaxUnflushedBytes: most}
+	}
+	for _, d := range faults {
+		weight := d.weight
+		if w.chance(0.3) {
+			weight = 0
+		}
+		if p.groups > 0 && d.name == "members" {
+			weight = 5 * d.weight // further groups have to follow
+		}
+		p.weights = append(p.weights, weight)
+	}
+	p.chooseTrial(w)
+	return p
+}

@@ -1,0 +1,205 @@
+package sim
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/state"
+)
+
+// This file has keyspaces that are deleted and come back.
+
+// formerName is a name that a keyspace had up to an index of the first group.
+type formerName struct {
+	name string
+	upTo uint64
+}
+
+// nameAt returns the name that the keyspace has after an index of the first group.
+func (k *keyspace) nameAt(index uint64) string {
+	for _, f := range k.names {
+		if index < f.upTo {
+			return f.name
+		}
+	}
+	return k.name
+}
+
+// wasMissing tells whether clients may have found no such keyspace at some time since a stamp.
+func (k *keyspace) wasMissing(since int64) bool {
+	return k.over() || k.home.away.last() || k.life.away.last() || k.backAt > 0 && k.backAt >= since
+}
+
+// cameBack notes that a command brings the keyspace back, unless the same entry has taken it away.
+func (l *life) cameBack(index uint64) bool {
+	if !l.away.last() || l.away[len(l.away)-1].index == index {
+		return false
+	}
+	l.away = append(l.away, switched{index, false})
+	return true
+}
+
+// noteRetirement notes a command that deletes a keyspace which can come back, or ends that time.
+func (t *groupTruth) noteRetirement(w *world, index uint64, c state.Command) {
+	if c.Kind == state.KindKeyspaceShelve {
+		t.shelve(index, c.Body)
+		return
+	}
+	p := t.placeIn(c.Body)
+	if p == nil || p.home.deleted != never || p.filling() {
+		return
+	}
+	switch c.Kind {
+	case state.KindKeyspaceRetire:
+		if !p.home.away.last() {
+			t.retire(index, p, binary.BigEndian.Uint64(c.Body[12:]))
+		}
+	case state.KindKeyspaceRevive:
+		if p.home.cameBack(index) {
+			t.revive(w, index, p, string(c.Body[5:]))
+		}
+	case state.KindKeyspacePurge:
+		if p.home.away.last() && p.retiredAt == binary.BigEndian.Uint64(c.Body[4:]) {
+			p.home.deleted = index
+			if p.group == t {
+				p.life.deleted = index
+			}
+		}
+	}
+}
+
+func (t *groupTruth) retire(index uint64, p *place, at uint64) {
+	t.gone = p.in
+	if p.home.opened == never { // its import has not ended
+		p.home.deleted = index
+		if p.group == t {
+			p.life.deleted = index
+		}
+		return
+	}
+	for _, target := range t.places { // there is one at most
+		if target.from == p && target.filling() && target.home.deleted == never {
+			target.home.deleted = index
+			if target.group == t {
+				target.life.deleted = index
+			}
+		}
+	}
+	p.retiredAt = at
+	p.home.away = append(p.home.away, switched{index, true})
+	if p.group == t {
+		t.hide(index, p)
+	}
+}
+
+// hide notes that the group with the keys refuses all commands for them.
+func (t *groupTruth) hide(index uint64, p *place) {
+	if p.life != p.home {
+		p.life.away = append(p.life.away, switched{index, true})
+	}
+	if p.frozen.last() {
+		p.frozen = append(p.frozen, switched{index, false})
+	}
+}
+
+// revive notes that a keyspace is back under a new name.
+func (t *groupTruth) revive(w *world, index uint64, p *place, name string) {
+	k := p.in
+	// Clients that still use the old name remember its revisions.
+	was := &keyspace{name: k.name, ackedRev: k.ackedRev, former: k.former}
+	if t.named[k.name] == k {
+		t.named[k.name] = was
+	}
+	for _, later := range slices.Concat(slices.Collect(maps.Values(t.keyspaces)), slices.Collect(maps.Values(t.named))) {
+		for ; later != nil; later = later.former {
+			if later.former == k {
+				later.former = was
+			}
+		}
+	}
+	k.names = append(k.names, formerName{k.name, index})
+	k.name, k.former, k.deletedAt, k.backAt = name, nil, 0, w.stamp()
+	t.named[name] = k
+	if p.group == t {
+		if p.life != p.home {
+			p.life.cameBack(index)
+		}
+		p.leases.restartClocks()
+	}
+	w.stats[revivedCount]++
+	w.tracef("the keyspace%s is back, and was %s", k, was.name)
+}
+
+// shelve notes a state.ShelveKeyspace. It has no effect if it is older than a later decision.
+func (t *groupTruth) shelve(index uint64, body []byte) {
+	at := binary.BigEndian.Uint64(body)
+	if at < t.displacedAt {
+		return
+	}
+	t.displacedAt = at
+	if p := t.placeIn(body[8:]); p != nil && p.life.opened != never && p.life.deleted == never && !p.life.away.last() {
+		t.hide(index, p)
+	}
+}
+
+// restartClocks notes that the leases get their whole time again.
+func (l *leases) restartClocks() {
+	for _, h := range l.known {
+		h.dueBefore, h.due = h.due, map[placeTerm]int64{}
+	}
+}
+
+// retire deletes a keyspace that can come back.
+func (r *process) retire(k *keyspace) {
+	s := r.all.Machine().Find(k.name)
+	if s == nil || r.w.truth.places[s.ID()] == nil || r.w.truth.places[s.ID()].in != k {
+		return
+	}
+	r.request("retire "+k.name, func(ctx context.Context) error {
+		_, err := r.all.Retire(ctx, auth.Identity{}, s.ID())
+		return err
+	}, func(err error) {
+		if err == nil && k.deletedAt == 0 && k.home.away.last() {
+			k.deletedAt = r.w.stamp()
+		}
+	})
+}
+
+// undeleteAny brings back a deleted keyspace, or ends one.
+func (w *world) undeleteAny() {
+	if w.calm {
+		return
+	}
+	w.after(about(w.admins, 800*millisecond), w.undeleteAny)
+	r := w.anyProcess()
+	if r == nil {
+		return
+	}
+	all := r.all.Retired()
+	if len(all) == 0 {
+		return
+	}
+	if w.admins.IntN(5) == 0 {
+		r.request("end a deleted keyspace", func(ctx context.Context) error {
+			_, err := r.all.EndRetired(ctx, true)
+			return err
+		}, func(error) {})
+		return
+	}
+	id := all[w.admins.IntN(len(all))].ID
+	w.revivals++
+	name := fmt.Sprint("back-", w.revivals)
+	r.request(fmt.Sprintf("bring back %d as %s", id, name), func(ctx context.Context) error {
+		_, err := r.all.Revive(ctx, auth.Identity{}, id, name)
+		return err
+	}, func(err error) {
+		if errors.Is(err, state.ErrKeyspaceExists) || errors.Is(err, state.ErrFormerName) {
+			w.failf("the keyspace %d cannot come back under a new name: %v", id, err)
+		}
+	})
+}

@@ -1,0 +1,150 @@
+package sim
+
+import (
+	"math/rand/v2"
+	"slices"
+
+	"metastore.io/metastore/server/store/state"
+)
+
+// trial is one long fault in a cluster that is healthy otherwise, while clients write. So it is
+// known what the cluster owes its clients. A run may have a trial after all other faults.
+type trial struct {
+	name string
+	// kept: the server keeps the promise that the trial checks. Until it does, only the planted
+	// defect has this trial.
+	kept    bool
+	planted planted
+	prepare func(p *profile)
+	run     func(w *world)
+}
+
+// trials has all of them.
+var trials = []trial{
+	{"hung leader", true, plantHungLeader, nil, hungLeader},
+	{"idle leader", true, plantIdleLeader, nil, idleLeader},
+	{"closed connections", true, plantDeposed, nil, closedConnections},
+	{"late writes", true, plantLateWrites, nil, lateWrites},
+	{"returning follower", true, plantEndlessSnapshots, smallLog, returningFollower},
+	{"empty member", true, plantForgetful, nil, returnsEmpty},
+	{"empty first member", true, plantForgetfulFirst, beginAlone, firstReturnsEmpty},
+}
+
+// chooseTrial gives a share of the seeds a trial, and less time for other faults. It has random
+// numbers of its own, so that the rest of the profile is the same without it.
+func (p *profile) chooseTrial(w *world) {
+	rng := rand.New(rand.NewPCG(w.seed, 998))
+	wanted := slices.DeleteFunc(slices.Clone(trials), func(t trial) bool { return !t.kept && t.planted != w.planted })
+	chosen := func(t trial) bool { return t.planted == w.planted || t.name == *flagTrial }
+	if i := slices.IndexFunc(trials, chosen); i >= 0 {
+		p.trial = &trials[i]
+	} else if len(wanted) > 0 && rng.IntN(3) == 0 {
+		p.trial = &wanted[rng.IntN(len(wanted))]
+	}
+	if p.trial == nil {
+		return
+	}
+	p.duration /= 2
+	p.newLeader, p.fillLog = false, false
+	if p.trial.prepare != nil {
+		p.trial.prepare(p)
+	}
+}
+
+// runTrial runs the trial of this seed, in a cluster that has settled.
+func (w *world) runTrial() {
+	if w.p.trial == nil || !w.growTo(3) {
+		return
+	}
+	w.tracef("trial: %s", w.p.trial.name)
+	w.faults = append(w.faults, w.clock()+": "+w.p.trial.name)
+	w.stats[trialsCount]++
+	w.p.trial.run(w)
+	w.settle()
+}
+
+// growTo adds voters until the cluster has as many. It tells whether it has.
+func (w *world) growTo(voters int) bool {
+	enough := func() bool { return len(w.truth.first.group.conf.Voters) >= voters }
+	for deadline := w.now + healTime; !enough() && w.now < deadline; w.runUntil(w.now+w.p.tick, nil) {
+		l := w.leader()
+		if l == nil || l.changing != nil {
+			continue
+		}
+		if learners := l.first.machine().ConfState().Learners; len(learners) > 0 {
+			w.change(l, state.MemberChange{Kind: state.Promote, Member: state.Member{ID: learners[0]}})
+			continue
+		}
+		w.change(l, state.MemberChange{Kind: state.AddVoter, Member: newcomer(w.members[len(w.members)-1].id + 1)})
+	}
+	if enough() {
+		w.settle()
+	}
+	return enough()
+}
+
+// voters are the members that vote in the first group.
+func (w *world) voters() (all []*member) {
+	for _, id := range w.truth.first.group.conf.Voters {
+		all = append(all, w.member(id))
+	}
+	return all
+}
+
+// electionTime is the election timeout of the slowest clock.
+func (w *world) electionTime() (longest int64) {
+	for _, m := range w.members {
+		longest = max(longest, electionTicks*m.untilTick())
+	}
+	return longest
+}
+
+// writer is a client that puts one value after the other at a member.
+type writer struct {
+	w       *world
+	to      *member
+	padding string
+	// limit is how long it waits for an answer. pause is between two puts.
+	limit, pause int64
+	ended        bool
+	ops          []*op
+}
+
+func (c *writer) write() {
+	w := c.w
+	if c.ended {
+		return
+	}
+	again := func(*op) { w.after(w.between(c.pause/2, c.pause*3/2), c.write) }
+	if c.to.process == nil {
+		again(nil)
+		return
+	}
+	o := &op{in: w.truth.first, kind: opPut, writes: []pair{{w.rng.IntN(w.p.keys), w.freshValue() + c.padding}}, limit: c.limit, then: again}
+	c.ops = append(c.ops, o)
+	w.call(c.to.process, o)
+}
+
+// acknowledged counts the puts that were acknowledged.
+func (c *writer) acknowledged() (n int) {
+	for _, o := range c.ops {
+		if o.known {
+			n++
+		}
+	}
+	return n
+}
+
+// writing has a writer for each voter, until the caller calls end.
+func (w *world) writing(limit, pause int64, padding string) (writers []*writer, end func()) {
+	for _, m := range w.voters() {
+		c := &writer{w: w, to: m, limit: limit, pause: pause, padding: padding}
+		writers = append(writers, c)
+		c.write()
+	}
+	return writers, func() {
+		for _, c := range writers {
+			c.ended = true
+		}
+	}
+}

@@ -1,0 +1,260 @@
+package sim
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"metastore.io/metastore/server/store/mvcc"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/store/watch"
+)
+
+// watcher is a client that watches keys. It connects to a member, waits for a while,
+// reads all or some of the events, and then connects again, mostly to another member.
+type watcher struct {
+	w      *world
+	in     *keyspace
+	prefix string
+	// prev: it wants previous values.
+	prev bool
+	// next is the revision that it has not got yet.
+	next int64
+
+	process *process
+	stream  *watch.Stream
+	hub     *watch.Hub // of stream
+}
+
+var errEnough = errors.New("enough")
+
+func (w *world) beginWatchers() {
+	for i := range w.p.watchers {
+		w.watchKeyspace(w.truth.first, []string{"", "k", "lease/"}[i%3])
+	}
+}
+
+// watchKeyspace adds a watcher of a prefix.
+func (w *world) watchKeyspace(k *keyspace, prefix string) {
+	x := &watcher{w: w, in: k, prefix: prefix, prev: w.chance(0.5), next: 1}
+	if seen, _ := k.acked(); seen > 0 { // it goes on after what it knows of the name
+		x.next = seen + 1
+	}
+	w.watches = append(w.watches, x)
+	w.after(w.about(second), x.connect)
+}
+
+// hubOf returns the watch hub of a keyspace; nil: the process does not have the keyspace.
+func (r *process) hubOf(k *keyspace) *watch.Hub {
+	if k.id == state.DefaultKeyspace {
+		return r.first.hub
+	}
+	s := r.seen(k)
+	if s == nil {
+		return nil
+	}
+	hub := r.hostFor(k).Hub()
+	// Clients may still read at the place that the keyspace has left, which the hub has left, too.
+	there := r.w.truth.places[s.ID()] == k.placeAt(r.first.applied())
+	if there && hub.Rev() != s.KV().Rev() { // a stream would wait for ever
+		r.w.failf("member %d: revision %d is published and %d readable%s", r.m.id, hub.Rev(), s.KV().Rev(), k)
+	}
+	return hub
+}
+
+func (x *watcher) connect() {
+	if x.w.calm || x.in.over() {
+		return
+	}
+	if r := x.w.anyProcess(); r != nil {
+		x.connectTo(r)
+	}
+	x.w.after(x.w.about(second), x.read)
+}
+
+func (x *watcher) connectTo(r *process) {
+	hub := r.hubOf(x.in)
+	if hub == nil {
+		return
+	}
+	x.process, x.hub, x.stream = r, hub, hub.NewStream()
+	req := watch.Request{Key: []byte(x.prefix), End: []byte{0}, StartRevision: x.next, PrevKV: x.prev}
+	if x.prefix != "" {
+		req.End = []byte(x.prefix[:len(x.prefix)-1] + string(x.prefix[len(x.prefix)-1]+1))
+	}
+	x.w.tracef("watcher of %q%s goes on at %d on %d", x.prefix, x.in, x.next, r.m.id)
+	if err := x.stream.Create(context.Background(), req); err != nil {
+		x.w.failf("watch on member %d: %v", r.m.id, err)
+	}
+}
+
+func (x *watcher) read() {
+	if x.w.calm {
+		return
+	}
+	responses := noLimit
+	if x.w.chance(0.3) {
+		responses = 1 + x.w.rng.IntN(4)
+	}
+	x.collect(responses)
+	x.w.after(x.w.about(300*millisecond), x.connect)
+}
+
+// collect reads events up to the newest published revision, but no more than the given
+// number of responses. Then it ends the stream.
+func (x *watcher) collect(responses int) {
+	s, r := x.stream, x.process
+	if s == nil {
+		return
+	}
+	x.stream = nil
+	if r.m.process != r || r.m.pausedUntil > x.w.now {
+		s.Close() // the member is gone
+		return
+	}
+	if hub := r.hubOf(x.in); hub == nil || hub != x.hub || x.next > hub.Rev()+1 {
+		s.Close() // the keyspace is gone or has come back, or the member does not know the revision yet
+		return
+	}
+	if x.hub.Held() { // it sends nothing until the member knows more
+		s.Close()
+		return
+	}
+	if err := s.RequestProgress(context.Background()); err != nil {
+		x.w.failf("watch on member %d: %v", r.m.id, err)
+	}
+	var got []*mvccpb.Event
+	err := s.Run(context.Background(), nil, func(resp watch.Response) error {
+		got = append(got, resp.Events()...)
+		responses--
+		switch {
+		case resp.Canceled && x.w.planted == plantUntold && slices.Contains(x.in.breaks, resp.CompactRevision):
+			x.complete(got, x.hub.Rev())
+			return errEnough
+		case resp.Canceled:
+			x.compacted(got, resp.CompactRevision)
+			return errEnough
+		case resp.WatchID == watch.InvalidID:
+			x.complete(got, resp.Revision)
+			return errEnough
+		case responses <= 0 && len(got) > 0:
+			// A client that loses its connection here goes on after the last revision
+			// that it saw, so that revision has to be complete.
+			x.complete(got, got[len(got)-1].Kv.ModRevision)
+			return errEnough
+		}
+		return nil
+	})
+	if !errors.Is(err, errEnough) {
+		x.w.failf("watch on member %d: %v", r.m.id, err)
+	}
+}
+
+// drain reads all events of a member. It needs a second try if a compaction ends the
+// watcher.
+func (x *watcher) drain(r *process) {
+	for range 2 {
+		x.connectTo(r)
+		x.collect(noLimit)
+	}
+}
+
+// complete asserts that the watcher got each event up to a revision once and in
+// order.
+func (x *watcher) complete(got []*mvccpb.Event, rev int64) {
+	for _, at := range x.in.breaks {
+		if x.next < at && at <= rev {
+			x.w.failf("watcher of %q%s on member %d goes on from revision %d to %d, although the keyspace has other contents since %d",
+				x.prefix, x.in, x.process.m.id, x.next, rev, at)
+		}
+	}
+	want := x.expected(x.next, rev)
+	x.compare(got, want)
+	x.w.stats[watchedCount] += len(got)
+	x.next = max(x.next, rev+1)
+}
+
+// compacted checks that the events before a compaction ended the watcher are right, and
+// goes on after the compaction.
+func (x *watcher) compacted(got []*mvccpb.Event, compact int64) {
+	want := x.expected(x.next, x.in.rev)
+	if len(got) > len(want) {
+		x.w.failf("watcher of %q%s: %d events from revision %d on, there are %d", x.prefix, x.in, len(got), x.next, len(want))
+	}
+	x.compare(got, want[:len(got)])
+	if compact <= x.next {
+		x.w.failf("watcher of %q%s at revision %d ends for the compaction of %d", x.prefix, x.in, x.next, compact)
+	}
+	x.next = compact
+}
+
+func (x *watcher) expected(from, to int64) (want []*mvccpb.Event) {
+	for _, ev := range x.in.list {
+		if rev := ev.Kv.ModRevision; rev >= from && rev <= to && strings.HasPrefix(string(ev.Kv.Key), x.prefix) {
+			want = append(want, ev)
+		}
+	}
+	return want
+}
+
+func (x *watcher) compare(got, want []*mvccpb.Event) {
+	for i := range max(len(got), len(want)) {
+		g, v := "nothing", "nothing"
+		if i < len(got) {
+			g = describe(got[i])
+			x.comparePrev(got[i])
+		}
+		if i < len(want) {
+			v = describe(want[i])
+		}
+		if g != v {
+			x.w.failf("watcher of %q%s on member %d from revision %d on: event %d of %d is\n%s\nnot\n%s", x.prefix, x.in, x.process.m.id, x.next, i, len(want), g, v)
+		}
+	}
+}
+
+// comparePrev checks that an event has the right previous value. It may be missing only
+// if it may be compacted.
+func (x *watcher) comparePrev(ev *mvccpb.Event) {
+	before := x.in.at(string(ev.Kv.Key), ev.Kv.ModRevision-1)
+	if ev.PrevKv == nil {
+		if x.prev && before != "" && x.process.seen(x.in).KV().CompactRev() < ev.Kv.ModRevision-1 {
+			x.w.failf("watcher of %q%s on member %d: the event of %s at revision %d lacks the previous value %q",
+				x.prefix, x.in, x.process.m.id, ev.Kv.Key, ev.Kv.ModRevision, before)
+		}
+		return
+	}
+	if !x.prev || !bytes.Equal(ev.PrevKv.Value, []byte(before)) {
+		x.w.failf("watcher of %q%s on member %d: the event of %s at revision %d has the previous value %q, which was %q",
+			x.prefix, x.in, x.process.m.id, ev.Kv.Key, ev.Kv.ModRevision, ev.PrevKv.Value, before)
+	}
+}
+
+// forgetful is planted: a source whose history leaves out what a full outbox
+// held back.
+type forgetful struct {
+	watch.Source
+	w *world
+}
+
+func (f forgetful) History(from, to int64, maxBytes, largeBytes int, wanted mvcc.Wanted, fn func(rev int64, evs []*mvccpb.Event) error) (int64, error) {
+	dropped := f.w.chance(0.1)
+	return f.Source.History(from, to, maxBytes, largeBytes, wanted, func(rev int64, evs []*mvccpb.Event) error {
+		if dropped && rev == from {
+			return nil
+		}
+		return fn(rev, evs)
+	})
+}
+
+// source is what the hub reads history from.
+func (g *groupHost) source(m *state.Machine) watch.Source {
+	if g.r.w.planted == plantDropLagging {
+		return forgetful{m.KV(), g.r.w}
+	}
+	return m.KV()
+}

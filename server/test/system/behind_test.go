@@ -1,0 +1,130 @@
+package system
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"metastore.io/metastore/server/test/system/member"
+)
+
+// behindWriters are many, so that the revisions come fast.
+const behindWriters = 64
+
+// A member that was down for many revisions, far more than the log of the others
+// still holds, comes back by a snapshot while writes go on, also when it is
+// killed while the snapshot comes in.
+func TestFaultsFarBehind(t *testing.T) {
+	t.Parallel()
+	member.EachEngine(t, func(t *testing.T, engine string) {
+		// In proportion, these are the default values for a million revisions.
+		members := member.NewCluster(t, engine, 3, "--heartbeat-interval=50", "--election-timeout=500",
+			fmt.Sprintf("--snapshot-count=%d", *faultRevisions/100), fmt.Sprintf("--snapshot-catchup-entries=%d", *faultRevisions/200))
+		member.StartAll(members)
+		late := member.Others(members, member.Leader(t, members))[0]
+		rest := member.Others(members, late)
+		h := startHistory(t, 4, members...)
+		h.progress(20)
+		late.Kill()
+		l := member.StartLoad(member.Connect(t, rest...), behindWriters)
+		defer l.End()
+		behind, filled := fallBehind(t, h, late, rest)
+		writes, received, back := l.Writes.Load(), strings.Count(late.Output.String(), "snapshot received"), time.Now()
+		late.Start()
+		c := member.Connect(t, late)
+		member.Eventually(t, 10*time.Minute, func() error { return answers(c) })
+		took := time.Since(back)
+		writes = l.Writes.Load() - writes
+		h.next()
+		h.progress(50)
+		// At most one more is needed: while a member fetches a snapshot, the others keep the
+		// entries that follow it.
+		if received = strings.Count(late.Output.String(), "snapshot received") - received; received > 1 {
+			t.Errorf("it needed %d snapshots", received)
+		}
+		l.End()
+		if n := l.Failed.Load(); n > 0 {
+			t.Errorf("%d writes failed", n)
+		}
+		l.Verify(t, member.Connect(t, late))
+		h.verify(members...)
+		member.CheckHashes(t, members)
+		t.Logf("%s: %d revisions behind (written in %s), serves %s after its start, while %d writes were answered",
+			engine, behind, filled.Round(time.Second), took.Round(time.Millisecond), writes)
+		if writes == 0 {
+			t.Error("no write was answered while the member came back")
+		}
+	})
+}
+
+// fallBehind starts a member when it has been down for the wanted revisions, and
+// kills it when the snapshot is on its way.
+func fallBehind(t *testing.T, h *history, late *member.Member, rest []*member.Member) (behind int64, filled time.Duration) {
+	t.Helper()
+	c := member.Connect(t, late)
+	for !logged("sending snapshot", rest...) {
+		began := time.Now()
+		behind = waitRevisions(t, h, rest[0], revision(t, rest[0]), int64(*faultRevisions))
+		filled = time.Since(began)
+		late.Start()
+		member.Eventually(t, 10*time.Minute, func() error {
+			if logged("sending snapshot", rest...) {
+				return nil
+			}
+			return answers(c) // the others had not shortened their logs yet
+		})
+		late.Kill()
+	}
+	return behind, filled
+}
+
+func revision(t *testing.T, m *member.Member) int64 {
+	t.Helper()
+	s, err := member.Connect(t, m).Status(member.Within(t, member.Patience), m.ClientAddr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s.Header.Revision
+}
+
+// waitRevisions waits until a member is ahead by that many revisions, and keeps the
+// rounds of the history short meanwhile. Half way it compacts: an engine that writes
+// dumps does so, and shortens the log, when the log has outgrown the dump.
+func waitRevisions(t *testing.T, h *history, m *member.Member, from, ahead int64) (behind int64) {
+	t.Helper()
+	told, compacted := time.Now(), false
+	for behind < ahead {
+		h.progress(200)
+		h.next()
+		behind = revision(t, m) - from
+		if !compacted && behind >= ahead/2 {
+			compacted = true
+			if _, err := member.Connect(t, m).Compact(member.Within(t, member.Patience), from+behind); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if time.Since(told) > 30*time.Second {
+			told = time.Now()
+			t.Logf("%d revisions of %d", behind, ahead)
+		}
+	}
+	return behind
+}
+
+// answers tells whether linearizable reads are answered.
+func answers(c *clientv3.Client) error {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	_, err := c.Get(ctx, "x")
+	return err
+}
+
+// logged tells whether one of the members has logged a message.
+func logged(message string, members ...*member.Member) bool {
+	return slices.ContainsFunc(members, func(m *member.Member) bool { return strings.Contains(m.Output.String(), message) })
+}

@@ -1,0 +1,137 @@
+package system
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"metastore.io/metastore/server/test/system/member"
+)
+
+func TestOneMember(t *testing.T) {
+	member.EachEngine(t, func(t *testing.T, engine string) {
+		m := member.New(t, "solo", engine)
+		started := time.Now()
+		m.Start()
+		m.WaitServing()
+		if took := time.Since(started); took > 3*time.Second {
+			t.Errorf("the first answer took %s", took)
+		}
+		c := member.Connect(t, m)
+		ctx := member.Within(t, 30*time.Second)
+		for i := range 100 {
+			if _, err := c.Put(ctx, fmt.Sprintf("k%03d", i), fmt.Sprint(i)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		// Twice: what one restart keeps, the next must keep as well.
+		for range 2 {
+			m.Kill()
+			m.Start()
+			m.WaitServing()
+			r, err := c.Get(ctx, "k", clientv3.WithPrefix())
+			if err != nil {
+				t.Fatal(err)
+			}
+			if r.Count != 100 || r.Header.Revision != 101 || string(r.Kvs[42].Value) != "42" {
+				t.Fatalf("after a restart: %d keys at revision %d", r.Count, r.Header.Revision)
+			}
+		}
+		m.Terminate()
+	})
+}
+
+func TestThreeMembersAgree(t *testing.T) {
+	t.Parallel()
+	member.EachEngine(t, func(t *testing.T, engine string) {
+		members := member.StartCluster(t, engine, 3)
+		ctx := member.Within(t, 60*time.Second)
+		for i, m := range members {
+			if _, err := member.Connect(t, m).Put(ctx, fmt.Sprintf("from-%d", i), "v"); err != nil {
+				t.Fatal(err)
+			}
+			// An acknowledged write is read on every other member at once.
+			for _, other := range members {
+				r, err := member.Connect(t, other).Get(ctx, fmt.Sprintf("from-%d", i))
+				if err != nil || len(r.Kvs) != 1 {
+					t.Fatalf("%s reads %v, %v", other.Name, r, err)
+				}
+			}
+		}
+		member.CheckHashes(t, members)
+	})
+}
+
+// A planned stop of each member, the leader too, costs no client an error.
+func TestRollingRestart(t *testing.T) {
+	t.Parallel()
+	member.EachEngine(t, func(t *testing.T, engine string) {
+		members := member.StartCluster(t, engine, 3)
+		for range 3 {
+			m := member.Leader(t, members)
+			var rest []*member.Member
+			for _, o := range members {
+				if o != m {
+					rest = append(rest, o)
+				}
+			}
+			l := member.StartLoad(member.Connect(t, rest...), 4)
+			began := time.Now()
+			m.Terminate()
+			next := member.Leader(t, rest)
+			t.Logf("%s leads after %s; the stop took in all", next.Name, time.Since(began))
+			before := l.Writes.Load()
+			member.Eventually(t, 10*time.Second, func() error {
+				if l.Writes.Load() == before {
+					return fmt.Errorf("no write since the hand-over")
+				}
+				return nil
+			})
+			m.Start()
+			m.WaitServing()
+			l.End()
+			if n := l.Failed.Load(); n > 0 {
+				t.Errorf("%d writes failed while %s was stopped", n, m.Name)
+			}
+			l.Verify(t, member.Connect(t, m))
+		}
+	})
+}
+
+// A member that was down while the log was shortened comes back by a snapshot,
+// under load.
+func TestLaggingMemberGetsSnapshot(t *testing.T) {
+	t.Parallel()
+	member.EachEngine(t, func(t *testing.T, engine string) {
+		members := member.StartCluster(t, engine, 3, "--snapshot-count=20", "--snapshot-catchup-entries=10")
+		ctx := member.Within(t, 120*time.Second)
+		// Take a follower: requests on their way to a killed leader have no known outcome.
+		lag, rest := members[2], members[:2]
+		if member.Leader(t, members) == lag {
+			lag, rest = members[1], []*member.Member{members[0], members[2]}
+		}
+		lag.Kill()
+		c := member.Connect(t, rest...)
+		for i := range 600 {
+			if _, err := c.Put(ctx, fmt.Sprintf("k%d", i%50), fmt.Sprint(i)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		l := member.StartLoad(c, 2)
+		lag.Start()
+		lag.WaitServing()
+		l.End()
+		r, err := member.Connect(t, lag).Get(ctx, "k49", clientv3.WithSerializable())
+		if err != nil || len(r.Kvs) != 1 || string(r.Kvs[0].Value) != "599" {
+			t.Fatalf("the member that lagged reads %v, %v", r, err)
+		}
+		member.CheckHashes(t, members)
+		// The member keeps the snapshot's data after a restart.
+		lag.Kill()
+		lag.Start()
+		lag.WaitServing()
+		member.CheckHashes(t, members)
+	})
+}

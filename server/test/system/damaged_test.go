@@ -1,0 +1,134 @@
+package system
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/test/system/member"
+)
+
+// damages are files of a data dir, of either engine, and where a byte of them is
+// changed.
+var damages = map[string]struct {
+	patterns []string
+	offset   int64
+}{
+	"log":    {[]string{"log/*.log"}, 120},
+	"engine": {[]string{"engine/*/*.sst", "engine/*/dump"}, 30},
+}
+
+// A member with a damaged file stops with an exit code of its own and names the
+// place; the others serve on, and another member that takes its place gets all
+// data.
+func TestFaultsDamagedFile(t *testing.T) {
+	t.Parallel()
+	for what, damage := range damages {
+		t.Run(what, func(t *testing.T) {
+			t.Parallel()
+			member.EachEngine(t, func(t *testing.T, engine string) {
+				members := member.NewCluster(t, engine, 3, faultFlags...)
+				member.StartAll(members)
+				h := startHistory(t, 6, members...)
+				victim := member.Others(members, member.Leader(t, members))[0]
+				rest := member.Others(members, victim)
+				file := waitFile(t, h, victim, damage.patterns)
+				id := member.ID(t, victim)
+				victim.Terminate()
+				changeByte(t, file, damage.offset)
+				victim.Start()
+				readAll(t, victim)
+				if code := victim.ExitCode(member.Patience); code != exit.Corrupt {
+					t.Errorf("exit code %d, want %d", code, exit.Corrupt)
+				}
+				_, last, _ := strings.Cut(victim.Output.String(), "metastore: ")
+				if !strings.Contains(last, file) || !strings.Contains(last, "offset") || !strings.Contains(last, "replace it") {
+					t.Errorf("it does not tell the place in %s, and what to do:\n%s", file, last)
+				}
+				h.progress(50)
+				h.next()
+				fresh := replace(t, victim, id, rest)
+				h.verify(append(rest, fresh)...)
+				member.CheckHashes(t, append(rest, fresh))
+			})
+		})
+	}
+}
+
+// waitFile waits until a member has a file of one of the kinds.
+func waitFile(t *testing.T, h *history, m *member.Member, patterns []string) (file string) {
+	t.Helper()
+	for deadline := time.Now().Add(time.Minute); file == ""; {
+		h.progress(50)
+		for _, p := range patterns {
+			if found, err := filepath.Glob(filepath.Join(m.Dir, p)); err == nil && len(found) > 0 {
+				file = found[0]
+			}
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("%s has none of %v", m.Dir, patterns)
+		}
+	}
+	return file
+}
+
+func changeByte(t *testing.T, file string, offset int64) {
+	t.Helper()
+	f, err := os.OpenFile(file, os.O_RDWR, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var b [1]byte
+	_, err = f.ReadAt(b[:], offset)
+	b[0] ^= 1
+	if err == nil {
+		_, err = f.WriteAt(b[:], offset)
+	}
+	if err := errors.Join(err, f.Close()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// readAll reads every key of a member until the member ends, since damage may only be
+// found when it is read.
+func readAll(t *testing.T, m *member.Member) {
+	t.Helper()
+	c := member.Connect(t, m)
+	member.Eventually(t, member.Patience, func() error {
+		if !m.Running() {
+			return nil
+		}
+		_, err := c.Get(member.Within(t, time.Second), "", clientv3.WithFromKey(), clientv3.WithSerializable())
+		if err == nil {
+			err = errors.New("everything was read")
+		}
+		return err
+	})
+}
+
+// replace puts a fresh member in the place of one that is lost.
+func replace(t *testing.T, lost *member.Member, id uint64, rest []*member.Member) *member.Member {
+	t.Helper()
+	c := member.Connect(t, rest...)
+	member.Eventually(t, member.Patience, func() error {
+		_, err := c.MemberRemove(member.Within(t, 10*time.Second), id)
+		if err != nil && !errors.Is(err, rpctypes.ErrUnhealthy) {
+			t.Fatal(err)
+		}
+		return err
+	})
+	m := member.Joiner(t, lost.Name+"-again", lost.Engine, rest)
+	m.Flags = lost.Flags
+	id = member.AddLearner(t, c, m)
+	m.Start()
+	member.Promote(t, c, id)
+	m.WaitServing()
+	return m
+}

@@ -1,0 +1,136 @@
+package system
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/test/system/member"
+)
+
+// With three groups, a member joins all of them, one that leads is removed, and then one that is down.
+// Clients of all groups go on meanwhile.
+func TestMembersOfThreeGroups(t *testing.T) {
+	t.Parallel()
+	member.EachEngine(t, func(t *testing.T, engine string) {
+		members := startWithGroups(t, engine)
+		stays := members[0]
+		c := member.Connect(t, stays)
+		clients := map[uint32]*steady{}
+		for _, g := range groupIDs {
+			clients[g] = startSteady(t, stays, keyspaceIn(g), "member/")
+		}
+		goOn := func() {
+			t.Helper()
+			for _, s := range clients {
+				s.after(t, time.Now(), 10)
+			}
+		}
+
+		joins := member.Joiner(t, "joins", engine, members)
+		joins.Flags = stays.Flags
+		id := member.AddLearner(t, c, joins)
+		if _, err := c.MemberPromote(member.Within(t, member.Patience), id); !errors.Is(err, rpctypes.ErrMemberLearnerNotReady) && !errors.Is(err, rpctypes.ErrMemberNotEnoughStarted) {
+			t.Errorf("promoting a learner that never started: %v", err)
+		}
+		joins.Start()
+		member.Promote(t, c, id)
+		joins.WaitServing()
+		goOn()
+
+		leads := members[1]
+		for _, m := range awaitSpread(t, append(members, joins)) {
+			if m == members[2] {
+				leads = m
+			}
+		}
+		removeMember(t, c, member.ID(t, leads))
+		wantRemoved(t, leads)
+		changed := time.Now()
+		goOn()
+
+		left := []*member.Member{stays, joins}
+		for _, m := range members[1:] {
+			if m != leads {
+				id := member.ID(t, m)
+				m.Kill()
+				removeMember(t, c, id)
+				m.Start()
+				wantRemoved(t, m)
+			}
+		}
+		goOn()
+		awaitSpread(t, left)
+		for g, s := range clients {
+			s.end()
+			for _, p := range s.failed {
+				if p.began.Before(changed) { // later ones may have been on their way to the member that is killed
+					t.Errorf("a put in group %d at %s failed after %s, while members came and went in order: %v", g, p.began.Format(time.StampMilli), p.took, p.err)
+				}
+			}
+			for _, m := range left {
+				s.verify(t, m, keyspaceIn(g), "member/")
+			}
+			wantSameKeyspace(t, left, keyspaceIn(g))
+		}
+	})
+}
+
+// removeMember removes a member once the cluster takes the others for healthy.
+func removeMember(t *testing.T, c *clientv3.Client, id uint64) {
+	t.Helper()
+	member.Eventually(t, member.StartPatience, func() error {
+		_, err := c.MemberRemove(member.Within(t, member.Patience), id)
+		if err != nil && !errors.Is(err, rpctypes.ErrUnhealthy) {
+			t.Fatal(err)
+		}
+		return err
+	})
+	list, err := c.MemberList(member.Within(t, member.Patience))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range list.Members {
+		if m.ID == id {
+			t.Errorf("%s is removed and still listed", m.Name)
+		}
+	}
+}
+
+// wantRemoved wants a member to end because it was removed.
+func wantRemoved(t *testing.T, m *member.Member) {
+	t.Helper()
+	if code := m.ExitCode(member.StartPatience); code != exit.Removed {
+		t.Fatalf("the removed member %s ended with code %d", m.Name, code)
+	}
+}
+
+// wantSameKeyspace wants all members to hold the same of a keyspace.
+func wantSameKeyspace(t *testing.T, members []*member.Member, keyspace string) {
+	t.Helper()
+	ctx := member.Within(t, member.Patience)
+	want := ""
+	for _, m := range members {
+		url := keyspaceURL(t, m, keyspace)
+		c := connectBy(t, url, m.ClientAddr)
+		if _, err := c.Get(ctx, "x"); err != nil { // linearizable: it has caught up
+			t.Fatal(err)
+		}
+		h, err := c.HashKV(ctx, url, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := fmt.Sprintf("hash %d at revision %d", h.Hash, h.HashRevision)
+		if want == "" {
+			want = got
+		}
+		if got != want {
+			t.Errorf("%s: %s has %s, want %s", m.Name, keyspace, got, want)
+		}
+	}
+}

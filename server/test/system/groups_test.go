@@ -1,0 +1,208 @@
+package system
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/test/system/member"
+)
+
+// groupIDs are the groups of the tests. Each has one keyspace, see keyspaceIn.
+var groupIDs = []uint32{1, 2, 3}
+
+func keyspaceIn(group uint32) string { return fmt.Sprint("tenant-", group) }
+
+// startWithGroups starts three members with a keyspace in each of three groups.
+func startWithGroups(t *testing.T, engine string) []*member.Member {
+	t.Helper()
+	members := member.StartCluster(t, engine, 3, "--keyspace-domain="+keyspaceDomain)
+	for range groupIDs[1:] {
+		run(t, members[0], true, "group", "add")
+	}
+	awaitSpread(t, members)
+	for _, g := range groupIDs {
+		createIn(t, members[0], g)
+	}
+	return members
+}
+
+// createIn makes the keyspace of a group, and repeats that if the keyspace has come into another
+// group. A new keyspace goes to the group with the fewest, unless that group is electing a leader.
+func createIn(t *testing.T, m *member.Member, group uint32) {
+	t.Helper()
+	c, name := metastorepb.NewKeyspacesClient(member.Connect(t, m).ActiveConnection()), keyspaceIn(group)
+	member.Eventually(t, member.StartPatience, func() error {
+		r, err := c.Create(member.Within(t, member.Patience), &metastorepb.KeyspaceCreateRequest{Name: name})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if r.Keyspace.Group != group {
+			run(t, m, true, "keyspace", "delete", name)
+			return fmt.Errorf("%s came into group %d", name, r.Keyspace.Group)
+		}
+		return nil
+	})
+}
+
+// leadersOf are the leaders that a member knows, by group.
+func leadersOf(t *testing.T, m *member.Member) (map[uint32]uint64, error) {
+	t.Helper()
+	c := member.Connect(t, m)
+	defer c.Close()
+	r, err := metastorepb.NewGroupsClient(c.ActiveConnection()).List(member.Within(t, 5*time.Second), &metastorepb.GroupListRequest{})
+	if err != nil {
+		return nil, err
+	}
+	leaders := map[uint32]uint64{}
+	for _, g := range r.Groups {
+		leaders[g.Id] = g.Leader
+	}
+	return leaders, nil
+}
+
+// awaitSpread waits until all members agree who leads, and none leads two groups more than another one. It
+// returns the leaders.
+func awaitSpread(t *testing.T, members []*member.Member) (leaders map[uint32]*member.Member) {
+	t.Helper()
+	byID := map[uint64]*member.Member{}
+	for _, m := range members {
+		byID[member.ID(t, m)] = m
+	}
+	member.Eventually(t, member.StartPatience, func() error {
+		leaders = map[uint32]*member.Member{}
+		count := map[*member.Member]int{}
+		for i, m := range members {
+			known, err := leadersOf(t, m)
+			if err != nil {
+				return err
+			}
+			if len(known) != len(groupIDs) {
+				return fmt.Errorf("%s knows the leaders %x", m.Name, known)
+			}
+			for g, id := range known {
+				if byID[id] == nil || i > 0 && leaders[g] != byID[id] {
+					return fmt.Errorf("%s says that %x leads group %d", m.Name, id, g)
+				}
+				leaders[g] = byID[id]
+			}
+		}
+		for _, m := range leaders {
+			count[m]++
+		}
+		for _, m := range members {
+			if most := (len(groupIDs) + len(members) - 1) / len(members); count[m] > most {
+				return fmt.Errorf("%s leads %d groups", m.Name, count[m])
+			}
+		}
+		return nil
+	})
+	return leaders
+}
+
+// putEvery is the time between two puts of a steady client.
+const putEvery = 10 * time.Millisecond
+
+// steady is a client of a keyspace that sends a put at fixed times, whether or not earlier ones were
+// answered. So an outage slows down as many puts as belong to its time.
+type steady struct {
+	kv   clientv3.KV
+	stop context.CancelFunc
+	done sync.WaitGroup
+
+	mu sync.Mutex
+	// acked has the acknowledged puts by key, and failed the others. mu guards both.
+	acked  map[string]ackedPut
+	failed []failedPut
+}
+
+type failedPut struct {
+	began time.Time
+	took  time.Duration
+	err   error
+}
+
+type ackedPut struct {
+	began time.Time
+	took  time.Duration
+}
+
+// startSteady has a client put through a member until end.
+func startSteady(t *testing.T, m *member.Member, keyspace, prefix string) *steady {
+	t.Helper()
+	ctx, stop := context.WithCancel(context.Background())
+	s := &steady{kv: connectBy(t, keyspaceURL(t, m, keyspace), m.ClientAddr), stop: stop, acked: map[string]ackedPut{}}
+	t.Cleanup(s.end)
+	s.done.Go(func() {
+		tick := time.NewTicker(putEvery)
+		defer tick.Stop()
+		for n := 0; ctx.Err() == nil; n++ {
+			s.done.Go(func() { s.put(fmt.Sprint(prefix, n)) })
+			<-tick.C
+		}
+	})
+	return s
+}
+
+func (s *steady) put(key string) {
+	ctx, cancel := context.WithTimeout(context.Background(), member.Patience)
+	defer cancel()
+	began := time.Now()
+	_, err := s.kv.Put(ctx, key, key)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err != nil {
+		s.failed = append(s.failed, failedPut{began, time.Since(began), err})
+		return
+	}
+	s.acked[key] = ackedPut{began, time.Since(began)}
+}
+
+// end waits until all puts are answered.
+func (s *steady) end() { s.stop(); s.done.Wait() }
+
+// after waits for n answers to puts that were sent after a time, and returns their 95th percentile.
+func (s *steady) after(t *testing.T, from time.Time, n int) time.Duration {
+	t.Helper()
+	var took []time.Duration
+	member.Eventually(t, member.StartPatience, func() error {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		took = took[:0]
+		for _, p := range s.acked {
+			if p.began.After(from) {
+				took = append(took, p.took)
+			}
+		}
+		if len(took) < n {
+			return fmt.Errorf("%d of %d puts were answered", len(took), n)
+		}
+		return nil
+	})
+	slices.Sort(took)
+	return took[len(took)*95/100]
+}
+
+// verify wants a member to have all acknowledged puts.
+func (s *steady) verify(t *testing.T, m *member.Member, keyspace, prefix string) {
+	t.Helper()
+	r, err := connectBy(t, keyspaceURL(t, m, keyspace), m.ClientAddr).Get(member.Within(t, member.Patience), prefix, clientv3.WithPrefix())
+	if err != nil {
+		t.Fatal(err)
+	}
+	have := map[string]bool{}
+	for _, kv := range r.Kvs {
+		have[string(kv.Key)] = string(kv.Value) == string(kv.Key)
+	}
+	for key := range s.acked {
+		if !have[key] {
+			t.Errorf("%s lacks the acknowledged put of %s in %s", m.Name, key, keyspace)
+		}
+	}
+}

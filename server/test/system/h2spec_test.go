@@ -1,0 +1,60 @@
+package system
+
+import (
+	"net"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"metastore.io/metastore/hack/freeport"
+	"metastore.io/metastore/server/test/system/member"
+)
+
+// needServedRequest are cases of h2spec that look at what comes while a request is
+// served. Its requests are GETs of a page. Without TLS they are refused at once, as by
+// etcd, which has nothing but gRPC there. Over TLS, where they are served, the cases pass.
+// Four more cases skip themselves then, since the answer has no body.
+var needServedRequest = []string{
+	"Sends a WINDOW_UPDATE frame on half-closed (remote) stream",
+	"Sends a PRIORITY frame on half-closed (remote) stream",
+	"Sends HEADERS frames that causes their advertised concurrent stream limit to be exceeded",
+	"Sends multiple WINDOW_UPDATE frames increasing the flow control window to above 2^31-1 on a stream",
+	`Sends a HEADERS frame with the "content-length" header field which does not equal the DATA frame payload length`,
+	`Sends a HEADERS frame with the "content-length" header field which does not equal the sum of the multiple DATA frames payload length`,
+}
+
+// h2spec tries each rule of HTTP/2, and then more that it calls strict.
+func TestRulesOfHTTP2(t *testing.T) {
+	t.Parallel()
+	h2spec := member.Tool(t, "../../../hack/tools", "github.com/summerwind/h2spec/cmd/h2spec")
+	m := member.New(t, "m0", member.Engines()[0])
+	secure := freeport.On("127.0.0.1")
+	m.Flags = []string{"--auto-tls", "--max-concurrent-streams=100", "--listen-client-urls=" + m.ClientURL() + ",https://" + secure}
+	m.Start()
+	m.WaitServing()
+	for _, c := range []struct {
+		address string
+		flags   []string
+		mayFail []string
+		skipped string
+	}{{m.ClientAddr, nil, needServedRequest, "4"}, {secure, []string{"--tls", "--insecure"}, nil, "0"}} {
+		_, port, err := net.SplitHostPort(c.address)
+		if err != nil {
+			t.Fatal(err)
+		}
+		cmd := exec.CommandContext(member.Within(t, 5*time.Minute), h2spec, append(c.flags, "--strict", "--path=/version", "--port="+port)...)
+		out, _ := cmd.CombinedOutput() // the text says what failed
+		if !regexp.MustCompile(`(?m)^1\d\d tests, 1\d\d passed, ` + c.skipped + ` skipped, \d+ failed$`).Match(out) {
+			t.Errorf("%v: it did not come to its end:\n%s", c.flags, out)
+		}
+		_, failures, _ := strings.Cut(string(out), "\nFailures:")
+		for _, failed := range regexp.MustCompile(`× \d+: (.*)`).FindAllStringSubmatch(failures, -1) {
+			if !slices.Contains(c.mayFail, failed[1]) {
+				t.Errorf("%v: %s\n%s", c.flags, failed[1], failures)
+			}
+		}
+	}
+}

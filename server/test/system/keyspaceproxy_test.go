@@ -1,0 +1,78 @@
+package system
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"testing"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"metastore.io/metastore/hack/freeport"
+	"metastore.io/metastore/server/test/system/member"
+)
+
+// keyspaceNames are the keyspaces of the tests.
+var keyspaceNames = []string{"tenant-a", "tenant-b"}
+
+// storeOf returns the keyspace that a client uses. Each keyspace holds its name under the same
+// key.
+func storeOf(ctx context.Context, c *clientv3.Client) (string, error) {
+	r, err := c.Get(ctx, "name")
+	if err != nil || len(r.Kvs) != 1 {
+		return "", fmt.Errorf("%v, %w", r, err)
+	}
+	return string(r.Kvs[0].Value), nil
+}
+
+// nameStores has every keyspace of the member hold its own name.
+func nameStores(t *testing.T, m *member.Member) {
+	t.Helper()
+	ctx := member.Within(t, member.Patience)
+	if _, err := member.Connect(t, m).Put(ctx, "name", "default"); err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range keyspaceNames {
+		if _, err := connectBy(t, keyspaceURL(t, m, name), m.ClientAddr).Put(ctx, "name", name); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// The gRPC proxy serves the keyspace of its endpoints, whatever host name its clients use. The
+// gateway passes on what clients send, and so their host names.
+func TestProxiesOfKeyspaces(t *testing.T) {
+	t.Parallel()
+	m := startWithKeyspaces(t, member.Engines()[0], keyspaceNames...)
+	nameStores(t, m)
+	_, port, _ := net.SplitHostPort(m.ClientAddr)
+	for _, c := range []struct {
+		proxy []string
+		// stores are those that clients get by the host names in hosts.
+		stores [3]string
+	}{
+		{[]string{"grpc-proxy", "start", "--endpoints=" + keyspaceURL(t, m, "tenant-a")}, [3]string{"tenant-a", "tenant-a", "tenant-a"}},
+		{[]string{"grpc-proxy", "start", "--endpoints=" + m.ClientURL()}, [3]string{"default", "default", "default"}},
+		{[]string{"gateway", "start", "--endpoints=tenant-a." + keyspaceDomain + ":" + port}, [3]string{"default", "tenant-a", "tenant-b"}},
+	} {
+		t.Run(c.proxy[0]+" "+c.stores[0], func(t *testing.T) {
+			listen := freeport.On("127.0.0.1")
+			ended := startKnowing(t, keyspaceNames, member.Program, append(c.proxy, "--listen-addr="+listen)...)
+			for i, host := range []string{"localhost", "tenant-a." + keyspaceDomain, "tenant-b." + keyspaceDomain} {
+				client := connectBy(t, "http://"+host+":1", listen)
+				var store string
+				member.Eventually(t, member.StartPatience, func() (err error) {
+					failIfClosed(t, ended)
+					ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+					defer cancel()
+					store, err = storeOf(ctx, client)
+					return err
+				})
+				if store != c.stores[i] {
+					t.Errorf("a client of %s gets %s, want %s", host, store, c.stores[i])
+				}
+			}
+		})
+	}
+}

@@ -1,0 +1,139 @@
+package system
+
+import (
+	"bytes"
+	"crypto/rand"
+	"crypto/rsa"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"encoding/pem"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"metastore.io/metastore/hack/freeport"
+	"metastore.io/metastore/server/test/system/member"
+)
+
+// Two kube-apiservers store their objects in two keyspaces of one member. They know nothing of
+// keyspaces, and nothing of each other.
+func TestKubeAPIServersInKeyspaces(t *testing.T) {
+	t.Parallel()
+	program := filepath.Join(os.Getenv("KUBEBUILDER_ASSETS"), "kube-apiserver")
+	if _, err := os.Stat(program); err != nil || !filepath.IsAbs(program) {
+		t.Skip("KUBEBUILDER_ASSETS names no folder with a kube-apiserver; `make kube-assets` builds one")
+	}
+	m := startWithKeyspaces(t, member.Engines()[0], keyspaceNames...)
+	servers := map[string]*kubeAPIServer{}
+	for _, name := range keyspaceNames {
+		servers[name] = startKubeAPIServer(t, program, keyspaceURL(t, m, name))
+	}
+	for name, s := range servers {
+		member.Eventually(t, 5*time.Minute, func() error { // on a busy machine
+			failIfClosed(t, s.ended)
+			_, err := s.call(http.MethodGet, "/readyz", nil)
+			return err
+		})
+		body := fmt.Sprintf(`{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "of-%s"}}`, name)
+		if _, err := s.call(http.MethodPost, "/api/v1/namespaces", []byte(body)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for name, s := range servers {
+		namespaces, err := s.namespaces()
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, other := range keyspaceNames {
+			if there := slices.Contains(namespaces, "of-"+other); there != (other == name) {
+				t.Errorf("the namespaces of %s are %v", name, namespaces)
+			}
+		}
+	}
+	// All of it is in the keyspaces.
+	if r, err := member.Connect(t, m).Get(member.Within(t, member.Patience), "/registry/namespaces/of-tenant-a"); err != nil || r.Count != 0 {
+		t.Errorf("the default keyspace has %v, %v", r, err)
+	}
+}
+
+// kubeAPIServer is a running kube-apiserver.
+type kubeAPIServer struct {
+	ended  <-chan struct{}
+	url    string
+	client *http.Client
+}
+
+// adminToken belongs to a user who may do everything.
+const adminToken = "admin"
+
+func startKubeAPIServer(t *testing.T, program, etcd string) *kubeAPIServer {
+	t.Helper()
+	dir := t.TempDir()
+	key, err := rsa.GenerateKey(rand.Reader, 2048)
+	if err != nil {
+		t.Fatal(err)
+	}
+	files := map[string][]byte{
+		"accounts.key": pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)}),
+		"tokens.csv":   []byte(adminToken + ",admin,admin,system:masters\n"),
+	}
+	for name, content := range files {
+		if err := os.WriteFile(filepath.Join(dir, name), content, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	address := freeport.On("127.0.0.1")
+	_, port, _ := net.SplitHostPort(address)
+	ended := startKnowing(t, keyspaceNames, program,
+		"--etcd-servers="+etcd, "--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", "--secure-port="+port,
+		"--cert-dir="+dir, "--token-auth-file="+filepath.Join(dir, "tokens.csv"), "--authorization-mode=RBAC",
+		"--endpoint-reconciler-type=none", "--service-cluster-ip-range=10.0.0.0/24", "--service-account-issuer=https://kubernetes.test",
+		"--service-account-key-file="+filepath.Join(dir, "accounts.key"), "--service-account-signing-key-file="+filepath.Join(dir, "accounts.key"))
+	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}} // it has signed its certificate itself
+	t.Cleanup(transport.CloseIdleConnections)
+	return &kubeAPIServer{ended: ended, url: "https://" + address, client: &http.Client{Transport: transport, Timeout: member.Patience}}
+}
+
+// call returns the body of a good answer.
+func (s *kubeAPIServer) call(method, path string, body []byte) ([]byte, error) {
+	r, err := http.NewRequest(method, s.url+path, bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	r.Header.Set("Authorization", "Bearer "+adminToken)
+	r.Header.Set("Content-Type", "application/json")
+	resp, err := s.client.Do(r)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	answer, err := io.ReadAll(resp.Body)
+	if err == nil && resp.StatusCode >= http.StatusMultipleChoices {
+		err = fmt.Errorf("%s %s: %s: %s", method, path, resp.Status, answer)
+	}
+	return answer, err
+}
+
+func (s *kubeAPIServer) namespaces() (names []string, err error) {
+	answer, err := s.call(http.MethodGet, "/api/v1/namespaces", nil)
+	if err != nil {
+		return nil, err
+	}
+	var list struct {
+		Items []struct{ Metadata struct{ Name string } }
+	}
+	if err := json.Unmarshal(answer, &list); err != nil {
+		return nil, err
+	}
+	for _, n := range list.Items {
+		names = append(names, n.Metadata.Name)
+	}
+	return names, nil
+}

@@ -1,0 +1,65 @@
+package system
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"metastore.io/metastore/server/test/system/member"
+)
+
+// A follower hears its leader, but cannot connect to it. Its clients are told that their
+// writes failed. When the connection is back, those writes do not come over newer ones.
+func TestFaultsNoLateWrites(t *testing.T) {
+	t.Parallel()
+	member.EachEngine(t, func(t *testing.T, engine string) {
+		members := member.NewCluster(t, engine, 3, faultFlags...)
+		l := throughRelays(t, members)
+		member.StartAll(members)
+		leader := member.Leader(t, members)
+		rest := member.Others(members, leader)
+		apart, other := rest[0], rest[1]
+		at, elsewhere := member.Connect(t, apart), member.Connect(t, other)
+		places := map[*member.Member]int{}
+		for i, m := range members {
+			places[m] = i
+		}
+		l.spoil(len(members), link{refused: true}, func(from, to int) bool { return from == places[apart] && to == places[leader] })
+		member.Eventually(t, member.Patience, func() error {
+			for line := range strings.Lines(member.HTTPGet(t, "http://"+apart.ClientAddr+"/metrics")) {
+				if strings.HasPrefix(line, "etcd_network_active_peers{") && strings.HasSuffix(line, " 0\n") {
+					return nil
+				}
+			}
+			return fmt.Errorf("%s is still connected to the leader", apart.Name)
+		})
+		failing := func() {
+			t.Helper()
+			ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+			defer cancel()
+			if _, err := at.Put(ctx, "k", "old"); err == nil {
+				t.Error("a write went through a member that cannot reach the leader")
+			}
+		}
+		failing()
+		patient := make(chan error, 1) // a write that waits behind the one that has failed
+		go func() {
+			_, err := at.Put(member.Within(t, member.Patience), "other", "")
+			patient <- err
+		}()
+		failing()
+		if _, err := elsewhere.Put(member.Within(t, member.Patience), "k", "new"); err != nil {
+			t.Fatal(err)
+		}
+		l.heal()
+		if err := <-patient; err != nil {
+			t.Logf("the write that waited: %v", err)
+		}
+		r, err := elsewhere.Get(member.Within(t, member.Patience), "k")
+		if err != nil || len(r.Kvs) != 1 || string(r.Kvs[0].Value) != "new" {
+			t.Errorf("the newest write is gone: %v, %v", r, err)
+		}
+	})
+}

@@ -1,0 +1,104 @@
+package system
+
+import (
+	"fmt"
+	"os/exec"
+	"strings"
+	"testing"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/test/system/member"
+)
+
+// A cluster uses new features when all members have been upgraded and somebody says so.
+// Until then each can go back, afterwards none, and it is told why.
+func TestFinishUpgrade(t *testing.T) {
+	t.Parallel()
+	if *olderProgram == "" {
+		t.Skip("it needs an older version's program: make upgrade-test builds one")
+	}
+	members := member.NewCluster(t, member.Engines()[0], 3, "--heartbeat-interval=50", "--election-timeout=500")
+	for _, m := range members[:2] {
+		m.Program = *olderProgram
+	}
+	member.StartAll(members)
+	newest := members[2]
+	c := member.Connect(t, members...)
+	put := func() {
+		t.Helper()
+		if _, err := c.Put(member.Within(t, member.Patience), "a", "1"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	put()
+	if out := upgradeCommand(t, newest, "finish", false); !strings.Contains(out, members[0].Name+" runs an older version") {
+		t.Errorf("with two members of an older version: %s", out)
+	}
+	if out := run(t, newest, false, "keyspace", "create", "a"); !strings.Contains(out, members[0].Name+" runs an older version") {
+		t.Errorf("a keyspace beside an older version: %s", out)
+	}
+	restart := func(m *member.Member, program string) {
+		m.Terminate()
+		m.Program = program
+		m.Start()
+	}
+	for _, program := range []string{"", *olderProgram, ""} { // there, back, and there again
+		for _, m := range members[:2] {
+			restart(m, program)
+			m.WaitServing()
+		}
+		put()
+	}
+	if out := upgradeCommand(t, newest, "status", true); !strings.Contains(out, fmt.Sprint("all members know level ", state.NewestLevel)) {
+		t.Errorf("status before: %s", out)
+	}
+	run(t, newest, true, "keyspace", "create", "a") // it finishes the upgrade
+	upgradeCommand(t, newest, "finish", true)
+	if out := upgradeCommand(t, members[0], "status", true); !strings.Contains(out, fmt.Sprintf("uses all features of its members (level %d)", state.NewestLevel)) {
+		t.Errorf("status after: %s", out)
+	}
+	put()
+
+	old := members[0]
+	restart(old, *olderProgram)
+	if code := old.ExitCode(member.StartPatience); code != exit.Newer {
+		t.Errorf("an older version on a member's data ends with %d:\n%s", code, member.Tail(old.Output.String(), 3))
+	}
+	old.Program = ""
+	old.Start()
+	old.WaitServing()
+
+	joiner := member.Joiner(t, "joiner", old.Engine, members)
+	joiner.Program = *olderProgram
+	member.AddLearner(t, c, joiner)
+	joiner.Start()
+	if code := joiner.ExitCode(member.StartPatience); code == 0 || !strings.Contains(joiner.Output.String(), "run a newer version of MetaStore") {
+		t.Errorf("an older version that joins ends with %d:\n%s", code, member.Tail(joiner.Output.String(), 3))
+	}
+	joiner.Program = ""
+	joiner.Start()
+	member.Eventually(t, member.StartPatience, func() error {
+		_, err := member.Connect(t, joiner).Get(member.Within(t, member.Patience), "a", clientv3.WithSerializable())
+		return err
+	})
+	member.CheckHashes(t, members)
+}
+
+// upgradeCommand runs "metastore upgrade", which has to succeed or to fail.
+func upgradeCommand(t *testing.T, m *member.Member, verb string, succeeds bool) string {
+	t.Helper()
+	return run(t, m, succeeds, "upgrade", verb)
+}
+
+// run runs a command of metastore against a member, which has to succeed or to fail.
+func run(t *testing.T, m *member.Member, succeeds bool, args ...string) string {
+	t.Helper()
+	out, err := exec.Command(member.Program, append(args, "--endpoints="+m.ClientURL())...).CombinedOutput()
+	if (err == nil) != succeeds {
+		t.Fatalf("metastore %s: %v\n%s", strings.Join(args, " "), err, out)
+	}
+	return string(out)
+}

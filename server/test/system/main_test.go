@@ -1,0 +1,49 @@
+package system
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime/debug"
+	"testing"
+
+	"metastore.io/metastore/server/test/system/member"
+)
+
+// The members run the program as users do, built once a run.
+func TestMain(m *testing.M) {
+	_ = flag.Set("test.parallel", "4") // unless the command line says otherwise
+	dir, err := os.MkdirTemp("", "metastore")
+	if err == nil {
+		member.Program = filepath.Join(dir, "metastore")
+		err = build(member.Program)
+	}
+	code := 1
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+	} else {
+		code = m.Run()
+	}
+	_ = os.RemoveAll(dir) // the system cleans up what is left
+	os.Exit(code)
+}
+
+// build builds the program as this test was built: with the same engines, and with
+// the race detector where the test has it.
+func build(file string) error {
+	args := []string{"build", "-o", file}
+	if info, ok := debug.ReadBuildInfo(); ok {
+		for _, s := range info.Settings {
+			if s.Key == "-tags" || s.Key == "-race" {
+				args = append(args, s.Key+"="+s.Value)
+			}
+		}
+	}
+	cmd := exec.Command("go", append(args, "metastore.io/metastore/server/cmd/metastore")...)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%v: %w\n%s", cmd.Args, err, out)
+	}
+	return nil
+}

@@ -1,0 +1,197 @@
+package system
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"metastore.io/metastore/server/node/config"
+	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/test/system/member"
+)
+
+// One member grows to three by learners, under load; one is removed and ends;
+// the rest goes on.
+func TestGrowAndShrink(t *testing.T) {
+	t.Parallel()
+	member.EachEngine(t, func(t *testing.T, engine string) {
+		members := member.StartCluster(t, engine, 1)
+		c := member.Connect(t, members...)
+		l := member.StartLoad(c, 2)
+		defer l.End()
+		ids := map[*member.Member]uint64{}
+		for _, name := range []string{"m1", "m2"} {
+			m := member.Joiner(t, name, engine, members)
+			id := member.AddLearner(t, c, m)
+			if _, err := c.MemberPromote(member.Within(t, 10*time.Second), id); !errors.Is(err, rpctypes.ErrMemberLearnerNotReady) && !errors.Is(err, rpctypes.ErrMemberNotEnoughStarted) {
+				t.Fatalf("promoting a learner that never started: %v", err)
+			}
+			m.Start()
+			member.Promote(t, c, id)
+			members = append(members, m)
+			m.WaitServing()
+			ids[m] = id
+		}
+		list, err := c.MemberList(member.Within(t, 10*time.Second))
+		if err != nil || len(list.Members) != 3 {
+			t.Fatalf("members %v, %v", list, err)
+		}
+		for _, m := range list.Members {
+			if m.IsLearner || m.Name == "" || len(m.ClientURLs) != 1 {
+				t.Fatalf("member %+v", m)
+			}
+		}
+		gone := members[2]
+		member.Eventually(t, 30*time.Second, func() error {
+			_, err := c.MemberRemove(member.Within(t, 10*time.Second), ids[gone])
+			if err != nil && !errors.Is(err, rpctypes.ErrUnhealthy) {
+				t.Fatal(err)
+			}
+			return err
+		})
+		if code := gone.ExitCode(10 * time.Second); code != exit.Removed {
+			t.Fatalf("the removed member ended with code %d", code)
+		}
+		// It may not come back, neither with its data nor without.
+		gone.Start()
+		if code := gone.ExitCode(20 * time.Second); code != exit.Removed {
+			t.Fatalf("the removed member, started again, ended with code %d:\n%s", code, member.Tail(gone.Output.String(), 5))
+		}
+		l.End()
+		if n := l.Failed.Load(); n > 0 {
+			t.Errorf("%d writes failed while the membership changed", n)
+		}
+		l.Verify(t, member.Connect(t, members[1]))
+		member.CheckHashes(t, members[:2])
+	})
+}
+
+// A second voter that is still to be started leaves one member alone without a
+// quorum: the change itself is answered, and what cannot be done next is
+// refused, both within a client's patience.
+func TestGrowBeforeTheSecondStarts(t *testing.T) {
+	t.Parallel()
+	member.EachEngine(t, func(t *testing.T, engine string) {
+		c := member.Connect(t, member.StartCluster(t, engine, 1)...)
+		if _, err := c.MemberAdd(member.Within(t, 5*time.Second), []string{"http://127.0.0.1:1"}); err != nil {
+			t.Fatalf("adding a second member: %v", err)
+		}
+		if _, err := c.MemberAdd(member.Within(t, 5*time.Second), []string{"http://127.0.0.1:2"}); !errors.Is(err, rpctypes.ErrMemberNotEnoughStarted) {
+			t.Fatalf("adding a third member before the second started: %v", err)
+		}
+	})
+}
+
+func TestLearnerServesLittle(t *testing.T) {
+	t.Parallel()
+	members := member.StartCluster(t, config.EngineMemory, 1)
+	c := member.Connect(t, members...)
+	ctx := member.Within(t, 60*time.Second)
+	if _, err := c.Put(ctx, "k", "v"); err != nil {
+		t.Fatal(err)
+	}
+	m := member.Joiner(t, "m1", config.EngineMemory, members)
+	member.AddLearner(t, c, m)
+	m.Start()
+	lc := member.Connect(t, m)
+	member.Eventually(t, 20*time.Second, func() error {
+		r, err := lc.Get(ctx, "k", clientv3.WithSerializable())
+		if err == nil && len(r.Kvs) != 1 {
+			return fmt.Errorf("the learner has no data yet")
+		}
+		return err
+	})
+	if s, err := lc.Status(ctx, m.ClientAddr); err != nil || !s.IsLearner {
+		t.Fatalf("status %+v, %v", s, err)
+	}
+	for what, err := range map[string]error{
+		"put":               second(lc.Put(ctx, "k", "w")),
+		"linearizable read": second(lc.Get(ctx, "k")),
+		"grant":             second(lc.Grant(ctx, 10)),
+	} {
+		if err == nil || !strings.Contains(err.Error(), "rpc not supported for learner") {
+			t.Errorf("%s on a learner: %v", what, err)
+		}
+	}
+	// A second learner at a time is refused.
+	if _, err := c.MemberAddAsLearner(ctx, []string{"http://127.0.0.1:1"}); !errors.Is(err, rpctypes.ErrTooManyLearners) {
+		t.Errorf("a second learner: %v", err)
+	}
+}
+
+func second[T any](_ T, err error) error { return err }
+
+// A member that has lost its data must not go on under its old identity, neither with the
+// settings of its first start nor with a joiner's settings.
+func TestLostDataIsNoticed(t *testing.T) {
+	t.Parallel()
+	for _, state := range []string{"new", "existing"} {
+		t.Run(state, func(t *testing.T) {
+			t.Parallel()
+			members := member.StartCluster(t, config.EngineMemory, 3)
+			// Take the leader, so that the others do not even agree who leads when it asks.
+			m := member.Leader(t, members)
+			m.Kill()
+			m.Dir += "-emptied"
+			m.ClusterState = state
+			m.Start()
+			if code := m.ExitCode(20 * time.Second); code != exit.Empty {
+				t.Fatalf("it ended with code %d", code)
+			}
+			if !strings.Contains(m.Output.String(), "has started before and its data is gone") {
+				t.Errorf("the reason is not told:\n%s", member.Tail(m.Output.String(), 3))
+			}
+		})
+	}
+}
+
+// A member whose data is gone asks a member that hangs and one that lags. With the second
+// it could elect a leader that lacks an acknowledged write.
+func TestLostDataBesideMemberThatHangs(t *testing.T) {
+	t.Parallel()
+	members := member.StartCluster(t, config.EngineMemory, 3)
+	hangs, empty, lags := members[0], members[1], members[2]
+	lags.Signal(syscall.SIGSTOP)
+	c := member.Connect(t, hangs)
+	member.Eventually(t, 30*time.Second, func() error {
+		return second(c.Put(member.Within(t, 5*time.Second), "k", "v"))
+	})
+	hangs.Signal(syscall.SIGSTOP)
+	empty.Kill()
+	empty.Dir += "-emptied"
+	lags.Signal(syscall.SIGCONT)
+	empty.Start()
+	if code := empty.ExitCode(30 * time.Second); code != exit.Empty {
+		t.Fatalf("it ended with code %d", code)
+	}
+	hangs.Signal(syscall.SIGCONT)
+	c = member.Connect(t, lags)
+	member.Eventually(t, 30*time.Second, func() error {
+		r, err := c.Get(member.Within(t, 5*time.Second), "k")
+		if err == nil && len(r.Kvs) != 1 {
+			t.Fatal("an acknowledged write is gone")
+		}
+		return err
+	})
+}
+
+// The last member of a new cluster may start late, also where members are far from each other.
+func TestLateFirstStartFarAway(t *testing.T) {
+	t.Parallel()
+	members := member.NewCluster(t, member.Engines()[0], 3, "--heartbeat-interval=300", "--election-timeout=3000")
+	links := throughRelays(t, members)
+	links.spoil(3, link{delay: 150 * time.Millisecond}, all)
+	early, late := members[:2], members[2]
+	member.StartAll(early)
+	if _, err := member.Connect(t, early...).Put(member.Within(t, member.Patience), "k", "v"); err != nil {
+		t.Fatal(err)
+	}
+	late.Start()
+	late.WaitServing()
+}

@@ -1,0 +1,167 @@
+package system
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"metastore.io/metastore/server/test/system/member"
+)
+
+// A member that was killed answers nothing older than what it had answered before,
+// from its first answer on.
+func TestNoAnswersFromThePast(t *testing.T) {
+	t.Parallel()
+	for _, size := range []int{1, 3} {
+		member.EachEngine(t, func(t *testing.T, engine string) {
+			members := member.StartCluster(t, engine, size)
+			for round := range 4 {
+				m := members[round%size]
+				c := member.Connect(t, m)
+				var told int64
+				for i := range 100 {
+					r, err := c.Put(member.Within(t, 10*time.Second), "k", fmt.Sprint(i))
+					if err != nil {
+						t.Fatal(err)
+					}
+					told = r.Header.Revision
+				}
+				m.Kill()
+				m.Start()
+				for name, revision := range map[string]func(context.Context) (int64, error){
+					"status": func(ctx context.Context) (int64, error) {
+						r, err := c.Status(ctx, m.ClientAddr)
+						if err != nil {
+							return 0, err
+						}
+						return r.Header.Revision, nil
+					},
+					"a serializable read": func(ctx context.Context) (int64, error) {
+						r, err := c.Get(ctx, "k", clientv3.WithSerializable())
+						if err != nil {
+							return 0, err
+						}
+						return r.Header.Revision, nil
+					},
+				} {
+					member.Eventually(t, 30*time.Second, func() error {
+						got, err := revision(member.Within(t, time.Second))
+						if err == nil && got < told {
+							t.Fatalf("%s after a kill is of revision %d, and %d was acknowledged before", name, got, told)
+						}
+						return err
+					})
+				}
+			}
+		})
+	}
+}
+
+// A member that was away while another one came and took the lead serves its clients
+// again, though its own state does not know the leader.
+func TestReturnToANewLeader(t *testing.T) {
+	t.Parallel()
+	members := member.NewCluster(t, member.Engines()[0], 3, "--strict-reconfig-check=false")
+	member.StartAll(members)
+	stays, goes, away := members[0], members[1], members[2]
+	away.Kill()
+	c := member.Connect(t, stays)
+	comes := member.Joiner(t, "comes", member.Engines()[0], members[:2])
+	id := member.AddLearner(t, c, comes)
+	comes.Start()
+	member.Promote(t, c, id)
+	if _, err := c.MemberRemove(member.Within(t, 20*time.Second), member.ID(t, goes)); err != nil {
+		t.Fatal(err)
+	}
+	goes.Kill()
+	voters := []*member.Member{stays, comes}
+	if leader := member.Leader(t, voters); leader != comes {
+		if _, err := member.Connect(t, leader).MoveLeader(member.Within(t, 10*time.Second), id); err != nil {
+			t.Fatal(err)
+		}
+	}
+	away.Start()
+	away.WaitServing()
+	if _, err := member.Connect(t, away).Put(member.Within(t, 5*time.Second), "k", "v"); err != nil {
+		t.Errorf("a put through the member that is back: %v", err)
+	}
+	member.CheckHashes(t, append(voters, away))
+}
+
+// Members that come back while others write much need one snapshot each, although far more is
+// written during it than the log keeps for followers on a volume of that size.
+func TestReturnWhileOthersWrite(t *testing.T) {
+	t.Parallel()
+	member.EachEngine(t, func(t *testing.T, engine string) {
+		const size, megabytes, slow = 5, 256, 128 << 10
+		catchUpBytes := megabytes << 20 / 32
+		members := member.NewCluster(t, engine, size, "--election-timeout=5000") // another leader would send its own
+		links := throughRelays(t, members)
+		onVolumes(t, members, megabytes)
+		member.StartAll(members)
+		leader := member.Leader(t, members)
+		others := member.Others(members, leader)
+		away, rest := others[:2], append(others[2:], leader)
+		c := member.Connect(t, rest...)
+		for _, m := range away {
+			m.Kill()
+		}
+		writeMuch(t, c, 3*catchUpBytes) // the log of the others no longer has what they lack
+		links.spoil(size, link{rate: slow}, func(_, to int) bool { return slices.Contains(away, members[to]) })
+		for _, m := range away {
+			m.Start()
+		}
+		received := func(m *member.Member) int { return strings.Count(m.Output.String(), "snapshot received") }
+		member.Eventually(t, member.StartPatience, func() error {
+			if n := strings.Count(leader.Output.String(), "sending snapshot"); n < len(away) {
+				return fmt.Errorf("%d snapshots are on their way", n)
+			}
+			return nil
+		})
+		writeMuch(t, c, 3*catchUpBytes)
+		for _, m := range away {
+			if received(m) > 0 {
+				t.Fatal("a snapshot was there before the writes ended: this test shows nothing")
+			}
+		}
+		links.heal()
+		for _, m := range away {
+			back := member.Connect(t, m)
+			member.Eventually(t, 2*member.StartPatience, func() error { return answers(back) })
+			if n := received(m); n != 1 {
+				t.Errorf("member %s needed %d snapshots", m.Name, n)
+			}
+		}
+		member.CheckHashes(t, members)
+	})
+}
+
+// writeMuch puts so many bytes, from some clients at a time.
+func writeMuch(t *testing.T, c *clientv3.Client, sizeBytes int) {
+	t.Helper()
+	const clients, valueBytes, keys = 8, 64 << 10, 16
+	var writing sync.WaitGroup
+	for i := range clients {
+		writing.Go(func() {
+			r, value := rand.NewChaCha8([32]byte{byte(i)}), make([]byte, valueBytes)
+			for n := range sizeBytes / clients / valueBytes {
+				_, _ = r.Read(value) // never fails; other values would be compressed
+				if _, err := c.Put(member.Within(t, member.Patience), fmt.Sprintf("much/%d/%d", i, n%keys), string(value)); err != nil {
+					t.Errorf("put %d of client %d: %v", n, i, err)
+					return
+				}
+			}
+		})
+	}
+	writing.Wait()
+	if t.Failed() {
+		t.FailNow()
+	}
+}

@@ -1,0 +1,41 @@
+package system
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"metastore.io/metastore/server/test/system/member"
+)
+
+// A request that needs several election timeouts to reach the followers does not cost the leader
+// its office: each new leader would have to send the request again.
+func TestFaultsLargeRequestOnASlowLink(t *testing.T) {
+	t.Parallel()
+	member.EachEngine(t, func(t *testing.T, engine string) {
+		const sizeBytes, key = 1 << 20, "large"
+		members := member.NewCluster(t, engine, 3, "--log-level=warn", "--heartbeat-interval=200", "--election-timeout=2000")
+		l := throughRelays(t, members)
+		member.StartAll(members)
+		leader := member.Leader(t, members)
+		c := member.Connect(t, leader)
+		before, err := c.Status(member.Within(t, member.Patience), leader.ClientAddr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		l.spoil(len(members), link{rate: sizeBytes / 7}, all)
+		began := time.Now()
+		_, err = c.Put(member.Within(t, member.Patience), key, strings.Repeat("x", sizeBytes))
+		t.Logf("after %s: %v", time.Since(began), err) // on a busy machine, the client may be told of a timeout
+		if r, err := c.Get(member.Within(t, member.Patience), key); err != nil || r.Count != 1 {
+			t.Errorf("the request has not taken effect: %v", err)
+		}
+		after, err := c.Status(member.Within(t, member.Patience), leader.ClientAddr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if after.RaftTerm != before.RaftTerm {
+			t.Errorf("the request took %s, and the term went from %d to %d", time.Since(began), before.RaftTerm, after.RaftTerm)
+		}
+	})
+}

@@ -1,0 +1,206 @@
+package system
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"metastore.io/metastore/server/sys/disk"
+	"metastore.io/metastore/server/test/system/member"
+)
+
+// TestVolumeRefusesPutsBeforeItIsFull has clients write for as long as they can to a
+// member with default settings on a small volume. It refuses puts with NOSPACE and never
+// stops; reads, deletes and compactions go on; and after them it takes puts again.
+func TestVolumeRefusesPutsBeforeItIsFull(t *testing.T) {
+	t.Parallel()
+	sizes := []int{256}
+	if *faultCycles >= 100 {
+		sizes = []int{256, 512, 1024}
+	}
+	member.EachEngine(t, func(t *testing.T, engine string) {
+		for _, megabytes := range sizes {
+			t.Run(fmt.Sprintf("%dMiB", megabytes), func(t *testing.T) { testSmallVolume(t, engine, megabytes) })
+		}
+	})
+}
+
+func testSmallVolume(t *testing.T, engine string, megabytes int) {
+	m := member.New(t, "m0", engine)
+	v := onVolumes(t, []*member.Member{m}, megabytes)[0]
+	m.Start()
+	m.WaitServing()
+	lowest := v.watchRoom(t)
+	f := filler{t: t, members: []*member.Member{m}, c: member.Connect(t, m)}
+	for round := range 3 {
+		f.put("first", "1")
+		f.put("deleted", "1")
+		f.fill(round)
+		t.Logf("%s, round %d: NOSPACE after %d MiB of puts, at least %d MiB of %d were free", engine, round, f.bytes.Swap(0)>>20, lowest.Load()>>20, megabytes)
+		f.serves()
+		if round == 1 { // on a volume that is as full as it gets
+			m.Kill()
+			m.Start()
+			m.WaitServing()
+			f.serves()
+		}
+		f.makeRoom()
+	}
+}
+
+// watchRoom tells the least room that the volume ever had.
+func (v *volume) watchRoom(t *testing.T) *atomic.Int64 {
+	var lowest atomic.Int64
+	lowest.Store(1 << 62)
+	ctx, cancel := context.WithCancel(context.Background())
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		for ctx.Err() == nil {
+			if now, err := disk.VolumeOf(v.mount); err == nil {
+				lowest.Store(min(lowest.Load(), now.FreeBytes))
+			}
+			time.Sleep(5 * time.Millisecond) // between two looks
+		}
+	})
+	t.Cleanup(func() { cancel(); watching.Wait() })
+	return &lowest
+}
+
+// filler is the clients of some members.
+type filler struct {
+	t       *testing.T
+	members []*member.Member
+	c       *clientv3.Client
+	bytes   atomic.Int64
+}
+
+// output is what the members have said last.
+func (f *filler) output() (last string) {
+	for _, m := range f.members {
+		last += member.Tail(m.Output.String(), 5)
+	}
+	return last
+}
+
+func (f *filler) put(key, value string) {
+	f.t.Helper()
+	if _, err := f.c.Put(member.Within(f.t, member.Patience), key, value); err != nil {
+		f.t.Fatalf("put %s: %v\n%s", key, err, f.output())
+	}
+}
+
+// fill puts keys of their own from 16 clients until all are refused, and then some more:
+// real clients may go on, too.
+func (f *filler) fill(round int) {
+	f.t.Helper()
+	const clients, refusals, valueBytes = 16, 50, 16 << 10
+	var writing sync.WaitGroup
+	for i := range clients {
+		writing.Go(func() {
+			r, value := rand.NewChaCha8([32]byte{byte(i), byte(round)}), make([]byte, valueBytes)
+			for n, refused := 0, 0; refused < refusals; n++ {
+				_, _ = r.Read(value) // never fails
+				_, err := f.c.Put(member.Within(f.t, member.Patience), fmt.Sprintf("fill/%d/%d/%d", i, round, n), string(value))
+				switch {
+				case err == nil:
+					f.bytes.Add(valueBytes)
+				case errors.Is(err, rpctypes.ErrNoSpace):
+					refused++
+				case errors.Is(err, rpctypes.ErrTooManyRequests):
+				default:
+					f.t.Errorf("put %d of client %d: %v\n%s", n, i, err, f.output())
+					return
+				}
+			}
+		})
+	}
+	writing.Wait()
+	if f.t.Failed() {
+		f.t.FailNow()
+	}
+}
+
+// serves wants reads and deletes, and puts refused.
+func (f *filler) serves() {
+	f.t.Helper()
+	ctx := member.Within(f.t, member.Patience)
+	if r, err := f.c.Get(ctx, "first"); err != nil || len(r.Kvs) != 1 {
+		f.t.Fatalf("under NOSPACE a read gives %v, %v", r, err)
+	}
+	if _, err := f.c.Put(ctx, "first", "2"); !errors.Is(err, rpctypes.ErrNoSpace) {
+		f.t.Fatalf("under NOSPACE a put gives %v", err)
+	}
+	if _, err := f.c.Delete(ctx, "deleted"); err != nil {
+		f.t.Fatalf("under NOSPACE a delete gives %v", err)
+	}
+	if _, err := f.c.Put(ctx, "first", "2"); !errors.Is(err, rpctypes.ErrNoSpace) {
+		f.t.Fatalf("after one delete a put gives %v", err)
+	}
+}
+
+// makeRoom deletes most keys, compacts, defragments and takes the alarm back.
+func (f *filler) makeRoom() {
+	f.t.Helper()
+	ctx := member.Within(f.t, 2*member.Patience)
+	for i := range 14 { // of 16 clients
+		if _, err := f.c.Delete(ctx, fmt.Sprintf("fill/%d/", i), clientv3.WithPrefix()); err != nil {
+			f.t.Fatalf("delete: %v", err)
+		}
+	}
+	r, err := f.c.Get(ctx, "first")
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	if _, err := f.c.Compact(ctx, r.Header.Revision, clientv3.WithCompactPhysical()); err != nil {
+		f.t.Fatalf("compact: %v", err)
+	}
+	for _, m := range f.members {
+		if _, err := f.c.Defragment(ctx, m.ClientAddr); err != nil {
+			f.t.Fatalf("defragment: %v", err)
+		}
+	}
+	if _, err := f.c.AlarmDisarm(ctx, &clientv3.AlarmMember{}); err != nil {
+		f.t.Fatalf("disarm: %v", err)
+	}
+}
+
+// A member that was away while others wrote needs their snapshot beside its own data. On a
+// volume without room for both it goes on and says so, and comes back once there is room.
+func TestVolumeOfAMemberThatWasAway(t *testing.T) {
+	t.Parallel()
+	members := member.NewCluster(t, member.Engines()[0], 3, "--heartbeat-interval=50", "--election-timeout=500")
+	onVolumes(t, members, 256)
+	member.StartAll(members)
+	f := filler{t: t, members: members, c: member.Connect(t, members...)}
+	f.put("first", "1")
+	f.fill(0)
+	away := member.Others(members, member.Leader(t, members))[0]
+	away.Kill()
+	f.members = member.Others(members, away)
+	f.c = member.Connect(t, f.members...)
+	f.makeRoom()
+	f.fill(1)
+	away.Start()
+	member.Eventually(t, member.StartPatience, func() error {
+		if !away.Running() {
+			t.Fatalf("the member has stopped:\n%s", member.Tail(away.Output.String(), 5))
+		}
+		if !logged("the volume has no room for a snapshot", f.members...) {
+			return errors.New("nobody says that there is no room")
+		}
+		return nil
+	})
+	f.makeRoom()
+	c := member.Connect(t, away)
+	member.Eventually(t, member.StartPatience, func() error { return answers(c) })
+	f.put("first", "2")
+	member.CheckHashes(t, members)
+}

@@ -1,0 +1,125 @@
+package system
+
+import (
+	"flag"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"metastore.io/metastore/server/test/system/member"
+)
+
+var (
+	olderProgram = flag.String("upgrade.from", "", "the server's program of an older version")
+	upgradeSeed  = flag.Uint64("upgrade.seed", 0, "in which order members are upgraded and killed; 0 takes another each time")
+)
+
+// upgrade is a cluster whose members run one of two versions each.
+type upgrade struct {
+	t       *testing.T
+	members []*member.Member
+	h       *history
+	rng     *rand.Rand
+}
+
+// Members of an older version and of this one serve a cluster together, in any order
+// of upgrades and with kills between them. Each version takes the other's snapshots,
+// and a member may go back.
+func TestRollingUpgrade(t *testing.T) {
+	t.Parallel()
+	if *olderProgram == "" {
+		t.Skip("it needs an older version's program: make upgrade-test builds one")
+	}
+	seed := *upgradeSeed
+	if seed == 0 {
+		seed = uint64(time.Now().UnixNano())
+	}
+	member.EachEngine(t, func(t *testing.T, engine string) {
+		t.Logf("-upgrade.seed=%d", seed)
+		u := &upgrade{t: t, rng: rand.New(rand.NewPCG(seed, 0)), members: member.NewCluster(t, engine, 3,
+			"--heartbeat-interval=50", "--election-timeout=500", "--snapshot-count=100", "--snapshot-catchup-entries=10")}
+		for _, m := range u.members {
+			m.Program = *olderProgram
+		}
+		member.StartAll(u.members)
+		u.h = startHistory(t, 4, u.members...)
+		l := member.StartLoad(member.Connect(t, u.members...), 8)
+		defer l.End()
+
+		order := u.rng.Perm(len(u.members))
+		first, second, third := u.members[order[0]], u.members[order[1]], u.members[order[2]]
+		u.run(first, "")
+		u.lead(first)
+		u.fallBehind(second) // and gets a snapshot of this version
+		u.lead(third)
+		u.fallBehind(first) // and gets one of the older version
+		u.run(first, *olderProgram)
+		u.run(second, "")
+		u.run(first, "")
+		u.killOne()
+		u.run(third, "")
+		u.killOne()
+
+		l.End()
+		l.Verify(t, member.Connect(t, third))
+		u.h.verify(u.members...)
+		member.CheckHashes(t, u.members)
+		alarms, err := member.Connect(t, first).AlarmList(member.Within(t, member.Patience))
+		if err != nil || len(alarms.Alarms) > 0 {
+			t.Errorf("alarms: %v, %v", alarms, err)
+		}
+	})
+}
+
+// run stops a member, one way or the other, and starts it with another program.
+func (u *upgrade) run(m *member.Member, program string) {
+	u.t.Helper()
+	if u.rng.IntN(2) == 0 {
+		m.Kill()
+	} else {
+		m.Terminate()
+	}
+	u.h.progress(50) // the others go on
+	m.Program = program
+	m.Start()
+	m.WaitServing()
+	u.h.progress(50)
+	u.h.next()
+}
+
+func (u *upgrade) killOne() {
+	u.t.Helper()
+	m := u.members[u.rng.IntN(len(u.members))]
+	m.Kill()
+	m.Start()
+	m.WaitServing()
+	u.h.progress(50)
+}
+
+// lead makes a member the leader.
+func (u *upgrade) lead(m *member.Member) {
+	u.t.Helper()
+	id := member.ID(u.t, m)
+	member.Eventually(u.t, member.StartPatience, func() error {
+		leader := member.Leader(u.t, u.members)
+		if leader == m {
+			return nil
+		}
+		_, err := member.Connect(u.t, leader).MoveLeader(member.Within(u.t, member.Patience), id)
+		return err
+	})
+}
+
+// fallBehind keeps a member down until the leader can only send it a snapshot.
+func (u *upgrade) fallBehind(m *member.Member) {
+	u.t.Helper()
+	received := func() int { return strings.Count(m.Output.String(), "snapshot received") }
+	for before := received(); received() == before; {
+		m.Kill()
+		rest := member.Others(u.members, m)
+		waitRevisions(u.t, u.h, rest[0], revision(u.t, rest[0]), 3000)
+		m.Start()
+		m.WaitServing()
+	}
+}

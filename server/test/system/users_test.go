@@ -1,0 +1,184 @@
+package system
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/metadata"
+
+	"metastore.io/metastore/server/test/system/member"
+)
+
+// guarded wants the member to refuse strangers, and users what is not theirs.
+func guarded(t *testing.T, m *member.Member) {
+	t.Helper()
+	ctx := member.Within(t, 60*time.Second)
+	anonymous := member.Connect(t, m)
+	if _, err := anonymous.Get(ctx, "a/1"); !errors.Is(err, rpctypes.ErrUserEmpty) {
+		t.Errorf("%s: anonymous Get: %v", m.Name, err)
+	}
+	if _, err := anonymous.Put(ctx, "a/1", "x"); !errors.Is(err, rpctypes.ErrUserEmpty) {
+		t.Errorf("%s: anonymous Put: %v", m.Name, err)
+	}
+	if r := <-anonymous.Watch(ctx, "a/", clientv3.WithPrefix()); !r.Canceled {
+		t.Errorf("%s: an anonymous watch is created: %v", m.Name, r)
+	}
+	if err := takeSnapshot(ctx, anonymous); !errors.Is(err, rpctypes.ErrUserEmpty) {
+		t.Errorf("%s: anonymous Snapshot: %v", m.Name, err)
+	}
+	user := member.ConnectAs(t, "user", "secret", m)
+	if _, err := user.Put(ctx, "a/"+m.Name, "mine"); err != nil {
+		t.Errorf("%s: the user's own key: %v", m.Name, err)
+	}
+	for _, key := range []string{"b", "a", "a0"} {
+		if _, err := user.Put(ctx, key, "x"); !errors.Is(err, rpctypes.ErrPermissionDenied) {
+			t.Errorf("%s: Put of %s: %v", m.Name, key, err)
+		}
+	}
+	if _, err := user.Get(ctx, "a/", clientv3.WithRange("a1")); !errors.Is(err, rpctypes.ErrPermissionDenied) {
+		t.Errorf("%s: a range that begins in the user's own: %v", m.Name, err)
+	}
+	if r := <-user.Watch(ctx, "a/", clientv3.WithFromKey()); !r.Canceled {
+		t.Errorf("%s: a watch beyond the user's range: %v", m.Name, r)
+	}
+	if err := takeSnapshot(ctx, user); !errors.Is(err, rpctypes.ErrPermissionDenied) {
+		t.Errorf("%s: the user's Snapshot: %v", m.Name, err)
+	}
+	root := member.ConnectAs(t, "root", "top", m)
+	if err := takeSnapshot(ctx, root); err != nil {
+		t.Errorf("%s: root's Snapshot: %v", m.Name, err)
+	}
+	if s, err := root.AuthStatus(ctx); err != nil || !s.Enabled || s.AuthRevision != 7 {
+		t.Errorf("%s: status %v, %v", m.Name, s, err)
+	}
+}
+
+func takeSnapshot(ctx context.Context, c *clientv3.Client) error {
+	r, err := c.Snapshot(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = r.Close() }()
+	_, err = io.Copy(io.Discard, r)
+	return err
+}
+
+// Users and permissions are everywhere, and outlive restarts and snapshots.
+func TestAuthStaysOn(t *testing.T) {
+	t.Parallel()
+	member.EachEngine(t, func(t *testing.T, engine string) {
+		members := member.StartCluster(t, engine, 3, "--bcrypt-cost=4", "--snapshot-count=20", "--snapshot-catchup-entries=5")
+		member.EnableAuth(t, member.Connect(t, members[0]))
+		for _, m := range members {
+			guarded(t, m)
+		}
+		for _, m := range members {
+			m.Kill()
+		}
+		for _, m := range members {
+			m.Start()
+		}
+		for _, m := range members {
+			waitUser(t, m)
+			guarded(t, m)
+		}
+		// A member that was away gets users and permissions by a snapshot.
+		lag := members[2]
+		lag.Kill()
+		ctx := member.Within(t, 60*time.Second)
+		root := member.ConnectAs(t, "root", "top", members[0], members[1])
+		if _, err := root.UserChangePassword(ctx, "user", "other"); err != nil {
+			t.Fatal(err)
+		}
+		for i := range 100 {
+			if _, err := root.Put(ctx, "b", fmt.Sprint(i)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		lag.Start()
+		member.Eventually(t, 20*time.Second, func() error {
+			_, err := member.ConnectAs(t, "user", "other", lag).Get(member.Within(t, 5*time.Second), "a/1")
+			return err
+		})
+		if _, err := member.Connect(t, lag).Get(ctx, "a/1", clientv3.WithSerializable()); !errors.Is(err, rpctypes.ErrUserEmpty) {
+			t.Errorf("anonymous Get after a snapshot: %v", err)
+		}
+	})
+}
+
+// waitUser waits until a member answers users.
+func waitUser(t *testing.T, m *member.Member) {
+	t.Helper()
+	c := member.ConnectAs(t, "user", "secret", m)
+	member.Eventually(t, 20*time.Second, func() error {
+		_, err := c.Get(member.Within(t, 5*time.Second), "a/1")
+		return err
+	})
+}
+
+// A token of one member is good on the others at once.
+func TestTokensAreGoodEverywhere(t *testing.T) {
+	t.Parallel()
+	member.EachEngine(t, func(t *testing.T, engine string) {
+		members := member.StartCluster(t, engine, 3, "--bcrypt-cost=4")
+		member.EnableAuth(t, member.Connect(t, members[0]))
+		ctx := member.Within(t, 60*time.Second)
+		for range 10 {
+			a, err := member.Connect(t, members[0]).Authenticate(ctx, "user", "secret")
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, m := range members {
+				c := member.Connect(t, m)
+				// As a gateway's client would send it.
+				if _, err := c.Get(withToken(ctx, a.Token), "a/1", clientv3.WithSerializable()); err != nil {
+					t.Errorf("%s: %v", m.Name, err)
+				}
+			}
+		}
+	})
+}
+
+func withToken(ctx context.Context, token string) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, rpctypes.TokenFieldNameSwagger, "Bearer "+token)
+}
+
+// The common name of a client's certificate is its user.
+func TestUserByCertificate(t *testing.T) {
+	t.Parallel()
+	member.EachEngine(t, func(t *testing.T, engine string) {
+		dir := member.Certificates(t, "server", "root", "user", "stranger")
+		m := member.New(t, "tls", engine)
+		args := append(m.Args(), "--bcrypt-cost=4", "--client-cert-auth", "--trusted-ca-file="+filepath.Join(dir, "ca.pem"),
+			"--cert-file="+filepath.Join(dir, "server.pem"), "--key-file="+filepath.Join(dir, "server.key"),
+			"--listen-client-urls=https://"+m.ClientAddr, "--advertise-client-urls=https://"+m.ClientAddr)
+		m.StartArgs(args)
+		root := member.ConnectWith(t, dir, "root", m)
+		member.Eventually(t, 20*time.Second, func() error {
+			_, err := root.Get(member.Within(t, 5*time.Second), "x")
+			return err
+		})
+		member.EnableAuth(t, root)
+		ctx := member.Within(t, 30*time.Second)
+		if _, err := root.Put(ctx, "b", "1"); err != nil {
+			t.Errorf("root: %v", err)
+		}
+		user := member.ConnectWith(t, dir, "user", m)
+		if _, err := user.Put(ctx, "a/1", "1"); err != nil {
+			t.Errorf("the user's own key: %v", err)
+		}
+		if _, err := user.Get(ctx, "b"); !errors.Is(err, rpctypes.ErrPermissionDenied) {
+			t.Errorf("another's key: %v", err)
+		}
+		if _, err := member.ConnectWith(t, dir, "stranger", m).Get(ctx, "a/1"); !errors.Is(err, rpctypes.ErrPermissionDenied) {
+			t.Errorf("a name without user: %v", err)
+		}
+	})
+}

@@ -1,0 +1,124 @@
+package check
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"metastore.io/metastore/server/node/exit"
+	"metastore.io/metastore/server/store/mvcc"
+	"metastore.io/metastore/server/store/state"
+)
+
+// Content is what a keyspace holds.
+type Content struct {
+	Revision        int64 `json:"revision"`
+	CompactRevision int64 `json:"compactRevision"`
+	Keys            int64 `json:"keys"`
+	Leases          int   `json:"leases"`
+	AuthEnabled     bool  `json:"authEnabled"`
+	Users           int   `json:"users"`
+	Roles           int   `json:"roles"`
+
+	// Hash is HashKV at HashRevision.
+	Hash         uint32 `json:"hash"`
+	HashRevision int64  `json:"hashRevision"`
+}
+
+// Keyspace is any keyspace except the default one.
+type Keyspace struct {
+	Name string `json:"name"`
+	ID   uint32 `json:"id"`
+	// Group is the group that has the keyspace; 0 for the first group.
+	Group uint32 `json:"group,omitempty"`
+	// Importing: the keyspace was not imported completely, and nothing below is known.
+	Importing bool `json:"importing"`
+	Content
+}
+
+// checkKeyspaces reads the rows of all keyspaces in m's group, except the default one. home is the
+// first group.
+func checkKeyspaces(home, m *state.Machine) (all []Keyspace, err error) {
+	for _, k := range m.Keyspaces() {
+		if i := k.Info(); i.Group != 0 || i.From != 0 || home.Deleted(i.ID) || home.FindRetired(i.ID) != nil {
+			continue // the rows are in another group, or a move has left them behind
+		}
+		c := Keyspace{Name: k.Info().Name, ID: uint32(k.ID()), Importing: !k.Ready()}
+		if m.Group() != state.FirstGroup {
+			c.Group = uint32(m.Group())
+		}
+		if k.Ready() {
+			if c.Content, err = ReadContent(k, 0); err != nil {
+				return nil, fmt.Errorf("keyspace %q: %w", c.Name, err)
+			}
+		}
+		all = append(all, c)
+	}
+	for _, k := range m.Retired() { // the report leaves them out, but their data may be needed again
+		if !k.HasKeys() {
+			continue
+		}
+		if _, err := ReadContent(k, 0); err != nil {
+			return nil, fmt.Errorf("deleted keyspace %q: %w", k.Info().Name, err)
+		}
+	}
+	return all, nil
+}
+
+// ReadContent reads every row that clients of a keyspace can ask for. rev is the revision to hash;
+// 0 is the newest.
+func ReadContent(k *state.Keyspace, rev int64) (c Content, err error) {
+	kv, users := k.KV(), k.Auth()
+	c.Revision, c.CompactRevision, c.Leases = kv.Rev(), kv.CompactRev(), k.Leases().Len()
+	c.AuthEnabled, c.Users, c.Roles = users.Enabled(), len(users.UserNames()), len(users.RoleNames())
+	if c.Keys, err = readPairs(kv); err != nil {
+		return c, fmt.Errorf("read the keys: %w", err)
+	}
+	if err := readHistory(kv); err != nil {
+		return c, fmt.Errorf("read the history: %w", err)
+	}
+	c.HashRevision = c.Revision
+	if rev != 0 {
+		c.HashRevision = rev
+	}
+	c.Hash, _, _, err = kv.HashKV(rev)
+	if errors.Is(err, mvcc.ErrCompacted) || errors.Is(err, mvcc.ErrFutureRev) {
+		return c, exit.Errorf(exit.Usage, "revision %d cannot be hashed, this member has %d to %d", rev, max(c.CompactRevision, 1), c.Revision)
+	}
+	return c, err
+}
+
+// checkPairs and checkBytes bound what is read at once.
+const (
+	checkPairs = 1000
+	checkBytes = 4 << 20
+)
+
+// readPairs reads all pairs of the newest revision and counts them.
+func readPairs(kv *mvcc.Store) (n int64, err error) {
+	for from := []byte{0}; ; {
+		found, err := kv.Range(from, []byte{0}, mvcc.RangeOptions{Limit: checkPairs})
+		if err != nil {
+			return n, err
+		}
+		read := int64(len(found.KVs))
+		n += read
+		if found.Count <= read {
+			return n, nil
+		}
+		from = append(bytes.Clone(found.KVs[read-1].Key), 0)
+	}
+}
+
+// readHistory reads all revisions that are not compacted.
+func readHistory(kv *mvcc.Store) (err error) {
+	for from := max(kv.CompactRev(), 1); from <= kv.Rev(); {
+		from, err = kv.History(from, kv.Rev(), checkBytes, mvcc.AnySize, mvcc.Wanted{Prev: mvcc.EveryKey}, func(int64, []*mvccpb.Event) error { return nil })
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
