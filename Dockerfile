@@ -1,5 +1,5 @@
 # Two images: `docker build --target server .` and `docker build --target operator .`
-# Without Docker, `make image` builds the same images. hack/install/dockerfile_test.go runs these stages.
+# Without Docker, `make image` builds the same images. hack/test/install/dockerfile_test.go runs these stages.
 
 FROM golang:1.26-trixie AS source
 WORKDIR /src
@@ -24,7 +24,7 @@ COPY operator operator
 RUN make operator-image-files
 
 FROM scratch AS server
-COPY hack/image /
+COPY hack/build/image /
 COPY --from=source --chmod=1777 /tmp /tmp
 COPY --from=server-build /src/bin/metastore /metastore
 COPY --from=server-build /src/dist/licenses/metastore /licenses
@@ -33,7 +33,7 @@ USER 65532:65532
 ENTRYPOINT ["/metastore"]
 
 FROM scratch AS operator
-COPY hack/image /
+COPY hack/build/image /
 COPY --from=operator-build /src/bin/metastore-operator /metastore-operator
 COPY --from=operator-build /src/dist/licenses/metastore-operator /licenses
 USER 65532:65532

@@ -30,17 +30,17 @@ KREW           := $(TOOLS)/krew
 BARE_SYSTEM    := $(METASTORE_CACHE)/bare-system
 RELEASED_DIR    := $(METASTORE_CACHE)/released/$(RELEASED)/static
 RELEASED_SERVER := $(RELEASED_DIR)/metastore
-BUILD_RELEASED   = $(WITH_ROCKSDB) ROCKSDB_TAGS='$(ROCKSDB_TAGS)' GO_TAGS='$(GO_TAGS)' STATIC_FLAGS='$(STATIC_FLAGS)' hack/released.sh $(RELEASED) $(RELEASED_DIR)
+BUILD_RELEASED   = $(WITH_ROCKSDB) ROCKSDB_TAGS='$(ROCKSDB_TAGS)' GO_TAGS='$(GO_TAGS)' STATIC_FLAGS='$(STATIC_FLAGS)' hack/test/released.sh $(RELEASED) $(RELEASED_DIR)
 LINT           := env GOLANGCI_LINT_CACHE=$(METASTORE_CACHE)/golangci $(GOLANGCI_LINT) run
-STAGE          := hack/stage.sh
+STAGE          := hack/build/stage.sh
 # This runs go test, and names the skipped tests with their reasons. `make verify` vets.
 GO_TEST        := $(GOTESTSUM) --format standard-quiet -- -vet=off
 
-# hack/rocksdb.sh supplies the cgo flags in place of grocksdb's own. A static binary needs the pure Go
+# hack/build/rocksdb.sh supplies the cgo flags in place of grocksdb's own. A static binary needs the pure Go
 # resolver. Tests and builds use the same tags and cgo flags, so that they share Go's build cache.
 GO_TAGS      := netgo,osusergo
 ROCKSDB_TAGS := rocksdb,grocksdb_no_link,$(GO_TAGS)
-WITH_ROCKSDB := hack/rocksdb.sh
+WITH_ROCKSDB := hack/build/rocksdb.sh
 STATIC_LINK  := -static -Wl,--gc-sections -lsnappy -lz -lbz2 -llz4 -lzstd
 STATIC_FLAGS := -s -w -linkmode=external -extldflags "$(STATIC_LINK)"
 export STATIC_LINK
@@ -55,7 +55,7 @@ export GOFLAGS CGO_CFLAGS CGO_CXXFLAGS
 
 # `make run` and the tests of `make test` use RocksDB if it can be had. FIND_ROCKSDB decides that for a
 # sub-make, and ROCKSDB=none decides it by hand. All other targets require RocksDB.
-FIND_ROCKSDB = ROCKSDB=$(or $(filter none,$(ROCKSDB)),$$(hack/find-rocksdb.sh --or-none))
+FIND_ROCKSDB = ROCKSDB=$(or $(filter none,$(ROCKSDB)),$$(hack/build/find-rocksdb.sh --or-none))
 ifeq ($(ROCKSDB),none)
 WITH_ENGINES := env CGO_ENABLED=0
 ENGINE_TAGS  := $(GO_TAGS)
@@ -70,12 +70,12 @@ endif
 # Their names then end with the architecture.
 HOST_ARCH := $(if $(filter aarch64 arm64,$(shell uname -m)),arm64,amd64)
 ARCH      := $(HOST_ARCH)
-FOR_ARCH   = hack/for-arch.sh $(ARCH)
+FOR_ARCH   = hack/build/for-arch.sh $(ARCH)
 OF_ARCH    = $(if $(filter-out $(HOST_ARCH),$(ARCH)),-$(ARCH))
 
-MODULES := . hack/tools hack/s3server hack/protobuf hack/kubernetes/src/kube hack/kubernetes/src/addons
+MODULES := . hack/tools hack/test/s3server hack/generate/protobuf hack/cluster/kubernetes/src/kube hack/cluster/kubernetes/src/addons
 GENERATED := server/rpc/metastorepb api/v1alpha1/zz_generated.deepcopy.go config/crd/bases config/rbac/role.yaml \
-             charts/metastore/files docs/reference.md hack/image/etc/ssl/certs/ca-certificates.crt
+             charts/metastore/files docs/reference.md hack/build/image/etc/ssl/certs/ca-certificates.crt
 
 ##@ Use
 
@@ -87,7 +87,7 @@ help: ## list the targets
 .PHONY: run
 run: go-is-there ## one server on 127.0.0.1:2379; MEMBER=2 and MEMBER=3 join it; DATA_DIR= chooses where the data is
 	@$(MAKE) $(FIND_ROCKSDB) build-for-run
-	@exec hack/run.sh '$(MEMBER)' '$(DATA_DIR)'
+	@exec hack/cluster/run.sh '$(MEMBER)' '$(DATA_DIR)'
 MEMBER   ?= 1
 DATA_DIR ?= $(METASTORE_CACHE)/data
 
@@ -97,27 +97,27 @@ build-for-run:
 
 .PHONY: demo
 demo: image ## three members on Kubernetes lose a pod while a client writes; KEEP=1 leaves them running
-	@hack/with-cluster.sh hack/demo.sh
+	@hack/cluster/with-cluster.sh hack/cluster/demo.sh
 
 # An image with kube-apiserver and etcd, for control planes on keyspaces.
 KUBE_IMAGE := metastore.test/control-plane:1
 
 .PHONY: control-plane-image
 control-plane-image: image
-	@hack/kubernetes/binaries.sh kube etcd
+	@hack/cluster/kubernetes/binaries.sh kube etcd
 	@bin/mkimage -o dist/control-plane.tar -t $(KUBE_IMAGE) -link /usr/local/bin/kube-apiserver=/usr/local/bin/kube \
 	  $(METASTORE_CACHE)/kubernetes/bin/kube:/usr/local/bin/kube $(METASTORE_CACHE)/kubernetes/bin/etcd:/usr/local/bin/etcd
 
 .PHONY: tenants
 tenants: control-plane-image ## TENANTS=10 control planes of Kubernetes, each on a keyspace of one cluster, while things happen to some of them, and what they cost beside an etcd; KEEP=1 leaves them running
-	@command -v curl >/dev/null || hack/apt.sh curl
-	@MORE_IMAGES=dist/control-plane.tar KUBE_IMAGE=$(KUBE_IMAGE) hack/with-cluster.sh hack/tenants.sh
+	@command -v curl >/dev/null || hack/build/apt.sh curl
+	@MORE_IMAGES=dist/control-plane.tar KUBE_IMAGE=$(KUBE_IMAGE) hack/cluster/with-cluster.sh hack/bench/tenants.sh
 
 ##@ Check
 
 .PHONY: test
 test: go-is-there ## unit, contract and multi-member server tests on both engines, the simulator, operator tests with envtest
-	@hack/report.sh $(MAKE) $(FIND_ROCKSDB) test-stages
+	@hack/build/report.sh $(MAKE) $(FIND_ROCKSDB) test-stages
 
 # The limit is for a package that hangs. What a test waits for has a limit of its own.
 TEST_FLAGS ?= -timeout 30m
@@ -130,7 +130,7 @@ QUICK_TESTS    = $(RUN_TESTS) -skip '$(SOAK_TESTS)|$(S3_TESTS)'
 # go test starts packages in the order given, so the slowest ones come first.
 PROGRAM_PACKAGES := ./operator/controller/controllertest ./server/cmd/metastore ./operator/... ./api/... ./hack
 SERVER_PACKAGES   = ./server/node ./server/test/differential ./server/backup \
-  $$(go list ./server/... ./hack/... | grep -vE '/(server/test/system|server/cmd/metastore|hack|hack/install)$$')
+  $$(go list ./server/... ./hack/... | grep -vE '/(server/test/system|server/cmd/metastore|hack|hack/test/install)$$')
 
 .PHONY: test-stages
 test-stages: test-tools $(GOTESTSUM)
@@ -148,12 +148,12 @@ test-programs: packages test-tools $(GOTESTSUM)
 
 .PHONY: test-soak
 test-soak: packages test-tools $(GOTESTSUM) ## the long variants of those tests, named TestSoak...: more seeds, more data, the operator's rarer paths
-	@hack/report.sh $(STAGE) 'test: soak' $(RUN_TESTS) -run '$(SOAK_TESTS)' \
+	@hack/build/report.sh $(STAGE) 'test: soak' $(RUN_TESTS) -run '$(SOAK_TESTS)' \
 	  $$(grep -rl '^func TestSoak' --include='*_test.go' ./api ./hack ./operator ./server | sed 's|/[^/]*$$||' | sort -u)
 
 # For each failed test, `make test` prints a command with this target.
 .PHONY: test-one
-test-one: test-tools $(if $(findstring hack/install,$(PACKAGE)),install-test-tools) $(if $(findstring systemtest,$(PACKAGE)),test-packages) ## the tests of PACKAGE= alone; TEST= picks one by its name, SPEC= one of the operator's by its text
+test-one: test-tools $(if $(findstring hack/test/install,$(PACKAGE)),install-test-tools) $(if $(findstring test/system,$(PACKAGE)),test-packages) ## the tests of PACKAGE= alone; TEST= picks one by its name, SPEC= one of the operator's by its text
 	@$(MAKE) $(FIND_ROCKSDB) test-one-stage
 
 .PHONY: test-one-stage
@@ -163,23 +163,23 @@ test-one-stage:
 
 .PHONY: test-tools
 test-tools: go-is-there
-	@hack/envtest.sh '$(ENVTEST)'
+	@hack/test/envtest.sh '$(ENVTEST)'
 
 .PHONY: test-rocksdb-versions
 test-rocksdb-versions: packages ## the engine's tests against each of ROCKSDB_VERSIONS, and upgrades and rollbacks between them; needs micromamba
-	@ROCKSDB_TAGS=$(ROCKSDB_TAGS) hack/rocksdb-versions.sh $(ROCKSDB_VERSIONS)
+	@ROCKSDB_TAGS=$(ROCKSDB_TAGS) hack/test/rocksdb-versions.sh $(ROCKSDB_VERSIONS)
 ROCKSDB_VERSIONS ?= 7.8 8.5 9.10 10.9 11.8
 
 .PHONY: test-debian
 test-debian: go-is-there ## make run on a bare system of each of DEBIAN_SUITES; needs root
-	@for suite in $(DEBIAN_SUITES); do $(STAGE) "test: make run on a bare Debian $$suite" hack/run-on-debian.sh $$suite; done
+	@for suite in $(DEBIAN_SUITES); do $(STAGE) "test: make run on a bare Debian $$suite" hack/test/run-on-debian.sh $$suite; done
 DEBIAN_SUITES ?= bookworm trixie
 
 # This tests what users install: packages, charts, kinds and documents, with helm and kubectl. It is part
 # of test-system, since its tools take minutes to build.
 .PHONY: test-install
 test-install: install-test-tools $(GOTESTSUM)
-	@$(STAGE) 'test: packages, charts, kinds, documents and dashboard' $(WITH_ROCKSDB) $(GO_TEST) -tags $(ROCKSDB_TAGS) $(TEST_FLAGS) ./hack/install
+	@$(STAGE) 'test: packages, charts, kinds, documents and dashboard' $(WITH_ROCKSDB) $(GO_TEST) -tags $(ROCKSDB_TAGS) $(TEST_FLAGS) ./hack/test/install
 
 .PHONY: install-test-tools
 install-test-tools: install-test-packages kube-assets release-here $(KUBECONFORM) $(PROMTOOL) $(KREW)
@@ -187,19 +187,19 @@ install-test-tools: install-test-packages kube-assets release-here $(KUBECONFORM
 # Packages are installed on a small system of their own, which only root can start.
 .PHONY: install-test-packages
 install-test-packages:
-	@command -v chromium >/dev/null || hack/apt.sh chromium
-	@hack/apt.sh gpg gpg-agent
-	@[ "$$(id -u)" != 0 ] || { hack/apt.sh procps systemd-container && $(MAKE) -s $(BARE_SYSTEM); }
+	@command -v chromium >/dev/null || hack/build/apt.sh chromium
+	@hack/build/apt.sh gpg gpg-agent
+	@[ "$$(id -u)" != 0 ] || { hack/build/apt.sh procps systemd-container && $(MAKE) -s $(BARE_SYSTEM); }
 
 # A clone without history lacks the released version, and skips the test of upgrades from it.
 .PHONY: test-system
 test-system: ## what users install; real members killed, cut off, without power or room, behind and overloaded: a little of faults, overload, large and upgrade-test; backups to a real S3 server
-	@hack/report.sh $(MAKE) test-system-stages
+	@hack/build/report.sh $(MAKE) test-system-stages
 
 .PHONY: test-system-stages
 test-system-stages: test-packages install-test-packages $(GOTESTSUM) $(S3_SERVER)
 	@git cat-file -e '$(RELEASED)^{commit}' 2>/dev/null && $(MAKE) $(RELEASED_SERVER) || [ $$? = 128 ] || exit 1
-	@hack/beside.sh '$(MAKE) test-install' '$(MAKE) test-members'
+	@hack/test/beside.sh '$(MAKE) test-install' '$(MAKE) test-members'
 	@$(STAGE) 'test: backups to S3' $(WITH_ROCKSDB) $(GO_TEST) -tags $(ROCKSDB_TAGS) $(TEST_FLAGS) -run '$(S3_TESTS)' ./server/cmd/metastore
 # `make test` leaves these tests out: they need a server that takes minutes to build.
 S3_TESTS := TestBackup.*S3
@@ -211,12 +211,12 @@ test-members: test-packages kube-assets $(GOTESTSUM)
 
 .PHONY: test-emulated
 test-emulated: static-packages ## engines, log and stored data on a processor of the other architecture, arm64 or amd64, which is emulated
-	@hack/apt.sh qemu-user-static
+	@hack/build/apt.sh qemu-user-static
 	@$(STAGE) 'test: engines and log on $(EMULATED)' $(GO_TEST_EMULATED) ./server/store/engine/... ./server/raft/wal
 	@$(STAGE) 'test: stored data on $(EMULATED)' $(GO_TEST_EMULATED) -run 'Test(Soak)?Golden$$' ./server/node
 EMULATED         := $(if $(filter arm64,$(HOST_ARCH)),amd64,arm64)
 # This leaves out a test that starts itself: the system would have to know the emulator.
-GO_TEST_EMULATED  = $(WITH_ROCKSDB) hack/for-arch.sh $(EMULATED) go test -vet=off -tags $(ROCKSDB_TAGS) -ldflags '$(STATIC_FLAGS)' $(TEST_FLAGS) \
+GO_TEST_EMULATED  = $(WITH_ROCKSDB) hack/build/for-arch.sh $(EMULATED) go test -vet=off -tags $(ROCKSDB_TAGS) -ldflags '$(STATIC_FLAGS)' $(TEST_FLAGS) \
   -skip /KilledWhileWriting -exec qemu-$(if $(filter arm64,$(EMULATED)),aarch64,x86_64)-static
 
 .PHONY: upgrade-test
@@ -230,8 +230,8 @@ upgrade-server-test: test-packages $(RELEASED_SERVER)
 .PHONY: upgrade-operator-test
 upgrade-operator-test: image
 	@$(STAGE) 'build: the released version, $(RELEASED)' $(BUILD_RELEASED)
-	@bin/mkimage -o dist/released.tar -t $(RELEASED_SERVER_IMAGE) -user 65532:65532 -entrypoint /metastore $(RELEASED_DIR)/metastore:/metastore hack/image:/
-	@bin/mkimage -o dist/released-operator.tar -t $(RELEASED_OPERATOR_IMAGE) -user 65532:65532 -entrypoint /metastore-operator $(RELEASED_DIR)/metastore-operator:/metastore-operator hack/image:/
+	@bin/mkimage -o dist/released.tar -t $(RELEASED_SERVER_IMAGE) -user 65532:65532 -entrypoint /metastore $(RELEASED_DIR)/metastore:/metastore hack/build/image:/
+	@bin/mkimage -o dist/released-operator.tar -t $(RELEASED_OPERATOR_IMAGE) -user 65532:65532 -entrypoint /metastore-operator $(RELEASED_DIR)/metastore-operator:/metastore-operator hack/build/image:/
 	@MORE_IMAGES='dist/released.tar dist/released-operator.tar' E2E_FOCUS='an upgrade from the released version' \
 	  RELEASED_CHART=$(RELEASED_DIR)/charts/metastore RELEASED_SERVER_IMAGE=$(RELEASED_SERVER_IMAGE) RELEASED_OPERATOR_IMAGE=$(RELEASED_OPERATOR_IMAGE) \
 	  $(MAKE) e2e
@@ -242,7 +242,7 @@ RELEASED_OPERATOR_IMAGE := metastore.test/metastore-operator:released
 e2e: image release-here $(S3_SERVER) ## the ginkgo suite on real Kubernetes; E2E_FOCUS= picks specs by their text
 	@$(STAGE) 'e2e: compile' go test -c -tags $(GO_TAGS) -o bin/e2e.test ./e2e
 	@go build -tags $(GO_TAGS) -o $(TOOLS)/ginkgo github.com/onsi/ginkgo/v2/ginkgo
-	@NODES=4 hack/with-cluster.sh hack/e2e.sh || status=$$?; cat dist/e2e-slowest || true; exit $${status:-0}
+	@NODES=4 hack/cluster/with-cluster.sh hack/test/e2e.sh || status=$$?; cat dist/e2e-slowest || true; exit $${status:-0}
 
 .PHONY: e2e-tenants
 e2e-tenants: control-plane-image ## ten control planes, each on a keyspace of one cluster, while things happen to some of them
@@ -263,7 +263,7 @@ conformance-fast: build conformance-tools ## of those suites the subset for ever
 
 .PHONY: clients
 clients: build ## etcd's clients of v3.4 to today and two of Python, each a walk through the API, on both engines
-	@hack/old-clients.sh bin/metastore rocksdb memory
+	@hack/test/old-clients.sh bin/metastore rocksdb memory
 
 .PHONY: sim
 sim: go-is-there ## simulate SEEDS clusters under faults; a failure prints the seed that replays it
@@ -298,7 +298,7 @@ operator-scale: build-operator test-tools ## the operator's memory and API reque
 
 .PHONY: etcd-snapshots
 etcd-snapshots: go-is-there ## build older versions of etcd and record snapshots of them as test data
-	@GO_TAGS=$(GO_TAGS) hack/etcd-snapshots.sh $(OLD_ETCD)
+	@GO_TAGS=$(GO_TAGS) hack/generate/etcd-snapshots.sh $(OLD_ETCD)
 OLD_ETCD ?= v3.5.35 v3.6.16
 
 .PHONY: allocations
@@ -322,13 +322,13 @@ SEED ?= 0
 
 .PHONY: fuzz
 fuzz: go-is-there ## fuzz every decoder for FUZZ_SECONDS each; FUZZ= picks targets by name or folder
-	@GO_TAGS=$(GO_TAGS) hack/fuzz.sh $(FUZZ_SECONDS) '$(FUZZ)'
+	@GO_TAGS=$(GO_TAGS) hack/test/fuzz.sh $(FUZZ_SECONDS) '$(FUZZ)'
 FUZZ_SECONDS ?= 60
 FUZZ         ?= .
 
 .PHONY: fuzz-short
 fuzz-short: go-is-there ## fuzz every decoder for a moment, without coverage
-	@GO_TAGS=$(GO_TAGS) FUZZ_BLIND=1 $(STAGE) 'fuzz: every decoder, a moment' hack/fuzz.sh 0.3
+	@GO_TAGS=$(GO_TAGS) FUZZ_BLIND=1 $(STAGE) 'fuzz: every decoder, a moment' hack/test/fuzz.sh 0.3
 
 .PHONY: damage
 damage: packages ## flip FLIPS bits of real data dirs, one at a time: found or made good, never served; SEED= replays
@@ -341,7 +341,7 @@ differential: packages ## OPS random requests to etcd and to both engines, every
 
 .PHONY: bench
 bench: build ## real etcd and both engines under load in ROUNDS, medians and ratios; WORKLOAD=, MEMBERS=, DISK=, ENGINE=, PIN=1, BARE=1 adds grpc-go alone
-	@hack/kubernetes/binaries.sh etcd
+	@hack/cluster/kubernetes/binaries.sh etcd
 	@go build -o bin/ ./hack/bench $(if $(BARE),./hack/bench/bare)
 	@bin/bench -etcd $(METASTORE_CACHE)/kubernetes/bin/etcd -metastore bin/metastore -engine '$(or $(ENGINE),$(BENCH_ENGINES))' \
 	  -workload '$(or $(WORKLOAD),short)' -rounds $(or $(ROUNDS),5) -seconds $(or $(BENCH_SECONDS),2) -members '$(or $(MEMBERS),1)' \
@@ -350,24 +350,24 @@ BENCH_ENGINES := rocksdb,memory
 
 .PHONY: backup-bench
 backup-bench: build ## a backup of KEYS keys, puts beside it, and the way back, beside etcdutl and etcd, in ROUNDS; ENGINE=, SCRATCH= is the folder
-	@hack/apt.sh bc curl time
-	@hack/kubernetes/binaries.sh etcd etcdutl
-	@ENGINE='$(ENGINE)' SCRATCH='$(SCRATCH)' hack/backup-bench.sh $(or $(KEYS),1000000) $(or $(ROUNDS),3)
+	@hack/build/apt.sh bc curl time
+	@hack/cluster/kubernetes/binaries.sh etcd etcdutl
+	@ENGINE='$(ENGINE)' SCRATCH='$(SCRATCH)' hack/bench/backup-bench.sh $(or $(KEYS),1000000) $(or $(ROUNDS),3)
 
 # These folders have files that are only built without RocksDB.
 WITHOUT_ROCKSDB = $(sort $(dir $(shell grep -rlE '^//go:build .*!rocksdb' --include=*.go .)))
 
 .PHONY: lint
 lint: packages $(GOLANGCI_LINT) ## format, vet and lint; unlike verify, it changes no file
-	@$(STAGE) 'verify: format' hack/check.sh format
-	@$(STAGE) 'verify: scripts' hack/check.sh scripts
+	@$(STAGE) 'verify: format' hack/test/check.sh format
+	@$(STAGE) 'verify: scripts' hack/test/check.sh scripts
 	@$(STAGE) 'verify: vet and lint' $(WITH_ROCKSDB) $(LINT) --build-tags $(ROCKSDB_TAGS) ./...
 	@$(STAGE) 'verify: lint what differs without RocksDB' $(LINT) --build-tags $(GO_TAGS) $(WITHOUT_ROCKSDB)
 
 .PHONY: verify
 verify: lint $(CONTROLLER_GEN) ## format, vet, lint, tidy modules, generated files up to date
-	@$(STAGE) 'verify: modules are tidy' hack/check.sh tidy $(MODULES)
-	@$(STAGE) 'verify: generated files' hack/check.sh generated $(GENERATED)
+	@$(STAGE) 'verify: modules are tidy' hack/test/check.sh tidy $(MODULES)
+	@$(STAGE) 'verify: generated files' hack/test/check.sh generated $(GENERATED)
 
 ##@ Make
 
@@ -384,19 +384,19 @@ generate: $(CONTROLLER_GEN) ## protobuf code, deep copies, CRDs, RBAC, the chart
 	@rm -rf charts/metastore/files && mkdir -p charts/metastore/files/crds
 	@cp config/crd/bases/*.yaml charts/metastore/files/crds/
 	@cp config/rbac/role.yaml config/monitoring/pod_monitor.yaml config/monitoring/prometheus_rule.yaml config/monitoring/dashboard.json charts/metastore/files/
-	@go run -C hack/protobuf -tags $(GO_TAGS) . $(CURDIR)/server/rpc metastorepb/upgrades.proto metastorepb/keyspaces.proto metastorepb/groups.proto metastorepb/changes.proto
-	@go run -tags $(GO_TAGS) ./hack/apireference docs/reference.md config/crd/bases/*.yaml
-	@go run -tags $(GO_TAGS) ./hack/authorities hack/image/etc/ssl/certs/ca-certificates.crt
+	@go run -C hack/generate/protobuf -tags $(GO_TAGS) . $(CURDIR)/server/rpc metastorepb/upgrades.proto metastorepb/keyspaces.proto metastorepb/groups.proto metastorepb/changes.proto
+	@go run -tags $(GO_TAGS) ./hack/generate/apireference docs/reference.md config/crd/bases/*.yaml
+	@go run -tags $(GO_TAGS) ./hack/generate/cabundle hack/build/image/etc/ssl/certs/ca-certificates.crt
 
 .PHONY: foreign-kinds
 foreign-kinds: go-is-there ## definitions of the kinds of Prometheus' operator, Flux and Argo CD, and the fields of kubeadm, as test data
-	@go run -tags $(GO_TAGS) ./hack/foreignkinds hack/install/testdata/kinds
+	@go run -tags $(GO_TAGS) ./hack/generate/foreigncrds hack/test/install/testdata/kinds
 
 # Systems such as Fedora and macOS lack the static libraries. Images require them, see static-packages.
 .PHONY: build-server
 build-server: packages
 	@flags='$(STATIC_FLAGS)'; \
-	  $(if $(OF_ARCH),,hack/find-rocksdb.sh --or-dynamic $(STATIC_LINK) >/dev/null || flags='-s -w';) \
+	  $(if $(OF_ARCH),,hack/build/find-rocksdb.sh --or-dynamic $(STATIC_LINK) >/dev/null || flags='-s -w';) \
 	  $(STAGE) 'build: bin/metastore$(OF_ARCH)' $(WITH_ROCKSDB) $(FOR_ARCH) go build -tags $(ROCKSDB_TAGS) -ldflags "$$flags" -o bin/metastore$(OF_ARCH) ./server/cmd/metastore
 
 .PHONY: build-operator
@@ -409,9 +409,9 @@ build: build-server build-operator ## bin/metastore (RocksDB inside) and bin/met
 # The Dockerfile uses these two targets as well.
 .PHONY: server-image-files operator-image-files
 server-image-files: static-packages build-server
-	@hack/licenses.sh dist/licenses/metastore bin/metastore$(OF_ARCH)
+	@hack/release/licenses.sh dist/licenses/metastore bin/metastore$(OF_ARCH)
 operator-image-files: build-operator
-	@hack/licenses.sh dist/licenses/metastore-operator bin/metastore-operator$(OF_ARCH)
+	@hack/release/licenses.sh dist/licenses/metastore-operator bin/metastore-operator$(OF_ARCH)
 
 .PHONY: plugin
 plugin: go-is-there ## bin/kubectl-metastore, the plugin for kubectl
@@ -419,9 +419,9 @@ plugin: go-is-there ## bin/kubectl-metastore, the plugin for kubectl
 
 .PHONY: image
 image: server-image-files operator-image-files ## docker-archives of both images in dist/, without docker; ARCH=arm64 or amd64
-	@go build -tags $(GO_TAGS) -o bin/mkimage ./hack/mkimage
-	@bin/mkimage -o dist/metastore$(OF_ARCH).tar -t $(SERVER_IMAGE) -user 65532:65532 -entrypoint /metastore -link /usr/local/bin/metastore=/metastore bin/metastore$(OF_ARCH):/metastore hack/image:/ dist/licenses/metastore:/licenses
-	@bin/mkimage -o dist/metastore-operator$(OF_ARCH).tar -t $(OPERATOR_IMAGE) -user 65532:65532 -entrypoint /metastore-operator bin/metastore-operator$(OF_ARCH):/metastore-operator hack/image:/ dist/licenses/metastore-operator:/licenses
+	@go build -tags $(GO_TAGS) -o bin/mkimage ./hack/build/mkimage
+	@bin/mkimage -o dist/metastore$(OF_ARCH).tar -t $(SERVER_IMAGE) -user 65532:65532 -entrypoint /metastore -link /usr/local/bin/metastore=/metastore bin/metastore$(OF_ARCH):/metastore hack/build/image:/ dist/licenses/metastore:/licenses
+	@bin/mkimage -o dist/metastore-operator$(OF_ARCH).tar -t $(OPERATOR_IMAGE) -user 65532:65532 -entrypoint /metastore-operator bin/metastore-operator$(OF_ARCH):/metastore-operator hack/build/image:/ dist/licenses/metastore-operator:/licenses
 	@for f in metastore$(OF_ARCH) metastore-operator$(OF_ARCH); do \
 	  size=$$(( ($$(stat -c %s dist/$$f.tar) + 999999) / 1000000 )); \
 	  echo "dist/$$f.tar: $$size MB (at most $(IMAGE_LIMIT_MB))"; \
@@ -431,20 +431,20 @@ image: server-image-files operator-image-files ## docker-archives of both images
 .PHONY: manifest
 manifest: kube-assets ## dist/metastore.yaml: the operator in one file, for kubectl apply --server-side -f
 	@mkdir -p dist
-	@hack/manifest.sh dist/metastore.yaml
+	@hack/release/manifest.sh dist/metastore.yaml
 
 .PHONY: release
 release: static-packages kube-assets ## what a version consists of, into dist/release: programs, images, Debian packages, plugin, charts, manifests, SBOM, checksums; SIGNING_KEY= signs it
-	@$(STAGE) 'release $(VERSION)' $(RELEASE_ENV) hack/release.sh dist/release
+	@$(STAGE) 'release $(VERSION)' $(RELEASE_ENV) hack/release/release.sh dist/release
 	@ls -l dist/release
 
 .PHONY: release-here
 release-here: static-packages kube-assets ## the same, quickly and for this machine alone, into dist/release-here
-	@$(STAGE) 'release $(VERSION) for this machine' $(RELEASE_ENV) hack/release.sh dist/release-here here
+	@$(STAGE) 'release $(VERSION) for this machine' $(RELEASE_ENV) hack/release/release.sh dist/release-here here
 
 .PHONY: release-check
 release-check: release ## the release once more, of sources elsewhere: the same bytes
-	@$(STAGE) 'release, once more' $(RELEASE_ENV) hack/release-check.sh dist/release
+	@$(STAGE) 'release, once more' $(RELEASE_ENV) hack/release/release-check.sh dist/release
 
 RELEASE_ENV = env RELEASE_URL='$(RELEASE_URL)' GO_TAGS='$(GO_TAGS)' ROCKSDB_TAGS='$(ROCKSDB_TAGS)' STATIC_FLAGS='$(STATIC_FLAGS)'
 
@@ -456,16 +456,16 @@ clean: ## what make left in this folder; the cache stays
 
 .PHONY: packages
 packages: go-is-there
-	@hack/find-rocksdb.sh >/dev/null
+	@hack/build/find-rocksdb.sh >/dev/null
 
 .PHONY: static-packages
 static-packages: go-is-there
-	@hack/find-rocksdb.sh --static $(STATIC_LINK) >/dev/null
+	@hack/build/find-rocksdb.sh --static $(STATIC_LINK) >/dev/null
 
 # Tests of faults make file systems and networks with these packages.
 .PHONY: test-packages
 test-packages: packages
-	@hack/apt.sh e2fsprogs iproute2 mount util-linux
+	@hack/build/apt.sh e2fsprogs iproute2 mount util-linux
 
 .PHONY: go-is-there
 go-is-there:
@@ -473,9 +473,9 @@ go-is-there:
 
 .PHONY: conformance-tools
 conformance-tools: go-is-there
-	@hack/apt.sh curl
-	@hack/kubernetes/binaries.sh etcd etcdctl etcdutl
-	@go build -tags $(GO_TAGS) -o bin/conformance ./hack/conformance
+	@hack/build/apt.sh curl
+	@hack/cluster/kubernetes/binaries.sh etcd etcdctl etcdutl
+	@go build -tags $(GO_TAGS) -o bin/conformance ./hack/test/conformance
 ETCD_BIN    := $(METASTORE_CACHE)/kubernetes/bin
 CONFORMANCE := bin/conformance -scratch $(METASTORE_CACHE)/conformance -etcdctl $(ETCD_BIN)/etcdctl -etcdutl $(ETCD_BIN)/etcdutl
 # SERVER=etcd runs the suites on real etcd, which has no choice of engines.
@@ -483,21 +483,21 @@ CONFORMANCE_SERVER = $(if $(filter etcd,$(SERVER)),-server $(ETCD_BIN)/etcd,-ser
 
 .PHONY: kube-assets
 kube-assets: go-is-there
-	@hack/kubernetes/binaries.sh testkube testcontrollers etcd helm
+	@hack/cluster/kubernetes/binaries.sh testkube testcontrollers etcd helm
 
 $(CONTROLLER_GEN): hack/tools/go.mod hack/tools/go.sum | go-is-there
 	@$(STAGE) 'tools: controller-gen' go build -C hack/tools -tags $(GO_TAGS) -ldflags '-s -w' -o $(TOOLS)/ sigs.k8s.io/controller-tools/cmd/controller-gen
 	@touch $@
 
 $(PROMTOOL):
-	@hack/promtool.sh $@
+	@hack/test/promtool.sh $@
 
 # krew needs a version of client-go that the other tools cannot share.
 $(KREW): | go-is-there
 	@$(STAGE) 'tools: krew' env CGO_ENABLED=0 GOBIN=$(TOOLS) go install -tags $(GO_TAGS) sigs.k8s.io/krew/cmd/krew@v0.4.3
 
-$(BARE_SYSTEM): hack/bare-system.sh
-	@$(STAGE) 'tools: a system without a compiler' hack/bare-system.sh $@ '' systemd,systemd-sysv,passwd,sudo,git,gpgv
+$(BARE_SYSTEM): hack/test/bare-system.sh
+	@$(STAGE) 'tools: a system without a compiler' hack/test/bare-system.sh $@ '' systemd,systemd-sysv,passwd,sudo,git,gpgv
 
 $(KUBECONFORM): hack/tools/go.mod hack/tools/go.sum | go-is-there
 	@$(STAGE) 'tools: kubeconform' go build -C hack/tools -tags $(GO_TAGS) -ldflags '-s -w' -o $(TOOLS)/ github.com/yannh/kubeconform/cmd/kubeconform
@@ -514,6 +514,6 @@ $(GOLANGCI_LINT): hack/tools/go.mod hack/tools/go.sum | go-is-there
 $(RELEASED_SERVER): | static-packages
 	@$(STAGE) 'build: the released server, $(RELEASED)' $(BUILD_RELEASED) server
 
-$(S3_SERVER): hack/s3server/go.mod hack/s3server/go.sum | go-is-there
-	@$(STAGE) 'tools: an S3 server for tests (once, about 3 minutes on two cores)' go build -C hack/s3server -tags $(GO_TAGS) -ldflags '-s -w' -o $(TOOLS)/ github.com/versity/versitygw/cmd/versitygw
+$(S3_SERVER): hack/test/s3server/go.mod hack/test/s3server/go.sum | go-is-there
+	@$(STAGE) 'tools: an S3 server for tests (once, about 3 minutes on two cores)' go build -C hack/test/s3server -tags $(GO_TAGS) -ldflags '-s -w' -o $(TOOLS)/ github.com/versity/versitygw/cmd/versitygw
 	@touch $@

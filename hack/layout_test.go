@@ -168,7 +168,7 @@ func violation(l importLine) string {
 // ownViolation checks an import of this module's own package.
 func ownViolation(l importLine, target string) string {
 	switch {
-	case (l.test || slices.Contains(testsOnly, room(l.folder))) && target == "hack/freeport":
+	case (l.test || slices.Contains(testsOnly, room(l.folder))) && target == "hack/test/freeport":
 		return "" // tests of both halves get ports there
 	case under(l.folder, "api") && !under(target, "api"):
 		return "api imports nothing of ours"
@@ -332,8 +332,8 @@ func TestCheckerFindsViolations(t *testing.T) {
 		{"server/node", own("server/test/sim"), false, true},
 		{"server/cmd/metastore", own("server/test/system/member"), false, true},
 		{"server/cmd/metastore", own("server/test/system/member"), true, false},
-		{"server/test/system/member", own("hack/freeport"), false, false},
-		{"server/node", own("hack/freeport"), false, true},
+		{"server/test/system/member", own("hack/test/freeport"), false, false},
+		{"server/node", own("hack/test/freeport"), false, true},
 		{"server/cmd/metastore", own("server/node"), false, false},
 		{"server/brandnew", own("server/node"), false, true},
 		{"server/node", own("api/v1alpha1"), true, true},

@@ -11,7 +11,7 @@ import (
 // builtTogether are the modules that one run of make builds. A package that several of
 // them need is compiled only once if they all use the same version of it and of its
 // dependencies.
-var builtTogether = []string{".", "hack/kubernetes/src/kube", "hack/kubernetes/src/addons", "hack/s3server"}
+var builtTogether = []string{".", "hack/cluster/kubernetes/src/kube", "hack/cluster/kubernetes/src/addons", "hack/test/s3server"}
 
 func TestModulesAgreeOnVersions(t *testing.T) {
 	type use struct{ folder, version string }

@@ -53,12 +53,12 @@ func TestUnusableRocksDB(t *testing.T) {
 		"RocksDB 9.10.0 does not link":        {"c++": compilerWith("9 10 0", "1")},
 	} {
 		path := systemWithoutApt(t, scripts)
-		stdout, stderr, err := runScript(path, nil, "./find-rocksdb.sh", "--or-none")
+		stdout, stderr, err := runScript(path, nil, "build/find-rocksdb.sh", "--or-none")
 		if err != nil || stdout != "none\n" || strings.Count(stderr, "\n") != 1 ||
 			!strings.Contains(stderr, "memory engine only: "+reason) || !strings.Contains(stderr, "brew install rocksdb") {
 			t.Errorf("%s: make run and make test get %q, %q, %v", reason, stdout, stderr, err)
 		}
-		for _, args := range [][]string{{"./find-rocksdb.sh"}, {"./find-rocksdb.sh", "--static", "-static"}} {
+		for _, args := range [][]string{{"build/find-rocksdb.sh"}, {"build/find-rocksdb.sh", "--static", "-static"}} {
 			if stdout, stderr, err := runScript(path, nil, args...); err == nil || stdout != "" || !strings.Contains(stderr, reason) {
 				t.Errorf("%s: %v must fail, but gives %q, %q, %v", reason, args, stdout, stderr, err)
 			}
@@ -89,7 +89,7 @@ func TestLayoutsOfAPrefix(t *testing.T) {
 		prefix := t.TempDir()
 		writePrefix(t, prefix, library)
 		relative := strings.Repeat("../", 32) + prefix
-		stdout, stderr, _ := runScript(path, []string{"PWD=" + here, "ROCKSDB_PREFIX=" + relative, "ROCKSDB_LDFLAGS=-luring"}, "./rocksdb.sh", "env")
+		stdout, stderr, _ := runScript(path, []string{"PWD=" + here, "ROCKSDB_PREFIX=" + relative, "ROCKSDB_LDFLAGS=-luring"}, "build/rocksdb.sh", "env")
 		if !strings.Contains(stdout+stderr, want) {
 			t.Errorf("%s: want %q in\n%s%s", library, want, stdout, stderr)
 		}
@@ -107,10 +107,10 @@ func TestRocksDBIsFoundWithoutApt(t *testing.T) {
 			"P=" + prefix},
 	} {
 		path := systemWithoutApt(t, map[string]string{"c++": compilerWith("10 2 1", "0"), c.tool: c.script})
-		if stdout, stderr, err := runScript(path, []string{c.env}, "./find-rocksdb.sh", "--or-none"); stdout != "10.2.1\n" || stderr != "" || err != nil {
+		if stdout, stderr, err := runScript(path, []string{c.env}, "build/find-rocksdb.sh", "--or-none"); stdout != "10.2.1\n" || stderr != "" || err != nil {
 			t.Errorf("%s: got %q, %q, %v", name, stdout, stderr, err)
 		}
-		env, stderr, err := runScript(path, []string{c.env}, "./rocksdb.sh", "env")
+		env, stderr, err := runScript(path, []string{c.env}, "build/rocksdb.sh", "env")
 		for _, flag := range []string{"'-I" + prefix + "/include'", "'-L" + prefix + "/lib'", "_HEADERS=10.2.1-"} {
 			if !strings.Contains(env, flag) {
 				t.Errorf("%s: the cgo flags lack %s: %v\n%s%s", name, flag, err, env, stderr)

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/hack/freeport"
+	"metastore.io/metastore/hack/test/freeport"
 )
 
 // local runs the same as `make run`, with the test's own ports and data dir.
@@ -43,7 +43,7 @@ func (m *localMember) output() string {
 }
 
 func (l *local) command(member string) *exec.Cmd {
-	cmd := exec.Command("./run.sh", member, l.data)
+	cmd := exec.Command("cluster/run.sh", member, l.data)
 	cmd.Env = append(os.Environ(), l.environment...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C reaches a whole group
 	return cmd

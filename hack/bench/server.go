@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"metastore.io/metastore/hack/freeport"
+	"metastore.io/metastore/hack/test/freeport"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/hack/freeport"
+	"metastore.io/metastore/hack/test/freeport"
 	"metastore.io/metastore/server/node/datadir"
 	"metastore.io/metastore/server/node/exit"
 	"metastore.io/metastore/server/node/storage"

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/hack/freeport"
+	"metastore.io/metastore/hack/test/freeport"
 	"metastore.io/metastore/server/store/watch"
 
 	"go.etcd.io/etcd/api/v3/authpb"

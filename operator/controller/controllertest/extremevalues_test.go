@@ -26,7 +26,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/hack/freeport"
+	"metastore.io/metastore/hack/test/freeport"
 	"metastore.io/metastore/operator/sanitize"
 )
 

@@ -31,7 +31,7 @@ import (
 )
 
 // record keeps the objects of the spec about kstatus, as test data of other tests:
-// -record=../../../hack/install/testdata/health
+// -record=../../../hack/test/install/testdata/health
 var record = flag.String("record", "", "folder to keep clusters in, in each state")
 
 // manifestOfX is a manifest as a person writes it, with some of the optional fields.

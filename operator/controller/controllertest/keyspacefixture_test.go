@@ -23,7 +23,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/hack/freeport"
+	"metastore.io/metastore/hack/test/freeport"
 	"metastore.io/metastore/operator/controller"
 	"metastore.io/metastore/operator/controller/cluster"
 	"metastore.io/metastore/operator/member"

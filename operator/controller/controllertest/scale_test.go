@@ -20,7 +20,7 @@ import (
 	"github.com/prometheus/common/model"
 
 	"metastore.io/metastore/api/v1alpha1"
-	"metastore.io/metastore/hack/freeport"
+	"metastore.io/metastore/hack/test/freeport"
 )
 
 var (

@@ -16,7 +16,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"metastore.io/metastore/hack/freeport"
+	"metastore.io/metastore/hack/test/freeport"
 	"metastore.io/metastore/server/backup"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/node/exit"

@@ -10,7 +10,7 @@ import (
 
 	"filippo.io/age"
 
-	"metastore.io/metastore/hack/freeport"
+	"metastore.io/metastore/hack/test/freeport"
 	"metastore.io/metastore/server/backup"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/node/exit"

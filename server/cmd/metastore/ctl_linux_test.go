@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/hack/freeport"
+	"metastore.io/metastore/hack/test/freeport"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/test/system/member"
 )

@@ -9,12 +9,12 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/hack/freeport"
+	"metastore.io/metastore/hack/test/freeport"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// hack/install has the test of the page in a browser.
+// hack/test/install has the test of the page in a browser.
 func TestDashboardWithTLSAndUsers(t *testing.T) {
 	t.Parallel()
 	dir := member.Certificates(t, "server")

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/pflag"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"metastore.io/metastore/hack/freeport"
+	"metastore.io/metastore/hack/test/freeport"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/node/exit"
 	"metastore.io/metastore/server/test/system/member"

@@ -17,7 +17,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
-	"metastore.io/metastore/hack/freeport"
+	"metastore.io/metastore/hack/test/freeport"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/node/exit"
 	"metastore.io/metastore/server/test/system/member"

@@ -12,7 +12,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"metastore.io/metastore/hack/freeport"
+	"metastore.io/metastore/hack/test/freeport"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/node/listen"
 	"metastore.io/metastore/server/tools/proxy"

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"testing"
 
-	"metastore.io/metastore/hack/freeport"
+	"metastore.io/metastore/hack/test/freeport"
 )
 
 // lines is a log that a test reads while it is written.

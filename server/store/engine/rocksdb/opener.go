@@ -6,7 +6,7 @@
 // engine.
 //
 // It needs cgo and RocksDB 7.8 or newer, and is built with the tag rocksdb and the flags of
-// hack/rocksdb.sh. Without the tag, Open returns an error that says so.
+// hack/build/rocksdb.sh. Without the tag, Open returns an error that says so.
 package rocksdb
 
 import "log/slog"

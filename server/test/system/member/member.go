@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"metastore.io/metastore/hack/freeport"
+	"metastore.io/metastore/hack/test/freeport"
 )
 
 // Program is the server program that members run, and Env is added to its environment.

@@ -1,7 +1,7 @@
 // This header lets one version of grocksdb compile against every supported RocksDB.
 //
 // grocksdb wraps all of RocksDB's C API, so each of its releases compiles only against the RocksDB
-// release that it was written for. MetaStore calls a small, stable part of that API. hack/rocksdb.sh
+// release that it was written for. MetaStore calls a small, stable part of that API. hack/build/rocksdb.sh
 // puts this directory first on the include path, and the header replaces each function that RocksDB
 // removed or changed after 7.8 with a stub of the old signature. The stubs apply to every version,
 // so a call to one of them aborts in the tests no matter which RocksDB is installed.

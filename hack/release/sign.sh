@@ -1,0 +1,19 @@
+#!/bin/bash
+# sign.sh FOLDER KEY signs a release with a key of gpg: its checksums, which cover every other
+# file, and its charts in the form that helm checks.
+set -euo pipefail
+
+command -v gpg >/dev/null || "$(dirname "$0")/../build/apt.sh" gpg gpg-agent
+cd "$1"
+sign() { gpg --yes --quiet --armor --digest-algo SHA512 --local-user "$key" "$@"; }
+key=$2
+
+sign --detach-sign --output SHA256SUMS.asc SHA256SUMS
+for chart in chart-*.tgz; do
+  sum=$(sha256sum <"$chart" | cut -d' ' -f1)
+  {
+    tar -xzOf "$chart" --wildcards --no-wildcards-match-slash '*/Chart.yaml'
+    # A registry gives the chart back under its second name.
+    printf '\n...\nfiles:\n  %s: sha256:%s\n  %s: sha256:%s\n' "$chart" "$sum" "${chart#chart-}" "$sum"
+  } | sign --clearsign --output "$chart.prov"
+done

@@ -1,0 +1,15 @@
+#!/bin/bash
+# e2e.sh runs the compiled suite bin/e2e.test with what with-cluster.sh exports.
+set -euo pipefail
+cd "$(dirname "$0")/../../e2e"
+
+cache=${METASTORE_CACHE:-${HOME:-/root}/.cache/metastore}
+export HELM=$cache/kubernetes/bin/helm S3_SERVER=$cache/tools/versitygw
+export RELEASE=$PWD/../dist/release-here
+export METASTORE_E2E=1 E2E_LOGS=${E2E_LOGS:-$PWD/../dist/e2e-logs} E2E_SLOWEST=$PWD/../dist/e2e-slowest
+rm -rf "$E2E_LOGS" "$E2E_SLOWEST"
+plain=()
+[ -t 1 ] || plain=(--no-color)
+# Specs mostly wait for pods, so four processes run specs at a time on two cores.
+exec "$cache/tools/ginkgo" --procs="${E2E_PROCS:-4}" --timeout 55m -v --poll-progress-after 3m "${plain[@]}" \
+  ${E2E_FOCUS:+--focus "$E2E_FOCUS"} ../bin/e2e.test

@@ -1,0 +1,163 @@
+package install
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"metastore.io/metastore/hack/test/freeport"
+)
+
+// hostileName is the name of a member that would run a script if a page took it for HTML.
+const hostileName = `<img><script>document.body.remove()</script>`
+
+// browser is Chromium with one tab.
+type browser struct {
+	t   *testing.T
+	tab context.Context
+}
+
+func openBrowser(t *testing.T, url string) *browser {
+	t.Helper()
+	program, err := exec.LookPath("chromium")
+	if err != nil {
+		t.Fatalf("%v: `make test-install` installs it", err)
+	}
+	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(program), chromedp.WSURLReadTimeout(2*time.Minute),
+		chromedp.WindowSize(1100, 800), chromedp.Flag("disable-component-update", true), chromedp.Flag("disable-quic", true),
+		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"))
+	ctx, end := chromedp.NewExecAllocator(context.Background(), options...)
+	t.Cleanup(end)
+	ctx, end = chromedp.NewContext(ctx)
+	t.Cleanup(end)
+	if err := chromedp.Do(ctx, chromedp.Navigate(url)); err != nil {
+		t.Fatal(err)
+	}
+	return &browser{t, ctx}
+}
+
+// until waits until a script of the tab gives a text that matches a pattern. It never loads the page again.
+func (b *browser) until(script, pattern string) {
+	b.t.Helper()
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) {
+		text, err := chromedp.Run(b.tab, chromedp.Evaluate[string]("String("+script+")"))
+		if err == nil && regexp.MustCompile(pattern).MatchString(text) {
+			return
+		}
+		if err != nil || time.Now().After(deadline) {
+			b.t.Fatalf("%s is %q, error %v; want %s", script, text, err, pattern)
+		}
+	}
+}
+
+// untilShown waits until the visible text of an element matches a pattern.
+func (b *browser) untilShown(selector, pattern string) {
+	b.t.Helper()
+	b.until(fmt.Sprintf("document.querySelector(%q)?.innerText", selector), pattern)
+}
+
+func TestDashboardInABrowser(t *testing.T) {
+	r, names := openTerminal(t), []string{"first", "second", hostileName}
+	var clients, peers, initial []string
+	for _, name := range names {
+		clients, peers = append(clients, freeport.On("127.0.0.1")), append(peers, "http://"+freeport.On("127.0.0.1"))
+		initial = append(initial, name+"="+peers[len(peers)-1])
+	}
+	page := freeport.On("127.0.0.1")
+	dashboard := r.serve("metastore dashboard --endpoints="+clients[0]+" --listen="+page, "")
+	statusOf := func(method, host string) int {
+		request, _ := http.NewRequestWithContext(t.Context(), method, "http://"+page+"/", nil)
+		request.Host = host
+		response, err := http.DefaultClient.Do(request)
+		if err != nil {
+			return 0
+		}
+		defer response.Body.Close()
+		return response.StatusCode
+	}
+	for deadline := time.Now().Add(time.Minute); statusOf(http.MethodGet, "localhost") != http.StatusOK; time.Sleep(50 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatal("the dashboard does not start")
+		}
+	}
+	if post, foreign := statusOf(http.MethodPost, page), statusOf(http.MethodGet, "other.example.org"); post != http.StatusMethodNotAllowed || foreign != http.StatusForbidden {
+		t.Errorf("a POST gets %d, and a foreign name %d; want 405 and 403", post, foreign)
+	}
+	b := openBrowser(t, "http://"+page+"/")
+	b.untilShown("h1", "No member answers")
+
+	var members []*exec.Cmd
+	for i, name := range names {
+		members = append(members, r.serve(fmt.Sprint("metastore --data-dir=", i), "", "ETCD_NAME="+name, "ETCD_ELECTION_TIMEOUT=5000", "ETCD_INITIAL_CLUSTER="+strings.Join(initial, ","),
+			"ETCD_LISTEN_CLIENT_URLS=http://"+clients[i], "ETCD_ADVERTISE_CLIENT_URLS=http://"+clients[i], "ETCD_LISTEN_PEER_URLS="+peers[i], "ETCD_INITIAL_ADVERTISE_PEER_URLS="+peers[i]))
+	}
+	b.untilShown("h1", "All members serve")
+	b.untilShown("#members", `(?s)`+regexp.QuoteMeta(hostileName)+`.*first.*second`)
+	b.untilShown("#members", `(?s)\bleader\b.* of 2.0 GiB`)
+	b.until(`document.querySelectorAll("main img, main script").length`, `^0$`)
+	b.until(`getComputedStyle(document.querySelector("table")).borderCollapse`, "^collapse$") // the policy allows the style sheet
+
+	client, err := clientv3.New(clientv3.Config{Endpoints: clients[1:2], DialTimeout: time.Minute})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	r.ask(clients[1])
+	r.runUntilDone("metastore keyspace get blue || metastore keyspace create blue --quota-bytes=8388608")
+	r.runUntilDone("metastore group add")
+	b.untilShown("#keyspaces", `(?s)default.*blue.* of 8.0 MiB`)
+	b.untilShown("#groups", `(?m)^2\s+(first|second|<img)`)
+
+	writer := r.serve("metastore bench put --quiet --rate=50 --duration=10m --endpoints="+clients[1], "")
+	b.untilShown("#keyspaces tbody tr td:nth-child(6)", `^[3-7]\d$`)
+	b.untilShown("#members tbody tr:nth-child(3) td:nth-child(5)", `^[3-7]\d$`)
+	stop(writer)
+	if file := os.Getenv("DASHBOARD_PICTURE"); file != "" {
+		b.savePicture(file)
+	}
+
+	alarm := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE}
+	status, err := client.Status(t.Context(), clients[1])
+	if err == nil {
+		alarm.MemberID = status.Header.MemberId
+		_, err = pb.NewMaintenanceClient(client.ActiveConnection()).Alarm(t.Context(), alarm)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	b.untilShown("#alarms", "NOSPACE in member second")
+	r.runUntilDone("metastore ctl alarm disarm")
+
+	stop(members[0]) // the only one that the dashboard was given
+	b.untilShown("h1", "2 of 3 members answer")
+	b.untilShown("#members", `(?s)first.*does not answer`)
+	stop(members[2])
+	b.untilShown("h1", "The cluster has no leader")
+	stop(dashboard)
+	b.until(`document.querySelector("#stale").checkVisibility()`, "true")
+	if !dashboard.ProcessState.Success() {
+		t.Errorf("after a signal, the dashboard ends with %v", dashboard.ProcessState)
+	}
+}
+
+// savePicture is for people who change the page's looks.
+func (b *browser) savePicture(file string) {
+	b.t.Helper()
+	picture, err := chromedp.Run(b.tab, chromedp.FullScreenshot(100))
+	if err == nil {
+		err = os.WriteFile(file, picture, 0o600)
+	}
+	if err != nil {
+		b.t.Fatal(err)
+	}
+}

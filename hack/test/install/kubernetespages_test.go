@@ -1,0 +1,160 @@
+package install
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"k8s.io/client-go/tools/clientcmd"
+
+	"metastore.io/metastore/hack/test/freeport"
+	"metastore.io/metastore/operator/resources"
+)
+
+// needPods matches commands of kubectl that need more than an API server.
+var needPods = regexp.MustCompile(`^kubectl (-n \S+ )?(wait|logs|patch pv) `)
+
+// TestThePagesAboutKubernetesWorkAsWritten applies the manifests of each page and runs
+// its commands in order, on an API server that has no operator. Commands that the page
+// runs in a pod run here, with their own member.
+func TestThePagesAboutKubernetesWorkAsWritten(t *testing.T) {
+	startAPI(t)
+	for page := range documents(t) {
+		name, isPage := strings.CutPrefix(page, "docs/")
+		// These have their own tests, or only name targets of make.
+		if !isPage || slices.Contains([]string{"install.md", "server.md", "keyspaces.md", "packages.md", "on-call.md", "development.md", "building.md"}, name) {
+			continue
+		}
+		t.Run(name, func(t *testing.T) {
+			text := readFile(t, "docs", name)
+			if heading := byHand[name]; heading != "" {
+				text = strings.Replace(text, sectionsOf(t, name)[heading], "", 1)
+			}
+			if len(commandsOf(text)) > 0 {
+				openCluster(t, namespaceOf(name)).read(text)
+			}
+		})
+	}
+}
+
+// namespaceOf is where the commands of a page run. The samples for hosts name their namespace.
+func namespaceOf(page string) string {
+	if page == "hosts.md" {
+		return "default"
+	}
+	return "page-" + strings.TrimSuffix(page, ".md")
+}
+
+// cluster is a terminal with kubectl, in a namespace that has the cluster "store".
+type cluster struct {
+	*terminal
+	kubeconfig string
+	inPods     bool // a member runs in place of the pods' members
+	rooted     bool // the member has the user root
+}
+
+func openCluster(t *testing.T, namespace string) *cluster {
+	t.Helper()
+	c := &cluster{terminal: openTerminal(t)}
+	config, err := clientcmd.Load(server.kubeconfig)
+	if err != nil {
+		t.Fatal(err)
+	}
+	config.Contexts[config.CurrentContext].Namespace = namespace
+	file := filepath.Join(t.TempDir(), "kubeconfig")
+	if err := clientcmd.WriteToFile(*config, file); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Symlink(cache(t, "kubernetes", "assets", "kubectl"), filepath.Join(c.bin, "kubectl")); err != nil {
+		t.Fatal(err)
+	}
+	c.kubeconfig, c.environment = file, append(c.environment, "KUBECONFIG="+file)
+	repository, err := filepath.Abs(root)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.instead = append(c.instead, " config/", " "+repository+"/config/")
+	if namespace != "default" {
+		c.run("kubectl create namespace " + namespace)
+	}
+	c.apply(fenced(readFile(t, "docs", "first-cluster.md"), "yaml")[0])
+	// The operator would make these Secrets, but it does not run here.
+	for _, name := range []string{"store-client-tls", "blue-keyspace", "kubeadm-keyspace"} {
+		c.run("kubectl create secret generic " + name + " --from-literal=ca.crt=a --from-literal=ca.key=b --from-literal=tls.crt=c --from-literal=tls.key=d")
+	}
+	return c
+}
+
+// apply applies a manifest, and keeps it for commands that name its file.
+func (c *cluster) apply(manifest string) {
+	c.t.Helper()
+	if err := os.WriteFile(filepath.Join(c.folder, "manifest"), []byte(manifest), 0o600); err != nil {
+		c.t.Fatal(err)
+	}
+	c.run("kubectl apply -f manifest")
+}
+
+var manifestFile = regexp.MustCompile(` -f (\S+\.yaml)`)
+
+// manifestOf is the manifest that a command names: a file of the repository, or else the one that the
+// page has shown last.
+func manifestOf(option string) string {
+	if strings.HasPrefix(option, " -f config/") {
+		return option
+	}
+	return " -f manifest"
+}
+
+func (c *cluster) read(text string) {
+	c.t.Helper()
+	for _, m := range fence.FindAllStringSubmatch(text, -1) {
+		switch m[1] {
+		case "yaml":
+			c.apply(m[2])
+		case "sh":
+			for _, line := range commandsOf(m[0]) {
+				c.enter(manifestFile.ReplaceAllStringFunc(line, manifestOf))
+			}
+		}
+	}
+}
+
+func (c *cluster) enter(line string) {
+	c.t.Helper()
+	_, inPod, isExec := strings.Cut(line, " -- ")
+	switch {
+	case needPods.MatchString(line), strings.Contains(line, ".svc:"): // a name in the cluster's own DNS
+	case isExec && strings.HasPrefix(line, "kubectl exec "):
+		c.enterPod(inPod)
+	default:
+		c.run(line)
+	}
+}
+
+func (c *cluster) enterPod(line string) {
+	c.t.Helper()
+	if !c.inPods {
+		c.inPods = true
+		address, settings := c.loneMember()
+		c.serve("metastore --data-dir=data", address, settings...)
+	}
+	const someID = "8e9e05c52164694d"
+	switch {
+	case strings.Contains(line, "--user root:") && !c.rooted:
+		c.rooted = true
+		for _, setup := range []string{"user add root:change-me", "user grant-role root root", "auth enable"} {
+			c.run("metastore ctl " + setup)
+		}
+	case strings.Contains(line, someID):
+		added := c.run("metastore ctl member add --learner another --peer-urls=http://" + freeport.On("127.0.0.1"))
+		id := strings.Fields(added)[1]
+		c.instead = append(c.instead, someID, id)
+	case strings.Contains(line, " keyspace restore "):
+		c.run("metastore keyspace create " + resources.KeyspaceName("default", "blue"))
+		c.run("metastore ctl snapshot save snapshot.db")
+	}
+	c.run(line)
+}

@@ -1,0 +1,174 @@
+package install
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"metastore.io/metastore/hack/test/freeport"
+)
+
+// byHand names the sections of other pages that need no Kubernetes.
+var byHand = map[string]string{"backup.md": "By hand", "operate.md": "Move from etcd"}
+
+// TestThePagesWithoutKubernetesWorkAsWritten runs every command of docs/server.md and of the
+// sections in byHand, except those that change the system. The section about three members is
+// followed as well.
+func TestThePagesWithoutKubernetesWorkAsWritten(t *testing.T) {
+	left := sectionsOf(t, "server.md")
+	take := func(heading string) string {
+		content, ok := left[heading]
+		if !ok {
+			t.Fatalf("docs/server.md has no section %q", heading)
+		}
+		delete(left, heading)
+		return content
+	}
+
+	three := startThree(t, take("Three members"))
+
+	one := openTerminal(t)
+	address, settings := one.loneMember()
+	var server *exec.Cmd
+	for _, line := range commandsOf(take("One member")) {
+		switch {
+		case strings.HasPrefix(line, "make "): // TestRun runs it
+		case strings.HasPrefix(line, "metastore --"):
+			server = one.serve(line, address, settings...)
+		default:
+			one.run(line)
+		}
+	}
+	if server == nil {
+		t.Fatal("the section about one member starts none")
+	}
+	one.runAll(take("Full and small volumes"))
+	for page, heading := range byHand {
+		other := *one
+		other.folder = t.TempDir()
+		other.runAll(sectionsOf(t, page)[heading])
+	}
+	stop(server)
+	one.runAll(take("Check a data dir"))
+
+	three.runAll(take("Upgrade"))
+	three.replace(take("Replace a member"))
+	three.recover(take("Recover a quorum"))
+
+	for heading, content := range left {
+		if commands := commandsOf(content); len(commands) > 0 {
+			t.Errorf("docs/server.md: nothing runs the commands of %q", heading)
+		}
+	}
+}
+
+func (r *terminal) runAll(section string) {
+	r.t.Helper()
+	commands := commandsOf(section)
+	if len(commands) == 0 {
+		r.t.Fatal("a section has no commands")
+	}
+	for _, line := range commands {
+		if !strings.HasPrefix(line, "sudo ") { // it changes the system
+			r.run(line)
+		}
+	}
+}
+
+// threeMembers are the machines of the page: each is a process with its own folder.
+type threeMembers struct {
+	*terminal
+	settings string // the settings of the first machine
+	start    string // the command that the unit runs
+	clients  [3]string
+	servers  [3]*exec.Cmd
+}
+
+func startThree(t *testing.T, section string) *threeMembers {
+	t.Helper()
+	files := fenced(section, "ini")
+	unit := readFile(t, "config", "debian", "metastore.service")
+	start := regexp.MustCompile(`(?m)^ExecStart=/usr/bin/(.*)$`).FindStringSubmatch(unit)
+	if start == nil {
+		t.Fatalf("the unit starts no server:\n%s", unit)
+	}
+	m := &threeMembers{terminal: openTerminal(t), settings: files[0], start: start[1]}
+	for i := range m.clients {
+		m.clients[i] = freeport.On("127.0.0.1")
+		machine := fmt.Sprintf("10.0.0.%d", i+1)
+		m.instead = append(m.instead, machine+":2379", m.clients[i], machine+":2380", freeport.On("127.0.0.1"))
+	}
+	m.ask(m.clients[0])
+	for i := range m.clients {
+		m.boot(i)
+	}
+	for _, address := range m.clients {
+		m.waitFor(address)
+	}
+	m.runAll(section)
+	return m
+}
+
+// boot starts a machine's member with the settings that the page gives it, and with
+// others.
+func (m *threeMembers) boot(i int, others ...string) {
+	m.t.Helper()
+	var environment []string
+	for line := range strings.Lines(m.settings) {
+		name, value, _ := strings.Cut(strings.TrimSpace(line), "=")
+		if name != "ETCD_INITIAL_CLUSTER" {
+			value = strings.NewReplacer("node-1", fmt.Sprintf("node-%d", i+1), "10.0.0.1:", fmt.Sprintf("10.0.0.%d:", i+1)).Replace(value)
+		}
+		value = strings.NewReplacer(append([]string{
+			"127.0.0.1:2379", freeport.On("127.0.0.1"),
+			"/var/lib/metastore", filepath.Join(m.folder, fmt.Sprint(i)),
+		}, m.instead...)...).Replace(value)
+		environment = append(environment, name+"="+value)
+	}
+	if err := os.MkdirAll(filepath.Join(m.folder, fmt.Sprint(i)), 0o700); err != nil {
+		m.t.Fatal(err)
+	}
+	m.servers[i] = m.serve(m.start, "", append(environment, others...)...)
+}
+
+// replace removes the third member with its data, and then follows the section to replace it.
+func (m *threeMembers) replace(section string) {
+	m.t.Helper()
+	stop(m.servers[2])
+	if err := os.RemoveAll(filepath.Join(m.folder, "2")); err != nil {
+		m.t.Fatal(err)
+	}
+	m.instead = append(m.instead, "8e9e05c52164694d", memberID(m.t, m.run("metastore ctl member list"), "node-3"))
+	m.runAll(section)
+	m.boot(2, "ETCD_INITIAL_CLUSTER_STATE=existing")
+	m.waitFor(m.clients[2])
+}
+
+// memberID finds a member in the output of member list.
+func memberID(t *testing.T, members, name string) string {
+	t.Helper()
+	for line := range strings.Lines(members) {
+		if id, _, ok := strings.Cut(line, ", "); ok && strings.Contains(line, ", "+name+", ") {
+			return id
+		}
+	}
+	t.Fatalf("%s is not among\n%s", name, members)
+	return ""
+}
+
+// recover keeps only the first member, and follows the section to recover from this.
+func (m *threeMembers) recover(section string) {
+	m.t.Helper()
+	for _, server := range m.servers {
+		stop(server)
+	}
+	m.boot(0, strings.TrimSpace(fenced(section, "ini")[0]))
+	m.waitFor(m.clients[0])
+	if members := m.run("metastore ctl member list"); strings.Count(members, "\n") != 1 {
+		m.t.Errorf("after the recovery the members are\n%s", members)
+	}
+}

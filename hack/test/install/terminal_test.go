@@ -1,0 +1,175 @@
+package install
+
+import (
+	"bytes"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"metastore.io/metastore/hack/test/freeport"
+)
+
+// terminal runs the commands that a page tells its readers to type, in its own folder.
+type terminal struct {
+	t      *testing.T
+	folder string
+	bin    string // a folder of programs for this terminal
+	// instead has pairs: a text of the page, such as an address, and what the test uses in
+	// its place.
+	instead     []string
+	environment []string
+	// around is put before every command.
+	around []string
+}
+
+// openTerminal returns a terminal with the programs metastore and etcdctl on PATH.
+func openTerminal(t *testing.T) *terminal {
+	t.Helper()
+	server, err := filepath.Abs(string(program(t, "./server/cmd/metastore")))
+	if err != nil {
+		t.Fatal(err)
+	}
+	bin := t.TempDir()
+	etcdctl := "#!/bin/sh\nexec metastore ctl \"$@\"\n"
+	if err := os.WriteFile(filepath.Join(bin, "etcdctl"), []byte(etcdctl), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	return &terminal{
+		t: t, folder: t.TempDir(), bin: bin,
+		instead: []string{"rocksdb", engines[len(engines)-1]},
+		// On a busy machine it can take seconds to check a password.
+		environment: append(os.Environ(), "PATH="+filepath.Dir(server)+":"+bin+":"+os.Getenv("PATH"),
+			"ETCDCTL_DIAL_TIMEOUT=1m", "ETCDCTL_COMMAND_TIMEOUT=1m", "KUBERNETES_SERVICE_HOST="), // never the Kubernetes that runs the tests
+	}
+}
+
+func (r *terminal) command(line string) *exec.Cmd {
+	words := append(append([]string{}, r.around...), "bash", "-c", "set -o pipefail; "+strings.NewReplacer(r.instead...).Replace(line))
+	cmd := exec.CommandContext(r.t.Context(), words[0], words[1:]...)
+	cmd.Dir, cmd.Env = r.folder, r.environment
+	return cmd
+}
+
+// run runs one line, which has to succeed, and returns its output.
+func (r *terminal) run(line string) string {
+	r.t.Helper()
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(200 * time.Millisecond) {
+		out, err := r.command(line).CombinedOutput()
+		if err == nil {
+			return string(out)
+		}
+		// Members refuse a new one until they have been connected for a while.
+		if !bytes.Contains(out, []byte("unhealthy cluster")) || time.Now().After(deadline) {
+			r.t.Fatalf("%s: %v\n%s", line, err, out)
+		}
+	}
+}
+
+// runUntilDone is for a line that sets something up, and may have to wait for a leader or a cache.
+func (r *terminal) runUntilDone(line string) {
+	r.t.Helper()
+	for deadline := time.Now().Add(time.Minute); r.command(line).Run() != nil; time.Sleep(200 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			r.run(line)
+		}
+	}
+}
+
+// serve runs a line that starts a server, and waits until it answers at the address.
+func (r *terminal) serve(line, address string, environment ...string) *exec.Cmd {
+	r.t.Helper()
+	cmd := r.command("exec " + line)
+	cmd.Env = append(append([]string{}, r.environment...), environment...)
+	var log bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &log, &log
+	if err := cmd.Start(); err != nil {
+		r.t.Fatal(err)
+	}
+	r.t.Cleanup(func() {
+		stop(cmd)
+		if r.t.Failed() {
+			r.t.Logf("%s ends with: %s", line, log.Bytes()[max(0, log.Len()-1000):])
+		}
+	})
+	if address != "" {
+		r.waitFor(address)
+	}
+	return cmd
+}
+
+// waitFor waits until a member serves.
+func (r *terminal) waitFor(address string) {
+	r.t.Helper()
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
+		response, err := http.Get("http://" + address + "/health")
+		if err == nil {
+			_ = response.Body.Close() // only the status counts
+			if response.StatusCode == http.StatusOK {
+				return
+			}
+		}
+		if time.Now().After(deadline) {
+			r.t.Fatalf("no member serves at %s: %v", address, err)
+		}
+	}
+}
+
+// stop ends a server cleanly. It may have ended before.
+func stop(cmd *exec.Cmd) {
+	if cmd.ProcessState == nil {
+		_ = cmd.Process.Signal(syscall.SIGTERM) // fails when it has just ended
+		_ = cmd.Wait()                          // only its end counts
+	}
+}
+
+// ask makes the terminal's commands use a server at another address. Readers of the
+// page have it at the default address.
+func (r *terminal) ask(address string) {
+	r.instead = append(r.instead, "127.0.0.1:2379", address,
+		"metastore upgrade ", "metastore upgrade --endpoints=http://"+address+" ", "metastore keyspace ", "metastore keyspace --endpoints=http://"+address+" ",
+		"metastore group ", "metastore group --endpoints=http://"+address+" ")
+	r.environment = append(r.environment, "ETCDCTL_ENDPOINTS="+address)
+}
+
+// loneMember returns the address and the settings of a server that the page starts
+// without any. The terminal's commands use that server.
+func (r *terminal) loneMember() (address string, environment []string) {
+	address, peer := freeport.On("127.0.0.1"), freeport.On("127.0.0.1")
+	r.ask(address)
+	return address, []string{
+		"ETCD_LISTEN_CLIENT_URLS=http://" + address, "ETCD_ADVERTISE_CLIENT_URLS=http://" + address,
+		"ETCD_LISTEN_PEER_URLS=http://" + peer, "ETCD_INITIAL_ADVERTISE_PEER_URLS=http://" + peer,
+	}
+}
+
+// sectionsOf splits a page at its headings of the second level.
+func sectionsOf(t *testing.T, name string) map[string]string {
+	t.Helper()
+	out := map[string]string{}
+	for _, section := range strings.Split(readFile(t, "docs", name), "\n## ")[1:] {
+		heading, content, _ := strings.Cut(section, "\n")
+		out[heading] = content
+	}
+	return out
+}
+
+// fenced returns the blocks of a text that are marked with a word.
+func fenced(text, mark string) []string {
+	var out []string
+	for _, m := range fence.FindAllStringSubmatch(text, -1) {
+		if m[1] == mark {
+			out = append(out, m[2])
+		}
+	}
+	return out
+}
+
+// commandsOf returns the lines that a text tells its readers to type.
+func commandsOf(text string) []string {
+	return strings.FieldsFunc(strings.Join(fenced(text, "sh"), ""), func(c rune) bool { return c == '\n' })
+}
