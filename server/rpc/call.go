@@ -15,6 +15,7 @@ import (
 	"metastore.io/metastore/server/rpc/codec"
 	"metastore.io/metastore/server/rpc/metastorepb"
 	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/store/txn"
 )
 
 // unaryCall is a unary call, and the context of its handler. Its response reserves memory while the
@@ -216,7 +217,7 @@ func onlyReads(request any) bool {
 	case *pb.RangeRequest, *metastorepb.ChangesRequest:
 		return true
 	case *pb.TxnRequest:
-		return state.IsReadOnly(r)
+		return txn.IsReadOnly(r)
 	}
 	return false
 }

@@ -15,6 +15,7 @@ import (
 	"metastore.io/metastore/server/rpc/codec"
 	"metastore.io/metastore/server/rpc/grpcserver"
 	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/fastpb"
 	"metastore.io/metastore/server/store/state"
 )
 
@@ -97,7 +98,7 @@ var decoders = map[string]decoder{
 	},
 	pb.KV_Put_FullMethodName: func(request []byte, _ any) (proto.Message, []byte, error) {
 		r, encoded := new(pb.PutRequest), bytes.Clone(request)
-		return r, encoded, state.DecodePut(encoded, r)
+		return r, encoded, fastpb.DecodePut(encoded, r)
 	},
 	pb.KV_DeleteRange_FullMethodName: func(request []byte, _ any) (proto.Message, []byte, error) {
 		r := new(pb.DeleteRangeRequest)
@@ -105,7 +106,7 @@ var decoders = map[string]decoder{
 	},
 	pb.KV_Txn_FullMethodName: func(request []byte, _ any) (proto.Message, []byte, error) {
 		encoded := bytes.Clone(request)
-		r, err := state.DecodeTxn(encoded)
+		r, err := fastpb.DecodeTxn(encoded)
 		if err != nil || !isShort(r) {
 			return nil, nil, errLongWork
 		}

@@ -11,6 +11,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"metastore.io/metastore/server/store/txn"
 )
 
 // kvServer is etcdserverpb.KV.
@@ -135,7 +136,7 @@ func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, 
 			s.metrics.txns.Add(1)
 		}
 	}()
-	if state.IsReadOnly(r) {
+	if txn.IsReadOnly(r) {
 		return s.readTxn(ctx, r)
 	}
 	if err := s.checkScanned(ctx, r); err != nil {

@@ -13,7 +13,7 @@ import (
 	"metastore.io/metastore/server/rpc/budget"
 	"metastore.io/metastore/server/rpc/codec"
 	"metastore.io/metastore/server/rpc/requests"
-	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/store/txn"
 	"metastore.io/metastore/server/sys/pace"
 )
 
@@ -83,7 +83,7 @@ func (c *chunks) read(d *budget.Reservation, limit int64, countOnly bool) (*pb.R
 	}
 	resp, err := read(&pb.RangeRequest{
 		Key: c.key, RangeEnd: c.end, Revision: c.rev, Limit: limit,
-		KeysOnly: state.ReadsKeysOnly(c.shape) && !countOnly, CountOnly: countOnly,
+		KeysOnly: txn.ReadsKeysOnly(c.shape) && !countOnly, CountOnly: countOnly,
 	}, d.Grow)
 	if err != nil {
 		return nil, wireError(err)
@@ -161,7 +161,7 @@ func (c *chunks) next(d *budget.Reservation) (m *pb.RangeStreamResponse, last bo
 	if resp.More {
 		c.key = append(bytes.Clone(resp.Kvs[n-1].Key), 0)
 	}
-	resp.Kvs = state.Arrange(resp.Kvs, c.shape)
+	resp.Kvs = txn.Arrange(resp.Kvs, c.shape)
 	c.sent += n
 	c.left -= n
 	out := &pb.RangeResponse{Kvs: resp.Kvs}

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"metastore.io/metastore/server/rpc/requests"
-	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/store/txn"
 )
 
 const (
@@ -51,7 +51,7 @@ func (s *Server) requestBytes(r proto.Message) int {
 	n := proto.Size(r)
 	switch t := r.(type) {
 	case *pb.TxnRequest:
-		if !state.IsReadOnly(t) && requests.CheckTxn(t, s.o.MaxTxnOps) == nil {
+		if !txn.IsReadOnly(t) && requests.CheckTxn(t, s.o.MaxTxnOps) == nil {
 			n += scannedKeyBytes * int(s.b.Keyspace().ScannedKeys(t))
 		}
 	case *pb.AuthUserAddRequest, *pb.AuthUserDeleteRequest, *pb.AuthUserChangePasswordRequest,

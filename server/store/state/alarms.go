@@ -4,9 +4,10 @@ import (
 	"cmp"
 	"slices"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"metastore.io/metastore/server/store/txn"
 )
 
 // alarm is one raised alarm.
@@ -88,7 +89,7 @@ func AddsData(r proto.Message) bool {
 	case *pb.PutRequest, *pb.LeaseGrantRequest:
 		return true
 	case *pb.TxnRequest:
-		return hasPut(r)
+		return txn.HasPut(r)
 	}
 	return false
 }

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"metastore.io/metastore/server/store/mvcc"
+	"metastore.io/metastore/server/store/txn"
 )
 
 // A command that writes may also read for its answer: previous values, and the ranges of a transaction.
@@ -72,7 +73,7 @@ func (u *Unread) Read(grow Grow) error {
 		return nil
 	}
 	for _, r := range u.reads {
-		pairs, err := rangeFrom(growing{r.at, advised}, r.request)
+		pairs, err := txn.Range(growing{r.at, advised}, r.request)
 		if err != nil && u.k.Gone() { // its rows are being removed
 			err = ErrKeyspaceNotFound
 		}
@@ -95,7 +96,7 @@ func (u *Unread) failed(err error) error {
 
 // growing reports the size of everything that it reads to grow.
 type growing struct {
-	from ranger
+	from txn.Reader
 	grow Grow
 }
 
@@ -112,7 +113,7 @@ func (c *change) read(r *pb.RangeRequest, into proto.Message) error {
 		return nil
 	}
 	if a.leftBytes > 0 {
-		pairs, err := rangeFrom(counted{c}, r)
+		pairs, err := txn.Range(counted{c}, r)
 		if err == nil {
 			fill(into, pairs)
 		}

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"metastore.io/metastore/server/store/engine/memory"
+	"metastore.io/metastore/server/store/txn"
 )
 
 // A batch reads only so much for answers, and nothing if nobody waits for them: all members apply a command,
@@ -222,7 +223,7 @@ func TestEventsOfLargeValues(t *testing.T) {
 // A compare over a range looks at all its keys, even if they are not in memory all at
 // once.
 func TestComparesOfManyKeys(t *testing.T) {
-	const keys = 3*comparedAtOnce + 1
+	const keys = 3*txn.ComparePageSize + 1
 	m := newMachine(t)
 	for i := range keys {
 		m.do(KindPut, &pb.PutRequest{Key: fmt.Appendf(nil, "k%04d", i), Value: []byte("v")})

@@ -425,9 +425,14 @@ func (a *applier) groupCommand(c Command) (proto.Message, error) {
 // would apply a newer request as it understands it. New kinds and formats prevent that.
 func decode(body []byte, into proto.Message) error {
 	if err := proto.Unmarshal(body, into); err != nil {
-		return fmt.Errorf("%w: %T: %w", ErrMalformed, into, err)
+		return malformed(into, err)
 	}
 	return nil
+}
+
+// malformed wraps a protobuf decoding error in ErrMalformed.
+func malformed(request proto.Message, err error) error {
+	return fmt.Errorf("%w: %T: %w", ErrMalformed, request, err)
 }
 
 // change applies a membership change, checked again: it may have become invalid

@@ -16,6 +16,7 @@ import (
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/lease"
 	"metastore.io/metastore/server/store/mvcc"
+	"metastore.io/metastore/server/store/txn"
 )
 
 func put(key, value string) *pb.PutRequest {
@@ -187,12 +188,12 @@ func TestTxn(t *testing.T) {
 		return []*mvccpb.KeyValue{{Key: []byte("a"), Value: []byte(value), CreateRevision: 2, ModRevision: mod, Version: version}}
 	}
 	wantText(t, got, &pb.TxnResponse{Header: at(5), Succeeded: true, Responses: []*pb.ResponseOp{
-		rangeOp(&pb.RangeResponse{Header: at(4), Kvs: pair("1", 2, 1), Count: 1}),
+		txn.RangeOp(&pb.RangeResponse{Header: at(4), Kvs: pair("1", 2, 1), Count: 1}),
 		{Response: &pb.ResponseOp_ResponsePut{ResponsePut: &pb.PutResponse{Header: at(5)}}},
-		rangeOp(&pb.RangeResponse{Header: at(5), Kvs: pair("9", 5, 2), Count: 1}),
+		txn.RangeOp(&pb.RangeResponse{Header: at(5), Kvs: pair("9", 5, 2), Count: 1}),
 		txnOp(&pb.TxnResponse{Header: at(0), Succeeded: true, Responses: []*pb.ResponseOp{
 			{Response: &pb.ResponseOp_ResponseDeleteRange{ResponseDeleteRange: &pb.DeleteRangeResponse{Header: at(5), Deleted: 1}}},
-			rangeOp(&pb.RangeResponse{Header: at(5), Count: 1}),
+			txn.RangeOp(&pb.RangeResponse{Header: at(5), Count: 1}),
 		}}),
 	}})
 }
@@ -351,13 +352,13 @@ func TestDowngrade(t *testing.T) {
 func TestReadTxnRefusesWrites(t *testing.T) {
 	m := seeded(t)
 	write := &pb.TxnRequest{Failure: []*pb.RequestOp{opTxn(&pb.TxnRequest{Success: []*pb.RequestOp{opPut(put("a", "x"))}})}}
-	if IsReadOnly(write) {
+	if txn.IsReadOnly(write) {
 		t.Error("a nested put counts as reading")
 	}
 	if _, err := m.ReadTxn(write); err == nil {
 		t.Error("it was answered")
 	}
-	if IsReadOnly(&pb.TxnRequest{Success: []*pb.RequestOp{opTxn(&pb.TxnRequest{Failure: []*pb.RequestOp{opRange(&pb.RangeRequest{})}})}}) {
+	if txn.IsReadOnly(&pb.TxnRequest{Success: []*pb.RequestOp{opTxn(&pb.TxnRequest{Failure: []*pb.RequestOp{opRange(&pb.RangeRequest{})}})}}) {
 		t.Error("a nested transaction counts as reading")
 	}
 }

@@ -22,6 +22,7 @@ import (
 
 	"metastore.io/metastore/server/store/lease"
 	"metastore.io/metastore/server/store/mvcc"
+	"metastore.io/metastore/server/store/txn"
 )
 
 // oracle is a real etcd in this process.
@@ -184,7 +185,7 @@ func (d *differ) alarmed() {
 		send(d, KindPut, d.gen.put(), d.etcd.kv.Put)
 		send(d, KindDeleteRange, d.gen.delete(), d.etcd.kv.DeleteRange)
 		// A read-only transaction is no command in etcd, and never meets an alarm.
-		if r := d.gen.txn(2, false); !IsReadOnly(r) {
+		if r := d.gen.txn(2, false); !txn.IsReadOnly(r) {
 			send(d, KindTxn, r, d.etcd.kv.Txn)
 		}
 	}

@@ -1,14 +1,13 @@
 package state
 
 import (
-	"bytes"
 	"fmt"
-
-	"google.golang.org/protobuf/proto"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
 
+	"metastore.io/metastore/server/store/fastpb"
 	"metastore.io/metastore/server/store/lease"
 	"metastore.io/metastore/server/store/mvcc"
 )
@@ -54,8 +53,8 @@ func (a *applier) header() *pb.ResponseHeader { return &pb.ResponseHeader{Revisi
 
 func (a *applier) put(body []byte) (proto.Message, error) {
 	r := &a.request
-	if err := DecodePut(body, r); err != nil {
-		return nil, err
+	if err := fastpb.DecodePut(body, r); err != nil {
+		return nil, malformed(r, err)
 	}
 	if err := a.checkAlarms(true); err != nil {
 		return nil, err
@@ -215,138 +214,55 @@ func (a *applier) compact(body []byte) (proto.Message, error) {
 	return &pb.CompactionResponse{Header: a.header()}, nil
 }
 
-func (a *applier) txn(body []byte) (proto.Message, error) {
-	r, err := DecodeTxn(body)
-	if err != nil {
-		return nil, err
-	}
-	if err := a.checkAlarms(hasPut(r)); err != nil {
-		return nil, err
-	}
-	if err := a.auth.CheckTxn(a.by, r, a.leaseKeys); err != nil {
-		return nil, err
-	}
-	c := a.begin()
-	defer c.end()
-	b, err := choose(c.w, r)
-	if err != nil {
-		return nil, err
-	}
-	var deletes []*pb.DeleteRangeRequest
-	if err := c.checkBranch(b, &deletes); err != nil {
-		return nil, err
-	}
-	resp, err := c.branch(b)
-	if err != nil {
-		return nil, err
-	}
-	resp.Header.Revision = c.revision()
-	return resp, nil
+// putAnswer is a response in one piece of memory.
+type putAnswer struct {
+	resp   pb.PutResponse
+	header pb.ResponseHeader
 }
 
-// hasPut tells whether any branch puts, whichever will be taken.
-func hasPut(t *pb.TxnRequest) bool {
-	for _, ops := range [][]*pb.RequestOp{t.Success, t.Failure} {
-		for _, op := range ops {
-			if op.GetRequestPut() != nil {
-				return true
-			}
-			if inner := op.GetRequestTxn(); inner != nil && hasPut(inner) {
-				return true
-			}
-		}
+// answersAtOnce is how many answers are allocated at once. Whoever keeps one keeps all of them
+// in memory.
+const answersAtOnce = 32
+
+func (a *applier) putResponse() *pb.PutResponse {
+	if len(a.putAnswers) == 0 {
+		a.putAnswers = make([]putAnswer, answersAtOnce)
 	}
-	return false
+	answer := &a.putAnswers[0]
+	a.putAnswers = a.putAnswers[1:]
+	answer.resp.Header = &answer.header
+	return &answer.resp
 }
 
-// checkBranch checks the requests of a branch on the state before the
-// transaction. deletes collects the deletes on the way.
-func (c *change) checkBranch(b *branch, deletes *[]*pb.DeleteRangeRequest) error {
-	nested := b.nested
-	for _, op := range b.ops {
-		var err error
-		switch o := op.Request.(type) {
-		case *pb.RequestOp_RequestRange:
-			err = checkRevision(o.RequestRange.Revision, c.w.Rev(), c.compacted)
-		case *pb.RequestOp_RequestPut:
-			err = c.checkTxnPut(o.RequestPut, *deletes)
-		case *pb.RequestOp_RequestDeleteRange:
-			*deletes = append(*deletes, o.RequestDeleteRange)
-		case *pb.RequestOp_RequestTxn:
-			err = c.checkBranch(nested[0], deletes)
-			nested = nested[1:]
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
+// leastWarm is the least number of keys for which warming pays.
+const leastWarm = 4
 
-// checkTxnPut also refuses to keep the value of a key that the transaction
-// deleted before. Such requests are refused on arrival, because they name a key twice.
-// This check makes sure that none is executed in part.
-func (c *change) checkTxnPut(r *pb.PutRequest, deletes []*pb.DeleteRangeRequest) error {
-	if r.IgnoreValue || r.IgnoreLease {
-		for _, d := range deletes {
-			if covers(d.Key, d.RangeEnd, r.Key) {
-				return ErrKeyNotFound
-			}
-		}
-	}
-	return c.checkPut(r)
-}
-
-// covers tells whether a range holds a key, by etcd's rules for the end.
-func covers(from, end, key []byte) bool {
-	switch {
-	case len(end) == 0:
-		return bytes.Equal(from, key)
-	case len(end) == 1 && end[0] == 0:
-		return bytes.Compare(key, from) >= 0
-	}
-	return bytes.Compare(key, from) >= 0 && bytes.Compare(key, end) < 0
-}
-
-// branch executes requests that checkBranch accepted.
-func (c *change) branch(b *branch) (*pb.TxnResponse, error) {
-	resp := newTxnResponse(b)
-	nested := b.nested
-	for i, op := range b.ops {
-		if op.GetRequestTxn() != nil {
-			inner, err := c.branch(nested[0])
-			if err != nil {
-				return nil, err
-			}
-			nested = nested[1:]
-			resp.Responses[i] = txnOp(inner)
+// warm makes the next commands faster, see mvcc.Writer.Warm.
+func (a *applier) warm(next []Command) {
+	var keys [mvcc.WarmKeys][]byte
+	n := 0
+	for _, c := range next[:min(len(next), len(keys))] {
+		if c.Keyspace != a.k.id {
 			continue
 		}
-		r, err := c.op(op)
-		if err != nil {
-			return nil, err
+		if key := changedKey(c); key != nil {
+			keys[n] = key
+			n++
 		}
-		resp.Responses[i] = r
 	}
-	return resp, nil
+	if n >= leastWarm {
+		a.w.Warm(keys[:n])
+	}
 }
 
-// op executes one request of a transaction. A failure can no longer be undone, so its
-// error must not look like a result.
-func (c *change) op(op *pb.RequestOp) (*pb.ResponseOp, error) {
-	switch o := op.Request.(type) {
-	case *pb.RequestOp_RequestRange:
-		r := &pb.RangeResponse{Header: c.header()}
-		if err := c.read(o.RequestRange, r); err != nil {
-			return nil, fmt.Errorf("range in a checked transaction: %s", err)
-		}
-		return rangeOp(r), nil
-	case *pb.RequestOp_RequestPut:
-		r, err := c.put(o.RequestPut)
-		return &pb.ResponseOp{Response: &pb.ResponseOp_ResponsePut{ResponsePut: r}}, err
-	case *pb.RequestOp_RequestDeleteRange:
-		r, err := c.deleteRange(o.RequestDeleteRange)
-		return &pb.ResponseOp{Response: &pb.ResponseOp_ResponseDeleteRange{ResponseDeleteRange: r}}, err
+// changedKey is the key that a command will probably change, nil if that is hard to tell. For a
+// transaction it is the one that the first compare names.
+func changedKey(c Command) []byte {
+	switch c.Kind {
+	case KindPut:
+		return fastpb.PutKey(c.Body)
+	case KindTxn:
+		return fastpb.FirstCompareKey(c.Body)
 	}
-	return &pb.ResponseOp{}, nil // a request without content does nothing
+	return nil
 }

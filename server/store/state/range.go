@@ -1,16 +1,12 @@
 package state
 
 import (
-	"bytes"
-	"cmp"
-	"math"
-	"sort"
+	"errors"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/protobuf/proto"
 
 	"metastore.io/metastore/server/store/mvcc"
+	"metastore.io/metastore/server/store/txn"
 )
 
 // Range reads the published state, with every option of etcd. Errors:
@@ -25,7 +21,7 @@ type Grow func(sizeBytes int) error
 
 // RangeWithin is Range with a limit on the size of the answer, see Grow.
 func (k *Keyspace) RangeWithin(r *pb.RangeRequest, grow Grow) (*pb.RangeResponse, error) {
-	return rangeFrom(current{kv: k.kv, grow: grow}, r)
+	return txn.Range(current{kv: k.kv, grow: grow}, r)
 }
 
 // RangeMemory is memory for the answer of RangeEncoded. It can be used again once the answer is sent.
@@ -43,8 +39,8 @@ type RangeMemory struct {
 // are stored, so that they need not be decoded and encoded again. On the wire, nothing
 // changes. A large answer goes on in more, whose pieces the caller sends behind the message.
 func (k *Keyspace) RangeEncoded(r *pb.RangeRequest, grow Grow, m *RangeMemory) (resp *pb.RangeResponse, more [][]byte, err error) {
-	if r.CountOnly || r.KeysOnly || hasRevisionFilter(r) || r.SortTarget != pb.RangeRequest_KEY || !isDefaultOrder(r.SortTarget, r.SortOrder) {
-		resp, err = rangeFrom(current{kv: k.kv, grow: grow, nowBytes: m.NowBytes}, r)
+	if !txn.IsPlainRange(r) {
+		resp, err = txn.Range(current{kv: k.kv, grow: grow, nowBytes: m.NowBytes}, r)
 		return resp, nil, err
 	}
 	res, err := k.kv.Range(r.Key, r.RangeEnd, mvcc.RangeOptions{
@@ -68,7 +64,7 @@ const kvsTag = 2<<3 | 2
 // RangeUncounted is RangeWithin without a valid Count. So a read at an old revision can end
 // at its limit.
 func (k *Keyspace) RangeUncounted(r *pb.RangeRequest, grow Grow) (*pb.RangeResponse, error) {
-	return rangeFrom(current{kv: k.kv, grow: grow, uncounted: true}, r)
+	return txn.Range(current{kv: k.kv, grow: grow, uncounted: true}, r)
 }
 
 // current reads what is published now.
@@ -84,154 +80,127 @@ func (c current) Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, 
 	return c.kv.Range(key, end, o)
 }
 
-// ranger reads keys: mvcc's store, its writer, or a store pinned to a revision.
-type ranger interface {
-	Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, error)
+// errNotReadOnly guards against a caller that did not ask txn.IsReadOnly.
+var errNotReadOnly = errors.New("state: transaction writes")
+
+// ReadTxn answers a read-only transaction from one published revision. It returns the
+// errors of Range.
+func (k *Keyspace) ReadTxn(t *pb.TxnRequest) (*pb.TxnResponse, error) {
+	return k.ReadTxnWithin(t, nil)
 }
 
-// rangeFrom answers a range request as etcd does. Count is the number of keys in the
-// range, whatever the limit and the filters.
-func rangeFrom(from ranger, r *pb.RangeRequest) (*pb.RangeResponse, error) {
-	res, err := from.Range(r.Key, r.RangeEnd, mvcc.RangeOptions{
-		Rev:       r.Revision,
-		Limit:     readLimit(r),
-		CountOnly: r.CountOnly,
-		KeysOnly:  ReadsKeysOnly(r),
-	})
+// ReadTxnWithin is ReadTxn for an answer that may be too large.
+func (k *Keyspace) ReadTxnWithin(t *pb.TxnRequest, grow Grow) (*pb.TxnResponse, error) {
+	if !txn.IsReadOnly(t) {
+		return nil, errNotReadOnly
+	}
+	grown := 0
+	for {
+		view := pinned{kv: k.kv, rev: k.kv.Rev(), grow: grow.beyond(&grown)}
+		resp, err := readTxn(view, t, k.kv.CompactRev())
+		if errors.Is(err, mvcc.ErrCompacted) && view.rev < k.kv.CompactRev() {
+			continue // compacted past the pinned revision meanwhile: take a newer one
+		}
+		return resp, err
+	}
+}
+
+// beyond returns a Grow for another try of the same read. It passes on only what the try has beyond
+// the largest one before. grown is the size of that one.
+func (g Grow) beyond(grown *int) Grow {
+	if g == nil {
+		return nil
+	}
+	size := 0
+	return func(sizeBytes int) error {
+		size += sizeBytes
+		more := max(0, size-*grown)
+		*grown += more
+		return g(more)
+	}
+}
+
+func readTxn(view pinned, t *pb.TxnRequest, compacted int64) (*pb.TxnResponse, error) {
+	b, err := txn.ChooseBranch(view, t)
 	if err != nil {
 		return nil, err
 	}
-	kvs := Arrange(filterKVs(res.KVs, r), r)
-	resp := &pb.RangeResponse{Header: &pb.ResponseHeader{Revision: res.Rev}, Count: res.Count}
-	if r.Limit > 0 && int64(len(kvs)) > r.Limit {
-		all := len(kvs)
-		kvs, resp.More = kvs[:r.Limit], true
-		if all > 2*len(kvs) {
-			kvs = cloned(kvs) // the others lie in the same memory
+	for _, op := range b.Ops { // any bad revision is found before anything is read, as in etcd
+		if err := txn.CheckRevision(op.GetRequestRange().Revision, view.rev, compacted); err != nil {
+			return nil, err
 		}
 	}
-	resp.Kvs = kvs
+	resp := txn.NewResponse(b)
+	resp.Header.Revision = view.rev
+	for i, op := range b.Ops {
+		r, err := txn.Range(view, op.GetRequestRange())
+		if err != nil {
+			return nil, err
+		}
+		resp.Responses[i] = txn.RangeOp(r)
+	}
 	return resp, nil
 }
 
-func cloned(kvs []*mvccpb.KeyValue) []*mvccpb.KeyValue {
-	out := make([]*mvccpb.KeyValue, len(kvs))
-	for i, kv := range kvs {
-		out[i] = proto.CloneOf(kv)
+// pinned reads a store as it was at one revision.
+type pinned struct {
+	kv   *mvcc.Store
+	rev  int64
+	grow Grow
+}
+
+func (p pinned) Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, error) {
+	if o.Rev <= 0 {
+		o.Rev = p.rev
 	}
-	return out
-}
-
-// ReadsKeysOnly tells whether a request can be answered without reading values. To sort by
-// value, they are read even if the answer has none.
-func ReadsKeysOnly(r *pb.RangeRequest) bool {
-	return r.KeysOnly && r.SortTarget != pb.RangeRequest_VALUE
-}
-
-// Arrange brings pairs that come in the order of keys into the wanted order, and
-// takes away the values that were only read for that.
-func Arrange(kvs []*mvccpb.KeyValue, r *pb.RangeRequest) []*mvccpb.KeyValue {
-	kvs = sortKVs(kvs, r)
-	if r.KeysOnly && !ReadsKeysOnly(r) {
-		return withoutValues(kvs)
+	if o.Rev > p.rev {
+		return mvcc.RangeResult{}, mvcc.ErrFutureRev
 	}
-	return kvs
+	o.Grow = p.grow
+	res, err := p.kv.Range(key, end, o)
+	res.Rev = p.rev
+	return res, err
 }
 
-// readLimit is how many keys have to be read: one more than wanted, to know
-// whether there are more; all of them when they are sorted or filtered
-// afterwards.
-func readLimit(r *pb.RangeRequest) int64 {
-	switch {
-	case r.Limit <= 0 || !isDefaultOrder(r.SortTarget, r.SortOrder) || hasRevisionFilter(r):
+// ScannedKeys estimates how many keys a transaction will look at in the ranges that it compares
+// and lists. It counts only the branch with more keys.
+func (k *Keyspace) ScannedKeys(t *pb.TxnRequest) int64 {
+	return k.scannedByCompares(t.Compare) + max(k.scannedByOps(t.Success), k.scannedByOps(t.Failure))
+}
+
+func (k *Keyspace) scannedByCompares(compares []*pb.Compare) (n int64) {
+	for _, c := range compares {
+		n += k.countRange(c.Key, c.RangeEnd)
+	}
+	return n
+}
+
+func (k *Keyspace) scannedByOps(ops []*pb.RequestOp) (n int64) {
+	for _, op := range ops {
+		if inner := op.GetRequestTxn(); inner != nil {
+			n += k.ScannedKeys(inner)
+		}
+		r := op.GetRequestRange()
+		if r == nil || r.CountOnly && r.Revision <= 0 { // the index knows the newest count
+			continue
+		}
+		keys := k.countRange(r.Key, r.RangeEnd)
+		if limit := txn.ReadLimit(r); limit > 0 && r.Revision <= 0 {
+			keys = min(keys, limit)
+		}
+		n += keys
+	}
+	return n
+}
+
+// countRange counts the keys of a range. A single key counts as none.
+func (k *Keyspace) countRange(key, end []byte) int64 {
+	if len(end) == 0 {
 		return 0
-	case r.Limit == math.MaxInt64:
-		return r.Limit
 	}
-	return r.Limit + 1
-}
-
-// isDefaultOrder tells whether keys come in the wanted order by themselves. Without an
-// order, that is so for every target: as in etcd, the limit then cuts by key, and only
-// the rest is sorted by the target.
-func isDefaultOrder(t pb.RangeRequest_SortTarget, o pb.RangeRequest_SortOrder) bool {
-	return o == pb.RangeRequest_NONE || (t == pb.RangeRequest_KEY && o == pb.RangeRequest_ASCEND)
-}
-
-func hasRevisionFilter(r *pb.RangeRequest) bool {
-	return r.MinModRevision != 0 || r.MaxModRevision != 0 || r.MinCreateRevision != 0 || r.MaxCreateRevision != 0
-}
-
-func filterKVs(kvs []*mvccpb.KeyValue, r *pb.RangeRequest) []*mvccpb.KeyValue {
-	if !hasRevisionFilter(r) {
-		return kvs
+	r, err := k.kv.Range(key, end, mvcc.RangeOptions{CountOnly: true})
+	if err != nil { // the newest revision can always be counted
+		return 0
 	}
-	kept := make([]*mvccpb.KeyValue, 0, len(kvs))
-	for _, kv := range kvs {
-		if between(kv.ModRevision, r.MinModRevision, r.MaxModRevision) &&
-			between(kv.CreateRevision, r.MinCreateRevision, r.MaxCreateRevision) {
-			kept = append(kept, kv)
-		}
-	}
-	return kept
-}
-
-// between treats a bound of 0 as none.
-func between(rev, low, high int64) bool {
-	return (low == 0 || rev >= low) && (high == 0 || rev <= high)
-}
-
-// sortKVs returns the pairs in the wanted order. A target without an order
-// means ascending. Ties come out as etcd's sort leaves them, which is why the
-// sort is not a stable one.
-func sortKVs(kvs []*mvccpb.KeyValue, r *pb.RangeRequest) []*mvccpb.KeyValue {
-	order := r.SortOrder
-	if r.SortTarget != pb.RangeRequest_KEY && order == pb.RangeRequest_NONE {
-		order = pb.RangeRequest_ASCEND
-	}
-	if isDefaultOrder(r.SortTarget, order) {
-		return kvs
-	}
-	sorter := &kvSort{kvs: append([]*mvccpb.KeyValue(nil), kvs...), compare: comparison(r.SortTarget)}
-	if order == pb.RangeRequest_DESCEND {
-		sort.Sort(sort.Reverse(sorter))
-	} else {
-		sort.Sort(sorter)
-	}
-	return sorter.kvs
-}
-
-type kvSort struct {
-	kvs     []*mvccpb.KeyValue
-	compare func(a, b *mvccpb.KeyValue) int
-}
-
-func (s *kvSort) Len() int           { return len(s.kvs) }
-func (s *kvSort) Less(i, j int) bool { return s.compare(s.kvs[i], s.kvs[j]) < 0 }
-func (s *kvSort) Swap(i, j int)      { s.kvs[i], s.kvs[j] = s.kvs[j], s.kvs[i] }
-
-func comparison(t pb.RangeRequest_SortTarget) func(a, b *mvccpb.KeyValue) int {
-	switch t {
-	case pb.RangeRequest_VERSION:
-		return func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.Version, b.Version) }
-	case pb.RangeRequest_CREATE:
-		return func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.CreateRevision, b.CreateRevision) }
-	case pb.RangeRequest_MOD:
-		return func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.ModRevision, b.ModRevision) }
-	case pb.RangeRequest_VALUE:
-		return func(a, b *mvccpb.KeyValue) int { return bytes.Compare(a.Value, b.Value) }
-	}
-	return func(a, b *mvccpb.KeyValue) int { return bytes.Compare(a.Key, b.Key) }
-}
-
-// withoutValues returns copies, since the pairs of mvcc are shared.
-func withoutValues(kvs []*mvccpb.KeyValue) []*mvccpb.KeyValue {
-	out := make([]*mvccpb.KeyValue, len(kvs))
-	for i, kv := range kvs {
-		out[i] = &mvccpb.KeyValue{
-			Key: kv.Key, CreateRevision: kv.CreateRevision, ModRevision: kv.ModRevision,
-			Version: kv.Version, Lease: kv.Lease,
-		}
-	}
-	return out
+	return r.Count
 }

@@ -1,4 +1,4 @@
-package state
+package fastpb
 
 import (
 	"testing"
@@ -19,7 +19,11 @@ func updates(t testing.TB) (bodies [][]byte) {
 		{Key: key, Result: pb.Compare_GREATER, TargetUnion: &pb.Compare_Version{}},
 	} {
 		for _, failure := range [][]*pb.RequestOp{nil, {read}} {
-			bodies = append(bodies, command(t, KindTxn, &pb.TxnRequest{Compare: []*pb.Compare{c}, Success: []*pb.RequestOp{write}, Failure: failure}).Body)
+			body, err := proto.Marshal(&pb.TxnRequest{Compare: []*pb.Compare{c}, Success: []*pb.RequestOp{write}, Failure: failure})
+			if err != nil {
+				t.Fatal(err)
+			}
+			bodies = append(bodies, body)
 		}
 	}
 	return bodies

@@ -1,8 +1,9 @@
-package state
+package fastpb
 
 import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
 )
 
 // DecodeTxn decodes a transaction. Its keys and values may alias body.
@@ -15,7 +16,7 @@ func DecodeTxn(body []byte) (*pb.TxnRequest, error) {
 		return &t.request, nil
 	}
 	r := new(pb.TxnRequest)
-	return r, decode(body, r)
+	return r, proto.Unmarshal(body, r)
 }
 
 // smallTxn has the memory for a transaction with up to one compare, and up to one request in each branch.

@@ -1,0 +1,122 @@
+package txn
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"metastore.io/metastore/server/store/mvcc"
+)
+
+// Branch is what the compares of one transaction chose.
+type Branch struct {
+	Succeeded bool
+	Ops       []*pb.RequestOp
+	// nested has the branch of each transaction among ops, in order.
+	Nested []*Branch
+}
+
+// ChooseBranch evaluates the compares of a transaction, and of the transactions that are
+// nested in the branch that it takes.
+func ChooseBranch(from Reader, t *pb.TxnRequest) (*Branch, error) {
+	ok, err := allHold(from, t.Compare)
+	if err != nil {
+		return nil, err
+	}
+	b := &Branch{Succeeded: ok, Ops: t.Failure}
+	if ok {
+		b.Ops = t.Success
+	}
+	for _, op := range b.Ops {
+		inner := op.GetRequestTxn()
+		if inner == nil {
+			continue
+		}
+		n, err := ChooseBranch(from, inner)
+		if err != nil {
+			return nil, err
+		}
+		b.Nested = append(b.Nested, n)
+	}
+	return b, nil
+}
+
+func allHold(from Reader, compares []*pb.Compare) (bool, error) {
+	for _, c := range compares {
+		if ok, err := holds(from, c); err != nil || !ok {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+// holds evaluates one compare on every key of its range. A range without a key
+// compares as one key whose fields are zero; a missing value does not count as an empty
+// one: its compare fails.
+func holds(from Reader, c *pb.Compare) (bool, error) {
+	if w, ok := from.(*mvcc.Writer); ok && c.Target != pb.Compare_VALUE {
+		all := true
+		found := w.EachKey(c.Key, c.RangeEnd, func(kv *mvccpb.KeyValue) bool {
+			all = holdsFor(c, kv)
+			return all
+		})
+		return all && (found || holdsFor(c, &mvccpb.KeyValue{})), nil
+	}
+	o := mvcc.RangeOptions{KeysOnly: needsKeyOnly(c.Target), Limit: ComparePageSize, Uncounted: true}
+	for key := c.Key; ; {
+		res, err := from.Range(key, c.RangeEnd, o)
+		if err != nil {
+			return false, fmt.Errorf("compare: %w", err)
+		}
+		if len(res.KVs) == 0 && bytes.Equal(key, c.Key) {
+			return c.Target != pb.Compare_VALUE && holdsFor(c, &mvccpb.KeyValue{}), nil
+		}
+		for _, kv := range res.KVs {
+			if !holdsFor(c, kv) {
+				return false, nil
+			}
+		}
+		if len(res.KVs) < ComparePageSize || len(c.RangeEnd) == 0 {
+			return true, nil
+		}
+		key = append(bytes.Clone(res.KVs[ComparePageSize-1].Key), 0)
+	}
+}
+
+// ComparePageSize is how many pairs of a range are in memory at a time.
+const ComparePageSize = 128
+
+// needsKeyOnly tells whether the index alone knows the compared field.
+func needsKeyOnly(t pb.Compare_CompareTarget) bool {
+	return t == pb.Compare_VERSION || t == pb.Compare_CREATE || t == pb.Compare_MOD
+}
+
+func holdsFor(c *pb.Compare, kv *mvccpb.KeyValue) bool {
+	var order int
+	switch c.Target {
+	case pb.Compare_VALUE:
+		order = bytes.Compare(kv.Value, c.GetValue())
+	case pb.Compare_CREATE:
+		order = cmp.Compare(kv.CreateRevision, c.GetCreateRevision())
+	case pb.Compare_MOD:
+		order = cmp.Compare(kv.ModRevision, c.GetModRevision())
+	case pb.Compare_VERSION:
+		order = cmp.Compare(kv.Version, c.GetVersion())
+	case pb.Compare_LEASE:
+		order = cmp.Compare(kv.Lease, c.GetLease())
+	}
+	switch c.Result {
+	case pb.Compare_EQUAL:
+		return order == 0
+	case pb.Compare_NOT_EQUAL:
+		return order != 0
+	case pb.Compare_GREATER:
+		return order > 0
+	case pb.Compare_LESS:
+		return order < 0
+	}
+	return true
+}

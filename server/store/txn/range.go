@@ -1,0 +1,172 @@
+package txn
+
+import (
+	"bytes"
+	"cmp"
+	"math"
+	"sort"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
+
+	"metastore.io/metastore/server/store/mvcc"
+)
+
+// Reader reads keys: mvcc's store, its writer, or a store pinned to a revision.
+type Reader interface {
+	Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, error)
+}
+
+// Range answers a range request as etcd does. Count is the number of keys in the
+// range, whatever the limit and the filters.
+func Range(from Reader, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+	res, err := from.Range(r.Key, r.RangeEnd, mvcc.RangeOptions{
+		Rev:       r.Revision,
+		Limit:     ReadLimit(r),
+		CountOnly: r.CountOnly,
+		KeysOnly:  ReadsKeysOnly(r),
+	})
+	if err != nil {
+		return nil, err
+	}
+	kvs := Arrange(filterKVs(res.KVs, r), r)
+	resp := &pb.RangeResponse{Header: &pb.ResponseHeader{Revision: res.Rev}, Count: res.Count}
+	if r.Limit > 0 && int64(len(kvs)) > r.Limit {
+		all := len(kvs)
+		kvs, resp.More = kvs[:r.Limit], true
+		if all > 2*len(kvs) {
+			kvs = cloned(kvs) // the others lie in the same memory
+		}
+	}
+	resp.Kvs = kvs
+	return resp, nil
+}
+
+func cloned(kvs []*mvccpb.KeyValue) []*mvccpb.KeyValue {
+	out := make([]*mvccpb.KeyValue, len(kvs))
+	for i, kv := range kvs {
+		out[i] = proto.CloneOf(kv)
+	}
+	return out
+}
+
+// IsPlainRange reports whether the response to r holds the key-value pairs exactly as they are stored:
+// complete, unfiltered and in ascending key order.
+func IsPlainRange(r *pb.RangeRequest) bool {
+	return !r.CountOnly && !r.KeysOnly && !hasRevisionFilter(r) && r.SortTarget == pb.RangeRequest_KEY && isDefaultOrder(r.SortTarget, r.SortOrder)
+}
+
+// ReadsKeysOnly tells whether a request can be answered without reading values. To sort by
+// value, they are read even if the answer has none.
+func ReadsKeysOnly(r *pb.RangeRequest) bool {
+	return r.KeysOnly && r.SortTarget != pb.RangeRequest_VALUE
+}
+
+// Arrange brings pairs that come in the order of keys into the wanted order, and
+// takes away the values that were only read for that.
+func Arrange(kvs []*mvccpb.KeyValue, r *pb.RangeRequest) []*mvccpb.KeyValue {
+	kvs = sortKVs(kvs, r)
+	if r.KeysOnly && !ReadsKeysOnly(r) {
+		return withoutValues(kvs)
+	}
+	return kvs
+}
+
+// ReadLimit is how many keys have to be read: one more than wanted, to know
+// whether there are more; all of them when they are sorted or filtered
+// afterwards.
+func ReadLimit(r *pb.RangeRequest) int64 {
+	switch {
+	case r.Limit <= 0 || !isDefaultOrder(r.SortTarget, r.SortOrder) || hasRevisionFilter(r):
+		return 0
+	case r.Limit == math.MaxInt64:
+		return r.Limit
+	}
+	return r.Limit + 1
+}
+
+// isDefaultOrder tells whether keys come in the wanted order by themselves. Without an
+// order, that is so for every target: as in etcd, the limit then cuts by key, and only
+// the rest is sorted by the target.
+func isDefaultOrder(t pb.RangeRequest_SortTarget, o pb.RangeRequest_SortOrder) bool {
+	return o == pb.RangeRequest_NONE || (t == pb.RangeRequest_KEY && o == pb.RangeRequest_ASCEND)
+}
+
+func hasRevisionFilter(r *pb.RangeRequest) bool {
+	return r.MinModRevision != 0 || r.MaxModRevision != 0 || r.MinCreateRevision != 0 || r.MaxCreateRevision != 0
+}
+
+func filterKVs(kvs []*mvccpb.KeyValue, r *pb.RangeRequest) []*mvccpb.KeyValue {
+	if !hasRevisionFilter(r) {
+		return kvs
+	}
+	kept := make([]*mvccpb.KeyValue, 0, len(kvs))
+	for _, kv := range kvs {
+		if between(kv.ModRevision, r.MinModRevision, r.MaxModRevision) &&
+			between(kv.CreateRevision, r.MinCreateRevision, r.MaxCreateRevision) {
+			kept = append(kept, kv)
+		}
+	}
+	return kept
+}
+
+// between treats a bound of 0 as none.
+func between(rev, low, high int64) bool {
+	return (low == 0 || rev >= low) && (high == 0 || rev <= high)
+}
+
+// sortKVs returns the pairs in the wanted order. A target without an order
+// means ascending. Ties come out as etcd's sort leaves them, which is why the
+// sort is not a stable one.
+func sortKVs(kvs []*mvccpb.KeyValue, r *pb.RangeRequest) []*mvccpb.KeyValue {
+	order := r.SortOrder
+	if r.SortTarget != pb.RangeRequest_KEY && order == pb.RangeRequest_NONE {
+		order = pb.RangeRequest_ASCEND
+	}
+	if isDefaultOrder(r.SortTarget, order) {
+		return kvs
+	}
+	sorter := &kvSort{kvs: append([]*mvccpb.KeyValue(nil), kvs...), compare: comparison(r.SortTarget)}
+	if order == pb.RangeRequest_DESCEND {
+		sort.Sort(sort.Reverse(sorter))
+	} else {
+		sort.Sort(sorter)
+	}
+	return sorter.kvs
+}
+
+type kvSort struct {
+	kvs     []*mvccpb.KeyValue
+	compare func(a, b *mvccpb.KeyValue) int
+}
+
+func (s *kvSort) Len() int           { return len(s.kvs) }
+func (s *kvSort) Less(i, j int) bool { return s.compare(s.kvs[i], s.kvs[j]) < 0 }
+func (s *kvSort) Swap(i, j int)      { s.kvs[i], s.kvs[j] = s.kvs[j], s.kvs[i] }
+
+func comparison(t pb.RangeRequest_SortTarget) func(a, b *mvccpb.KeyValue) int {
+	switch t {
+	case pb.RangeRequest_VERSION:
+		return func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.Version, b.Version) }
+	case pb.RangeRequest_CREATE:
+		return func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.CreateRevision, b.CreateRevision) }
+	case pb.RangeRequest_MOD:
+		return func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.ModRevision, b.ModRevision) }
+	case pb.RangeRequest_VALUE:
+		return func(a, b *mvccpb.KeyValue) int { return bytes.Compare(a.Value, b.Value) }
+	}
+	return func(a, b *mvccpb.KeyValue) int { return bytes.Compare(a.Key, b.Key) }
+}
+
+// withoutValues returns copies, since the pairs of mvcc are shared.
+func withoutValues(kvs []*mvccpb.KeyValue) []*mvccpb.KeyValue {
+	out := make([]*mvccpb.KeyValue, len(kvs))
+	for i, kv := range kvs {
+		out[i] = &mvccpb.KeyValue{
+			Key: kv.Key, CreateRevision: kv.CreateRevision, ModRevision: kv.ModRevision,
+			Version: kv.Version, Lease: kv.Lease,
+		}
+	}
+	return out
+}
