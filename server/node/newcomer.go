@@ -15,7 +15,7 @@ import (
 	"metastore.io/metastore/server/node/datadir"
 	"metastore.io/metastore/server/node/discovery"
 	"metastore.io/metastore/server/node/exit"
-	"metastore.io/metastore/server/raft/driver"
+	"metastore.io/metastore/server/raft/driver/admission"
 	"metastore.io/metastore/server/raft/peer"
 )
 
@@ -23,7 +23,7 @@ import (
 // could vote twice in a term, and writes that it has acknowledged could be lost. So on a
 // first start in a new cluster everything runs as usual, except that the host does not
 // take part in raft before Admit. Meanwhile the member asks all others what they know of
-// it; driver.Newcomer decides by their answers.
+// it; admission.Decider decides by their answers.
 //
 // A member that began its cluster alone has nobody to ask. But those that joined it later
 // call it again and again, so it waits for their calls before it leads.
@@ -169,7 +169,7 @@ func (n *Node) markReady(noVoteTerm uint64) error {
 type inquiry struct {
 	n       *Node
 	dialer  peer.Dialer
-	decides *driver.Newcomer
+	decides *admission.Decider
 	// others has the peer URLs of all members that this one has heard of, by ID.
 	others  map[uint64][]string
 	asking  map[uint64]bool
@@ -189,7 +189,7 @@ type reply struct {
 // newest term that they know.
 func (n *Node) askOthers(ctx context.Context, dialer peer.Dialer) (term uint64, err error) {
 	q := inquiry{
-		n: n, dialer: dialer, decides: driver.NewNewcomer(len(n.newcomer.Members)),
+		n: n, dialer: dialer, decides: admission.NewDecider(len(n.newcomer.Members)),
 		others: map[uint64][]string{}, asking: map[uint64]bool{}, replies: make(chan reply), missing: map[uint64]error{},
 	}
 	for _, m := range n.newcomer.Members {
@@ -263,30 +263,30 @@ func (q *inquiry) take(r reply) (done bool, err error) {
 	}
 	self := strconv.FormatUint(q.n.newcomer.MemberID, 16)
 	switch q.decides.Decide() {
-	case driver.Admitted:
+	case admission.Admitted:
 		return true, nil
-	case driver.LostData:
+	case admission.DataLost:
 		return false, discovery.LostData(q.n.c, self)
-	case driver.WasRemoved:
+	case admission.Removed:
 		return false, exit.Errorf(exit.Removed, "member %s was removed from the cluster", self)
 	}
 	return false, nil
 }
 
-// hear passes an answer on to driver.Newcomer. from is the member that should have answered.
+// hear passes an answer on to admission.Decider. from is the member that should have answered.
 func (q *inquiry) hear(from uint64, info peer.ClusterInfo) error {
 	own, self := q.n.newcomer.ClusterID, strconv.FormatUint(q.n.newcomer.MemberID, 16)
 	// A cluster that was restored with this member's flags has another ID, but knows this member.
 	if cluster, err := strconv.ParseUint(info.ClusterID, 16, 64); err != nil || !peer.SameBootstrap(cluster, own) {
 		return fmt.Errorf("it belongs to cluster %s, not to %x; members of one cluster start with the same --initial-cluster and --initial-cluster-token", info.ClusterID, own)
 	}
-	a := driver.NewcomerAnswer{Older: true}
+	a := admission.Response{Older: true}
 	if by := info.Answerer; by != nil {
 		id, err := strconv.ParseUint(by.ID, 16, 64)
 		if err != nil || by.ID == self {
 			return fmt.Errorf("member %q answers there", by.ID)
 		}
-		from, a = id, driver.NewcomerAnswer{Empty: by.Empty, Leads: by.Leads, Term: by.Term, Removed: true}
+		from, a = id, admission.Response{Empty: by.Empty, Leads: by.Leads, Term: by.Term, Removed: true}
 	}
 	for _, m := range info.Members {
 		if !m.Learner {
@@ -298,7 +298,7 @@ func (q *inquiry) hear(from uint64, info peer.ClusterInfo) error {
 			q.hearOf(id, m.PeerURLs)
 		}
 	}
-	q.decides.Hear(from, a)
+	q.decides.Record(from, a)
 	return nil
 }
 

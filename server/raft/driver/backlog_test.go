@@ -31,7 +31,7 @@ func TestFollowerWithAFullBacklogTakesNoEntries(t *testing.T) {
 
 	h := newHost(t, memdisk.New(1), 1, 1, 2, 3)
 	limit := int64(16 * valueBytes)
-	h.upkeep.limits = LogLimits{FlushBytes: limit / 4, CatchUpBytes: limit / 4, MaxUnflushedBytes: limit}
+	h.retention.Limits = LogLimits{FlushBytes: limit / 4, CatchUpBytes: limit / 4, MaxUnflushedBytes: limit}
 	m, err := h.StartManually(&nobody{}, nil)
 	if err != nil {
 		t.Fatal(err)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"metastore.io/metastore/server/raft/driver/membership"
 	"metastore.io/metastore/server/raft/replica"
 	"metastore.io/metastore/server/store/lease"
 	"metastore.io/metastore/server/store/state"
@@ -171,12 +172,12 @@ func (h *Host) answer(ctx context.Context, kind string, body []byte) callAnswer 
 		var id uint64
 		if err = json.Unmarshal(body, &id); err == nil {
 			h.awaitLearner(ctx, id)
-			err = checkReady(h.replica.Status(), id)
+			err = membership.CheckLearnerReady(h.replica.Status(), id)
 		}
 	default:
 		err = fmt.Errorf("unknown request %q", kind)
 	}
-	if errors.Is(err, lease.ErrNotPrimary) || errors.Is(err, replica.ErrNotLeader) || errors.Is(err, errMoved) {
+	if errors.Is(err, lease.ErrNotPrimary) || errors.Is(err, replica.ErrNotLeader) || errors.Is(err, membership.ErrLeadershipLost) {
 		return callAnswer{NotLeader: true}
 	}
 	if err != nil {

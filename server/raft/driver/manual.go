@@ -37,7 +37,7 @@ func (m Manual) ReadTurn() error { return m.readTurn() }
 
 // Woken tells which goroutines have work since the last call.
 func (m Manual) Woken() (raft, log, apply, upkeep, read bool) {
-	return takeSignal(m.inbox.wake), takeSignal(m.appends.wake), takeSignal(m.applies.wake), takeSignal(m.Host.upkeep.wake), takeSignal(m.reads.wake)
+	return takeSignal(m.inbox.wake), takeSignal(m.appends.wake), takeSignal(m.applies.wake), takeSignal(m.Host.retention.Wake), takeSignal(m.reads.wake)
 }
 
 func takeSignal(wake <-chan struct{}) bool {

@@ -5,9 +5,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
+	"metastore.io/metastore/server/raft/driver/membership"
 	"metastore.io/metastore/server/raft/replica"
 	"metastore.io/metastore/server/store/state"
 )
@@ -45,26 +45,11 @@ func (h *Host) ChangeMembers(ctx context.Context, c state.MemberChange) ([]state
 // the first leader may have made it without being able to answer. The second leader then
 // refuses to repeat it.
 func (h *Host) refusedChange(ctx context.Context, c state.MemberChange, a callAnswer, err error) ([]state.Member, error) {
-	if !a.Repeated || h.ReadBarrier(ctx) != nil || !hasTakenEffect(h.machine.Load(), c) {
+	if !a.Repeated || h.ReadBarrier(ctx) != nil || !membership.IsApplied(h.machine.Load(), c) {
 		return nil, err
 	}
 	return h.machine.Load().Members(), nil
 }
-
-// hasTakenEffect tells whether nothing is left to do for a change.
-func hasTakenEffect(m *state.Machine, c state.MemberChange) bool {
-	member, ok := m.Member(c.Member.ID)
-	switch c.Kind {
-	case state.Remove:
-		return m.Removed(c.Member.ID)
-	case state.Promote:
-		return ok && !member.Learner
-	}
-	return ok && slices.Equal(member.PeerURLs, c.Member.PeerURLs)
-}
-
-// errMoved means that this member stopped being the leader before it did anything.
-var errMoved = errors.New("host: leadership has moved")
 
 // changeMembers runs on the leader, one change at a time. A leader that is to be removed
 // first transfers its leadership. Otherwise it might hold entries that no other member
@@ -92,7 +77,7 @@ func (h *Host) changeMembers(ctx context.Context, c state.MemberChange) (answer 
 			return callAnswer{}, err
 		}
 		if !h.Status().IsLeader() {
-			return callAnswer{}, errMoved
+			return callAnswer{}, membership.ErrLeadershipLost
 		}
 		if len(h.machine.Load().Groups()) > 0 { // with several groups, a leader cannot remove itself
 			return callAnswer{}, replica.ErrUnhealthy
@@ -124,7 +109,7 @@ func (h *Host) changeMembers(ctx context.Context, c state.MemberChange) (answer 
 func (h *Host) awaitLearner(ctx context.Context, id uint64) {
 	ctx, cancel := context.WithTimeout(ctx, learnerWait)
 	defer cancel()
-	for errors.Is(checkReady(h.replica.Status(), id), replica.ErrLearnerNotReady) && !h.peers.Connected(id).IsZero() {
+	for errors.Is(membership.CheckLearnerReady(h.replica.Status(), id), replica.ErrLearnerNotReady) && !h.peers.Connected(id).IsZero() {
 		if h.pause(ctx, learnerPollInterval) != nil {
 			return
 		}
@@ -197,30 +182,30 @@ func (h *Host) checkChange(ctx context.Context, c state.MemberChange) error {
 // it also refuses a change for which too few members are started or healthy.
 func (h *Host) checkQuorum(m *state.Machine, c state.MemberChange) error {
 	if c.Kind == state.Promote {
-		if err := checkReady(h.replica.Status(), c.Member.ID); err != nil {
+		if err := membership.CheckLearnerReady(h.replica.Status(), c.Member.ID); err != nil {
 			return err
 		}
 	}
 	if !h.c.StrictReconfigCheck {
 		return nil
 	}
-	var voters []voter
+	var voters []membership.Voter
 	for _, v := range m.Members() {
 		if !v.Learner {
 			voters = append(voters, h.voter(v))
 		}
 	}
-	return checkReconfig(c.Kind, c.Member.ID, voters)
+	return membership.CheckStrictReconfig(c.Kind, c.Member.ID, voters)
 }
 
-func (h *Host) voter(m state.Member) voter {
-	v := voter{id: m.ID, started: m.Name != ""}
+func (h *Host) voter(m state.Member) membership.Voter {
+	v := membership.Voter{ID: m.ID, Started: m.Name != ""}
 	if m.ID == h.c.ID {
-		v.connected, v.healthy = true, true
+		v.Connected, v.Healthy = true, true
 		return v
 	}
 	since := h.peers.Connected(m.ID)
-	v.connected = !since.IsZero()
-	v.healthy = v.connected && time.Since(since) >= healthyFor
+	v.Connected = !since.IsZero()
+	v.Healthy = v.Connected && time.Since(since) >= healthyFor
 	return v
 }

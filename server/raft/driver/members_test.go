@@ -10,6 +10,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"metastore.io/metastore/server/raft/driver/membership"
 	"metastore.io/metastore/server/raft/replica"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/sys/disk/memdisk"
@@ -40,7 +41,7 @@ func TestLeaderWithoutSuccessorStays(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	_, err := h.ChangeMembers(ctx, removal(1))
+	_, err := h.ChangeMembers(ctx, membership.Removal(1))
 	if leaving := h.Machine().Leaving(); !errors.Is(err, replica.ErrUnhealthy) || len(leaving) > 0 {
 		t.Errorf("the removal ended with %v, and %v are leaving; want %v, and nobody", err, leaving, replica.ErrUnhealthy)
 	}

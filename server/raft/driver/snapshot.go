@@ -23,20 +23,20 @@ const snapshotTimeout = 6 * time.Hour
 // Each follower is sent one snapshot at a time, with a pause after a failed one.
 func (h *Host) startSnapshot(m *raftpb.Message) {
 	to := m.GetTo()
-	if !h.upkeep.maySend(to, h.replica.Status().Progress[to], h.c.Runtime.Now()) {
+	if !h.retention.MaySendSnapshot(to, h.replica.Status().Progress[to], h.c.Runtime.Now()) {
 		return
 	}
-	h.upkeep.sending(to) // before the snapshot is taken
+	h.retention.BeginTransfer(to) // before the snapshot is taken
 	// Raft first sends the entries after this index, until it learns that the member has a
 	// newer state.
-	h.upkeep.keepAfter(to, m.GetSnapshot().GetMetadata().GetIndex())
+	h.retention.RetainAfter(to, m.GetSnapshot().GetMetadata().GetIndex())
 	h.workers.Add(1)
 	h.c.Runtime.Go(func() {
 		defer h.workers.Done()
 		begin := h.c.Runtime.Now()
 		err := h.sendSnapshot(m)
 		end := h.c.Runtime.Now()
-		pause := h.upkeep.sent(to, err, end, end.Sub(begin))
+		pause := h.retention.EndTransfer(to, err, end, end.Sub(begin))
 		if err != nil {
 			h.c.Logger.Warn("could not send a snapshot; this is tried again", "peer", fmt.Sprintf("%x", to), "after", pause.String(), "error", err)
 		}
@@ -271,7 +271,7 @@ func (h *Host) installSnapshot(a *replica.Append) error {
 	h.applier.Installed(index)
 	h.setPeers()
 	h.groupsChanged()
-	h.upkeep.installed(machine, index)
+	h.retention.RecordSnapshotInstalled(index)
 	h.c.Logger.Info("snapshot installed", "index", index, "revision", machine.KV().Rev())
 	// Requests that still read the old state fail with an error that clients retry.
 	if err := old.Close(); err != nil {
@@ -281,4 +281,11 @@ func (h *Host) installSnapshot(a *replica.Append) error {
 		h.c.Logger.Warn("could not remove the replaced state; the next start removes it", "error", err)
 	}
 	return nil
+}
+
+// retrySnapshots is called at each tick.
+func (h *Host) retrySnapshots() {
+	for _, id := range h.retention.DueRetries(h.c.Runtime.Now()) {
+		h.replica.ReportSnapshot(id, false)
+	}
 }

@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"metastore.io/metastore/server/raft/driver"
+	"metastore.io/metastore/server/raft/driver/admission"
 )
 
 // This file has what a member of a new cluster does on an empty disk before it takes part, and
@@ -24,7 +24,7 @@ const (
 // inquiry asks the other members about the one that asks.
 type inquiry struct {
 	r       *process
-	decides *driver.Newcomer
+	decides *admission.Decider
 	// asking has all members that this one has heard of, and whether they are being asked.
 	asking map[uint64]bool
 	over   bool
@@ -32,7 +32,7 @@ type inquiry struct {
 
 // aboutNewcomer is the answer of another member.
 type aboutNewcomer struct {
-	driver.NewcomerAnswer
+	admission.Response
 	members []uint64
 }
 
@@ -47,7 +47,7 @@ func (r *process) admitSelf() {
 		r.after(wait, func() { r.admit(0) })
 		return
 	}
-	q := &inquiry{r: r, decides: driver.NewNewcomer(len(first)), asking: map[uint64]bool{}}
+	q := &inquiry{r: r, decides: admission.NewDecider(len(first)), asking: map[uint64]bool{}}
 	for _, m := range first {
 		q.hearOf(m.ID)
 	}
@@ -118,7 +118,7 @@ func (q *inquiry) question(id uint64) {
 	switch {
 	case w.isSilent(r.m.id, id) || peer != nil && peer.pausedUntil > w.now:
 		if w.planted == plantForgetful {
-			end(&aboutNewcomer{NewcomerAnswer: driver.NewcomerAnswer{Empty: true}})
+			end(&aboutNewcomer{Response: admission.Response{Empty: true}})
 			return
 		}
 	case w.lost(r.m.id, id):
@@ -145,7 +145,7 @@ func (r *process) answerNewcomer(about uint64, reply func(*aboutNewcomer)) {
 	}
 	var a aboutNewcomer
 	r.ask(newcomerLane, fmt.Sprintf("answer %d, whose disk is empty", about), func(ctx context.Context) error {
-		a.NewcomerAnswer = r.first.host.AnswerNewcomer(ctx)
+		a.Response = r.first.host.AnswerNewcomer(ctx)
 		return ctx.Err()
 	}, func(err error) {
 		if err != nil || r.m.process != r {
@@ -175,19 +175,19 @@ func (q *inquiry) take(id uint64, a *aboutNewcomer) {
 	for _, m := range a.members {
 		q.hearOf(m)
 	}
-	q.decides.Hear(id, a.NewcomerAnswer)
+	q.decides.Record(id, a.Response)
 	does := q.decides.Decide()
-	q.r.w.tracef("%d has an empty disk, and %d answers %+v: %d", q.r.m.id, id, a.NewcomerAnswer, does)
-	if does == driver.AwaitAnswers {
+	q.r.w.tracef("%d has an empty disk, and %d answers %+v: %d", q.r.m.id, id, a.Response, does)
+	if does == admission.Undecided {
 		return
 	}
 	q.over = true
 	switch does {
-	case driver.Admitted:
+	case admission.Admitted:
 		q.r.admit(q.decides.Term())
-	case driver.LostData:
+	case admission.DataLost:
 		q.r.staysAway()
-	case driver.WasRemoved:
+	case admission.Removed:
 		q.r.removedByPeers()
 	}
 }

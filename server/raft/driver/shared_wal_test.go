@@ -17,10 +17,10 @@ func TestIdleGroupGivesWayOnAFullVolume(t *testing.T) {
 	h := newHost(t, memdisk.New(1), 1, 1)
 	l := h.c.Log.(*wal.Log)
 	h.c.CatchUpEntries = 100
-	h.upkeep.limits = LogLimits{FlushBytes: 8 * valueBytes, CatchUpBytes: 8 * valueBytes, MaxUnflushedBytes: 32 * valueBytes}
+	h.retention.Limits = LogLimits{FlushBytes: 8 * valueBytes, CatchUpBytes: 8 * valueBytes, MaxUnflushedBytes: 32 * valueBytes}
 	h.c.LogRoom = func() int64 { return mostBytes - l.SizeBytes() }
 	h.Start(&nobody{}, nil)
-	h.upkeep.sending(2)
+	h.retention.BeginTransfer(2)
 	for i := range mostBytes / 2 / valueBytes {
 		if r, _, err := h.Propose(t.Context(), putValue(t, fmt.Sprint(i%10), make([]byte, valueBytes))); err != nil || r.Err != nil {
 			t.Fatal(err, r.Err)
@@ -40,7 +40,7 @@ func TestIdleGroupGivesWayOnAFullVolume(t *testing.T) {
 			t.Fatal(err)
 		}
 		h.tickUpkeep()
-		if takeSignal(h.upkeep.wake) {
+		if takeSignal(h.retention.Wake) {
 			if err := h.upkeepTurn(); err != nil {
 				t.Fatal(err)
 			}
@@ -55,7 +55,7 @@ func TestIdleGroupGivesWayOnAFullVolume(t *testing.T) {
 func TestLogGivesUpNoMoreThanNeeded(t *testing.T) {
 	const valueBytes = 1 << 10
 	h := newHost(t, memdisk.New(1), 1, 1)
-	h.upkeep.limits = LogLimits{FlushBytes: 8 * valueBytes, CatchUpBytes: 8 * valueBytes}
+	h.retention.Limits = LogLimits{FlushBytes: 8 * valueBytes, CatchUpBytes: 8 * valueBytes}
 	h.Start(&nobody{}, nil)
 	write := func(n int) {
 		t.Helper()
@@ -67,7 +67,7 @@ func TestLogGivesUpNoMoreThanNeeded(t *testing.T) {
 	}
 	for _, id := range []uint64{2, 3} {
 		write(100)
-		h.upkeep.sending(id)
+		h.retention.BeginTransfer(id)
 	}
 	write(100)
 	h.Close()
@@ -86,7 +86,9 @@ func TestLogGivesUpNoMoreThanNeeded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if older, newer := h.upkeep.transfers[2], h.upkeep.transfers[3]; !older.dropped || newer.dropped {
-		t.Errorf("entries are dropped for the older snapshot: %v, for the newer one: %v", older.dropped, newer.dropped)
+	_, older := h.retention.TransferStatus(2)
+	_, newer := h.retention.TransferStatus(3)
+	if !older || newer {
+		t.Errorf("entries are dropped for the older snapshot: %v, for the newer one: %v", older, newer)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"metastore.io/metastore/server/raft/driver/retention"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/sys/pace"
 )
@@ -14,7 +15,7 @@ const (
 	// fewer, a start takes no time.
 	minImageKeys = 64 << 10
 	// An image is written once the new rows are 1/imageShare as many as the keys, or once a
-	// compaction has made the last image useless. For a quiet member, 1/quietShare of these rows
+	// compaction has made the last image useless. For a quiet member, 1/retention.IdleFlushDivisor of these rows
 	// is enough.
 	imageShare = 4
 	// After an image, a member writes none for imageRest times as long as that one took.
@@ -48,7 +49,7 @@ func (i *images) isDue(m *state.Machine, minKeys int, now time.Time, quiet bool)
 	kv := m.KV()
 	keys, changed := kv.Keys(), kv.Changed()-i.changed
 	if quiet {
-		changed *= quietShare
+		changed *= retention.IdleFlushDivisor
 	}
 	return keys >= minKeys && m.Settled() && !now.Before(i.next) &&
 		(m != i.machine || kv.CompactRev() != i.compactRev || changed >= int64(keys/imageShare))
@@ -71,7 +72,7 @@ func (h *Host) writeImage(m *state.Machine) (use func(flushed bool)) {
 		h.images.machine = nil // another image is due once there is room
 		return func(bool) {}
 	}
-	if h.upkeep.isAwaited() || !h.images.isDue(m, h.c.MinImageKeys, begin, h.upkeep.isQuiet()) {
+	if h.retention.HasFlushWaiter() || !h.images.isDue(m, h.c.MinImageKeys, begin, h.retention.IsIdle()) {
 		return func(bool) {}
 	}
 	if !h.adopting.TryLock() { // the state is being replaced

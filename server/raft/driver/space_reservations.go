@@ -98,5 +98,5 @@ func (e *arrivingEngine) Flush() error {
 func (h *Host) endSnapshot(bytes int64) {
 	h.bigWrites.endSnapshot(bytes)
 	h.images.isGone.Store(true)
-	signal(h.upkeep.wake) // a flush may have been left out
+	signal(h.retention.Wake) // a flush may have been left out
 }

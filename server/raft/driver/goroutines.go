@@ -109,7 +109,7 @@ func (h *Host) runUpkeep() {
 		select {
 		case <-h.ctx.Done():
 			return
-		case <-h.upkeep.wake:
+		case <-h.retention.Wake:
 		}
 		if err := h.upkeepTurn(); err != nil {
 			h.fail(err)

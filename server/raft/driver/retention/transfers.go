@@ -1,24 +1,20 @@
-package driver
+package retention
 
 import (
-	"fmt"
 	"slices"
 	"time"
 )
 
 const (
-	// A snapshot that failed is sent again after firstRetry. Each further failure doubles the
+	// A snapshot that failed is sent again after MinRetryDelay. Each further failure doubles the
 	// pause, up to retryRest times as long as the last snapshot took, and up to maxRetry.
-	firstRetry = time.Second
-	retryRest  = 10
-	maxRetry   = 5 * time.Minute
+	MinRetryDelay = time.Second
+	retryRest     = 10
+	maxRetry      = 5 * time.Minute
 	// awayTime is for how long the log keeps entries for a member that went away before it had
 	// caught up. A large member may need minutes for its start. Config.LogRoom limits the log
 	// meanwhile.
 	awayTime = 15 * time.Minute
-	// maxKeptEntries is how many entries the log keeps for members that catch up after a
-	// snapshot. Each of them takes about 50 bytes of memory.
-	maxKeptEntries = 2 << 20
 )
 
 // transfer is the last snapshot for a member that has not caught up since. The log keeps the
@@ -52,7 +48,7 @@ const (
 // maySend tells whether a snapshot may be sent to a member now. The member's log is known to have
 // everything up to match. If a snapshot has to wait, raft is told later: when the one that is
 // under way ends, or after a pause.
-func (u *upkeep) maySend(id, match uint64, now time.Time) bool {
+func (u *Tracker) MaySendSnapshot(id, match uint64, now time.Time) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	t, known := u.transfers[id]
@@ -76,7 +72,7 @@ func (u *upkeep) maySend(id, match uint64, now time.Time) bool {
 
 // fail notes that a snapshot was in vain, and returns the pause before the next one.
 func (t *transfer) fail(now time.Time) (pause time.Duration) {
-	pause = min(firstRetry<<min(t.failures, 20), max(firstRetry, retryRest*t.took), maxRetry)
+	pause = min(MinRetryDelay<<min(t.failures, 20), max(MinRetryDelay, retryRest*t.took), maxRetry)
 	t.state, t.retry = transferFailed, now.Add(pause)
 	t.failures++
 	return pause
@@ -84,7 +80,7 @@ func (t *transfer) fail(now time.Time) (pause time.Duration) {
 
 // sending notes that a snapshot of the current state, or a newer one, will be sent to a
 // member.
-func (u *upkeep) sending(id uint64) {
+func (u *Tracker) BeginTransfer(id uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.transfers[id] = transfer{state: transferRuns, index: u.appliedIndex, failures: u.transfers[id].failures}
@@ -92,7 +88,7 @@ func (u *upkeep) sending(id uint64) {
 
 // keepAfter makes the log also keep the entries after index, for a member that is being sent
 // a snapshot.
-func (u *upkeep) keepAfter(id, index uint64) {
+func (u *Tracker) RetainAfter(id, index uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	t := u.transfers[id]
@@ -102,7 +98,7 @@ func (u *upkeep) keepAfter(id, index uint64) {
 
 // sent notes that a snapshot has reached its member, or failed to. Then it returns the pause
 // before the next one.
-func (u *upkeep) sent(id uint64, err error, now time.Time, took time.Duration) (pause time.Duration) {
+func (u *Tracker) EndTransfer(id uint64, err error, now time.Time, took time.Duration) (pause time.Duration) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	t := u.transfers[id]
@@ -115,7 +111,7 @@ func (u *upkeep) sent(id uint64, err error, now time.Time, took time.Duration) (
 }
 
 // retries returns the members for which raft may try another snapshot, since their pause is over.
-func (u *upkeep) retries(now time.Time) (ids []uint64) {
+func (u *Tracker) DueRetries(now time.Time) (ids []uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for id, t := range u.transfers {
@@ -129,16 +125,9 @@ func (u *upkeep) retries(now time.Time) (ids []uint64) {
 	return ids
 }
 
-// retrySnapshots is called at each tick.
-func (h *Host) retrySnapshots() {
-	for _, id := range h.upkeep.retries(h.c.Runtime.Now()) {
-		h.replica.ReportSnapshot(id, false)
-	}
-}
-
 // has returns the last index that a member does not need from the log: its log has all up to
 // match, or a snapshot brings it.
-func (u *upkeep) has(id, match uint64) uint64 {
+func (u *Tracker) CoveredIndex(id, match uint64) uint64 {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if t := u.transfers[id]; t.state != transferFailed {
@@ -151,7 +140,7 @@ func (u *upkeep) has(id, match uint64) uint64 {
 // tells whether the log has room for the entries after an index; if not, they are removed,
 // and dropped has the members that will need another snapshot. A member no longer counts
 // once it keeps up by itself.
-func (u *upkeep) neededFrom(keepFrom uint64, progress map[uint64]uint64, keepsUp, fits func(index uint64) bool) (needed uint64, dropped []uint64) {
+func (u *Tracker) FirstNeededIndex(keepFrom uint64, progress map[uint64]uint64, keepsUp, fits func(index uint64) bool) (needed uint64, dropped []uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	needed = keepFrom
@@ -180,7 +169,7 @@ func (u *upkeep) neededFrom(keepFrom uint64, progress map[uint64]uint64, keepsUp
 }
 
 // forgetAway ends the transfers to members that went away after their snapshot, and stay away.
-func (u *upkeep) forgetAway(connected func(id uint64) bool, now time.Time) {
+func (u *Tracker) ExpireDisconnected(connected func(id uint64) bool, now time.Time) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for id, t := range u.transfers {
@@ -200,14 +189,14 @@ func (u *upkeep) forgetAway(connected func(id uint64) bool, now time.Time) {
 }
 
 // keepsForTransfers tells whether the log is longer than usual for transfers.
-func (u *upkeep) keepsForTransfers() bool {
+func (u *Tracker) RetainsForTransfers() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.keepsMore
 }
 
 // dropAll notes that the log keeps nothing for transfers.
-func (u *upkeep) dropAll() {
+func (u *Tracker) DropRetained() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.keepsMore = false
@@ -217,47 +206,18 @@ func (u *upkeep) dropAll() {
 	}
 }
 
-// keepForTransfers is neededFrom with the limits of this host. Its result is no less than first,
-// where the log begins.
-func (h *Host) keepForTransfers(first, keepFrom uint64) uint64 {
-	h.upkeep.forgetAway(func(id uint64) bool { return !h.peers.Connected(id).IsZero() }, h.c.Runtime.Now())
-	last := h.upkeep.lastApplied()
-	mostBytes := max(h.log.BytesSince(first-1)+h.logRoom(), h.upkeep.limits.CatchUpBytes)
-	fits := func(index uint64) bool {
-		return index+maxKeptEntries >= last && h.log.BytesSince(index) <= mostBytes
-	}
-	keepsUp := func(match uint64) bool { return h.keepsUp(match, last) }
-	needed, dropped := h.upkeep.neededFrom(keepFrom, h.replica.Status().Progress, keepsUp, fits)
-	for _, id := range dropped {
-		h.c.Logger.Warn("the volume has no room for the log that a member needs after its snapshot; the member needs another one",
-			"peer", fmt.Sprintf("%x", id))
-	}
-	return max(first, needed)
-}
-
-// keepsUp tells whether a member whose log has all up to match lacks much less than the log keeps
-// for every follower. last is the newest applied index.
-func (h *Host) keepsUp(match, last uint64) bool {
-	return match+h.c.CatchUpEntries/2 >= last &&
-		h.log.BytesSince(match) <= h.upkeep.limits.CatchUpBytes/4
-}
-
-func (u *upkeep) lastApplied() uint64 {
+// ClearTransfers forgets all transfers, so that no entries are retained for them.
+func (u *Tracker) ClearTransfers() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return u.appliedIndex
+	clear(u.transfers)
 }
 
-func (u *upkeep) lastFlushed() uint64 {
+// TransferStatus returns the number of consecutive failed snapshots for a member, and whether the entries
+// that follow its last snapshot were dropped.
+func (u *Tracker) TransferStatus(id uint64) (failures int, dropped bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return u.flushedIndex
-}
-
-// logRoom is Config.LogRoom.
-func (h *Host) logRoom() int64 {
-	if h.c.LogRoom == nil {
-		return 1 << 60
-	}
-	return h.c.LogRoom()
+	t := u.transfers[id]
+	return t.failures, t.dropped
 }

@@ -8,31 +8,10 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"metastore.io/metastore/server/raft/driver/retention"
 	"metastore.io/metastore/server/raft/wal"
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
-
-// A flush is due after many entries, and after few that are large: the log keeps
-// them until then.
-func TestFlushIsDueByEntriesAndByBytes(t *testing.T) {
-	var u upkeep
-	u.init(newHost(t, memdisk.New(1), 1, 1).Machine(), LogLimits{})
-	large := []*raftpb.Entry{{Data: make([]byte, u.limits.FlushBytes/2)}}
-	const entries = 1000
-	if u.applied(2, large, entries); u.due(entries) {
-		t.Error("half the bytes are enough")
-	}
-	if u.applied(3, large, entries); !u.due(entries) {
-		t.Error("all the bytes are not enough")
-	}
-	u.installed(nil, 3)
-	if u.applied(entries, nil, entries); u.due(entries) {
-		t.Error("few entries are enough")
-	}
-	if u.applied(entries+3, nil, entries); !u.due(entries) {
-		t.Error("many entries are not enough")
-	}
-}
 
 // The log of a host with limits holds no more bytes than they say, although a dump of
 // its engine is larger; without them it grows with the dump.
@@ -40,7 +19,7 @@ func TestLogIsBoundedInBytes(t *testing.T) {
 	const valueBytes, values = 1 << 10, 200
 	largest := func(limits LogLimits) (most int64) {
 		h := newHost(t, memdisk.New(1), 1, 1)
-		h.c.SnapshotEntries, h.upkeep.limits = 1, limits
+		h.c.SnapshotEntries, h.retention.Limits = 1, limits
 		h.Start(&nobody{}, nil)
 		defer h.Close()
 		for i := range values {
@@ -60,30 +39,6 @@ func TestLogIsBoundedInBytes(t *testing.T) {
 	limits.MaxUnflushedBytes = 0
 	if got := largest(limits); got < values/4*valueBytes {
 		t.Errorf("without a limit the log grew to %d bytes only: this test shows nothing", got)
-	}
-}
-
-// Applying waits for a flush if too much is not durable, and for no other reason.
-func TestApplyingWaitsForAFlush(t *testing.T) {
-	var u upkeep
-	u.init(newHost(t, memdisk.New(1), 1, 1).Machine(), LogLimits{MaxUnflushedBytes: 100})
-	entries := []*raftpb.Entry{{Data: make([]byte, 60)}}
-	if u.applied(2, entries, 1000); u.waitForFlush() != nil {
-		t.Error("it waits although there is room")
-	}
-	u.applied(3, entries, 1000)
-	flushed := u.waitForFlush()
-	if flushed == nil {
-		t.Fatal("it does not wait")
-	}
-	u.noteFlush(2, 60)
-	select {
-	case <-flushed:
-	default:
-		t.Error("the end of a flush is not told")
-	}
-	if u.waitForFlush() != nil {
-		t.Error("it waits after a flush")
 	}
 }
 
@@ -109,8 +64,8 @@ func TestApplyingWaitsForAShorterLog(t *testing.T) {
 		}
 	}
 	h.Close()
-	h.upkeep.limits.MaxUnflushedBytes = 1
-	flushed, shortened := h.upkeep.waitForFlush(), false
+	h.retention.Limits.MaxUnflushedBytes = 1
+	flushed, shortened := h.retention.WaitForFlush(), false
 	h.c.Log = watchedLog{h.c.Log, func() {
 		shortened = true
 		select {
@@ -164,12 +119,12 @@ func TestLogBehindTheStateIsNotShortened(t *testing.T) {
 // If applying waits, a flush is due, however little the log has since the last one.
 func TestFlushIsDueWhereApplyingWaits(t *testing.T) {
 	h := newHost(t, memdisk.New(1), 1, 1)
-	h.upkeep.limits.MaxUnflushedBytes = 100
-	h.upkeep.applied(2, []*raftpb.Entry{{Data: make([]byte, 110)}}, 1000)
+	h.retention.Limits.MaxUnflushedBytes = 100
+	h.retention.RecordApplied(2, []*raftpb.Entry{{Data: make([]byte, 110)}}, 1000)
 	if h.flushIsDue() {
 		t.Error("a flush is due although nobody waits")
 	}
-	if h.upkeep.waitForFlush() == nil || !h.flushIsDue() {
+	if h.retention.WaitForFlush() == nil || !h.flushIsDue() {
 		t.Error("applying waits for a flush that is not due")
 	}
 }
@@ -178,24 +133,24 @@ func TestFlushIsDueWhereApplyingWaits(t *testing.T) {
 // replay.
 func TestAQuietMemberFlushesEarlier(t *testing.T) {
 	h := newHost(t, memdisk.New(1), 1, 1)
-	u, now := &h.upkeep, time.Now()
-	u.limits.MaxUnflushedBytes = 1 // however little the log has grown
-	apply := func(bytes int64) { u.applied(2, []*raftpb.Entry{{Data: make([]byte, bytes)}}, 1000) }
-	apply(u.limits.FlushBytes / quietShare)
-	if u.noteQuiet(now) || h.flushIsDue() {
+	u, now := &h.retention, time.Now()
+	u.Limits.MaxUnflushedBytes = 1 // however little the log has grown
+	apply := func(bytes int64) { u.RecordApplied(2, []*raftpb.Entry{{Data: make([]byte, bytes)}}, 1000) }
+	apply(u.Limits.FlushBytes / retention.IdleFlushDivisor)
+	if u.Tick(now) || h.flushIsDue() {
 		t.Error("a busy member does not wait for more")
 	}
-	apply(quietBytes / 2)
-	if !u.noteQuiet(now.Add(quietTime)) || !h.flushIsDue() {
+	apply(retention.IdleBytes / 2)
+	if !u.Tick(now.Add(retention.IdleInterval)) || !h.flushIsDue() {
 		t.Error("a quiet member waits for more")
 	}
 	h.images.next = h.c.Runtime.Now().Add(time.Minute)
 	if h.flushIsDue() {
 		t.Error("it does not wait until it may write an image")
 	}
-	u.noteFlush(2, u.unflushedBytes)
-	apply(quietBytes / 4)
-	if u.noteQuiet(now.Add(quietTime)) {
+	u.RecordFlush(2, u.FlushState(1000).UnflushedBytes)
+	apply(retention.IdleBytes / 4)
+	if u.Tick(now.Add(retention.IdleInterval)) {
 		t.Error("it flushes although little is new")
 	}
 }

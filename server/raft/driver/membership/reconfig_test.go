@@ -1,4 +1,4 @@
-package driver
+package membership
 
 import (
 	"errors"
@@ -42,11 +42,11 @@ func TestReconfigRules(t *testing.T) {
 		{state.Remove, "uuh", replica.ErrNotEnoughStarted},
 		{state.Remove, "hh", nil},
 	} {
-		var voters []voter
+		var voters []Voter
 		for i, s := range tc.voters {
-			voters = append(voters, voter{id: uint64(i + 1), started: s != 'u', connected: s == 'h' || s == 'c', healthy: s == 'h'})
+			voters = append(voters, Voter{ID: uint64(i + 1), Started: s != 'u', Connected: s == 'h' || s == 'c', Healthy: s == 'h'})
 		}
-		if err := checkReconfig(tc.kind, 1, voters); !errors.Is(err, tc.want) {
+		if err := CheckStrictReconfig(tc.kind, 1, voters); !errors.Is(err, tc.want) {
 			t.Errorf("%v with %s: %v, want %v", tc.kind, tc.voters, err, tc.want)
 		}
 	}
@@ -54,7 +54,7 @@ func TestReconfigRules(t *testing.T) {
 
 // The removal of a learner, or of a member that nobody knows, touches no quorum.
 func TestReconfigOfOthersIsFree(t *testing.T) {
-	if err := checkReconfig(state.Remove, 9, []voter{{id: 1, started: true}}); err != nil {
+	if err := CheckStrictReconfig(state.Remove, 9, []Voter{{ID: 1, Started: true}}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -72,10 +72,10 @@ func TestLearnerReady(t *testing.T) {
 		{"lags", self, map[uint64]uint64{self: 100, learner: 89}, replica.ErrLearnerNotReady},
 		{"never started", self, map[uint64]uint64{self: 5, learner: 0}, replica.ErrLearnerNotReady},
 		{"added a moment ago", self, map[uint64]uint64{self: 100}, replica.ErrLearnerNotReady},
-		{"another member leads now", 3, nil, errMoved},
+		{"another member leads now", 3, nil, ErrLeadershipLost},
 	} {
 		s := replica.Status{ID: self, Leader: tc.leader, Progress: tc.progress}
-		if err := checkReady(s, learner); !errors.Is(err, tc.want) {
+		if err := CheckLearnerReady(s, learner); !errors.Is(err, tc.want) {
 			t.Errorf("%s: %v, want %v", tc.name, err, tc.want)
 		}
 	}

@@ -342,8 +342,8 @@ func (h *Host) apply(job applyJob) error {
 		h.membersChanged(done.Changes)
 	}
 	h.groupsChanged()
-	h.load.add(h.upkeep.applied(done.Index, job.entries.Entries, h.c.SnapshotEntries), h.c.Runtime.Now())
-	if flushed := h.upkeep.waitForFlush(); flushed != nil {
+	h.load.add(h.retention.RecordApplied(done.Index, job.entries.Entries, h.c.SnapshotEntries), h.c.Runtime.Now())
+	if flushed := h.retention.WaitForFlush(); flushed != nil {
 		return h.wait(flushed)
 	}
 	return nil
@@ -389,8 +389,8 @@ func (h *Host) upkeepTurn() error {
 	if h.flushIsDue() {
 		return h.flush()
 	}
-	if h.upkeep.keepsForTransfers() && !h.log.Compacting() {
-		return h.shortenLog(h.upkeep.lastFlushed())
+	if h.retention.RetainsForTransfers() && !h.log.Compacting() {
+		return h.shortenLog(h.retention.FlushedIndex())
 	}
 	return nil
 }

@@ -1,14 +1,14 @@
-package driver
+package retention
 
 import "time"
 
 const (
-	// A quiet member applies less than quietBytes in quietTime. It flushes its engine after
-	// 1/quietShare of what a busy one waits for, but no less than quietBytes, so that a start
+	// A quiet member applies less than IdleBytes in IdleInterval. It flushes its engine after
+	// 1/IdleFlushDivisor of what a busy one waits for, but no less than IdleBytes, so that a start
 	// after a crash has little to replay. A busy member would have to write too much for that.
-	quietTime  = time.Second
-	quietBytes = 1 << 20
-	quietShare = 8
+	IdleInterval     = time.Second
+	IdleBytes        = 1 << 20
+	IdleFlushDivisor = 8
 )
 
 // quiet knows whether a member has applied little of late.
@@ -20,15 +20,15 @@ type quiet struct {
 }
 
 func (q *quiet) tick(now time.Time) {
-	if q.bytes >= quietBytes || q.since.IsZero() {
+	if q.bytes >= IdleBytes || q.since.IsZero() {
 		q.since, q.bytes = now, 0
 	}
-	q.is = now.Sub(q.since) >= quietTime
+	q.is = now.Sub(q.since) >= IdleInterval
 }
 
 // noteQuiet is called at each tick. It tells whether a flush may be due because the member is
 // quiet.
-func (u *upkeep) noteQuiet(now time.Time) bool {
+func (u *Tracker) Tick(now time.Time) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.quiet.tick(now)
@@ -37,11 +37,11 @@ func (u *upkeep) noteQuiet(now time.Time) bool {
 
 // dueWhenQuiet tells whether the member is quiet and has applied enough for a flush. The caller
 // holds mu.
-func (u *upkeep) dueWhenQuiet() bool {
-	return u.quiet.is && u.unflushedBytes >= max(u.limits.FlushBytes/quietShare, quietBytes)
+func (u *Tracker) dueWhenQuiet() bool {
+	return u.quiet.is && u.unflushedBytes >= max(u.Limits.FlushBytes/IdleFlushDivisor, IdleBytes)
 }
 
-func (u *upkeep) isQuiet() bool {
+func (u *Tracker) IsIdle() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.quiet.is

@@ -29,6 +29,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"metastore.io/metastore/server/raft/driver/retention"
 	"metastore.io/metastore/server/raft/replica"
 	"metastore.io/metastore/server/raft/wal"
 	"metastore.io/metastore/server/store/state"
@@ -74,6 +75,9 @@ type Events interface {
 	// Reset says that a snapshot has replaced the keys.
 	Reset(keys watch.Source)
 }
+
+// LogLimits bounds the size of a group's Raft log, in bytes.
+type LogLimits = retention.Limits
 
 // Config configures a host. The caller keeps what it passes in, and closes the log and
 // the engine after Close.
@@ -171,7 +175,7 @@ type Host struct {
 	workers sync.WaitGroup
 	removed sync.Once
 
-	upkeep    upkeep
+	retention retention.Tracker
 	images    images
 	bigWrites bigWrites
 	// adopting is held from before the engine in use changes until machine is its state.
@@ -182,7 +186,7 @@ type Host struct {
 	leader    leaderWatch
 	contacts  contacts
 	// admission belongs to the raft goroutine.
-	admission admission
+	admission admissionGate
 	current   freshness
 	load      load
 	overdue   overdue
@@ -240,7 +244,7 @@ func New(c Config) (*Host, error) {
 		c.MinImageKeys = minImageKeys
 	}
 	h := &Host{c: c, log: replica.LogOf(c.Log, c.Group), heard: map[uint64]uint64{}, hashing: make(chan struct{}, 1), heartbeats: heartbeatClock{interval: c.TickInterval}, sweeps: sweepClock{o: c.Observer, logger: c.Logger}}
-	h.admission = admission{waiting: c.Newcomer, lastTerm: c.NoVoteTerm}
+	h.admission = admissionGate{waiting: c.Newcomer, lastTerm: c.NoVoteTerm}
 	h.contacts.silent = c.Newcomer
 	h.machine.Store(c.Machine)
 	h.ctx, h.cancel = context.WithCancelCause(context.Background())
@@ -267,7 +271,8 @@ func New(c Config) (*Host, error) {
 	h.reads.init()
 	h.leader.init()
 	h.current.reached = make(chan struct{})
-	h.upkeep.init(c.Machine, c.LogLimits)
+	applied, _ := c.Machine.Applied()
+	h.retention.Init(applied, c.LogLimits)
 	h.images.init(c.Machine)
 	h.bigWrites.check = c.CheckRoom
 	h.readPacer = pace.New(readShare, func() uint64 { return h.Status().Applied })

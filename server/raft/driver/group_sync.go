@@ -1,10 +1,10 @@
 package driver
 
 import (
-	"math"
 	"slices"
 	"time"
 
+	"metastore.io/metastore/server/raft/driver/membership"
 	"metastore.io/metastore/server/raft/replica"
 	"metastore.io/metastore/server/store/state"
 )
@@ -98,7 +98,7 @@ func (h *Host) removeLeaving() error {
 	}
 	gone, err := h.goneFromOthers(leaving[0])
 	if err == nil && gone {
-		h.following.waiter, err = h.replica.Proposals.AddChange(removal(leaving[0]))
+		h.following.waiter, err = h.replica.Proposals.AddChange(membership.Removal(leaving[0]))
 	}
 	return err
 }
@@ -135,15 +135,7 @@ func (h *Host) goneFromOthers(id uint64) (bool, error) {
 		}
 	}
 	f.readFor = 0
-	return !slices.ContainsFunc(others, func(o *Host) bool { return isIn(o.machine.Load().ConfState(), id) }), nil
-}
-
-func removal(id uint64) state.MemberChange {
-	return state.MemberChange{Kind: state.Remove, Member: state.Member{ID: id}}
-}
-
-func isIn(c state.ConfState, id uint64) bool {
-	return slices.Contains(c.Voters, id) || slices.Contains(c.Learners, id)
+	return !slices.ContainsFunc(others, func(o *Host) bool { return membership.Contains(o.machine.Load().ConfState(), id) }), nil
 }
 
 // passOn gives the leadership to another voter that stays and is connected. If that fails, for
@@ -166,15 +158,15 @@ func (h *Host) passOn() {
 // followMembers proposes the next change that the group needs to have the members of the first one.
 func (h *Host) followMembers() (err error) {
 	home, own, s := h.home(), h.machine.Load(), h.replica.Status()
-	n := newMembers{
-		home: home.Members(), own: own.ConfState(),
-		gone: func(id uint64) bool {
+	n := membership.Syncer{
+		Desired: home.Members(), Current: own.ConfState(),
+		IsLeaving: func(id uint64) bool {
 			return slices.Contains(home.Leaving(), id) || home.Removed(id) || own.Removed(id)
 		},
-		ready: func(id uint64) bool { return checkReady(s, id) == nil },
-		runs:  func(id uint64) bool { return h.ticks-h.heard[id] < silentElections*uint64(h.c.ElectionTicks) },
+		IsCaughtUp: func(id uint64) bool { return membership.CheckLearnerReady(s, id) == nil },
+		IsAlive:    func(id uint64) bool { return h.ticks-h.heard[id] < silentElections*uint64(h.c.ElectionTicks) },
 	}
-	c, any := n.next()
+	c, any := n.NextChange()
 	switch {
 	case !any:
 	case c.Kind == state.Remove && c.Member.ID == h.c.ID:
@@ -188,46 +180,6 @@ func (h *Host) followMembers() (err error) {
 // An old voter waits until the newcomer that may replace it has the group's log. After
 // silentElections election timeouts without a word from the newcomer, it may leave anyway.
 const silentElections = 30
-
-// newMembers decides by which changes a group gets the members of the first one.
-type newMembers struct {
-	home []state.Member
-	own  state.ConfState
-	// gone tells whether a member leaves or has left, ready whether a learner has the group's log,
-	// and runs whether a member was heard from lately.
-	gone, ready, runs func(id uint64) bool
-}
-
-// next returns the next change. No voter leaves while a newcomer that may replace it is still
-// getting the group's log.
-func (n newMembers) next() (c state.MemberChange, any bool) {
-	catchesUp := false
-	for _, m := range n.home {
-		c.Member.ID = m.ID
-		switch {
-		case n.gone(m.ID):
-		case !isIn(n.own, m.ID):
-			c.Kind, c.MaxLearners = state.AddLearner, math.MaxInt32
-			return c, true
-		case m.Learner || !slices.Contains(n.own.Learners, m.ID):
-		case n.ready(m.ID):
-			c.Kind = state.Promote
-			return c, true
-		case n.runs(m.ID):
-			catchesUp = true
-		}
-	}
-	leaving := n.own.Learners
-	if !catchesUp && len(n.own.Voters) > 1 {
-		leaving = slices.Concat(leaving, n.own.Voters)
-	}
-	for _, id := range leaving {
-		if n.gone(id) {
-			return removal(id), true
-		}
-	}
-	return c, false
-}
 
 // followCatalog compares the group's keyspaces with the first group's catalogue, and proposes the
 // next missing change.

@@ -1,13 +1,6 @@
-package driver
+package admission
 
-import (
-	"context"
-	"time"
-
-	"metastore.io/metastore/server/store/state"
-)
-
-// A Newcomer decides when a member with an empty disk may take part: when it may vote,
+// A Decider decides when a member with an empty disk may take part: when it may vote,
 // campaign and acknowledge entries. Such a member either has never run, or has lost its data.
 // In the second case it has forgotten its votes and the entries that it had acknowledged.
 // Together with a member that lags behind, it could form a quorum without these entries.
@@ -16,16 +9,16 @@ import (
 // answer has to be given while the newcomer waits; it then stays true, because the
 // newcomer does nothing meanwhile.
 //
-// A Newcomer has no clock, no network and no goroutine. node asks the others and feeds it.
-type Newcomer struct {
+// A Decider has no clock, no network and no goroutine. node asks the others and feeds it.
+type Decider struct {
 	// voters is how many voters the group has, this member included, and first how many it had at
 	// first.
 	voters, first int
-	answers       map[uint64]NewcomerAnswer
+	answers       map[uint64]Response
 }
 
-// NewcomerAnswer is the answer of another member about a newcomer, and about itself.
-type NewcomerAnswer struct {
+// Response is the answer of another member about a newcomer, and about itself.
+type Response struct {
 	// Started: the newcomer has taken part before.
 	Started bool
 	// Removed: the newcomer is not a member any more.
@@ -43,27 +36,27 @@ type NewcomerAnswer struct {
 	Term uint64
 }
 
-// Admission is the decision of a Newcomer.
-type Admission int
+// Decision is the decision of a Decider.
+type Decision int
 
 const (
-	// AwaitAnswers: too few members have answered.
-	AwaitAnswers Admission = iota
+	// Undecided: too few members have answered.
+	Undecided Decision = iota
 	// Admitted: the newcomer may take part.
 	Admitted
-	// LostData: the newcomer has taken part before, and must never do so again.
-	LostData
-	// WasRemoved: the newcomer is not a member any more.
-	WasRemoved
+	// DataLost: the newcomer has taken part before, and must never do so again.
+	DataLost
+	// Removed: the newcomer is not a member any more.
+	Removed
 )
 
-// NewNewcomer returns the Newcomer for a member of a group with that many voters.
-func NewNewcomer(voters int) *Newcomer {
-	return &Newcomer{voters: voters, first: voters, answers: map[uint64]NewcomerAnswer{}}
+// NewDecider returns the Decider for a member of a group with that many voters.
+func NewDecider(voters int) *Decider {
+	return &Decider{voters: voters, first: voters, answers: map[uint64]Response{}}
 }
 
-// Hear notes the answer of another member.
-func (n *Newcomer) Hear(from uint64, a NewcomerAnswer) {
+// Record notes the answer of another member.
+func (n *Decider) Record(from uint64, a Response) {
 	old := n.answers[from]
 	a.Started = a.Started || old.Started
 	a.Removed = a.Removed || old.Removed
@@ -74,12 +67,12 @@ func (n *Newcomer) Hear(from uint64, a NewcomerAnswer) {
 }
 
 // Decide decides by all answers so far.
-func (n *Newcomer) Decide() Admission {
+func (n *Decider) Decide() Decision {
 	empty, leads, older, started := 0, false, false, false
 	even := n.voters%2 == 0 && n.voters == n.first
 	for _, a := range n.answers {
 		if a.Removed {
-			return WasRemoved
+			return Removed
 		}
 		started = started || a.Started
 		leads = leads || a.Leads
@@ -91,7 +84,7 @@ func (n *Newcomer) Decide() Admission {
 	}
 	switch {
 	case started:
-		return LostData
+		return DataLost
 	case older:
 		// The rule of versions that do not tell more.
 		return Admitted
@@ -112,49 +105,14 @@ func (n *Newcomer) Decide() Admission {
 		// still use an old number.
 		return Admitted
 	}
-	return AwaitAnswers
+	return Undecided
 }
 
 // Term is the newest term that the others know. The newcomer must not vote in this term,
 // because it may have done so before it lost its data.
-func (n *Newcomer) Term() (term uint64) {
+func (n *Decider) Term() (term uint64) {
 	for _, a := range n.answers {
 		term = max(term, a.Term)
 	}
 	return term
-}
-
-const (
-	// answerBarrier is how long AnswerNewcomer waits for the newest membership.
-	answerBarrier = 200 * time.Millisecond
-	// leaderBarrier is the same on the leader, whose answer a newcomer needs: the other members
-	// may be far away. It is shorter than the newcomer waits for an answer (see
-	// peer.FetchCluster).
-	leaderBarrier = 2 * time.Second
-)
-
-// AnswerNewcomer tells a newcomer whether this member leads or is empty, and its term. If
-// there may be a leader, this member gets the newest membership first, so that the caller
-// can fill in the rest.
-func (h *Host) AnswerNewcomer(ctx context.Context) NewcomerAnswer {
-	before := h.Status()
-	a := NewcomerAnswer{Term: before.Term, Empty: h.log.LastIndex() == state.First.Index}
-	if a.Empty && before.Leader == 0 {
-		return a // a new cluster, in which the others wait for this answer
-	}
-	limit := answerBarrier
-	if before.IsLeader() {
-		limit = leaderBarrier
-	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	if err := h.ReadBarrier(ctx); err != nil {
-		// Even without a leader, this member knows who has started before. A joining member that
-		// it does not know asks again.
-		h.c.Logger.Debug("members told without a leader", "error", err)
-		return a
-	}
-	after := h.Status()
-	a.Leads = before.IsLeader() && after.IsLeader() && after.Term == before.Term
-	return a
 }

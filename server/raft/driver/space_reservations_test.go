@@ -63,11 +63,11 @@ func TestFlushAndSnapshotShareTheRoom(t *testing.T) {
 			t.Errorf("a snapshot during a flush: %v", err)
 		}
 	}
+	h.retention.Limits.MaxUnflushedBytes = -1 // always exceeded, so that every flush has a waiter
 	flush := func(when string, want int) {
 		t.Helper()
 		flushes = 0
-		waiting := make(chan struct{})
-		h.upkeep.flushed = waiting
+		waiting := h.retention.WaitForFlush()
 		if err := h.flush(); err != nil || flushes != want {
 			t.Errorf("%d flushes %s, want %d: %v", flushes, when, want, err)
 		}
@@ -96,10 +96,10 @@ func TestFlushAndSnapshotShareTheRoom(t *testing.T) {
 	free -= snapshotBytes
 	flush("beside the stored snapshot", 0)
 
-	takeSignal(h.upkeep.wake)
+	takeSignal(h.retention.Wake)
 	free += snapshotBytes
 	h.endSnapshot(arriving.bigBytes)
-	if !takeSignal(h.upkeep.wake) {
+	if !takeSignal(h.retention.Wake) {
 		t.Error("the end of the snapshot does not wake the flush that was left out")
 	}
 	flush("after the snapshot", 1)

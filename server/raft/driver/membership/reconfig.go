@@ -1,6 +1,9 @@
-package driver
+package membership
 
 import (
+	"errors"
+	"slices"
+
 	"metastore.io/metastore/server/raft/replica"
 	"metastore.io/metastore/server/store/state"
 )
@@ -9,27 +12,27 @@ import (
 const readyPercent = 90
 
 // voter describes a voting member before a change, as the leader sees it.
-type voter struct {
-	id uint64
+type Voter struct {
+	ID uint64
 	// started: the member has run at least once. connected: it is connected now.
 	// healthy: it has been connected for healthyFor.
-	started, connected, healthy bool
+	Started, Connected, Healthy bool
 }
 
-// checkReconfig applies etcd's rules for --strict-reconfig-check: a quorum of the voters after
+// CheckStrictReconfig applies etcd's rules for --strict-reconfig-check: a quorum of the voters after
 // the change must have been started. To add a member, or to remove a connected one, a quorum
 // must also be healthy.
-func checkReconfig(kind state.MemberChangeKind, target uint64, voters []voter) error {
+func CheckStrictReconfig(kind state.MemberChangeKind, target uint64, voters []Voter) error {
 	n, started, healthy := len(voters), 0, 0
-	var leaving *voter
+	var leaving *Voter
 	for i, v := range voters {
-		if v.id == target {
+		if v.ID == target {
 			leaving = &voters[i]
 		}
-		if v.started {
+		if v.Started {
 			started++
 		}
-		if v.healthy {
+		if v.Healthy {
 			healthy++
 		}
 	}
@@ -65,14 +68,14 @@ func checkGrowth(n, healthy int) error {
 // checkRemoval allows the removal of a member that is not connected. It allows the
 // removal of a connected member only if the other healthy voters are a quorum without
 // it.
-func checkRemoval(leaving voter, n, started, healthy int) error {
-	if leaving.started {
+func checkRemoval(leaving Voter, n, started, healthy int) error {
+	if leaving.Started {
 		started--
 	}
 	switch {
 	case n > 1 && started < quorum(n-1):
 		return replica.ErrNotEnoughStarted
-	case !leaving.connected:
+	case !leaving.Connected:
 		return nil
 	case healthy-1 < quorum(n-1):
 		return replica.ErrUnhealthy
@@ -80,11 +83,11 @@ func checkRemoval(leaving voter, n, started, healthy int) error {
 	return nil
 }
 
-// checkReady refuses to promote a learner that lags behind. The leader's status does not
+// CheckLearnerReady refuses to promote a learner that lags behind. The leader's status does not
 // know a learner that was added a moment ago; such a learner is not ready either.
-func checkReady(s replica.Status, learner uint64) error {
+func CheckLearnerReady(s replica.Status, learner uint64) error {
 	if !s.IsLeader() {
-		return errMoved
+		return ErrLeadershipLost
 	}
 	match, known := s.Progress[learner]
 	if !known || match*100 < s.Progress[s.ID]*readyPercent {
@@ -94,3 +97,18 @@ func checkReady(s replica.Status, learner uint64) error {
 }
 
 func quorum(voters int) int { return voters/2 + 1 }
+
+// ErrLeadershipLost means that this member stopped being the leader before it did anything.
+var ErrLeadershipLost = errors.New("host: leadership has moved")
+
+// IsApplied tells whether nothing is left to do for a change.
+func IsApplied(m *state.Machine, c state.MemberChange) bool {
+	member, ok := m.Member(c.Member.ID)
+	switch c.Kind {
+	case state.Remove:
+		return m.Removed(c.Member.ID)
+	case state.Promote:
+		return ok && !member.Learner
+	}
+	return ok && slices.Equal(member.PeerURLs, c.Member.PeerURLs)
+}

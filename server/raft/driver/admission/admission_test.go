@@ -1,0 +1,76 @@
+package admission
+
+import "testing"
+
+func TestNewcomer(t *testing.T) {
+	var (
+		empty   = Response{Empty: true}
+		follows = Response{}
+		leads   = Response{Leads: true}
+		started = Response{Started: true}
+		removed = Response{Removed: true}
+		older   = Response{Older: true}
+	)
+	of := func(a ...Response) []Response { return a }
+	for _, c := range []struct {
+		name    string
+		voters  int
+		answers []Response
+		want    Decision
+	}{
+		{"silence", 3, nil, Undecided},
+		{"silence", 5, nil, Undecided},
+		{"silence", 7, nil, Undecided},
+		{"a new cluster", 3, of(empty), Admitted},
+		{"a new cluster, one too few", 5, of(empty), Undecided},
+		{"a new cluster", 5, of(empty, empty), Admitted},
+		{"a new cluster, one too few", 7, of(empty, empty), Undecided},
+		{"a new cluster", 7, of(empty, empty, empty), Admitted},
+		{"one that lags", 3, of(follows), Undecided},
+		{"a quorum without a leader", 3, of(follows, follows), Undecided},
+		{"some have entries", 5, of(follows, empty), Undecided},
+		{"some have entries", 7, of(follows, follows, follows, empty, empty), Undecided},
+		{"one has entries, which this one may have acknowledged", 3, of(follows, empty), Undecided},
+		{"one has entries, which this one may have acknowledged", 5, of(empty, follows, empty), Undecided},
+		{"a late first start", 3, of(leads), Admitted},
+		{"a late first start", 5, of(empty, leads, empty), Admitted},
+		{"a late first start", 5, of(follows, leads), Admitted},
+		{"a late first start", 7, of(leads), Admitted},
+		{"lost data", 3, of(empty, started), DataLost},
+		{"lost data", 5, of(leads, empty, empty, started), DataLost},
+		{"lost data", 7, of(empty, empty, empty, older, started), DataLost},
+		{"removed", 3, of(started, removed), Removed},
+		{"an older version", 3, of(older), Admitted},
+		{"two members, of which one waits for this vote", 2, of(follows), Admitted},
+		{"four members, of which two wait for this vote", 4, of(follows, follows), Admitted},
+		{"four members", 4, of(follows), Undecided},
+		{"four members that have become five", 4, of(follows, Response{Voters: 5}), Undecided},
+		{"four members that have become three", 4, of(Response{Voters: 3}, Response{Voters: 3}), Undecided},
+		{"four members, of which one does not know it yet", 3, of(Response{Voters: 4}, Response{Voters: 3}), Undecided},
+		{"three members that have become four, which the last one may not know", 3, of(Response{Voters: 4}, Response{Voters: 4}), Undecided},
+		{"alone", 1, nil, Admitted},
+	} {
+		n := NewDecider(c.voters)
+		for i, a := range c.answers {
+			n.Record(uint64(i+2), a)
+		}
+		if got := n.Decide(); got != c.want {
+			t.Errorf("%s of %d: %v, not %v", c.name, c.voters, got, c.want)
+		}
+	}
+}
+
+// A member that was empty when it answered had no entry that the newcomer could have
+// forgotten, also if it has one now.
+func TestNewcomerRemembersAnswers(t *testing.T) {
+	n := NewDecider(5)
+	n.Record(2, Response{Empty: true, Term: 1})
+	n.Record(2, Response{Term: 4})
+	if got := n.Decide(); got != Undecided {
+		t.Errorf("one member alone decides: %v", got)
+	}
+	n.Record(3, Response{Empty: true, Term: 3})
+	if got := n.Decide(); got != Admitted || n.Term() != 4 {
+		t.Errorf("%v, term %d", got, n.Term())
+	}
+}

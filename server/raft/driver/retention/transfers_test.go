@@ -1,0 +1,140 @@
+package retention
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"time"
+)
+
+// The log keeps the entries after a snapshot that is being sent. Later it keeps the entries
+// that the receiving member has not stored yet, until the member has caught up or is lost.
+func TestLogWaitsForSnapshots(t *testing.T) {
+	var u Tracker
+	u.Init(1, Limits{})
+	now, oldest := time.Now(), uint64(0)
+	step := func(what string, keepFrom, want uint64, progress map[uint64]uint64, wantDropped ...uint64) {
+		t.Helper()
+		got, dropped := u.FirstNeededIndex(keepFrom, progress,
+			func(match uint64) bool { return match+10 >= u.appliedIndex },
+			func(index uint64) bool { return index >= oldest })
+		if got != want || !slices.Equal(dropped, wantDropped) {
+			t.Errorf("%s: entries from %d on are kept, want %d; dropped for %v, want %v", what, got, want, dropped, wantDropped)
+		}
+	}
+	step("no snapshot", 50, 50, nil)
+	u.RecordApplied(100, nil, 0)
+	u.BeginTransfer(2)
+	u.RecordApplied(300, nil, 0)
+	step("before it", 50, 50, map[uint64]uint64{2: 3})
+	step("on its way", 200, 101, map[uint64]uint64{2: 3})
+	u.RetainAfter(2, 98)
+	step("raft has seen an older state", 200, 99, map[uint64]uint64{2: 3})
+	u.BeginTransfer(3)
+	u.EndTransfer(2, nil, now, time.Minute)
+	step("sent, and another later one", 280, 101, map[uint64]uint64{2: 100, 3: 3})
+	step("catching up", 280, 251, map[uint64]uint64{2: 250, 3: 3})
+	step("caught up", 280, 280, map[uint64]uint64{2: 290, 3: 3})
+	u.RecordApplied(500, nil, 0)
+	step("caught up for good", 480, 301, map[uint64]uint64{2: 290, 3: 3})
+	u.EndTransfer(3, errors.New("lost"), now, time.Minute)
+	step("lost", 480, 480, map[uint64]uint64{2: 490, 3: 3})
+	u.BeginTransfer(3)
+	u.EndTransfer(3, nil, now, time.Minute)
+	u.RecordApplied(900, nil, 0)
+	step("another member leads", 880, 880, nil)
+
+	u.BeginTransfer(2)
+	u.RecordApplied(1000, nil, 0)
+	u.BeginTransfer(3)
+	u.RecordApplied(2000, nil, 0)
+	oldest = 950
+	step("no room for both", 1900, 1001, map[uint64]uint64{2: 3, 3: 3}, 2)
+	oldest = 1950
+	step("no room", 1990, 1990, map[uint64]uint64{2: 3, 3: 3}, 3)
+	step("said once", 1990, 1990, map[uint64]uint64{2: 3, 3: 3})
+}
+
+// A member that went away after its snapshot is waited for, but not for ever.
+func TestLogForgetsMembersThatStayAway(t *testing.T) {
+	var u Tracker
+	u.Init(1, Limits{})
+	now, there := time.Now(), true
+	u.BeginTransfer(2)
+	look := func(after time.Duration) bool {
+		now = now.Add(after)
+		u.ExpireDisconnected(func(uint64) bool { return there }, now)
+		_, waits := u.transfers[2]
+		return waits
+	}
+	u.EndTransfer(2, nil, now, time.Minute)
+	if !look(2 * awayTime) {
+		t.Error("a member that is there is forgotten")
+	}
+	there = false
+	if !look(2*awayTime) || !look(10*time.Minute) { // as long as a start may take
+		t.Error("a member that has just gone is forgotten")
+	}
+	there = true
+	look(0)
+	there = false
+	if first, second := look(awayTime), look(awayTime); !first || !second || look(1) {
+		t.Error("the time away does not count from when the member was last there")
+	}
+}
+
+// A failed snapshot is sent again after a pause, which grows up to a limit. Other members do
+// not wait.
+func TestPausesBetweenSnapshotsInVain(t *testing.T) {
+	var u Tracker
+	u.Init(1, Limits{})
+	now, full := time.Now(), errors.New("full")
+	var pause time.Duration
+	for want := MinRetryDelay; pause < maxRetry; want *= 2 {
+		if !u.MaySendSnapshot(2, 0, now) {
+			t.Fatal("no snapshot after the pause")
+		}
+		u.BeginTransfer(2)
+		if u.MaySendSnapshot(2, 0, now) || len(u.DueRetries(now)) != 0 {
+			t.Fatal("two snapshots at a time")
+		}
+		if pause = u.EndTransfer(2, full, now, time.Minute); pause != min(want, maxRetry) {
+			t.Fatalf("a pause of %s, want %s", pause, min(want, maxRetry))
+		}
+		if u.MaySendSnapshot(2, 0, now) || !u.MaySendSnapshot(3, 0, now) {
+			t.Fatal("the pause is not for that member alone")
+		}
+		if ids := u.DueRetries(now.Add(pause - 1)); len(ids) != 0 {
+			t.Fatal("the pause ends too early")
+		}
+		now = now.Add(pause)
+		if ids := u.DueRetries(now); !slices.Equal(ids, []uint64{2}) || len(u.DueRetries(now)) != 0 {
+			t.Fatalf("after the pause raft may try %v", ids)
+		}
+	}
+
+	// A snapshot that arrives without helping the member counts as a failure, too.
+	u.BeginTransfer(2)
+	u.EndTransfer(2, nil, now, time.Minute)
+	u.transfers[2] = transfer{state: transferDone, index: 5, dropped: true}
+	if u.MaySendSnapshot(2, 9, now) {
+		t.Error("no pause after a snapshot whose next entries were dropped")
+	}
+	u.transfers[2] = transfer{state: transferDone, index: 5, failures: 7}
+	if !u.MaySendSnapshot(2, 9, now) {
+		t.Error("a pause after a snapshot that has helped")
+	}
+	u.BeginTransfer(2)
+	if pause := u.EndTransfer(2, full, now, time.Minute); pause != MinRetryDelay {
+		t.Errorf("after a snapshot that has helped, the first pause is %s", pause)
+	}
+
+	// After a short try, the next one comes soon.
+	for range 10 {
+		u.BeginTransfer(3)
+		pause = u.EndTransfer(3, full, now, 2*time.Second)
+	}
+	if pause != retryRest*2*time.Second {
+		t.Errorf("the pause grows to %s after tries of two seconds", pause)
+	}
+}
