@@ -151,7 +151,6 @@ test-soak: packages test-tools $(GOTESTSUM) ## the long variants of those tests,
 	@hack/build/report.sh $(STAGE) 'test: soak' $(RUN_TESTS) -run '$(SOAK_TESTS)' \
 	  $$(grep -rl '^func TestSoak' --include='*_test.go' ./api ./hack ./operator ./server | sed 's|/[^/]*$$||' | sort -u)
 
-# For each failed test, `make test` prints a command with this target.
 .PHONY: test-one
 test-one: test-tools $(if $(findstring hack/test/install,$(PACKAGE)),install-test-tools) $(if $(findstring test/system,$(PACKAGE)),test-packages) ## the tests of PACKAGE= alone; TEST= picks one by its name, SPEC= one of the operator's by its text
 	@$(MAKE) $(FIND_ROCKSDB) test-one-stage

@@ -2,9 +2,6 @@ package main
 
 import (
 	"bytes"
-	"encoding/xml"
-	"errors"
-	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -41,14 +38,6 @@ func TestMediansAndRatios(t *testing.T) {
 		}
 		if !found {
 			t.Errorf("%q: not as it should be in\n%s", want, out.String())
-		}
-	}
-	d := xml.NewDecoder(strings.NewReader(r.plot()))
-	for {
-		if _, err := d.Token(); errors.Is(err, io.EOF) {
-			break
-		} else if err != nil {
-			t.Fatalf("the plot is no XML: %v", err)
 		}
 	}
 }

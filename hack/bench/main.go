@@ -1,6 +1,6 @@
 // Command bench compares MetaStore with real etcd: servers with equal flags, one after
 // the other in rounds, each run on a new data dir, loaded by metastore bench. It prints
-// medians and their ratios, and writes all runs as JSON and the ratios as a picture.
+// medians and their ratios, and writes all runs as JSON.
 package main
 
 import (

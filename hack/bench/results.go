@@ -2,7 +2,6 @@ package main
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -165,13 +164,12 @@ func rate(n float64) string {
 
 func megabytes(n float64) string { return fmt.Sprintf("%.1f MB", n/1e6) }
 
-// write writes bench.json and bench.svg.
+// write writes bench.json.
 func (r *results) write(folder string) error {
 	r.fillMedians()
 	text, err := json.MarshalIndent(r, "", "  ")
 	if err != nil {
 		return err
 	}
-	return errors.Join(os.WriteFile(filepath.Join(folder, "bench.json"), append(text, '\n'), 0o644),
-		os.WriteFile(filepath.Join(folder, "bench.svg"), []byte(r.plot()), 0o644))
+	return os.WriteFile(filepath.Join(folder, "bench.json"), append(text, '\n'), 0o644)
 }

@@ -1,16 +1,15 @@
 #!/bin/bash
-# stage.sh NAME COMMAND... says that a stage begins, runs it, and says how long it took.
-# If a stage fails, its last lines name the tests that failed, what they saw, and the
-# commands that run them alone; under report.sh they come at the very end. If TEST_TIMES
-# names a folder, gotestsum writes the time of each test there, for hack/test/slowest.sh.
+# stage.sh NAME COMMAND... announces a stage, runs it, and prints its duration. If tests fail, it
+# repeats gotestsum's summary of the failures; under report.sh that comes at the very end. If
+# TEST_TIMES names a directory, gotestsum writes each test's duration there, for slowest.sh.
 set -uo pipefail
 
 name=$1
 shift
 [ -z "${TEST_TIMES:-}" ] || export GOTESTSUM_JSONFILE_TIMING_EVENTS=$TEST_TIMES/$$.json
-GOTESTSUM_JSONFILE=$(mktemp)
-export GOTESTSUM_JSONFILE
-trap 'rm -f "$GOTESTSUM_JSONFILE"' EXIT
+events=$(mktemp)
+export GOTESTSUM_JSONFILE=$events
+trap 'rm -f "$events"' EXIT
 
 echo "==> $name"
 "$@"
@@ -22,6 +21,10 @@ fi
 echo "    FAILED after $SECONDS s: $name" >&2
 {
   echo "FAILED: $name"
-  [ ! -s "$GOTESTSUM_JSONFILE" ] || (cd "$(dirname "$0")/.." && go run ./failures "$GOTESTSUM_JSONFILE")
+  if [ -s "$events" ]; then
+    GOTESTSUM_JSONFILE='' GOTESTSUM_JSONFILE_TIMING_EVENTS='' "$METASTORE_CACHE/tools/gotestsum" \
+      --format none --hide-summary skipped --raw-command -- cat "$events" | tail -n 200
+    echo 'To run one test alone: make test-one PACKAGE=./DIRECTORY TEST=NAME'
+  fi
 } >>"${FAILED_TESTS:-/dev/stderr}"
 exit $status
