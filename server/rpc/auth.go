@@ -5,7 +5,9 @@ import (
 	"encoding/base64"
 	"errors"
 
+	"metastore.io/metastore/server/rpc/access"
 	"metastore.io/metastore/server/rpc/requests"
+	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/auth"
 	"metastore.io/metastore/server/store/state"
 
@@ -23,19 +25,15 @@ type authServer struct {
 	pb.UnsafeAuthServer
 }
 
-// maxRightsBytes is how much the users and roles of a keyspace may take together. Each change copies all
-// of them, while others wait. The default keyspace has no such limit, as etcd.
-const maxRightsBytes = 1 << 20
-
 // checkRights refuses a change for which there is no room.
 func (s *authServer) checkRights(kind state.Kind, r proto.Message) error {
 	if p, ok := r.(*pb.AuthUserChangePasswordRequest); ok && len(p.HashedPassword) < 200 {
 		return nil // a password that others know has to go, also at the limit
 	}
-	if s.keyspace == nil || !kind.AddsRights() || s.b.Keyspace().Auth().SizeBytes()+proto.Size(r) <= maxRightsBytes {
+	if s.keyspace == nil || !kind.AddsRights() || s.b.Keyspace().Auth().SizeBytes()+proto.Size(r) <= access.MaxAuthStoreBytes {
 		return nil
 	}
-	return status.Errorf(codes.ResourceExhausted, "etcdserver: the users and roles of a keyspace may take %d bytes", maxRightsBytes)
+	return status.Errorf(codes.ResourceExhausted, "etcdserver: the users and roles of a keyspace may take %d bytes", access.MaxAuthStoreBytes)
 }
 
 // change proposes a request, and returns its response.
@@ -61,7 +59,7 @@ func (s *authServer) AuthDisable(ctx context.Context, r *pb.AuthDisableRequest) 
 // token exists, it checks the password again.
 func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
 	if err := s.b.ReadBarrier(ctx); err != nil {
-		return nil, wireError(err)
+		return nil, rpcerr.ToGRPC(err)
 	}
 	for {
 		var users *auth.State
@@ -70,7 +68,7 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 			return users.CheckPassword(r.Name, r.Password)
 		})
 		if err != nil {
-			return nil, wireError(err)
+			return nil, rpcerr.ToGRPC(err)
 		}
 		resp, err := s.token(ctx, r.Name, users.Revision())
 		if err != nil {
@@ -80,7 +78,7 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 			return resp, nil
 		}
 		if ctx.Err() != nil {
-			return nil, wireError(ctx.Err())
+			return nil, rpcerr.ToGRPC(ctx.Err())
 		}
 	}
 }
@@ -90,12 +88,12 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 func (s *authServer) token(ctx context.Context, user string, rev uint64) (*pb.AuthenticateResponse, error) {
 	scheme := s.o.Auth.Scheme
 	if scheme.None {
-		return nil, wireError(auth.ErrAuthFailed)
+		return nil, rpcerr.ToGRPC(auth.ErrAuthFailed)
 	}
 	if scheme.JWT != nil {
 		token, err := scheme.JWT.Sign(user, rev, s.tokenScope(), s.now())
 		if err != nil {
-			return nil, wireError(err)
+			return nil, rpcerr.ToGRPC(err)
 		}
 		return &pb.AuthenticateResponse{Header: s.headerAt(s.b.Keyspace().KV().Rev()), Token: token}, nil
 	}
@@ -120,7 +118,7 @@ func (s *authServer) UserAdd(ctx context.Context, r *pb.AuthUserAddRequest) (*pb
 	if !r.GetOptions().GetNoPassword() {
 		var err error
 		if r.HashedPassword, err = s.hash(ctx, r.Password); err != nil {
-			return nil, wireError(err)
+			return nil, rpcerr.ToGRPC(err)
 		}
 	}
 	r.Password = ""
@@ -132,7 +130,7 @@ func (s *authServer) UserChangePassword(ctx context.Context, r *pb.AuthUserChang
 	if r.Password != "" {
 		var err error
 		if r.HashedPassword, err = s.hash(ctx, r.Password); err != nil {
-			return nil, wireError(err)
+			return nil, rpcerr.ToGRPC(err)
 		}
 	} else if hash, err := base64.StdEncoding.DecodeString(r.HashedPassword); err == nil { // an invalid one is refused later
 		if err := s.checkHash(r.Name, hash); err != nil {

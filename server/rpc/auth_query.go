@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 
+	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/auth"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -17,11 +18,11 @@ func (s *authServer) query(ctx context.Context, check permission) (*auth.State, 
 	}
 	by, err := s.identify(ctx)
 	if err != nil {
-		return nil, nil, wireError(err)
+		return nil, nil, rpcerr.ToGRPC(err)
 	}
 	users := s.b.Keyspace().Auth()
 	if err := check(users, by); err != nil {
-		return nil, nil, wireError(err)
+		return nil, nil, rpcerr.ToGRPC(err)
 	}
 	return users, s.headerAt(m.KV().Rev()), nil
 }
@@ -49,7 +50,7 @@ func (s *authServer) UserGet(ctx context.Context, r *pb.AuthUserGetRequest) (*pb
 	}
 	roles, err := users.UserRoles(r.Name)
 	if err != nil {
-		return nil, wireError(err)
+		return nil, rpcerr.ToGRPC(err)
 	}
 	return &pb.AuthUserGetResponse{Header: header, Roles: roles}, nil
 }
@@ -75,7 +76,7 @@ func (s *authServer) RoleGet(ctx context.Context, r *pb.AuthRoleGetRequest) (*pb
 	}
 	perms, err := users.RolePermissions(r.Role)
 	if err != nil {
-		return nil, wireError(err)
+		return nil, rpcerr.ToGRPC(err)
 	}
 	return &pb.AuthRoleGetResponse{Header: header, Perm: perms}, nil
 }

@@ -14,8 +14,10 @@ import (
 	"time"
 
 	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/rpc/access"
 	"metastore.io/metastore/server/rpc/grpcserver"
 	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/auth"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/store/watch"
@@ -163,7 +165,7 @@ func TestOnlyUsersAreServed(t *testing.T) {
 	wantErr(t, "root's roles", err, rpctypes.ErrGRPCPermissionDenied)
 	long := strings.Repeat("x", 73)
 	_, err = a.auth.UserAdd(a.as(t, "root", "top-secret"), &pb.AuthUserAddRequest{Name: "long", Password: long})
-	wantErr(t, "long password", err, wireError(bcrypt.ErrPasswordTooLong))
+	wantErr(t, "long password", err, rpcerr.ToGRPC(bcrypt.ErrPasswordTooLong))
 }
 
 // If a token is newer than this member's state, the member catches up before it refuses the token.
@@ -328,7 +330,7 @@ func TestRightsOfAKeyspaceAreLimited(t *testing.T) {
 	owner, keyspace := &authServer{Server: s}, &authServer{Server: s.router.find("a").server}
 	must[*pb.AuthRoleAddResponse](t)(keyspace.RoleAdd(t.Context(), &pb.AuthRoleAddRequest{Name: "r"}))
 	grant := func(to *authServer, key byte) error {
-		perm := &authpb.Permission{PermType: authpb.Permission_READ, Key: bytes.Repeat([]byte{key}, maxRightsBytes/2)}
+		perm := &authpb.Permission{PermType: authpb.Permission_READ, Key: bytes.Repeat([]byte{key}, access.MaxAuthStoreBytes/2)}
 		return failure(to.RoleGrantPermission(t.Context(), &pb.AuthRoleGrantPermissionRequest{Name: "r", Perm: perm}))
 	}
 	if err := grant(keyspace, 'a'); err != nil {

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/auth"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -145,13 +146,13 @@ type permission func(users *auth.State, by auth.Identity) error
 func (s *Server) allow(ctx context.Context, check permission) (allowance, error) {
 	by, err := s.identify(ctx)
 	if err != nil {
-		return allowance{}, wireError(err)
+		return allowance{}, rpcerr.ToGRPC(err)
 	}
 	// Load the users again. If they have changed since the caller was identified, the
 	// check fails because of the old revision.
 	users := s.b.Keyspace().Auth()
 	if err := check(users, by); err != nil {
-		return allowance{}, wireError(err)
+		return allowance{}, rpcerr.ToGRPC(err)
 	}
 	return allowance{s: s, by: by, identified: users.Enabled()}, nil
 }
@@ -168,10 +169,10 @@ type allowance struct {
 func (a allowance) recheck() error {
 	now := a.s.b.Keyspace().Auth()
 	if now.Enabled() && !a.identified {
-		return wireError(auth.ErrUserEmpty)
+		return rpcerr.ToGRPC(auth.ErrUserEmpty)
 	}
 	if err := now.CheckFresh(a.by); err != nil {
-		return wireError(err)
+		return rpcerr.ToGRPC(err)
 	}
 	return nil
 }

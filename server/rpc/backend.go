@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"metastore.io/metastore/server/raft/replica"
-	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/rpc/admin"
 	"metastore.io/metastore/server/store/lease"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/store/watch"
@@ -57,49 +57,12 @@ type Backend interface {
 	LeaderChanged() <-chan struct{}
 }
 
-// Keyspaces are all keyspaces of the cluster except for the default one, in all groups. All methods may
-// run concurrently.
+// Keyspaces manages all keyspaces except the default one, across all Raft groups. It is safe for
+// concurrent use.
 type Keyspaces interface {
-	// Find returns the keyspace with a name; nil: this member does not know it. Keyspaces returns all
-	// that this member knows. A keyspace can be used only if it is Ready.
-	Find(name string) *state.Keyspace
-	Keyspaces() []*state.Keyspace
-	// InfoOf returns what the catalogue says about a keyspace.
-	InfoOf(k *state.Keyspace) *state.KeyspaceInfo
-	// Origin returns the first ID that a keyspace had. It stays the same when the keyspace moves.
-	Origin(id state.KeyspaceID) state.KeyspaceID
+	admin.Catalog
 	// In returns the backend for a keyspace that is Ready.
 	In(k *state.Keyspace) Backend
-	// Await returns when this member knows all changes that were made to a keyspace before the call.
-	Await(ctx context.Context, name string) error
-	// Create makes a keyspace. The member chooses the ID and the group.
-	Create(ctx context.Context, by auth.Identity, i state.KeyspaceInfo) (*state.Keyspace, error)
-	// Delete deletes a keyspace for good.
-	Delete(ctx context.Context, by auth.Identity, id state.KeyspaceID) error
-	// Retire deletes a keyspace so that Revive can bring it back until the returned time. If the time is
-	// zero, the keyspace cannot come back.
-	Retire(ctx context.Context, by auth.Identity, id state.KeyspaceID) (until time.Time, err error)
-	Revive(ctx context.Context, by auth.Identity, id state.KeyspaceID, name string) (*state.Keyspace, error)
-	// Purge ends the time in which a deleted keyspace can come back.
-	Purge(ctx context.Context, id state.KeyspaceID) error
-	// Retired returns the deleted keyspaces that can come back, the first deleted one first.
-	Retired() []replica.RetiredKeyspace
 	// LastDeletion changes with each deletion of a keyspace. 0: there was none.
 	LastDeletion() uint64
-	// BeginImport has to be called before Create for a keyspace that this member fills. If the keyspace
-	// is not complete when end is called, it is deleted soon.
-	BeginImport(name string) (end func())
-	// BeginRestore makes the keyspace that is to replace the one with a name. ProposeFor fills it, and
-	// FinishRestore puts it in place. AbandonRestore gives it up, and the other one is as it was.
-	BeginRestore(ctx context.Context, by auth.Identity, name string) (*state.Keyspace, error)
-	FinishRestore(ctx context.Context, by auth.Identity, k *state.Keyspace) error
-	AbandonRestore(ctx context.Context, k *state.Keyspace) error
-	// Move returns when the keyspace is in the group.
-	Move(ctx context.Context, by auth.Identity, name string, to state.GroupID) error
-	// ProposeFor proposes a command that fills or opens a keyspace, and waits until it is applied.
-	ProposeFor(ctx context.Context, by auth.Identity, k *state.Keyspace, c state.Command) error
-
-	// AddGroup adds a group that can be used when the call returns.
-	AddGroup(ctx context.Context, by auth.Identity) (replica.GroupStatus, error)
-	GroupStatus() []replica.GroupStatus
 }

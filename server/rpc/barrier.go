@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"metastore.io/metastore/server/rpc/grpcserver"
+	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/state"
 )
 
@@ -41,7 +42,7 @@ func (b *barrier) wait(ctx context.Context) (err error) {
 		return c.stop(readBarrier)
 	}
 	if err != nil {
-		return wireError(err)
+		return rpcerr.ToGRPC(err)
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/changefeed"
 	"metastore.io/metastore/server/store/state"
 )
@@ -39,7 +40,7 @@ func (s *changesServer) Read(ctx context.Context, r *metastorepb.ChangesRequest)
 		return err
 	})
 	if err != nil {
-		return nil, wireError(err)
+		return nil, rpcerr.ToGRPC(err)
 	}
 	if err := s.allowAdmin(ctx); err != nil { // the caller may have lost the right meanwhile
 		return nil, err
@@ -64,7 +65,7 @@ func (s *changesServer) sources(ctx context.Context) ([]changefeed.Source, error
 		return s.o.Keyspaces.In(k).ReadBarrier(ctx)
 	})
 	if err != nil {
-		return nil, wireError(err)
+		return nil, rpcerr.ToGRPC(err)
 	}
 	return all, nil
 }

@@ -5,6 +5,7 @@ import (
 	"math"
 	"math/rand/v2"
 
+	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/state"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -34,7 +35,7 @@ func (s *clusterServer) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) (
 	}
 	members, err := s.b.ChangeMembers(ctx, state.MemberChange{Kind: kind, Member: m})
 	if err != nil {
-		return nil, wireError(err)
+		return nil, rpcerr.ToGRPC(err)
 	}
 	return &pb.MemberAddResponse{Header: s.header(), Member: wireMember(m), Members: wireMembers(members)}, nil
 }
@@ -54,7 +55,7 @@ func (s *clusterServer) freeMemberID() uint64 {
 func (s *clusterServer) MemberRemove(ctx context.Context, r *pb.MemberRemoveRequest) (*pb.MemberRemoveResponse, error) {
 	members, err := s.b.ChangeMembers(ctx, state.MemberChange{Kind: state.Remove, Member: state.Member{ID: r.ID}})
 	if err != nil {
-		return nil, wireError(err)
+		return nil, rpcerr.ToGRPC(err)
 	}
 	return &pb.MemberRemoveResponse{Header: s.header(), Members: wireMembers(members)}, nil
 }
@@ -62,7 +63,7 @@ func (s *clusterServer) MemberRemove(ctx context.Context, r *pb.MemberRemoveRequ
 func (s *clusterServer) MemberPromote(ctx context.Context, r *pb.MemberPromoteRequest) (*pb.MemberPromoteResponse, error) {
 	members, err := s.b.ChangeMembers(ctx, state.MemberChange{Kind: state.Promote, Member: state.Member{ID: r.ID}})
 	if err != nil {
-		return nil, wireError(err)
+		return nil, rpcerr.ToGRPC(err)
 	}
 	return &pb.MemberPromoteResponse{Header: s.header(), Members: wireMembers(members)}, nil
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 
+	"metastore.io/metastore/server/rpc/rpcerr"
+
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
@@ -110,7 +112,7 @@ func (s *electionServer) Observe(r *v3electionpb.LeaderRequest, stream grpc.Serv
 			return err
 		}
 	}
-	return streamEnd(stream.Context())
+	return rpcerr.FromContext(stream.Context())
 }
 
 func leaderResponse(r *clientv3.GetResponse) *v3electionpb.LeaderResponse {

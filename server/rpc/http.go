@@ -7,10 +7,11 @@ import (
 	"net/http"
 	"strings"
 
+	"metastore.io/metastore/server/rpc/httpapi"
+	"metastore.io/metastore/server/rpc/rpcerr"
+
 	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-
-	"metastore.io/metastore/server/rpc/httpapi"
 )
 
 // newEndpoints makes the HTTP endpoints of this server. They show the metrics of a registry.
@@ -35,7 +36,7 @@ func (m probedMember) Probe(ctx context.Context, serializable bool) error {
 	}
 	_, err = k.Range(&pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, KeysOnly: true, Limit: 1})
 	if err != nil {
-		return wireError(err)
+		return rpcerr.ToGRPC(err)
 	}
 	return nil
 }

@@ -13,6 +13,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"metastore.io/metastore/server/rpc/admin"
+	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/etcdsnap"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/store/watch"
+
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"golang.org/x/crypto/bcrypt"
@@ -21,12 +28,6 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
-
-	"metastore.io/metastore/server/rpc/metastorepb"
-	"metastore.io/metastore/server/store/auth"
-	"metastore.io/metastore/server/store/etcdsnap"
-	"metastore.io/metastore/server/store/state"
-	"metastore.io/metastore/server/store/watch"
 )
 
 // importing is a Server that refuses to create keyspaces, and notes who wanted to.
@@ -66,7 +67,7 @@ func (i *importing) upload(ctx context.Context, uploaded func()) error {
 	if err != nil {
 		return err
 	}
-	return (&keyspacesServer{Server: i.Server}).Import(from)
+	return admin.NewKeyspacesServer(i.Server.adminOptions()).Import(from)
 }
 
 // file puts a key, and returns a snapshot of the server's own data.
@@ -165,7 +166,7 @@ func (*cutOff) Await(context.Context, string) error { return errCutOff }
 
 func (c *cutOff) ProposeFor(context.Context, auth.Identity, *state.Keyspace, state.Command) error {
 	c.filled++
-	time.Sleep(catalogInterval + 1)
+	time.Sleep(time.Minute + 1) // longer than the interval between two checks of the catalog
 	return nil
 }
 
@@ -178,7 +179,7 @@ func TestImportEndsWhenCutOff(t *testing.T) {
 		c := &cutOff{importing: i}
 		i.o.Keyspaces = c
 		k := i.Server.b.Keyspace()
-		if err := (&keyspacesServer{Server: i.Server}).fill(t.Context(), k, file); !strings.Contains(fmt.Sprint(err), errCutOff.Error()) || c.filled != 1 {
+		if err := admin.NewKeyspacesServer(i.Server.adminOptions()).Fill(t.Context(), k, file); !strings.Contains(fmt.Sprint(err), errCutOff.Error()) || c.filled != 1 {
 			t.Errorf("after %d parts: %v", c.filled, err)
 		}
 	})
@@ -206,7 +207,7 @@ func TestImportIntoAnotherGroupMakesNoPauses(t *testing.T) {
 		g := &growing{importing: i, grow: func() { time.Sleep(commit) }}
 		i.o.Keyspaces = g
 		begin := time.Now()
-		err := (&keyspacesServer{Server: i.Server}).fill(t.Context(), i.Server.b.Keyspace(), file)
+		err := admin.NewKeyspacesServer(i.Server.adminOptions()).Fill(t.Context(), i.Server.b.Keyspace(), file)
 		if took := time.Since(begin); err != nil || g.commands < 2 || took != time.Duration(g.commands)*commit {
 			t.Errorf("%d commands took %v: %v", g.commands, took, err)
 		}
@@ -224,7 +225,7 @@ func TestImportEndsWithoutSpace(t *testing.T) {
 		}
 	}}
 	i.o.Keyspaces = g
-	err := (&keyspacesServer{Server: i.Server}).fill(t.Context(), i.Server.b.Keyspace(), file)
+	err := admin.NewKeyspacesServer(i.Server.adminOptions()).Fill(t.Context(), i.Server.b.Keyspace(), file)
 	if !errors.Is(err, rpctypes.ErrGRPCNoSpace) || g.commands != 1 {
 		t.Errorf("after %d commands: %v", g.commands, err)
 	}
@@ -241,8 +242,8 @@ func TestOwnRestoreLeavesRoomForPuts(t *testing.T) {
 	}}
 	i.o.Keyspaces, i.o.QuotaBytes = g, 1_000_000
 	k := i.Server.b.Keyspace()
-	err := newKeyspaceAPI(i.Server, k).restoreServer().fill(t.Context(), k, file)
-	if !errors.Is(err, errNoRoomNow) || g.commands != 1 {
+	err := admin.NewKeyspacesServer(i.adminOptions()).ForTenant(adminTenant{newKeyspaceAPI(i.Server, k)}).Fill(t.Context(), k, file)
+	if !errors.Is(err, status.Error(codes.Unavailable, metastorepb.NoRoomNow)) || g.commands != 1 {
 		t.Errorf("after %d commands: %v", g.commands, err)
 	}
 }

@@ -7,16 +7,17 @@ import (
 	"slices"
 	"sync"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
-	"google.golang.org/protobuf/proto"
-
 	"metastore.io/metastore/server/rpc/budget"
 	"metastore.io/metastore/server/rpc/codec"
 	"metastore.io/metastore/server/rpc/grpcserver"
+	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/auth"
 	"metastore.io/metastore/server/store/fastpb"
 	"metastore.io/metastore/server/store/state"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 )
 
 // To wake a goroutine costs more than a put or a get. So small requests of the KV service are served inline:
@@ -207,5 +208,5 @@ func (c *unaryCall) endUnserved() {
 	if !c.turnAt.IsZero() {
 		c.rules.GiveBack(c.turns)
 	}
-	_, _ = c.end(nil, wireError(context.Canceled))
+	_, _ = c.end(nil, rpcerr.ToGRPC(context.Canceled))
 }

@@ -8,6 +8,7 @@ import (
 	"metastore.io/metastore/server/raft/replica"
 	"metastore.io/metastore/server/rpc/codec"
 	"metastore.io/metastore/server/rpc/grpcserver"
+	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/state"
 )
 
@@ -51,7 +52,7 @@ func (w *waitingWrite) Receive(r replica.Reply) {
 	if !c.leave(func() (any, error) { return c.s.applied(c, w.kind, c.begin, result, err) }) {
 		go func() { // nobody waits for the answer
 			_, failed := c.s.applied(c, w.kind, c.begin, state.Result{Err: result.Err}, err)
-			_, _ = c.end(nil, cmp.Or(failed, wireError(context.Canceled)))
+			_, _ = c.end(nil, cmp.Or(failed, rpcerr.ToGRPC(context.Canceled)))
 		}()
 	}
 }

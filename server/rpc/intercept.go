@@ -6,11 +6,12 @@ import (
 	"sync"
 	"time"
 
+	"metastore.io/metastore/server/rpc/rpcerr"
+
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
-	"google.golang.org/grpc/status"
 )
 
 // currentTimeout is how long a call waits for the state to be current. In etcd, a call waits for a
@@ -26,7 +27,7 @@ func (s *Server) untilCurrent(ctx context.Context) error {
 		return nil
 	case <-ctx.Done():
 		if errors.Is(ctx.Err(), context.Canceled) {
-			return wireError(ctx.Err())
+			return rpcerr.ToGRPC(ctx.Err())
 		}
 		return rpctypes.ErrGRPCNoLeader
 	}
@@ -79,16 +80,6 @@ type streamWithContext struct {
 }
 
 func (s streamWithContext) Context() context.Context { return s.ctx }
-
-// streamEnd returns the error of a call whose context has ended. If the server has canceled the call,
-// the error is the server's reason.
-func streamEnd(ctx context.Context) error {
-	cause := context.Cause(ctx)
-	if _, ok := status.FromError(cause); ok && !errors.Is(cause, context.Canceled) {
-		return cause
-	}
-	return wireError(ctx.Err())
-}
 
 // leaderMonitor cancels streams when there was no leader for as long as patience. Its goroutine runs
 // while there are streams.

@@ -10,6 +10,7 @@ import (
 	"metastore.io/metastore/server/rpc/access"
 	"metastore.io/metastore/server/rpc/httpapi"
 	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/state"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -91,7 +92,7 @@ func pause(ctx context.Context, d time.Duration) error {
 	case <-wait.C:
 		return nil
 	case <-ctx.Done():
-		return streamEnd(ctx)
+		return rpcerr.FromContext(ctx)
 	}
 }
 
@@ -168,7 +169,7 @@ func mayReadMuch(req proto.Message) bool {
 // error says so.
 func (a *keyspaceAPI) outcome(err error) error {
 	if a != nil && err != nil && a.server.b.Keyspace().Gone() {
-		return wireError(state.ErrKeyspaceNotFound)
+		return rpcerr.ToGRPC(state.ErrKeyspaceNotFound)
 	}
 	return err
 }

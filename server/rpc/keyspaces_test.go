@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/rpc/admin"
 	"metastore.io/metastore/server/rpc/metastorepb"
 	"metastore.io/metastore/server/store/auth"
 	"metastore.io/metastore/server/store/state"
@@ -77,7 +78,7 @@ func testSettingsThatChangeAtOnce(t *testing.T, level state.Level, left int) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := (&keyspacesServer{Server: s}).Set(t.Context(), &metastorepb.KeyspaceSetRequest{Name: "a", Settings: settings}); err != nil {
+		if _, err := admin.NewKeyspacesServer(s.adminOptions()).Set(t.Context(), &metastorepb.KeyspaceSetRequest{Name: "a", Settings: settings}); err != nil {
 			t.Error(err)
 		}
 	}
@@ -180,7 +181,7 @@ func TestGetCatchesUpWithTheKeyspace(t *testing.T) {
 	}
 	get := func() *metastorepb.Keyspace {
 		t.Helper()
-		r, err := (&keyspacesServer{Server: s}).Get(t.Context(), &metastorepb.KeyspaceGetRequest{Name: "a"})
+		r, err := admin.NewKeyspacesServer(s.adminOptions()).Get(t.Context(), &metastorepb.KeyspaceGetRequest{Name: "a"})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -239,7 +240,7 @@ func TestClientCALimit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &keyspacesServer{Server: base}
+	s := admin.NewKeyspacesServer(base.adminOptions())
 	for i, c := range []struct {
 		bundle []byte
 		want   codes.Code

@@ -6,12 +6,13 @@ import (
 	"time"
 
 	"metastore.io/metastore/server/rpc/requests"
+	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/auth"
 	"metastore.io/metastore/server/store/mvcc"
 	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/store/txn"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"metastore.io/metastore/server/store/txn"
 )
 
 // kvServer is etcdserverpb.KV.
@@ -70,7 +71,7 @@ func (s *kvServer) rangeBy(ctx context.Context, r *pb.RangeRequest, read func(*u
 	took = time.Since(called)
 	s.calls.Ranged(took-waited, err)
 	if err != nil {
-		return nil, wireError(err)
+		return nil, rpcerr.ToGRPC(err)
 	}
 	if err := allowed.recheck(); err != nil {
 		return nil, err
@@ -92,7 +93,7 @@ func (s *Server) readable(ctx context.Context, serializable bool) (*state.Keyspa
 		return s.readable(ctx, false)
 	}
 	if k.Gone() {
-		return nil, wireError(state.ErrKeyspaceNotFound)
+		return nil, rpcerr.ToGRPC(state.ErrKeyspaceNotFound)
 	}
 	return k, nil
 }
@@ -164,7 +165,7 @@ func (s *kvServer) readTxn(ctx context.Context, r *pb.TxnRequest) (resp *pb.TxnR
 	}
 	resp, err = m.ReadTxnWithin(r, reservationOf(ctx).Grow)
 	if err != nil {
-		return nil, wireError(err)
+		return nil, rpcerr.ToGRPC(err)
 	}
 	if err := allowed.recheck(); err != nil {
 		return nil, err

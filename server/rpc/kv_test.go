@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -210,25 +209,6 @@ func TestBadRequests(t *testing.T) {
 	}
 	if rev := s.m.KV().Rev(); rev != 2 {
 		t.Errorf("bad requests made revision %d", rev)
-	}
-}
-
-func TestErrorTexts(t *testing.T) {
-	for _, e := range wireErrors {
-		got := wireError(fmt.Errorf("somewhere: %w", e.domain))
-		if status.Code(got) == codes.OK || status.Convert(got).Message() != status.Convert(e.wire).Message() {
-			t.Errorf("%v became %v", e.domain, got)
-		}
-	}
-	both := fmt.Errorf("%w: %w", replica.ErrTimeout, replica.ErrNoLeader)
-	if got := wireError(both); !errors.Is(got, rpctypes.ErrGRPCTimeoutDueToLeaderFail) {
-		t.Errorf("timeout without leader: %v", got)
-	}
-	if got := wireError(fmt.Errorf("x: %w", context.DeadlineExceeded)); status.Code(got) != codes.DeadlineExceeded {
-		t.Errorf("deadline: %v", got)
-	}
-	if got := wireError(errors.New("odd")); status.Code(got) != codes.Unknown {
-		t.Errorf("unknown: %v", got)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 
 	"metastore.io/metastore/server/rpc/grpcserver"
+	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/auth"
 	"metastore.io/metastore/server/store/lease"
 	"metastore.io/metastore/server/store/state"
@@ -76,7 +77,7 @@ func (s *leaseServer) LeaseKeepAlive(stream grpc.BidiStreamingServer[pb.LeaseKee
 	case err := <-done:
 		return err
 	case <-ctx.Done():
-		return streamEnd(ctx)
+		return rpcerr.FromContext(ctx)
 	}
 }
 
@@ -144,7 +145,7 @@ func (s *leaseServer) renew(ctx context.Context, id int64, resp *pb.LeaseKeepAli
 		return errStopped
 	}
 	if resp.TTL, err = s.b.RenewLease(ctx, lease.ID(id)); err != nil && !errors.Is(err, lease.ErrNotFound) {
-		return wireError(err)
+		return rpcerr.ToGRPC(err)
 	}
 	return nil
 }
@@ -199,7 +200,7 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 		return s.noLease(ctx, r.ID)
 	}
 	if err != nil {
-		return nil, wireError(err)
+		return nil, rpcerr.ToGRPC(err)
 	}
 	resp.TTL, resp.GrantedTTL = int64(max(left, 0).Seconds()), granted.TTLSeconds
 	if r.Keys {

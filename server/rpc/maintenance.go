@@ -8,7 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"metastore.io/metastore/server/rpc/admin"
 	"metastore.io/metastore/server/rpc/requests"
+	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/sys/pace"
 
@@ -78,14 +80,14 @@ func (s *Server) written() string {
 	add := func(id state.KeyspaceID, revision int64, users uint64) {
 		_, _ = fmt.Fprintln(sum, id, revision, users) // a hash takes everything
 	}
-	add(0, 0, usersRevision(s.b.Keyspace()))
+	add(0, 0, admin.UsersRevision(s.b.Keyspace()))
 	if s.router != nil {
 		if last := s.o.Keyspaces.LastDeletion(); last > 0 { // the keyspace may be back, and in no backup from between
 			add(0, int64(last), 0)
 		}
 		for _, k := range s.o.Keyspaces.Keyspaces() {
 			if k.Ready() {
-				add(k.ID(), k.KV().Rev(), usersRevision(k))
+				add(k.ID(), k.KV().Rev(), admin.UsersRevision(k))
 			}
 		}
 	}
@@ -157,7 +159,7 @@ func (s *maintenanceServer) hashInTurn(ctx context.Context, took prometheus.Obse
 		})
 	})
 	if err != nil {
-		return wireError(err)
+		return rpcerr.ToGRPC(err)
 	}
 	return nil
 }
@@ -199,14 +201,14 @@ func (s *maintenanceServer) Defragment(ctx context.Context, _ *pb.DefragmentRequ
 	case s.defragmenting <- struct{}{}:
 		defer func() { <-s.defragmenting }()
 	case <-ctx.Done():
-		return nil, wireError(ctx.Err())
+		return nil, rpcerr.ToGRPC(ctx.Err())
 	}
 	if s.o.StopOnDefrag && s.keyspace == nil { // for a keyspace, Defragment does nothing
 		s.setServing(false, "defrag is active")
 		defer s.setServing(true, "")
 	}
 	if err := s.b.Defragment(); err != nil {
-		return nil, wireError(err)
+		return nil, rpcerr.ToGRPC(err)
 	}
 	return &pb.DefragmentResponse{}, nil
 }
@@ -219,7 +221,7 @@ func (s *maintenanceServer) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequ
 		return nil, rpctypes.ErrGRPCBadLeaderTransferee
 	}
 	if err := s.b.MoveLeader(ctx, r.TargetID); err != nil {
-		return nil, wireError(err)
+		return nil, rpcerr.ToGRPC(err)
 	}
 	return &pb.MoveLeaderResponse{}, nil
 }

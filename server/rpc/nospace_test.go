@@ -7,13 +7,14 @@ import (
 	"strings"
 	"testing"
 
+	"metastore.io/metastore/server/rpc/access"
+	"metastore.io/metastore/server/store/state"
+	"metastore.io/metastore/server/store/watch"
+
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/protobuf/proto"
-
-	"metastore.io/metastore/server/store/state"
-	"metastore.io/metastore/server/store/watch"
 )
 
 // alarm raises or clears the NOSPACE alarm of another member.
@@ -84,13 +85,13 @@ func TestTooManyLeases(t *testing.T) {
 	ctx, c := t.Context(), s.client
 	var granted []clientv3.LeaseID
 	var err error
-	for err == nil && len(granted) <= quota/leaseMemoryBytes {
+	for err == nil && len(granted) <= quota/access.LeaseMemoryBytes {
 		var l *clientv3.LeaseGrantResponse
 		if l, err = c.Grant(ctx, 60); err == nil {
 			granted = append(granted, l.ID)
 		}
 	}
-	if !errors.Is(err, rpctypes.ErrNoSpace) || len(granted) < quota/leaseMemoryBytes/2 {
+	if !errors.Is(err, rpctypes.ErrNoSpace) || len(granted) < quota/access.LeaseMemoryBytes/2 {
 		t.Errorf("after %d leases: %v", len(granted), err)
 	}
 	must[*clientv3.PutResponse](t)(c.Put(ctx, "a", "v"))

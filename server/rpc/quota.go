@@ -3,22 +3,19 @@ package rpc
 import (
 	"context"
 
-	"google.golang.org/protobuf/proto"
-
+	"metastore.io/metastore/server/rpc/access"
 	"metastore.io/metastore/server/rpc/requests"
+	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/auth"
 	"metastore.io/metastore/server/store/state"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/protobuf/proto"
 )
 
-const (
-	// leaseOverheadBytes is etcd's estimate of what a lease takes in addition to its content.
-	leaseOverheadBytes = 64
-	// leaseMemoryBytes is about what a lease takes in the memory of each member.
-	leaseMemoryBytes = 200
-)
+// leaseOverheadBytes is etcd's estimate of what a lease takes in addition to its content.
+const leaseOverheadBytes = 64
 
 // quotaBytes is how much the keyspace may hold; negative: there is no limit.
 func (s *Server) quotaBytes() int64 {
@@ -78,7 +75,7 @@ func (s *Server) checkKept(ctx context.Context, by auth.Identity, r proto.Messag
 	}
 	kept, err := requests.KeptByTxn(k.KV(), txn)
 	if err != nil {
-		return 0, wireError(err)
+		return 0, rpcerr.ToGRPC(err)
 	}
 	if kept.Values > 1 && kept.Bytes > s.o.MaxRequestBytes {
 		return 0, rpctypes.ErrGRPCRequestTooLarge
@@ -89,8 +86,32 @@ func (s *Server) checkKept(ctx context.Context, by auth.Identity, r proto.Messag
 // checkLeases refuses a lease if the keyspace has no room for it and its other leases. It raises no
 // alarm: the alarm would also refuse puts, and leases end by themselves.
 func (s *Server) checkLeases() error {
-	if others := s.b.Keyspace().Leases().Len(); !s.hasRoom(leaseOverheadBytes + others*leaseMemoryBytes) {
+	if others := s.b.Keyspace().Leases().Len(); !s.hasRoom(leaseOverheadBytes + others*access.LeaseMemoryBytes) {
 		return rpctypes.ErrGRPCNoSpace
 	}
 	return nil
+}
+
+// isFull tells whether this member knows of a NOSPACE alarm, and the request is refused because of it.
+func (s *Server) isFull(r proto.Message) bool {
+	return s.b.Keyspace().IsFull() && state.AddsData(r)
+}
+
+// refuseFull refuses a request under the NOSPACE alarm before it is proposed. Applying it
+// would fail with the same error, but would fill the log. This member catches up first,
+// because the alarm may have been cleared through another one.
+func (s *Server) refuseFull(ctx context.Context, r proto.Message) error {
+	if !s.isFull(r) {
+		return nil
+	}
+	if err := mustStop(ctx); err != nil {
+		return err
+	}
+	if err := s.b.ReadBarrier(ctx); err != nil {
+		return rpcerr.ToGRPC(err)
+	}
+	if !s.isFull(r) {
+		return nil
+	}
+	return rpcerr.ToGRPC(s.b.Keyspace().CheckAlarms(r))
 }

@@ -6,15 +6,16 @@ import (
 	"math"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
-	"google.golang.org/protobuf/proto"
-
 	"metastore.io/metastore/server/rpc/budget"
 	"metastore.io/metastore/server/rpc/codec"
 	"metastore.io/metastore/server/rpc/requests"
+	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/txn"
 	"metastore.io/metastore/server/sys/pace"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 )
 
 // firstChunkKeys is how many pairs the first chunk of a RangeStream may hold.
@@ -86,7 +87,7 @@ func (c *chunks) read(d *budget.Reservation, limit int64, countOnly bool) (*pb.R
 		KeysOnly: txn.ReadsKeysOnly(c.shape) && !countOnly, CountOnly: countOnly,
 	}, d.Grow)
 	if err != nil {
-		return nil, wireError(err)
+		return nil, rpcerr.ToGRPC(err)
 	}
 	if c.rev == 0 {
 		c.rev = resp.Header.Revision

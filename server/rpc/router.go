@@ -7,10 +7,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 
 	"metastore.io/metastore/server/rpc/access"
+	"metastore.io/metastore/server/rpc/admin"
 	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/state"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -30,11 +31,8 @@ type router struct {
 	// domains begin with a dot. Without any, no name leads to a keyspace. The longest come first, since
 	// a domain may be inside another one.
 	domains []string
-	// setting holds a token while this member replaces the settings of a keyspace.
-	setting chan struct{}
-	// uploadedBytes is the size of the files that this member holds for keyspaces whose own clients
-	// restore them.
-	uploadedBytes atomic.Int64
+	// keyspacesService also serves the restores that tenants send to their own endpoints.
+	keyspacesService *admin.KeyspacesServer
 
 	mu sync.RWMutex
 	// all has the keyspaces that were used, by their Keyspaces.Origin.
@@ -44,7 +42,8 @@ type router struct {
 }
 
 func newRouter(s *Server) *router {
-	r := &router{base: s, authorities: access.NewAuthorities(s.o.TrustsClientsOf), setting: make(chan struct{}, 1), all: map[state.KeyspaceID]*keyspaceAPI{}}
+	r := &router{base: s, authorities: access.NewAuthorities(s.o.TrustsClientsOf), all: map[state.KeyspaceID]*keyspaceAPI{}}
+	r.keyspacesService = admin.NewKeyspacesServer(s.adminOptions())
 	for _, domain := range s.o.KeyspaceDomains {
 		r.domains = append(r.domains, "."+strings.Trim(domain, "."))
 	}
@@ -150,7 +149,7 @@ func (r *router) await(ctx context.Context, name string) (*keyspaceAPI, error) {
 		return nil, err
 	}
 	if err := r.base.o.Keyspaces.Await(ctx, name); err != nil {
-		return nil, wireError(err)
+		return nil, rpcerr.ToGRPC(err)
 	}
 	if api := r.find(name); api != nil {
 		return api, nil
@@ -199,7 +198,7 @@ func bind(m grpc.MethodHandler, service any) (bound grpc.UnaryHandler) {
 // service returns the service of the keyspace for a streaming method.
 func (a *keyspaceAPI) service(method string) (any, error) {
 	if method == metastorepb.Keyspaces_Import_FullMethodName {
-		return a.restoreServer(), nil
+		return a.router.keyspacesService.ForTenant(adminTenant{a}), nil
 	}
 	if s := a.services[strings.TrimPrefix(path.Dir(method), "/")]; s != nil {
 		return s, nil

@@ -3,13 +3,14 @@ package rpc
 import (
 	"context"
 
+	"metastore.io/metastore/server/rpc/requests"
+	"metastore.io/metastore/server/rpc/rpcerr"
+	"metastore.io/metastore/server/store/txn"
+
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
-
-	"metastore.io/metastore/server/rpc/requests"
-	"metastore.io/metastore/server/store/txn"
 )
 
 const (
@@ -38,7 +39,7 @@ func (s *Server) checkScanned(ctx context.Context, r *pb.TxnRequest) error {
 	}
 	by, err := s.identify(ctx)
 	if err != nil {
-		return wireError(err)
+		return rpcerr.ToGRPC(err)
 	}
 	if k.Auth().CheckTxn(by, r, leaseKeys(k)) != nil {
 		return nil // it will be refused, and the caller learns nothing about the keys

@@ -4,6 +4,14 @@ import (
 	"fmt"
 	"time"
 
+	"metastore.io/metastore/server/rpc/admin"
+	"metastore.io/metastore/server/rpc/budget"
+	"metastore.io/metastore/server/rpc/callmetrics"
+	"metastore.io/metastore/server/rpc/codec"
+	"metastore.io/metastore/server/rpc/grpcserver"
+	"metastore.io/metastore/server/rpc/httpapi"
+	"metastore.io/metastore/server/rpc/metastorepb"
+
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
@@ -13,13 +21,6 @@ import (
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
-
-	"metastore.io/metastore/server/rpc/budget"
-	"metastore.io/metastore/server/rpc/callmetrics"
-	"metastore.io/metastore/server/rpc/codec"
-	"metastore.io/metastore/server/rpc/grpcserver"
-	"metastore.io/metastore/server/rpc/httpapi"
-	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
 // handedOnBytes bounds the large commands that are with the replica at a time. More would not be
@@ -125,10 +126,10 @@ type Registrar interface {
 // Register registers all services.
 func (s *Server) Register(g Registrar) {
 	s.registerForKeyspace(g)
-	metastorepb.RegisterUpgradesServer(g, &upgradesServer{Server: s})
+	metastorepb.RegisterUpgradesServer(g, admin.NewUpgradesServer(s.adminOptions()))
 	if s.router != nil {
-		metastorepb.RegisterKeyspacesServer(g, &keyspacesServer{Server: s})
-		metastorepb.RegisterGroupsServer(g, &groupsServer{Server: s})
+		metastorepb.RegisterKeyspacesServer(g, s.router.keyspacesService)
+		metastorepb.RegisterGroupsServer(g, admin.NewGroupsServer(s.adminOptions()))
 	}
 	s.methods.Add(g.GetServiceInfo())
 }

@@ -6,15 +6,16 @@ import (
 	"fmt"
 	"time"
 
+	"metastore.io/metastore/server/rpc/rpcerr"
+	"metastore.io/metastore/server/store/engine"
+	"metastore.io/metastore/server/store/etcdsnap"
+	"metastore.io/metastore/server/sys/pace"
+
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
-
-	"metastore.io/metastore/server/store/engine"
-	"metastore.io/metastore/server/store/etcdsnap"
-	"metastore.io/metastore/server/sys/pace"
 )
 
 // maxSnapshots is how many snapshots are sent concurrently. Further requests wait.
@@ -53,7 +54,7 @@ func (s *Server) sendSnapshot(ctx context.Context, slots chan struct{}, recheck 
 	case slots <- struct{}{}:
 		defer func() { <-slots }()
 	case <-ctx.Done():
-		return streamEnd(ctx)
+		return rpcerr.FromContext(ctx)
 	}
 	if err := recheck(); err != nil {
 		return err
@@ -86,11 +87,11 @@ func (s *Server) sendSnapshot(ctx context.Context, slots chan struct{}, recheck 
 	case err == nil:
 		return nil
 	case ctx.Err() != nil:
-		return streamEnd(ctx)
+		return rpcerr.FromContext(ctx)
 	case errors.Is(err, engine.ErrClosed):
 		return errSnapshotEngineClosed
 	}
-	return wireError(err)
+	return rpcerr.ToGRPC(err)
 }
 
 // superviseSnapshot runs stream, and returns early if the client stalls or the snapshot exceeds its

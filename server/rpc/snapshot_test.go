@@ -12,15 +12,16 @@ import (
 	"testing/synctest"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
+	"metastore.io/metastore/server/rpc/admin"
 	"metastore.io/metastore/server/rpc/metastorepb"
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/etcdsnap"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/store/watch"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // A snapshot ends with its SHA-256, and needs no directory to write to. A client that disconnects
@@ -175,7 +176,7 @@ func TestExportBesideSnapshots(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	to := &exported{ctx: ctx}
-	if err := (&keyspacesServer{Server: s}).Export(&metastorepb.KeyspaceExportRequest{Name: "a"}, to); err != nil || to.bytes == 0 {
+	if err := admin.NewKeyspacesServer(s.adminOptions()).Export(&metastorepb.KeyspaceExportRequest{Name: "a"}, to); err != nil || to.bytes == 0 {
 		t.Errorf("exported %d bytes: %v", to.bytes, err)
 	}
 }

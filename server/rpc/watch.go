@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"metastore.io/metastore/server/rpc/codec"
+	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/watch"
 	"metastore.io/metastore/server/sys/pace"
 
@@ -65,7 +66,7 @@ func watchEnd(cause error) error {
 	if _, ok := status.FromError(cause); ok {
 		return cause
 	}
-	return wireError(cause)
+	return rpcerr.ToGRPC(cause)
 }
 
 // receiveWatches passes the client's requests on to events until there are no more.

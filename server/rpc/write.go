@@ -4,13 +4,13 @@ import (
 	"context"
 	"time"
 
-	"google.golang.org/protobuf/proto"
+	"metastore.io/metastore/server/rpc/rpcerr"
+	"metastore.io/metastore/server/store/auth"
+	"metastore.io/metastore/server/store/state"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-
-	"metastore.io/metastore/server/store/auth"
-	"metastore.io/metastore/server/store/state"
+	"google.golang.org/protobuf/proto"
 )
 
 // proposalOverheadBytes is about what etcd adds to a request before it checks the size: a number, the
@@ -27,7 +27,7 @@ func (s *Server) isTooLarge(sizeBytes int) bool {
 func (s *Server) propose(ctx context.Context, kind state.Kind, r proto.Message) (proto.Message, error) {
 	by, err := s.identify(ctx)
 	if err != nil {
-		return nil, wireError(err)
+		return nil, rpcerr.ToGRPC(err)
 	}
 	return s.proposeAs(ctx, by, kind, r)
 }
@@ -61,7 +61,7 @@ func (s *Server) command(ctx context.Context, by auth.Identity, kind state.Kind,
 	if call := callOf(ctx); call != nil && call.request == r && call.encoded != nil {
 		c.Body = call.encoded
 	} else if c.Body, err = proto.Marshal(r); err != nil {
-		return c, wireError(err)
+		return c, rpcerr.ToGRPC(err)
 	}
 	if s.isTooLarge(len(c.Body)) {
 		return c, rpctypes.ErrGRPCRequestTooLarge
@@ -102,10 +102,10 @@ type hasHeader interface{ GetHeader() *pb.ResponseHeader }
 func (s *Server) outcome(res state.Result, err error) (proto.Message, error) {
 	if err != nil {
 		s.metrics.proposalsFailed.Add(1)
-		return nil, wireError(err)
+		return nil, rpcerr.ToGRPC(err)
 	}
 	if res.Err != nil {
-		return nil, wireError(res.Err)
+		return nil, rpcerr.ToGRPC(res.Err)
 	}
 	if r, ok := res.Response.(hasHeader); ok {
 		s.complete(r.GetHeader())

@@ -29,6 +29,15 @@ const (
 	defaultWatchers    = 10_000
 )
 
+const (
+	// MaxAuthStoreBytes limits the total size of a keyspace's users and roles. Every auth change
+	// copies all of them and blocks other commands meanwhile. As in etcd, the default keyspace has
+	// no such limit.
+	MaxAuthStoreBytes = 1 << 20
+	// LeaseMemoryBytes is the approximate memory that one lease takes on each member.
+	LeaseMemoryBytes = 200
+)
+
 // Rules are the settings of a keyspace, with defaults. All methods may run concurrently.
 type Rules struct {
 	state.KeyspaceSettings

@@ -1,4 +1,4 @@
-package rpc
+package admin
 
 import (
 	"context"
@@ -9,7 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"metastore.io/metastore/server/rpc/access"
 	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/auth"
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/etcdsnap"
@@ -54,43 +56,31 @@ var errNoRoomNow = status.Error(codes.Unavailable, metastorepb.NoRoomNow)
 
 // ownRestore is a call that restores the keyspace at whose address it was made.
 type ownRestore struct {
-	of *keyspaceAPI
+	of Tenant
+	o  Options
 	// uploadedBytes is the part of the file that has arrived, and allUploadedBytes what this member
 	// holds for such calls together.
 	uploadedBytes    int64
 	allUploadedBytes *atomic.Int64
 }
 
-func (a *keyspaceAPI) restoreServer() *keyspacesServer {
-	return &keyspacesServer{Server: a.router.base, own: &ownRestore{of: a, allUploadedBytes: &a.router.uploadedBytes}}
-}
-
-// allow checks whether the client may do everything in the keyspace. The rights may change during the
-// call.
-func (r *ownRestore) allow(ctx context.Context) error {
-	if err := r.of.checkCaller(ctx, true); err != nil {
-		return err
-	}
-	return r.of.server.allowAdmin(ctx)
-}
-
 // begin waits until no other file of the keyspace is restored through this member.
 func (r *ownRestore) begin(ctx context.Context) (end func(), err error) {
 	select {
-	case r.of.restores <- struct{}{}:
+	case r.of.RestoreLock() <- struct{}{}:
 	case <-ctx.Done():
-		return nil, streamEnd(ctx)
+		return nil, rpcerr.FromContext(ctx)
 	}
 	return func() {
 		r.allUploadedBytes.Add(-r.uploadedBytes)
-		<-r.of.restores
+		<-r.of.RestoreLock()
 	}, nil
 }
 
 // complete gives the first request the name of the keyspace. A request may have no name, but it must
 // not name another keyspace.
 func (r *ownRestore) complete(first *metastorepb.KeyspaceImportRequest) error {
-	name := r.of.server.b.Info().Name
+	name := r.of.Backend().Info().Name
 	if !first.Restore {
 		return status.Error(codes.PermissionDenied, "only administrators of the cluster import keyspaces: at this address, the contents of a keyspace can only be replaced")
 	}
@@ -104,25 +94,24 @@ func (r *ownRestore) complete(first *metastorepb.KeyspaceImportRequest) error {
 // freeBytes is how much tenants may still add to the members' data by restores. It may be negative. The last
 // tenth of the quota stays free for puts, so that restores do not raise the NOSPACE alarm.
 func (r *ownRestore) freeBytes() int64 {
-	s := r.of.router.base
-	if s.o.QuotaBytes < 0 {
+	if r.o.QuotaBytes < 0 {
 		return math.MaxInt64
 	}
-	return s.o.QuotaBytes/10*9 - s.b.Keyspace().Size().CountedBytes()
+	return r.o.QuotaBytes/10*9 - r.o.Backend.Keyspace().Size().CountedBytes()
 }
 
 // take counts a part of the file that has arrived.
 func (r *ownRestore) take(part int) error {
 	r.uploadedBytes += int64(part)
 	all := r.allUploadedBytes.Add(int64(part))
-	if quota := r.of.rules().QuotaBytes; quota >= 0 && r.uploadedBytes > fileShare*quota+fileSlack {
+	if quota := r.of.QuotaBytes(); quota >= 0 && r.uploadedBytes > fileShare*quota+fileSlack {
 		return status.Errorf(codes.ResourceExhausted, "the snapshot is too large for a keyspace with a quota of %d bytes", quota)
 	}
 	isFilling := func(k *state.Keyspace) bool { return k.Info().Filling } // its old contents may go soon
 	switch free := r.freeBytes(); {
 	case all <= free:
 		return nil
-	case r.uploadedBytes <= free, slices.ContainsFunc(r.of.server.o.Keyspaces.Keyspaces(), isFilling):
+	case r.uploadedBytes <= free, slices.ContainsFunc(r.o.Catalog.Keyspaces(), isFilling):
 		return errNoRoomNow
 	}
 	return status.Error(codes.ResourceExhausted, "the members have no room for the snapshot")
@@ -131,22 +120,22 @@ func (r *ownRestore) take(part int) error {
 // check refuses a file with more than the keyspace could get by other calls. All members hold what a file
 // has, so it could end all of them.
 func (r *ownRestore) check(ctx context.Context, file *etcdsnap.File) error {
-	d, err := file.Demand(maxRightsBytes)
+	d, err := file.Demand(access.MaxAuthStoreBytes)
 	if errors.Is(err, engine.ErrCorrupt) {
 		return status.Errorf(codes.InvalidArgument, "the snapshot cannot be imported: %v", errors.Unwrap(err))
 	}
 	if err != nil {
-		return wireError(fmt.Errorf("import: %w", err))
+		return rpcerr.ToGRPC(fmt.Errorf("import: %w", err))
 	}
-	quota := r.of.rules().QuotaBytes
+	quota := r.of.QuotaBytes()
 	switch {
-	case d.RightsBytes > maxRightsBytes:
-		return status.Errorf(codes.ResourceExhausted, "the users and roles of a keyspace may take %d bytes, and those of the snapshot take more", maxRightsBytes)
+	case d.RightsBytes > access.MaxAuthStoreBytes:
+		return status.Errorf(codes.ResourceExhausted, "the users and roles of a keyspace may take %d bytes, and those of the snapshot take more", access.MaxAuthStoreBytes)
 	case d.Rows > mvcc.MaxKeys:
 		return errManyRevisions
 	case quota >= 0 && d.RowBytes > quota:
 		return errBeyondQuota(quota)
-	case quota >= 0 && int64(d.Leases+d.Leaseless)*leaseMemoryBytes > quota:
+	case quota >= 0 && int64(d.Leases+d.Leaseless)*access.LeaseMemoryBytes > quota:
 		return status.Errorf(codes.ResourceExhausted, "the snapshot has %d leases, and %d revisions whose lease is missing, which is too much for a keyspace with a quota of %d bytes",
 			d.Leases, d.Leaseless, quota)
 	}
@@ -159,9 +148,9 @@ func (r *ownRestore) checkRevision(ctx context.Context, rev int64) error {
 	if rev <= maxFileRevision {
 		return nil
 	}
-	b := r.of.server.b
+	b := r.of.Backend()
 	if err := b.ReadBarrier(ctx); err != nil { // the backup may be from a member that is ahead of this one
-		return wireError(err)
+		return rpcerr.ToGRPC(err)
 	}
 	if most := max(maxFileRevision, b.Keyspace().KV().Rev()); rev > most {
 		return status.Errorf(codes.InvalidArgument, "the snapshot is at revision %d, and at most %d is allowed", rev, most)
@@ -177,26 +166,26 @@ func isMoving(err error) bool {
 // isOf tells whether k is about to replace this very keyspace. Its name may belong to another one by
 // now.
 func (r *ownRestore) isOf(k *state.Keyspace) bool {
-	all := r.of.server.o.Keyspaces
-	return all.Origin(k.Info().From) == all.Origin(r.of.server.b.Keyspace().ID())
+	all := r.o.Catalog
+	return all.Origin(k.Info().From) == all.Origin(r.of.Backend().Keyspace().ID())
 }
 
 // allowImport checks whether the client may import files, or restore this keyspace.
-func (s *keyspacesServer) allowImport(ctx context.Context) error {
+func (s *KeyspacesServer) allowImport(ctx context.Context) error {
 	if s.own != nil {
-		return s.own.allow(ctx)
+		return s.own.of.RequireAdmin(ctx)
 	}
-	return s.allowAdmin(ctx)
+	return s.o.Host.RequireAdmin(ctx)
 }
 
 // importer returns the user of the default keyspace as whom the members carry out the next step of an
 // import. The client of another keyspace is nobody there, and is checked here. While the default
 // keyspace has users, there is always a user root with the role root.
-func (s *keyspacesServer) importer(ctx context.Context) (auth.Identity, error) {
+func (s *KeyspacesServer) importer(ctx context.Context) (auth.Identity, error) {
 	if s.own != nil {
-		return auth.Identity{User: "root"}, s.own.allow(ctx)
+		return auth.Identity{User: "root"}, s.own.of.RequireAdmin(ctx)
 	}
-	return s.identify(ctx)
+	return s.o.Host.Identify(ctx)
 }
 
 type upload = grpc.ClientStreamingServer[metastorepb.KeyspaceImportRequest, metastorepb.KeyspaceImportResponse]

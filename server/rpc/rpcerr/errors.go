@@ -1,4 +1,8 @@
-package rpc
+// Package rpcerr translates errors of the store and of Raft into gRPC status errors.
+//
+// etcd clients recognize errors by their text, so wherever etcd has an equivalent error, the
+// translation returns exactly that one.
+package rpcerr
 
 import (
 	"context"
@@ -67,8 +71,8 @@ var wireErrors = []struct{ domain, wire error }{
 	{replica.ErrNoLeader, rpctypes.ErrGRPCNoLeader},
 }
 
-// wireError translates an error of the other packages into the one that clients know.
-func wireError(err error) error {
+// ToGRPC translates an error of the other packages into the one that clients know.
+func ToGRPC(err error) error {
 	var wire interface{ GRPCStatus() *status.Status }
 	switch {
 	case errors.As(err, &wire):
@@ -96,4 +100,14 @@ func wireError(err error) error {
 		}
 	}
 	return status.Error(codes.Unknown, err.Error())
+}
+
+// FromContext returns the error of a call whose context has ended. If the server has canceled the call,
+// the error is the server's reason.
+func FromContext(ctx context.Context) error {
+	cause := context.Cause(ctx)
+	if _, ok := status.FromError(cause); ok && !errors.Is(cause, context.Canceled) {
+		return cause
+	}
+	return ToGRPC(ctx.Err())
 }

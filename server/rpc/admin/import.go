@@ -1,4 +1,4 @@
-package rpc
+package admin
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 
 	"metastore.io/metastore/server/rpc/access"
 	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/engine"
 	"metastore.io/metastore/server/store/etcdsnap"
 	"metastore.io/metastore/server/store/mvcc"
@@ -35,8 +36,8 @@ const cleanTimeout = 10 * time.Second
 
 // Import stores the file on this member first, and checks all of it. Then it goes through the
 // log in small parts, so that the writes of others need not wait long.
-func (s *keyspacesServer) Import(stream grpc.ClientStreamingServer[metastorepb.KeyspaceImportRequest, metastorepb.KeyspaceImportResponse]) (err error) {
-	ctx := rememberCaller(stream.Context()) // the upload may take longer than a token lives
+func (s *KeyspacesServer) Import(stream grpc.ClientStreamingServer[metastorepb.KeyspaceImportRequest, metastorepb.KeyspaceImportResponse]) (err error) {
+	ctx := s.o.Host.WithCallerCache(stream.Context()) // the upload may take longer than a token lives
 	if err := s.allowImport(ctx); err != nil {
 		return err
 	}
@@ -60,7 +61,7 @@ func (s *keyspacesServer) Import(stream grpc.ClientStreamingServer[metastorepb.K
 		return status.Error(codes.InvalidArgument, "this is the address of the default keyspace, which cannot be restored in place: use the address of another keyspace, or name it")
 	}
 	if err := state.CheckKeyspaceName(first.Name); err != nil {
-		return wireError(err)
+		return rpcerr.ToGRPC(err)
 	}
 	path, err := s.spool(stream, first)
 	defer func() {
@@ -84,19 +85,19 @@ func (s *keyspacesServer) Import(stream grpc.ClientStreamingServer[metastorepb.K
 
 // importFile checks a file, and brings its contents into the keyspace. It returns how many keys lack their
 // lease.
-func (s *keyspacesServer) importFile(ctx context.Context, path string, r *metastorepb.KeyspaceImportRequest) (leaseless int, err error) {
+func (s *KeyspacesServer) importFile(ctx context.Context, path string, r *metastorepb.KeyspaceImportRequest) (leaseless int, err error) {
 	check := etcdsnap.HashRequired
 	if r.SkipHashCheck {
 		check = etcdsnap.HashSkipped
 	}
-	pacer := pace.New(importShare, s.served)
+	pacer := pace.New(importShare, s.o.Host.Activity)
 	rowBytes := 0
 	if s.own != nil {
-		rowBytes = s.o.MaxRequestBytes + requestOverheadBytes
+		rowBytes = s.o.MaxMessageBytes
 	}
 	file, err := etcdsnap.OpenForeign(path, check, rowBytes, func() error { return pacer.Pause(ctx) })
 	if err != nil && ctx.Err() != nil {
-		return 0, wireError(ctx.Err())
+		return 0, rpcerr.ToGRPC(ctx.Err())
 	}
 	if err != nil {
 		return 0, status.Errorf(codes.InvalidArgument, "the snapshot cannot be imported: %v", errors.Unwrap(err))
@@ -113,13 +114,13 @@ func (s *keyspacesServer) importFile(ctx context.Context, path string, r *metast
 	k, end, err := s.claim(ctx, r)
 	defer end()
 	if err == nil {
-		err = s.fill(ctx, k, file)
+		err = s.Fill(ctx, k, file)
 	}
 	if err == nil || k == nil {
 		return file.Leaseless(), err
 	}
 	abandonErr := s.abandon(ctx, k, r.Restore)
-	if status.Code(err) == codes.NotFound && (!r.Restore || s.o.Keyspaces.Find(r.Name) != nil) { // only the copy is gone
+	if status.Code(err) == codes.NotFound && (!r.Restore || s.o.Catalog.Find(r.Name) != nil) { // only the copy is gone
 		return 0, errCopyAborted
 	}
 	if abandonErr != nil {
@@ -141,42 +142,44 @@ func mayHaveEnded(restore bool) string {
 
 // claim makes the keyspace that is to be filled. Until end is called, the cluster knows that this member
 // fills it.
-func (s *keyspacesServer) claim(ctx context.Context, r *metastorepb.KeyspaceImportRequest) (k *state.Keyspace, end func(), err error) {
+func (s *KeyspacesServer) claim(ctx context.Context, r *metastorepb.KeyspaceImportRequest) (k *state.Keyspace, end func(), err error) {
 	for since := time.Now(); ; {
-		end = s.o.Keyspaces.BeginImport(r.Name)
+		end = s.o.Catalog.BeginImport(r.Name)
 		// If the client gives up now, this member still learns which keyspace to delete.
 		k, err = s.begin(context.WithoutCancel(ctx), r)
 		if s.own == nil || k != nil || !isMoving(err) || time.Since(since) > busyPatience {
 			return k, end, err
 		}
 		end() // while a member imports the name, the cluster gives up no restore of it
-		if err := pause(ctx, busyPause); err != nil {
-			return nil, func() {}, err
+		select {
+		case <-time.After(busyPause):
+		case <-ctx.Done():
+			return nil, func() {}, rpcerr.FromContext(ctx)
 		}
 	}
 }
 
 // begin makes the keyspace that is to be filled.
-func (s *keyspacesServer) begin(ctx context.Context, r *metastorepb.KeyspaceImportRequest) (*state.Keyspace, error) {
+func (s *KeyspacesServer) begin(ctx context.Context, r *metastorepb.KeyspaceImportRequest) (*state.Keyspace, error) {
 	if !r.Restore {
 		return s.create(ctx, r.Name, r.Settings, true)
 	}
 	if r.Settings != nil {
 		return nil, status.Error(codes.InvalidArgument, "settings are given: a restored keyspace keeps its own")
 	}
-	if s.b.Keyspace().Level() < state.HostingLevel {
+	if s.o.Backend.Keyspace().Level() < state.HostingLevel {
 		return nil, errNotUpgraded("a restore in place")
 	}
 	by, err := s.importer(ctx)
 	if err != nil {
-		return nil, wireError(err)
+		return nil, rpcerr.ToGRPC(err)
 	}
-	k, err := s.o.Keyspaces.BeginRestore(ctx, by, r.Name)
+	k, err := s.o.Catalog.BeginRestore(ctx, by, r.Name)
 	if err == nil && s.own != nil && !s.own.isOf(k) {
 		err = state.ErrKeyspaceNotFound
 	}
 	if err != nil {
-		return k, named(wireError(err), r.Name)
+		return k, named(rpcerr.ToGRPC(err), r.Name)
 	}
 	return k, nil
 }
@@ -187,34 +190,34 @@ func errNotUpgraded(what string) error {
 }
 
 // spool writes the client's snapshot to a file. The volume has to keep room for the data, too.
-func (s *keyspacesServer) spool(stream grpc.ClientStreamingServer[metastorepb.KeyspaceImportRequest, metastorepb.KeyspaceImportResponse], r *metastorepb.KeyspaceImportRequest) (path string, err error) {
+func (s *KeyspacesServer) spool(stream grpc.ClientStreamingServer[metastorepb.KeyspaceImportRequest, metastorepb.KeyspaceImportResponse], r *metastorepb.KeyspaceImportRequest) (path string, err error) {
 	if s.o.SnapshotDir != "" {
 		if err := os.MkdirAll(s.o.SnapshotDir, 0o700); err != nil {
-			return "", wireError(err)
+			return "", rpcerr.ToGRPC(err)
 		}
 	}
 	f, err := os.CreateTemp(s.o.SnapshotDir, "import-*.db")
 	if err != nil {
-		return "", wireError(err)
+		return "", rpcerr.ToGRPC(err)
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	size := int64(0)
 	own := uint64(0) // the part of served that the import itself causes
-	pacer := pace.New(importShare, func() uint64 { return s.served() - own })
+	pacer := pace.New(importShare, func() uint64 { return s.o.Host.Activity() - own })
 	for {
 		size += int64(len(r.Blob))
 		if s.own != nil {
 			if err := s.own.take(len(r.Blob)); err != nil {
 				return f.Name(), err
 			}
-		} else if used := s.b.Keyspace().Size().CountedBytes(); s.o.QuotaBytes >= 0 && used+size > s.o.QuotaBytes {
+		} else if used := s.o.Backend.Keyspace().Size().CountedBytes(); s.o.QuotaBytes >= 0 && used+size > s.o.QuotaBytes {
 			return f.Name(), status.Errorf(codes.ResourceExhausted, "the members' quota has no room for the snapshot: %d of %d bytes are in use%s", used, s.o.QuotaBytes, s.heldByDeleted())
 		}
 		if _, err := f.Write(r.Blob); err != nil {
-			return f.Name(), wireError(err)
+			return f.Name(), rpcerr.ToGRPC(err)
 		}
 		if err := pacer.Pause(stream.Context()); err != nil {
-			return f.Name(), wireError(err)
+			return f.Name(), rpcerr.ToGRPC(err)
 		}
 		if r, err = stream.Recv(); errors.Is(err, io.EOF) {
 			return f.Name(), nil
@@ -226,25 +229,25 @@ func (s *keyspacesServer) spool(stream grpc.ClientStreamingServer[metastorepb.Ke
 }
 
 // checkUsers refuses a file with a password hash that a client may not set either.
-func (s *keyspacesServer) checkUsers(file *etcdsnap.File) error {
+func (s *KeyspacesServer) checkUsers(file *etcdsnap.File) error {
 	users, err := file.Users()
 	if err != nil {
-		return wireError(fmt.Errorf("import: %w", err))
+		return rpcerr.ToGRPC(fmt.Errorf("import: %w", err))
 	}
 	for _, u := range users {
-		if err := s.checkHash(string(u.Name), u.Password); err != nil {
+		if err := s.o.Host.CheckPasswordHash(string(u.Name), u.Password); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// fill brings the contents of a file into a keyspace, and opens it.
-func (s *keyspacesServer) fill(ctx context.Context, k *state.Keyspace, file *etcdsnap.File) error {
+// Fill brings the contents of a file into a keyspace, and opens it.
+func (s *KeyspacesServer) Fill(ctx context.Context, k *state.Keyspace, file *etcdsnap.File) error {
 	own := uint64(0) // entries of the import itself in the first group
-	pacer := pace.New(importShare, func() uint64 { return s.served() - own })
+	pacer := pace.New(importShare, func() uint64 { return s.o.Host.Activity() - own })
 	heard := time.Now()
-	settings := s.o.Keyspaces.InfoOf(k).Settings // only the first group has them
+	settings := s.o.Catalog.InfoOf(k).Settings // only the first group has them
 	quota, size, count := access.Quota(settings, s.o.QuotaBytes), int64(0), 0
 	err := file.Fill(state.KeyspacePrefix(k.ID()), func(revisions []mvcc.Row, others *engine.Batch) error {
 		for _, r := range revisions {
@@ -264,15 +267,15 @@ func (s *keyspacesServer) fill(ctx context.Context, k *state.Keyspace, file *etc
 		if f.Others, err = state.FillBatch(others); err != nil {
 			return err
 		}
-		before := s.b.Status().Applied
+		before := s.o.Backend.Status().Applied
 		if err := s.applyTo(ctx, k, state.FillKeyspace(k.ID(), f)); err != nil {
 			return err
 		}
-		if s.b.Status().Applied > before { // else the keyspace is in another group
+		if s.o.Backend.Status().Applied > before { // else the keyspace is in another group
 			own++
 		}
 		if time.Since(heard) > catalogInterval {
-			if err := s.o.Keyspaces.Await(ctx, k.Info().Name); err != nil {
+			if err := s.o.Catalog.Await(ctx, k.Info().Name); err != nil {
 				return err
 			}
 			heard = time.Now()
@@ -280,25 +283,25 @@ func (s *keyspacesServer) fill(ctx context.Context, k *state.Keyspace, file *etc
 		return pacer.Pause(ctx)
 	})
 	if err != nil {
-		return wireError(fmt.Errorf("import: %w", err))
+		return rpcerr.ToGRPC(fmt.Errorf("import: %w", err))
 	}
 	if k.Info().From == 0 {
 		return s.applyTo(ctx, k, state.OpenKeyspace(k.ID()))
 	}
 	by, err := s.importer(ctx)
 	if err == nil {
-		err = s.o.Keyspaces.FinishRestore(ctx, by, k)
+		err = s.o.Catalog.FinishRestore(ctx, by, k)
 	}
 	if err != nil {
-		return wireError(err)
+		return rpcerr.ToGRPC(err)
 	}
 	return nil
 }
 
 // checkRoom refuses the next part of an import if the members are full. The parts are applied whatever alarms there
 // are, and other members may import files at the same time.
-func (s *keyspacesServer) checkRoom(ctx context.Context) error {
-	if err := s.refuseFull(ctx, &pb.PutRequest{}); err != nil { // a part adds data as a put does
+func (s *KeyspacesServer) checkRoom(ctx context.Context) error {
+	if err := s.o.Host.CheckNoSpaceAlarm(ctx, &pb.PutRequest{}); err != nil { // a part adds data as a put does
 		return err
 	}
 	if s.own != nil && s.own.freeBytes() < 0 {
@@ -314,28 +317,28 @@ func errBeyondQuota(quota int64) error {
 }
 
 // applyTo applies a command that fills or opens a keyspace.
-func (s *keyspacesServer) applyTo(ctx context.Context, k *state.Keyspace, c state.Command) error {
+func (s *KeyspacesServer) applyTo(ctx context.Context, k *state.Keyspace, c state.Command) error {
 	by, err := s.importer(ctx)
 	if err == nil {
-		err = s.o.Keyspaces.ProposeFor(ctx, by, k, c)
+		err = s.o.Catalog.ProposeFor(ctx, by, k, c)
 	}
 	if err != nil {
-		return wireError(err)
+		return rpcerr.ToGRPC(err)
 	}
 	return nil
 }
 
 // abandon deletes a keyspace whose import failed, so that the client can try again at once. If that
 // fails, an incomplete keyspace is deleted after the import, see BeginImport.
-func (s *keyspacesServer) abandon(ctx context.Context, k *state.Keyspace, restore bool) error {
+func (s *KeyspacesServer) abandon(ctx context.Context, k *state.Keyspace, restore bool) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanTimeout)
 	defer cancel()
 	if restore { // the restore may have ended all the same: nothing else may be deleted
-		return s.o.Keyspaces.AbandonRestore(ctx, k)
+		return s.o.Catalog.AbandonRestore(ctx, k)
 	}
-	by, err := s.identify(ctx)
+	by, err := s.o.Host.Identify(ctx)
 	if err == nil {
-		err = s.o.Keyspaces.Delete(ctx, by, k.ID())
+		err = s.o.Catalog.Delete(ctx, by, k.ID())
 	}
 	return err
 }

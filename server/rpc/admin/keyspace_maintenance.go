@@ -1,10 +1,11 @@
-package rpc
+package admin
 
 import (
 	"context"
 	"errors"
 
 	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/state"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -15,7 +16,7 @@ import (
 
 // The owner of the cluster can help a keyspace without its users and certificates.
 
-func (s *keyspacesServer) Compact(ctx context.Context, r *metastorepb.KeyspaceCompactRequest) (*metastorepb.KeyspaceCompactResponse, error) {
+func (s *KeyspacesServer) Compact(ctx context.Context, r *metastorepb.KeyspaceCompactRequest) (*metastorepb.KeyspaceCompactResponse, error) {
 	k, err := s.findForOwner(ctx, r.Name)
 	if err != nil {
 		return nil, err
@@ -32,7 +33,7 @@ func (s *keyspacesServer) Compact(ctx context.Context, r *metastorepb.KeyspaceCo
 	return &metastorepb.KeyspaceCompactResponse{Keyspace: s.describe(k)}, nil
 }
 
-func (s *keyspacesServer) Disarm(ctx context.Context, r *metastorepb.KeyspaceDisarmRequest) (*metastorepb.KeyspaceDisarmResponse, error) {
+func (s *KeyspacesServer) Disarm(ctx context.Context, r *metastorepb.KeyspaceDisarmRequest) (*metastorepb.KeyspaceDisarmResponse, error) {
 	k, err := s.findForOwner(ctx, r.Name)
 	if err == nil {
 		err = s.endAlarms(ctx, k, pb.AlarmType_NONE)
@@ -44,22 +45,22 @@ func (s *keyspacesServer) Disarm(ctx context.Context, r *metastorepb.KeyspaceDis
 }
 
 // findForOwner returns a keyspace that can be used, with all that was acknowledged before the call.
-func (s *keyspacesServer) findForOwner(ctx context.Context, name string) (*state.Keyspace, error) {
-	if err := s.allowAdmin(ctx); err != nil {
+func (s *KeyspacesServer) findForOwner(ctx context.Context, name string) (*state.Keyspace, error) {
+	if err := s.o.Host.RequireAdmin(ctx); err != nil {
 		return nil, err
 	}
-	api, err := s.router.await(ctx, name)
+	api, err := s.o.Host.AwaitTenant(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	if err := api.server.b.ReadBarrier(ctx); err != nil {
-		return nil, wireError(err)
+	if err := api.Backend().ReadBarrier(ctx); err != nil {
+		return nil, rpcerr.ToGRPC(err)
 	}
-	return api.server.b.Keyspace(), nil
+	return api.Backend().Keyspace(), nil
 }
 
 // endAlarms ends the alarms of a kind; NONE stands for all kinds.
-func (s *keyspacesServer) endAlarms(ctx context.Context, k *state.Keyspace, kind pb.AlarmType) error {
+func (s *KeyspacesServer) endAlarms(ctx context.Context, k *state.Keyspace, kind pb.AlarmType) error {
 	for _, a := range k.Alarms() {
 		if kind != pb.AlarmType_NONE && a.Alarm != kind {
 			continue
@@ -72,14 +73,14 @@ func (s *keyspacesServer) endAlarms(ctx context.Context, k *state.Keyspace, kind
 }
 
 // applyIn applies a command in a keyspace. The caller has been checked.
-func (s *keyspacesServer) applyIn(ctx context.Context, k *state.Keyspace, kind state.Kind, m proto.Message) error {
+func (s *KeyspacesServer) applyIn(ctx context.Context, k *state.Keyspace, kind state.Kind, m proto.Message) error {
 	body, err := proto.Marshal(m)
 	if err != nil {
 		return status.Error(codes.Internal, err.Error())
 	}
-	r, _, err := s.o.Keyspaces.In(k).Propose(ctx, state.Command{Kind: kind, Body: body})
+	r, _, err := s.o.Host.Tenant(k).Backend().Propose(ctx, state.Command{Kind: kind, Body: body})
 	if err := errors.Join(err, r.Err); err != nil {
-		return wireError(err)
+		return rpcerr.ToGRPC(err)
 	}
 	return nil
 }

@@ -1,11 +1,13 @@
-package rpc
+package admin
 
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 
 	"metastore.io/metastore/server/rpc/access"
 	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/rpc/rpcerr"
 	"metastore.io/metastore/server/store/mvcc"
 	"metastore.io/metastore/server/store/state"
 
@@ -16,15 +18,32 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// keyspacesServer is metastorepb.Keyspaces.
-type keyspacesServer struct {
-	*Server
+// KeyspacesServer implements the Keyspaces service.
+type KeyspacesServer struct {
 	metastorepb.UnsafeKeyspacesServer
+	o Options
+	// settingsLock serializes replaceSettings on this member.
+	settingsLock chan struct{}
+	// uploadedBytes is the total size of the snapshots that this member holds for tenant restores.
+	uploadedBytes *atomic.Int64
 	// own is set for a call at the address of a keyspace; nil: an administrator makes the call.
 	own *ownRestore
 }
 
-func (s *keyspacesServer) Create(ctx context.Context, r *metastorepb.KeyspaceCreateRequest) (*metastorepb.KeyspaceCreateResponse, error) {
+// NewKeyspacesServer creates the Keyspaces service for cluster administrators.
+func NewKeyspacesServer(o Options) *KeyspacesServer {
+	return &KeyspacesServer{o: o, settingsLock: make(chan struct{}, 1), uploadedBytes: new(atomic.Int64)}
+}
+
+// ForTenant returns a server for a single Import RPC that a tenant sends to its own endpoint. That RPC
+// can only restore the tenant's keyspace.
+func (s *KeyspacesServer) ForTenant(t Tenant) *KeyspacesServer {
+	server := *s
+	server.own = &ownRestore{of: t, o: s.o, allUploadedBytes: s.uploadedBytes}
+	return &server
+}
+
+func (s *KeyspacesServer) Create(ctx context.Context, r *metastorepb.KeyspaceCreateRequest) (*metastorepb.KeyspaceCreateResponse, error) {
 	k, err := s.create(ctx, r.Name, r.Settings, false)
 	if err != nil {
 		return nil, err
@@ -33,29 +52,29 @@ func (s *keyspacesServer) Create(ctx context.Context, r *metastorepb.KeyspaceCre
 }
 
 // create makes a keyspace. If necessary, it first brings the cluster to the level that has keyspaces.
-func (s *keyspacesServer) create(ctx context.Context, name string, wanted *metastorepb.KeyspaceSettings, filling bool) (*state.Keyspace, error) {
+func (s *KeyspacesServer) create(ctx context.Context, name string, wanted *metastorepb.KeyspaceSettings, filling bool) (*state.Keyspace, error) {
 	if err := state.CheckKeyspaceName(name); err != nil {
-		return nil, wireError(err)
+		return nil, rpcerr.ToGRPC(err)
 	}
 	settings, err := settingsChange(wanted, state.KeyspaceSettings{})
 	if err != nil {
 		return nil, err
 	}
-	if s.b.Keyspace().Level() < state.KeyspacesLevel {
-		if _, err := s.b.FinishUpgrade(ctx); err != nil {
-			return nil, wireError(needsUpgrade("the first keyspace", err))
+	if s.o.Backend.Keyspace().Level() < state.KeyspacesLevel {
+		if _, err := s.o.Backend.FinishUpgrade(ctx); err != nil {
+			return nil, rpcerr.ToGRPC(needsUpgrade("the first keyspace", err))
 		}
 	}
 	if err := s.checkHistory(settings); err != nil {
 		return nil, err
 	}
-	by, err := s.identify(ctx)
+	by, err := s.o.Host.Identify(ctx)
 	if err != nil {
-		return nil, wireError(err)
+		return nil, rpcerr.ToGRPC(err)
 	}
-	k, err := s.o.Keyspaces.Create(ctx, by, state.KeyspaceInfo{Name: name, Settings: settings.Of(state.KeyspaceSettings{}), Filling: filling})
+	k, err := s.o.Catalog.Create(ctx, by, state.KeyspaceInfo{Name: name, Settings: settings.Of(state.KeyspaceSettings{}), Filling: filling})
 	if err != nil {
-		return k, named(wireError(err), name)
+		return k, named(rpcerr.ToGRPC(err), name)
 	}
 	return k, nil
 }
@@ -75,11 +94,11 @@ func named(err error, name string) error {
 	return err
 }
 
-func (s *keyspacesServer) find(name string) (*state.Keyspace, error) {
-	if k := s.o.Keyspaces.Find(name); k != nil {
+func (s *KeyspacesServer) find(name string) (*state.Keyspace, error) {
+	if k := s.o.Catalog.Find(name); k != nil {
 		return k, nil
 	}
-	return nil, named(wireError(state.ErrKeyspaceNotFound), name)
+	return nil, named(rpcerr.ToGRPC(state.ErrKeyspaceNotFound), name)
 }
 
 // settingsChange returns the settings that a request changes.
@@ -97,15 +116,15 @@ func settingsChange(r *metastorepb.KeyspaceSettings, present state.KeyspaceSetti
 }
 
 // checkHistory refuses a setting that older members do not know.
-func (s *keyspacesServer) checkHistory(c state.SettingsChange) error {
-	if c.HistorySeconds != nil && s.b.Keyspace().Level() < state.HostingLevel {
+func (s *KeyspacesServer) checkHistory(c state.SettingsChange) error {
+	if c.HistorySeconds != nil && s.o.Backend.Keyspace().Level() < state.HostingLevel {
 		return errNotUpgraded("the setting history_seconds")
 	}
 	return nil
 }
 
-func (s *keyspacesServer) Get(ctx context.Context, r *metastorepb.KeyspaceGetRequest) (*metastorepb.KeyspaceGetResponse, error) {
-	if _, err := s.readable(ctx, r.Serializable); err != nil {
+func (s *KeyspacesServer) Get(ctx context.Context, r *metastorepb.KeyspaceGetRequest) (*metastorepb.KeyspaceGetResponse, error) {
+	if _, err := s.o.Host.ReadState(ctx, r.Serializable); err != nil {
 		return nil, err
 	}
 	k, err := s.find(r.Name)
@@ -113,26 +132,26 @@ func (s *keyspacesServer) Get(ctx context.Context, r *metastorepb.KeyspaceGetReq
 		return nil, err
 	}
 	if k.Ready() && !r.Serializable { // this member may lag behind in the keyspace's own group
-		b := s.router.of(k).server.b
+		b := s.o.Host.Tenant(k).Backend()
 		if err := b.ReadBarrier(ctx); err != nil {
-			return nil, wireError(err)
+			return nil, rpcerr.ToGRPC(err)
 		}
 		if k = b.Keyspace(); k.Gone() {
-			return nil, named(wireError(state.ErrKeyspaceNotFound), r.Name)
+			return nil, named(rpcerr.ToGRPC(state.ErrKeyspaceNotFound), r.Name)
 		}
 	}
 	return &metastorepb.KeyspaceGetResponse{Keyspace: s.describe(k)}, nil
 }
 
-func (s *keyspacesServer) List(ctx context.Context, r *metastorepb.KeyspaceListRequest) (*metastorepb.KeyspaceListResponse, error) {
-	if _, err := s.readable(ctx, r.Serializable); err != nil {
+func (s *KeyspacesServer) List(ctx context.Context, r *metastorepb.KeyspaceListRequest) (*metastorepb.KeyspaceListResponse, error) {
+	if _, err := s.o.Host.ReadState(ctx, r.Serializable); err != nil {
 		return nil, err
 	}
 	if r.Deleted {
 		return &metastorepb.KeyspaceListResponse{Deleted: s.deleted()}, nil
 	}
 	resp := &metastorepb.KeyspaceListResponse{}
-	for _, k := range s.o.Keyspaces.Keyspaces() {
+	for _, k := range s.o.Catalog.Keyspaces() {
 		d := s.describe(k)
 		if r.OmitClientCa {
 			d.Settings.ClientCa = nil
@@ -142,8 +161,8 @@ func (s *keyspacesServer) List(ctx context.Context, r *metastorepb.KeyspaceListR
 	return resp, nil
 }
 
-func (s *keyspacesServer) Set(ctx context.Context, r *metastorepb.KeyspaceSetRequest) (*metastorepb.KeyspaceSetResponse, error) {
-	m, err := s.readable(ctx, false)
+func (s *KeyspacesServer) Set(ctx context.Context, r *metastorepb.KeyspaceSetRequest) (*metastorepb.KeyspaceSetResponse, error) {
+	m, err := s.o.Host.ReadState(ctx, false)
 	if err != nil {
 		return nil, err
 	}
@@ -151,7 +170,7 @@ func (s *keyspacesServer) Set(ctx context.Context, r *metastorepb.KeyspaceSetReq
 	if err != nil {
 		return nil, err
 	}
-	change, err := settingsChange(r.Settings, s.o.Keyspaces.InfoOf(k).Settings)
+	change, err := settingsChange(r.Settings, s.o.Catalog.InfoOf(k).Settings)
 	if err == nil {
 		err = s.checkHistory(change)
 	}
@@ -161,12 +180,12 @@ func (s *keyspacesServer) Set(ctx context.Context, r *metastorepb.KeyspaceSetReq
 	if m.Level() >= state.SettingsLevel {
 		_, err = s.proposeSettings(ctx, state.ChangeKeyspace(r.Name, change))
 	} else {
-		err = within(ctx, s.router.setting, func() error { return s.replaceSettings(ctx, k, r.Name, change) })
+		err = s.replaceSettings(ctx, k, r.Name, change)
 	}
 	if err != nil {
-		return nil, named(wireError(err), r.Name)
+		return nil, named(rpcerr.ToGRPC(err), r.Name)
 	}
-	if k.Ready() && s.router.of(k).server.hasRoom(0) {
+	if k.Ready() && s.o.Host.Tenant(k).BelowQuota() {
 		if err := s.endAlarms(ctx, k, pb.AlarmType_NOSPACE); err != nil {
 			return nil, err
 		}
@@ -174,14 +193,14 @@ func (s *keyspacesServer) Set(ctx context.Context, r *metastorepb.KeyspaceSetReq
 	return &metastorepb.KeyspaceSetResponse{Keyspace: s.describe(k)}, nil
 }
 
-func (s *keyspacesServer) proposeSettings(ctx context.Context, c state.Command) (proto.Message, error) {
-	by, err := s.identify(ctx)
+func (s *KeyspacesServer) proposeSettings(ctx context.Context, c state.Command) (proto.Message, error) {
+	by, err := s.o.Host.Identify(ctx)
 	if err != nil {
 		return nil, err
 	}
 	c.By = by
-	r, _, err := s.b.Propose(ctx, c)
-	return s.outcome(r, err)
+	r, _, err := s.o.Backend.Propose(ctx, c)
+	return s.o.Host.ProposalResponse(r, err)
 }
 
 // replaceSettings changes some settings while the cluster may have older members, which only know a
@@ -189,8 +208,14 @@ func (s *keyspacesServer) proposeSettings(ctx context.Context, c state.Command) 
 // The command returns the settings that it has replaced. If these are not the expected ones,
 // replaceSettings makes both changes together. That can fail if this member stops in between, or if
 // more than two members change settings at once.
-func (s *keyspacesServer) replaceSettings(ctx context.Context, k *state.Keyspace, name string, change state.SettingsChange) error {
-	expected := s.o.Keyspaces.InfoOf(k).Settings
+func (s *KeyspacesServer) replaceSettings(ctx context.Context, k *state.Keyspace, name string, change state.SettingsChange) error {
+	select {
+	case s.settingsLock <- struct{}{}:
+		defer func() { <-s.settingsLock }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	expected := s.o.Catalog.InfoOf(k).Settings
 	for found := expected; ; {
 		settings := change.Of(found)
 		replaced, err := s.proposeSettings(ctx, state.SetKeyspace(name, settings))
@@ -204,19 +229,19 @@ func (s *keyspacesServer) replaceSettings(ctx context.Context, k *state.Keyspace
 	}
 }
 
-func (s *keyspacesServer) Move(ctx context.Context, r *metastorepb.KeyspaceMoveRequest) (*metastorepb.KeyspaceMoveResponse, error) {
-	if err := s.allowAdmin(ctx); err != nil {
+func (s *KeyspacesServer) Move(ctx context.Context, r *metastorepb.KeyspaceMoveRequest) (*metastorepb.KeyspaceMoveResponse, error) {
+	if err := s.o.Host.RequireAdmin(ctx); err != nil {
 		return nil, err
 	}
-	by, err := s.identify(ctx)
+	by, err := s.o.Host.Identify(ctx)
 	if err == nil {
-		err = s.o.Keyspaces.Move(ctx, by, r.Name, state.GroupID(r.Group))
+		err = s.o.Catalog.Move(ctx, by, r.Name, state.GroupID(r.Group))
 	}
 	if err != nil {
-		return nil, named(wireError(err), r.Name)
+		return nil, named(rpcerr.ToGRPC(err), r.Name)
 	}
-	if err := s.o.Keyspaces.Await(ctx, r.Name); err != nil {
-		return nil, wireError(err)
+	if err := s.o.Catalog.Await(ctx, r.Name); err != nil {
+		return nil, rpcerr.ToGRPC(err)
 	}
 	k, err := s.find(r.Name)
 	if err != nil {
@@ -226,8 +251,8 @@ func (s *keyspacesServer) Move(ctx context.Context, r *metastorepb.KeyspaceMoveR
 }
 
 // describe returns what this member knows about a keyspace.
-func (s *keyspacesServer) describe(k *state.Keyspace) *metastorepb.Keyspace {
-	i := s.o.Keyspaces.InfoOf(k)
+func (s *KeyspacesServer) describe(k *state.Keyspace) *metastorepb.Keyspace {
+	i := s.o.Catalog.InfoOf(k)
 	out := &metastorepb.Keyspace{
 		Name: i.Name, Id: uint32(i.ID), Importing: i.Filling, Group: uint32(max(i.Group, state.FirstGroup)),
 		ClientCaBytes: int64(len(i.Settings.ClientCA)),
@@ -239,23 +264,23 @@ func (s *keyspacesServer) describe(k *state.Keyspace) *metastorepb.Keyspace {
 	if !k.Ready() {
 		return out
 	}
-	api := s.router.of(k)
-	out.QuotaBytes = api.rules().QuotaBytes
+	api := s.o.Host.Tenant(k)
+	out.QuotaBytes = api.QuotaBytes()
 	out.Revision, out.CompactRevision, out.SizeBytes = k.KV().Rev(), k.KV().CompactRev(), k.Size().UsedBytes
 	if all, err := k.KV().Range([]byte{0}, []byte{0}, mvcc.RangeOptions{CountOnly: true}); err == nil {
 		out.Keys = all.Count
 	}
-	out.UsersRevision = usersRevision(k)
-	out.Leases, out.Watchers = int64(k.Leases().Len()), int64(api.server.b.Hub().Watchers())
+	out.UsersRevision = UsersRevision(k)
+	out.Leases, out.Watchers = int64(k.Leases().Len()), int64(api.Backend().Hub().Watchers())
 	for _, a := range k.Alarms() {
 		out.Alarms = append(out.Alarms, a.Alarm.String())
 	}
 	return out
 }
 
-// usersRevision changes with every change of users and roles, and when authentication is switched on or
+// UsersRevision changes with every change of users and roles, and when authentication is switched on or
 // off. It is never 0.
-func usersRevision(k *state.Keyspace) uint64 {
+func UsersRevision(k *state.Keyspace) uint64 {
 	users := k.Auth()
 	revision := 2 * users.Revision()
 	if users.Enabled() { // this does not change the revision of etcd
@@ -265,23 +290,23 @@ func usersRevision(k *state.Keyspace) uint64 {
 }
 
 // Export sends the snapshot that the keyspace's own clients would get.
-func (s *keyspacesServer) Export(r *metastorepb.KeyspaceExportRequest, stream grpc.ServerStreamingServer[metastorepb.KeyspaceExportResponse]) error {
-	ctx := rememberCaller(stream.Context())
-	if err := s.allowAdmin(ctx); err != nil {
+func (s *KeyspacesServer) Export(r *metastorepb.KeyspaceExportRequest, stream grpc.ServerStreamingServer[metastorepb.KeyspaceExportResponse]) error {
+	ctx := s.o.Host.WithCallerCache(stream.Context())
+	if err := s.o.Host.RequireAdmin(ctx); err != nil {
 		return err
 	}
-	api, err := s.router.await(ctx, r.Name)
+	api, err := s.o.Host.AwaitTenant(ctx, r.Name)
 	if err != nil {
 		return err
 	}
 	if r.Linearizable {
-		if err := api.server.b.ReadBarrier(ctx); err != nil {
-			return wireError(err)
+		if err := api.Backend().ReadBarrier(ctx); err != nil {
+			return rpcerr.ToGRPC(err)
 		}
 	}
-	return api.server.sendSnapshot(ctx, api.exports, func() error { return s.allowAdmin(ctx) }, func(chunk []byte, remaining int64) error {
-		if s.isForAdministrators(ctx) {
-			if err := s.allowAdmin(ctx); err != nil {
+	return api.Export(ctx, func() error { return s.o.Host.RequireAdmin(ctx) }, func(chunk []byte, remaining int64) error {
+		if s.o.Host.RequiresAdminCA(ctx) {
+			if err := s.o.Host.RequireAdmin(ctx); err != nil {
 				return err
 			}
 		}

@@ -1,0 +1,57 @@
+package admin
+
+import (
+	"context"
+
+	"metastore.io/metastore/server/raft/replica"
+	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/rpc/rpcerr"
+	"metastore.io/metastore/server/store/state"
+)
+
+// GroupsServer implements the Groups service.
+type GroupsServer struct {
+	metastorepb.UnsafeGroupsServer
+	o Options
+}
+
+// NewGroupsServer creates the Groups service.
+func NewGroupsServer(o Options) *GroupsServer { return &GroupsServer{o: o} }
+
+func (s *GroupsServer) Add(ctx context.Context, _ *metastorepb.GroupAddRequest) (*metastorepb.GroupAddResponse, error) {
+	if err := s.o.Host.RequireAdmin(ctx); err != nil {
+		return nil, err
+	}
+	if s.o.Backend.Keyspace().Level() < state.GroupsLevel {
+		if _, err := s.o.Backend.FinishUpgrade(ctx); err != nil {
+			return nil, rpcerr.ToGRPC(needsUpgrade("the second group", err))
+		}
+	}
+	by, err := s.o.Host.Identify(ctx)
+	if err != nil {
+		return nil, rpcerr.ToGRPC(err)
+	}
+	g, err := s.o.Catalog.AddGroup(ctx, by)
+	if err != nil {
+		return nil, rpcerr.ToGRPC(err)
+	}
+	return &metastorepb.GroupAddResponse{Group: describeGroup(g)}, nil
+}
+
+func (s *GroupsServer) List(ctx context.Context, _ *metastorepb.GroupListRequest) (*metastorepb.GroupListResponse, error) {
+	if _, err := s.o.Host.ReadState(ctx, true); err != nil {
+		return nil, err
+	}
+	resp := &metastorepb.GroupListResponse{}
+	for _, g := range s.o.Catalog.GroupStatus() {
+		resp.Groups = append(resp.Groups, describeGroup(g))
+	}
+	return resp, nil
+}
+
+func describeGroup(g replica.GroupStatus) *metastorepb.Group {
+	return &metastorepb.Group{
+		Id: uint32(g.Group), Leader: g.Leader, RaftTerm: g.Term, RaftAppliedIndex: g.Applied,
+		Keyspaces: int64(g.Keyspaces), SizeBytes: g.SizeBytes,
+	}
+}

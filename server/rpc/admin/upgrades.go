@@ -1,0 +1,39 @@
+package admin
+
+import (
+	"context"
+
+	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/rpc/rpcerr"
+	"metastore.io/metastore/server/store/state"
+)
+
+// UpgradesServer implements the Upgrades service.
+type UpgradesServer struct {
+	metastorepb.UnsafeUpgradesServer
+	o Options
+}
+
+// NewUpgradesServer creates the Upgrades service.
+func NewUpgradesServer(o Options) *UpgradesServer { return &UpgradesServer{o: o} }
+
+func (s *UpgradesServer) Status(ctx context.Context, _ *metastorepb.UpgradeStatusRequest) (*metastorepb.UpgradeStatusResponse, error) {
+	resp := &metastorepb.UpgradeStatusResponse{Level: uint32(s.o.Backend.Keyspace().Level()), NewestLevel: uint32(state.NewestLevel)}
+	for _, l := range s.o.Backend.MemberLevels(ctx) {
+		m := &metastorepb.MemberLevel{Id: l.Member.ID, Name: l.Member.Name, Version: l.Version, Level: uint32(l.Level)}
+		if l.Err != nil {
+			m.Error = l.Err.Error()
+		}
+		resp.NewestLevel = max(resp.NewestLevel, m.Level)
+		resp.Members = append(resp.Members, m)
+	}
+	return resp, nil
+}
+
+func (s *UpgradesServer) Finish(ctx context.Context, _ *metastorepb.UpgradeFinishRequest) (*metastorepb.UpgradeFinishResponse, error) {
+	level, err := s.o.Backend.FinishUpgrade(ctx)
+	if err != nil {
+		return nil, rpcerr.ToGRPC(err)
+	}
+	return &metastorepb.UpgradeFinishResponse{Level: uint32(level)}, nil
+}
