@@ -38,7 +38,7 @@ var _ = Describe("With the plugin alone, a person on call", Ordered, longest, fu
 	}
 	expectWhole := func(ctx context.Context) {
 		GinkgoHelper()
-		t.untilStatus(ctx, `State +Ready, 3 of 3 members`, `Next step +Nothing has to be done`)
+		t.untilStatus(ctx, `State +Ready, 3 of 3 members`, `Next step +No action is needed`)
 		Expect(t.run(ctx, "kubectl metastore ctl -- get kept --print-value-only")).To(Equal("yes\n"))
 		t.run(ctx, "kubectl metastore ctl -- put written again")
 	}

@@ -59,7 +59,7 @@ var _ = Describe("The plugin", func() {
 		})
 		blue := c.openKeyspace(ctx, c.createKeyspace(ctx, "blue", v1alpha1.MetaStoreKeyspaceSpec{Quota: new(resource.MustParse("4Mi"))}))
 		c.untilAuth(ctx)
-		t.untilStatus(ctx, `Certificates .*client ends in \d+d`, `Keyspaces +1 of 1 are Ready`)
+		t.untilStatus(ctx, `Certificates .*client expires in \d+d`, `Keyspaces +1 of 1 are Ready`)
 
 		By("running commands as root")
 		t.run(ctx, "printf "+value+" | kubectl metastore ctl --stdin -- put "+key)
@@ -72,7 +72,7 @@ var _ = Describe("The plugin", func() {
 		_, err = blue.Put(ctx, key, value)
 		Expect(err).NotTo(HaveOccurred())
 		Expect(t.run(ctx, "kubectl metastore keyspaces")).To(MatchRegexp(`%s/blue +\S+ +1 +1 +2 .* of 4.0 MiB .*Ready`, namespace))
-		backup := regexp.MustCompile(`The backup (\S+) is complete`).FindStringSubmatch(t.run(ctx, "kubectl metastore backup --keyspace=blue --claim=backups --claim-size=1Gi"))
+		backup := regexp.MustCompile(`Backup (\S+) is complete`).FindStringSubmatch(t.run(ctx, "kubectl metastore backup --keyspace=blue --claim=backups --claim-size=1Gi"))
 		Expect(backup).To(HaveLen(2))
 		fill(ctx, blue, 4<<20)
 		t.cure(ctx, "grow", "keyspace "+namespace+"/blue")

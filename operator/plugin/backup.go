@@ -17,10 +17,10 @@ import (
 	"metastore.io/metastore/operator/plugin/kubeapi"
 )
 
-const backupLong = `Make a MetaStoreBackup, and wait until it is complete. No schedule deletes it.
+const backupLong = `Create a MetaStoreBackup and wait for it to complete. Retention policies do not delete it.
 
-Without flags it gets the destination and the encryption of the cluster's schedule, or else
-those of its last backup. For a new bucket, write a MetaStoreBackup or a schedule yourself.`
+By default, the backup uses the destination and encryption settings of the cluster's schedule, or
+of its latest backup. To use a new bucket, create a MetaStoreBackup or a schedule yourself.`
 
 type backupFlags struct {
 	waiting
@@ -43,16 +43,17 @@ func (s *session) backupCommand() *cobra.Command {
 	})
 	cmd.Long = backupLong
 	fs := cmd.Flags()
-	fs.StringVar(&o.keyspace, "keyspace", "", "Back up this MetaStoreKeyspace alone.")
-	fs.StringVar(&o.schedule, "schedule", "", "Take the destination and the encryption of this MetaStoreBackupSchedule.")
-	fs.StringVar(&o.claim, "claim", "", "Store the backup in this PersistentVolumeClaim, without encryption.")
-	fs.Var(&o.claimSize, "claim-size", "Make that claim with this size if it does not exist, such as 20Gi.")
+	fs.StringVar(&o.keyspace, "keyspace", "", "Back up only this MetaStoreKeyspace.")
+	fs.StringVar(&o.schedule, "schedule", "", "Use the destination and encryption settings of this MetaStoreBackupSchedule.")
+	fs.StringVar(&o.claim, "claim", "", "Store the backup unencrypted in this PersistentVolumeClaim.")
+	fs.Var(&o.claimSize, "claim-size", "If the PVC does not exist, create it with this size, such as 20Gi.")
 	o.register(fs)
 	cmd.MarkFlagsMutuallyExclusive("schedule", "claim")
 	return cmd
 }
 
-// findSubject returns the keyspace if one is named, else the cluster. It has to exist.
+// findTarget returns the keyspace if one is named, and otherwise the cluster. It fails if the object does not
+// exist.
 func (s *session) findSubject(ctx context.Context, cluster, keyspace string) (subject, error) {
 	if keyspace != "" {
 		_, err := s.findKeyspace(ctx, cluster, keyspace)
@@ -65,14 +66,15 @@ func (s *session) findSubject(ctx context.Context, cluster, keyspace string) (su
 	return subject{cluster: c.Name}, nil
 }
 
-// findKeyspace needs no right to the cluster, which a tenant may not have.
+// findKeyspace returns the named MetaStoreKeyspace. It does not read the cluster, because a tenant may lack
+// the permission to do so.
 func (s *session) findKeyspace(ctx context.Context, cluster, name string) (*v1alpha1.MetaStoreKeyspace, error) {
 	k, err := kubeapi.Keyspaces.Get(ctx, s.api, s.namespace, name)
 	if err != nil {
-		return nil, fmt.Errorf("%w; --keyspace names a MetaStoreKeyspace, and -n its namespace", err)
+		return nil, fmt.Errorf("%w; check the MetaStoreKeyspace name (--keyspace) and its namespace (-n)", err)
 	}
 	if cluster != "" && k.Spec.ClusterRef.Name != cluster {
-		return nil, fmt.Errorf("the keyspace %s belongs to the cluster %s, not to %s; leave the cluster out", name, k.Spec.ClusterRef.Name, cluster)
+		return nil, fmt.Errorf("keyspace %s belongs to cluster %s, not to %s; omit the cluster name", name, k.Spec.ClusterRef.Name, cluster)
 	}
 	return k, nil
 }
@@ -86,7 +88,7 @@ func (s *session) backupSettings(ctx context.Context, of subject, o *backupFlags
 		}
 		return settings, nil
 	case o.claimSize.given != nil:
-		return settings, errors.New("--claim-size needs --claim")
+		return settings, errors.New("--claim-size requires --claim")
 	case o.schedule != "":
 		schedule, err := kubeapi.Schedules.Get(ctx, s.api, s.namespace, o.schedule)
 		if err != nil {
@@ -105,18 +107,18 @@ func (s *session) backupSettings(ctx context.Context, of subject, o *backupFlags
 	}
 	switch {
 	case len(schedules) > 0:
-		s.say("The backup gets the settings of the schedule %s.", schedules[0].Name)
+		s.say("Using the settings of schedule %s.", schedules[0].Name)
 		return schedules[0].Spec.Template.Spec.BackupSettings, nil
 	case len(complete) > 0:
-		s.say("The backup gets the settings of the backup %s.", complete[0].Name)
+		s.say("Using the settings of backup %s.", complete[0].Name)
 		return complete[0].Spec.BackupSettings, nil
 	}
-	return settings, fmt.Errorf("%s has no schedule and no backup to take a destination from; name a volume, as with --claim=backups --claim-size=20Gi", of)
+	return settings, fmt.Errorf("%s has no schedule or backup to copy a destination from; specify a PVC, for example --claim=backups --claim-size=20Gi", of)
 }
 
-// newObject returns the metadata for an object whose name has the present time.
+// newObjectMeta returns the metadata for a new object, whose generated name includes the current time.
 func (s *session) newObject(kind, prefix string) (metav1.TypeMeta, metav1.ObjectMeta) {
-	const maxPrefix = 28 // the names of restores have at most 50 characters
+	const maxPrefix = 28 // MetaStoreRestore names are limited to 50 characters
 	prefix = strings.TrimRight(prefix[:min(len(prefix), maxPrefix)], "-.")
 	return metav1.TypeMeta{APIVersion: v1alpha1.GroupVersion.String(), Kind: kind},
 		metav1.ObjectMeta{Namespace: s.namespace, GenerateName: prefix + time.Now().UTC().Format("-20060102-1504-")}
@@ -134,11 +136,11 @@ func (s *session) backUp(ctx context.Context, w waiting, of subject, settings v1
 	}
 	name := b.Name
 	if !w.wait {
-		return write(s.Out, "The backup %s was requested.", name)
+		return write(s.Out, "Backup %s was requested.", name)
 	}
-	s.say("Making the backup %s of %s.", name, of)
+	s.say("Creating backup %s of %s.", name, of)
 	err = s.await(ctx, w, awaited{
-		name: "the backup " + name, look: s.commandLine(s.namespace, "describe", "metastorebackup", name), goal: v1alpha1.ConditionComplete,
+		name: "backup " + name, look: s.commandLine(s.namespace, "describe", "metastorebackup", name), goal: v1alpha1.ConditionComplete,
 		read: func(ctx context.Context) (_ []metav1.Condition, err error) {
 			if b, err = kubeapi.Backups.Get(ctx, s.api, s.namespace, name); err != nil {
 				return nil, err
@@ -150,14 +152,14 @@ func (s *session) backUp(ctx context.Context, w waiting, of subject, settings v1
 		return withEvents(err, s.commandLine(s.namespace, "describe", "metastorebackup", name))
 	}
 	if m := b.Status.Manifest; m != nil {
-		return write(s.Out, "The backup %s is complete: revision %d, %s, in %s.", name, m.Revision, size(m.StoredBytes), b.Status.Location)
+		return write(s.Out, "Backup %s is complete: revision %d, %s, in %s.", name, m.Revision, size(m.StoredBytes), b.Status.Location)
 	}
-	return write(s.Out, "The backup %s is complete.", name)
+	return write(s.Out, "Backup %s is complete.", name)
 }
 
-// sizeFlag is a flag with a quantity of bytes.
+// sizeFlag is a pflag.Value that holds a size in bytes as a Kubernetes quantity.
 type sizeFlag struct {
-	// given is nil without the flag.
+	// quantity is nil if the flag is not set.
 	given *resource.Quantity
 }
 
@@ -173,7 +175,7 @@ func (f *sizeFlag) String() string {
 func (f *sizeFlag) Set(text string) error {
 	q, err := resource.ParseQuantity(text)
 	if err != nil || q.Value() < 1<<20 {
-		return errors.New("allowed is a size of 1Mi or more, such as 512Mi or 20Gi")
+		return errors.New("must be a size of at least 1Mi, such as 512Mi or 20Gi")
 	}
 	f.given = &q
 	return nil

@@ -12,8 +12,8 @@ import (
 	"metastore.io/metastore/operator/plugin/kubeapi"
 )
 
-// putBack is the warning for everybody who changes a spec by hand.
-const putBack = "If helm or GitOps manages this object, make the same change there."
+// gitOpsWarning is printed after every spec change, because Helm or a GitOps tool would revert the change.
+const putBack = "If Helm or GitOps manages this object, make the same change there."
 
 type growFlags struct {
 	waiting
@@ -23,16 +23,16 @@ type growFlags struct {
 
 func (s *session) growCommand() *cobra.Command {
 	var o growFlags
-	cmd := s.command("grow", "Give a cluster or a keyspace more room", func(ctx context.Context, name string) error {
+	cmd := s.command("grow", "Increase the quota, volume size or memory of a cluster, or the quota of a keyspace", func(ctx context.Context, name string) error {
 		if o.keyspace != "" {
 			return s.growKeyspace(ctx, name, &o)
 		}
 		return s.growCluster(ctx, name, &o)
 	})
 	fs := cmd.Flags()
-	fs.Var(&o.quota, "quota", "The new quota, such as 4Gi. For a cluster, the members restart one after the other.")
-	fs.Var(&o.volume, "size", "The new size of each volume. It can never be lowered again.")
-	fs.Var(&o.memory, "memory", "The new memory limit of each member. They restart one after the other.")
+	fs.Var(&o.quota, "quota", "New quota, such as 4Gi. For a cluster, this triggers a rolling restart.")
+	fs.Var(&o.volume, "size", "New size of each member's volume. Volumes cannot be shrunk later.")
+	fs.Var(&o.memory, "memory", "New memory limit of each member. This triggers a rolling restart.")
 	fs.StringVar(&o.keyspace, "keyspace", "", "Change the quota of this MetaStoreKeyspace.")
 	o.register(fs)
 	cmd.MarkFlagsOneRequired("quota", "size", "memory")
@@ -41,10 +41,10 @@ func (s *session) growCommand() *cobra.Command {
 	return cmd
 }
 
-// checkGrows refuses a size below the present one, which is likely a slip.
+// checkNotSmaller rejects a size below the current one, which is probably a typo.
 func (f *sizeFlag) checkGrows(flag string, presentBytes int64) error {
 	if f.given != nil && f.given.Value() < presentBytes {
-		return fmt.Errorf("--%s is %s; allowed is the present size, %s, or more", flag, f.given, size(presentBytes))
+		return fmt.Errorf("--%s is %s; it must be at least the current size, %s", flag, f.given, size(presentBytes))
 	}
 	return nil
 }
@@ -82,12 +82,12 @@ func (s *session) changeCluster(ctx context.Context, w waiting, name string, fie
 	if err != nil {
 		return err
 	}
-	s.say("The spec of %s is changed. %s", name, putBack)
+	s.say("Updated the spec of %s. %s", name, putBack)
 	if c.Spec.Paused || c.Spec.Hibernated {
-		return write(s.Out, "The change takes effect once the cluster goes on: %s", s.commandLine(s.namespace, "metastore", "resume", name))
+		return write(s.Out, "The change takes effect when the cluster is resumed: %s", s.commandLine(s.namespace, "metastore", "resume", name))
 	}
 	if u := c.Spec.Update; u != nil && u.Strategy == v1alpha1.UpdateOnDelete {
-		return write(s.Out, "The update strategy is OnDelete, so members may wait for you. This tells: %s", s.commandLine(s.namespace, "metastore", "status", name))
+		return write(s.Out, "The update strategy is OnDelete, so you may have to delete the pods yourself. Check with: %s", s.commandLine(s.namespace, "metastore", "status", name))
 	}
 	if !w.wait {
 		return nil
@@ -106,11 +106,11 @@ func (s *session) growKeyspace(ctx context.Context, cluster string, o *growFlags
 	if _, err := kubeapi.Keyspaces.ChangeSpec(ctx, s.api, s.namespace, o.keyspace, map[string]any{"quota": o.quota.given}); err != nil {
 		return err
 	}
-	if s.say("The spec of %s is changed. %s", o.keyspace, putBack); !o.wait {
+	if s.say("Updated the spec of %s. %s", o.keyspace, putBack); !o.wait {
 		return nil
 	}
 	err = s.await(ctx, o.waiting, awaited{
-		name: "the keyspace " + o.keyspace, look: s.commandLine(s.namespace, "describe", "metastorekeyspace", o.keyspace), goal: v1alpha1.ConditionReady,
+		name: "keyspace " + o.keyspace, look: s.commandLine(s.namespace, "describe", "metastorekeyspace", o.keyspace), goal: v1alpha1.ConditionReady,
 		read: func(ctx context.Context) (_ []metav1.Condition, err error) {
 			if k, err = kubeapi.Keyspaces.Get(ctx, s.api, s.namespace, o.keyspace); err != nil {
 				return nil, err
@@ -121,18 +121,18 @@ func (s *session) growKeyspace(ctx context.Context, cluster string, o *growFlags
 	if err != nil {
 		return err
 	}
-	return write(s.Out, "The keyspace %s is Ready, and has a quota of %s.", o.keyspace, size(k.Status.QuotaBytes))
+	return write(s.Out, "Keyspace %s is Ready with a quota of %s.", o.keyspace, size(k.Status.QuotaBytes))
 }
 
 func (s *session) resumeCommand() *cobra.Command {
 	var w waiting
-	cmd := s.command("resume", "Let a paused or hibernated cluster go on", func(ctx context.Context, name string) error {
+	cmd := s.command("resume", "Resume a paused or hibernated cluster", func(ctx context.Context, name string) error {
 		c, err := s.findCluster(ctx, name)
 		if err != nil {
 			return err
 		}
 		if !c.Spec.Paused && !c.Spec.Hibernated {
-			return write(s.Out, "The cluster %s is neither paused nor hibernated.", c.Name)
+			return write(s.Out, "Cluster %s is neither paused nor hibernated.", c.Name)
 		}
 		return s.changeCluster(ctx, w, c.Name, map[string]any{"paused": nil, "hibernated": nil})
 	})

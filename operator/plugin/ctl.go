@@ -20,23 +20,24 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-const ctlLong = `Run a command of etcdctl in a member's container, with the member's address and certificates.
-If the cluster checks users, the command runs as root, unless it has --user=NAME:PASSWORD.
-Files that the command names are those of the container. A command without an end, such as
-watch or lock, may go on in the container after Ctrl-C: use kubectl exec -it for those.`
+const ctlLong = `Run an etcdctl command in a member's container, using the member's endpoint and certificates.
+
+If authentication is enabled, the command runs as root unless you pass --user=NAME:PASSWORD.
+File paths refer to the container. A long-running command, such as watch or lock, may keep
+running in the container after Ctrl-C: use kubectl exec -it for such commands.`
 
 const ctlExample = `  kubectl metastore ctl -- member list --write-out=table
   kubectl metastore ctl store -- get /registry --prefix --keys-only --limit=10
   kubectl metastore ctl store --stdin -- put settings < settings.json`
 
-// askTimeout is how long a member may take for a question of the plugin.
+// queryTimeout limits each command that the plugin runs in a member to collect information.
 const askTimeout = 45 * time.Second
 
 func (s *session) ctlCommand() *cobra.Command {
 	var member string
 	var stdin bool
 	var args []string
-	cmd := s.command("ctl", "Run a command of etcdctl in a member's container", func(ctx context.Context, name string) error {
+	cmd := s.command("ctl", "Run an etcdctl command in a member's container", func(ctx context.Context, name string) error {
 		c, err := s.findCluster(ctx, name)
 		if err != nil {
 			return err
@@ -55,24 +56,25 @@ func (s *session) ctlCommand() *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, all []string) error {
 		dash := cmd.ArgsLenAtDash()
 		if dash < 0 {
-			return errors.New("the command of etcdctl has to follow --, as in: kubectl metastore ctl -- member list")
+			return errors.New("the etcdctl command must follow --, for example: kubectl metastore ctl -- member list")
 		}
 		args = all[dash:]
 		return run(cmd, all[:dash])
 	}
 	cmd.Use, cmd.Long, cmd.Example, cmd.DisableFlagsInUseLine = "ctl [CLUSTER] [flags] -- COMMAND", ctlLong, ctlExample, true
-	cmd.Flags().StringVar(&member, "member", "", "The pod in which the command runs. By default it is a healthy one.")
-	cmd.Flags().BoolVarP(&stdin, "stdin", "i", false, "Pass the standard input on to the command.")
+	cmd.Flags().StringVar(&member, "member", "", "Pod to run the command in (default: a healthy member).")
+	cmd.Flags().BoolVarP(&stdin, "stdin", "i", false, "Pass stdin to the command.")
 	return cmd
 }
 
-// ask runs a subcommand of metastore in a member, by default a healthy one, and returns what it prints.
+// queryMember runs a metastore subcommand in a member's container and returns its stdout. If member is empty,
+// a healthy one is chosen.
 func (s *session) ask(ctx context.Context, f *advice.Facts, member, subcommand string, args ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	var out, complaint bytes.Buffer
 	if err := s.runAsRoot(ctx, f, member, kubeapi.Streams{Out: &out, Err: &complaint}, subcommand, args...); err != nil {
-		if ctx.Err() != nil { // the buffers may still be written to
+		if ctx.Err() != nil { // Exec may still be writing to the buffers
 			return nil, fmt.Errorf("metastore %s: %s", subcommand, err)
 		}
 		return nil, fmt.Errorf("metastore %s: %s", subcommand, cmp.Or(strings.TrimSpace(complaint.String()), err.Error()))
@@ -80,21 +82,21 @@ func (s *session) ask(ctx context.Context, f *advice.Facts, member, subcommand s
 	return out.Bytes(), nil
 }
 
-// runAsRoot runs a subcommand of metastore in a member's container. Root's password travels through the standard
-// input, because the API server logs the arguments.
+// runAsRoot runs a metastore subcommand in a member's container. The root password is passed on stdin,
+// because the API server logs the command's arguments.
 func (s *session) runAsRoot(ctx context.Context, f *advice.Facts, member string, streams kubeapi.Streams, subcommand string, args ...string) error {
 	pod, err := s.choosePod(f, member)
 	if err != nil {
 		return err
 	}
 	command := []string{"/metastore", subcommand}
-	if subcommand == "ctl" { // a busy member needs more than etcdctl's two seconds for a login; later flags win
+	if subcommand == "ctl" { // authenticating with a busy member can exceed etcdctl's 2s default; the user's flags come later and override these
 		command = append(command, "--dial-timeout=20s", "--command-timeout=20s")
 	}
 	if auth := f.Cluster.Status.Auth; auth != nil && auth.Enabled && !slices.ContainsFunc(args, namesUser) {
 		password, err := s.rootPassword(ctx, f.Cluster)
 		if err != nil {
-			return fmt.Errorf("the cluster checks users, and root's password is not known: %w; or give the command --user=NAME:PASSWORD", err)
+			return fmt.Errorf("authentication is enabled, but the root password cannot be read: %w; alternatively, pass --user=NAME:PASSWORD to the command", err)
 		}
 		in := []io.Reader{strings.NewReader(password + "\x00")}
 		if streams.In != nil {
@@ -110,7 +112,8 @@ func namesUser(arg string) bool {
 	return name == "--user" || name == "--auth-jwt-token"
 }
 
-// rootPassword prefers the operator's copy, which members know even while the user's Secret has a newer one.
+// rootPassword returns the password of the root user. It prefers the operator's copy, which stays valid while
+// a new password in the user's Secret has not been applied yet.
 func (s *session) rootPassword(ctx context.Context, c *v1alpha1.MetaStoreCluster) (password string, err error) {
 	names := []string{resources.CredentialsName(c.Name)}
 	if c.Spec.Auth != nil {
@@ -125,28 +128,28 @@ func (s *session) rootPassword(ctx context.Context, c *v1alpha1.MetaStoreCluster
 		if password = string(secret.Data[corev1.BasicAuthPasswordKey]); password != "" && (isUsers || secret.Labels["app.kubernetes.io/instance"] == c.Name) {
 			return password, nil
 		}
-		err = fmt.Errorf("the Secret %s does not have it", name)
+		err = fmt.Errorf("no root password found in Secret %s", name)
 	}
 	return "", err
 }
 
-// choosePod returns the named pod, or the healthiest one that runs.
+// choosePod returns the named pod, or the healthiest running pod if name is empty.
 func (s *session) choosePod(f *advice.Facts, name string) (*corev1.Pod, error) {
 	if name != "" {
 		if pod := podNamed(f.Pods, name); pod != nil {
 			return pod, nil
 		}
-		return nil, fmt.Errorf("--member is %s; allowed are the pods of the cluster: %s", name, podNames(f.Pods))
+		return nil, fmt.Errorf("--member is %s; it must be one of the cluster's pods: %s", name, podNames(f.Pods))
 	}
 	running := slices.DeleteFunc(slices.Clone(f.Pods), func(p corev1.Pod) bool { return advice.Server(&p).State.Running == nil })
 	if len(running) == 0 {
-		return nil, fmt.Errorf("no member runs; this tells why: %s", s.commandLine(s.namespace, "metastore", "status", f.Cluster.Name))
+		return nil, fmt.Errorf("no member is running; to find out why, run: %s", s.commandLine(s.namespace, "metastore", "status", f.Cluster.Name))
 	}
 	pod := slices.MinFunc(running, func(a, b corev1.Pod) int { return cmp.Compare(flaws(f, &a), flaws(f, &b)) })
 	return &pod, nil
 }
 
-// flaws counts the reasons not to ask a member.
+// podPenalty counts the reasons to avoid running a command in a pod. Lower is better.
 func flaws(f *advice.Facts, pod *corev1.Pod) (n int) {
 	status := &f.Cluster.Status
 	votes := slices.ContainsFunc(status.Members, func(m v1alpha1.MemberStatus) bool {

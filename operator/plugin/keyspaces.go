@@ -27,23 +27,24 @@ func (s *session) keyspacesCommand() *cobra.Command {
 			return err
 		}
 		if err != nil {
-			s.say("Warning: these are the operator's last reports, since no member could be asked: %v", err)
+			s.say("Warning: cannot query any member, so this is the last status that the operator reported: %v", err)
 		}
 		if len(stored)+len(f.Keyspaces) == 0 {
-			return write(s.Out, "The cluster has no keyspace but default.")
+			return write(s.Out, "The cluster has only the default keyspace.")
 		}
 		return keyspaceTable(f.Keyspaces, stored).print(s.Out)
 	})
 }
 
-// observeAlarms adds what a member says about keyspaces, if the cluster has any and serves.
+// observeAlarms adds the live keyspace state from a member to f, if the cluster has keyspaces enabled and is
+// available.
 func (s *session) observeAlarms(ctx context.Context, f *advice.Facts) {
 	if f.Cluster.Spec.Keyspaces == nil || f.Condition(v1alpha1.ConditionAvailable).Status != metav1.ConditionTrue {
 		return
 	}
 	var err error
 	if f.Stored, err = s.storedKeyspaces(ctx, f); err != nil {
-		s.say("Warning: the state of keyspaces may be five minutes old, since no member could be asked: %v", err)
+		s.say("Warning: cannot query any member, so the keyspace status may be up to five minutes old: %v", err)
 	}
 }
 
@@ -55,14 +56,15 @@ func (s *session) storedKeyspaces(ctx context.Context, f *advice.Facts) (all []a
 	for line := range bytes.Lines(out) {
 		var k advice.StoredKeyspace
 		if err := json.Unmarshal(line, &k); err != nil {
-			return nil, fmt.Errorf("read the list of keyspaces: %w", err)
+			return nil, fmt.Errorf("parse the keyspace list: %w", err)
 		}
 		all = append(all, k)
 	}
 	return all, nil
 }
 
-// keyspaceTable has a row for each MetaStoreKeyspace, and for each keyspace that has none.
+// keyspaceTable returns a row for each MetaStoreKeyspace, and for each keyspace that no MetaStoreKeyspace
+// manages.
 func keyspaceTable(objects []v1alpha1.MetaStoreKeyspace, stored []advice.StoredKeyspace) table {
 	t := table{{"OBJECT", "KEYSPACE", "GROUP", "KEYS", "REVISION", "SIZE", "STATE"}}
 	add := func(object string, k advice.StoredKeyspace, state string) {

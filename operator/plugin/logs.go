@@ -21,7 +21,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// followPause is the time between two looks for new pods and containers.
+// followPollInterval is how often --follow checks for new pods and restarted containers.
 const followPause = 2 * time.Second
 
 type logFlags struct {
@@ -31,7 +31,7 @@ type logFlags struct {
 	tail                                int64
 }
 
-// logLine is a line of a pod's log.
+// logLine is one line of a pod's log, with the kubelet's timestamp.
 type logLine struct {
 	at        time.Time
 	pod, text string
@@ -39,7 +39,7 @@ type logLine struct {
 
 func (s *session) logsCommand() *cobra.Command {
 	var o logFlags
-	cmd := s.command("logs", "Print the logs of all members, in the order of time", func(ctx context.Context, name string) error {
+	cmd := s.command("logs", "Print the logs of all members, merged by timestamp", func(ctx context.Context, name string) error {
 		c, err := s.findCluster(ctx, name)
 		if err != nil {
 			return err
@@ -65,13 +65,13 @@ func (s *session) logsCommand() *cobra.Command {
 			o.tail = -1
 		}
 	}
-	fs.StringVar(&o.member, "member", "", "Only the log of this pod.")
-	fs.BoolVar(&o.operator, "operator", false, "The operator's log instead.")
-	fs.BoolVar(&o.backups, "backups", false, "The logs of backups, restores and archivers instead.")
-	fs.BoolVarP(&o.follow, "follow", "f", false, "Go on with new lines, also of pods that restart.")
-	fs.BoolVarP(&o.previous, "previous", "p", false, "The logs from before the last restart of each container.")
-	fs.DurationVar(&o.since, "since", 0, "Only lines that are newer than this, such as 10m.")
-	fs.Int64Var(&o.tail, "tail", 100, "How many lines of each pod; -1 is all, which is the default with --since.")
+	fs.StringVar(&o.member, "member", "", "Print only the log of this pod.")
+	fs.BoolVar(&o.operator, "operator", false, "Print the operator's logs instead.")
+	fs.BoolVar(&o.backups, "backups", false, "Print the logs of backup, restore and archiver pods instead.")
+	fs.BoolVarP(&o.follow, "follow", "f", false, "Stream new lines, across pod restarts.")
+	fs.BoolVarP(&o.previous, "previous", "p", false, "Print the logs of each container's previous instance.")
+	fs.DurationVar(&o.since, "since", 0, "Print only lines newer than this duration, such as 10m.")
+	fs.Int64Var(&o.tail, "tail", 100, "Number of recent lines per pod; -1 prints all, and is the default with --since.")
 	cmd.MarkFlagsMutuallyExclusive("member", "operator", "backups")
 	cmd.MarkFlagsMutuallyExclusive("follow", "previous")
 	return cmd
@@ -91,9 +91,9 @@ func (s *session) loggedPods(ctx context.Context, c *v1alpha1.MetaStoreCluster, 
 	case pod != nil:
 		return []corev1.Pod{*pod}, nil
 	case o.member != "":
-		return nil, fmt.Errorf("--member is %s; allowed are the pods of the cluster: %s", o.member, podNames(pods))
+		return nil, fmt.Errorf("--member is %s; it must be one of the cluster's pods: %s", o.member, podNames(pods))
 	case len(pods) == 0 && !o.follow:
-		return nil, fmt.Errorf("the cluster has no such pods now; see: %s", s.commandLine(s.namespace, "metastore", "status", c.Name))
+		return nil, fmt.Errorf("the cluster currently has no matching pods; see: %s", s.commandLine(s.namespace, "metastore", "status", c.Name))
 	}
 	return pods, nil
 }
@@ -108,12 +108,12 @@ func (s *session) operatorPods(ctx context.Context) (pods []corev1.Pod, err erro
 		pods = append(pods, some...)
 	}
 	if len(pods) == 0 {
-		return nil, errors.New("no pod of the operator was found; start the operator, or ask for the right to list its deployment and pods")
+		return nil, errors.New("no operator pod was found; start the operator, or request permission to list its Deployment and pods")
 	}
 	return pods, nil
 }
 
-// readLog passes on the lines of a pod's main container.
+// readLog calls handle for each log line of the pod's main container.
 func (s *session) readLog(ctx context.Context, pod *corev1.Pod, o kubeapi.LogOptions, take func(logLine)) error {
 	o.Container = resources.MainContainer(&pod.Spec)
 	log, err := s.api.Log(ctx, pod, o)
@@ -124,7 +124,7 @@ func (s *session) readLog(ctx context.Context, pod *corev1.Pod, o kubeapi.LogOpt
 	for lines := bufio.NewReader(log); ; {
 		text, err := lines.ReadString('\n')
 		if text = strings.TrimRight(text, "\r\n"); text != "" {
-			line := logLine{pod: pod.Name, text: text} // a complaint of the kubelet has no time
+			line := logLine{pod: pod.Name, text: text} // error messages from the kubelet have no timestamp
 			stamp, rest, _ := strings.Cut(text, " ")
 			if at, err := time.Parse(time.RFC3339Nano, stamp); err == nil {
 				line.at, line.text = at, rest
@@ -140,7 +140,8 @@ func (s *session) readLog(ctx context.Context, pod *corev1.Pod, o kubeapi.LogOpt
 	}
 }
 
-// printLogs returns the time of each pod's newest line. It fails only if no log can be read.
+// printLogs prints the merged logs of the pods and returns the timestamp of each pod's newest line. An
+// unreadable log is only a warning, unless all of them are unreadable.
 func (s *session) printLogs(ctx context.Context, pods []corev1.Pod, o kubeapi.LogOptions) (newest map[string]time.Time, err error) {
 	var lines []logLine
 	newest, read := map[string]time.Time{}, 0
@@ -150,7 +151,7 @@ func (s *session) printLogs(ctx context.Context, pods []corev1.Pod, o kubeapi.Lo
 			s.warn(err)
 			continue
 		}
-		if read++; newest[pod.Name].IsZero() { // --follow must not begin with what --since or --tail left out
+		if read++; newest[pod.Name].IsZero() { // --follow must not print the lines that --since or --tail excluded
 			newest[pod.Name] = began
 		}
 	}
@@ -161,7 +162,7 @@ func (s *session) printLogs(ctx context.Context, pods []corev1.Pod, o kubeapi.Lo
 		}
 	}
 	if read == 0 && len(pods) > 0 {
-		return newest, errors.New("no log could be read; the warnings say why")
+		return newest, errors.New("cannot read any log; see the warnings above")
 	}
 	return newest, nil
 }
@@ -170,7 +171,7 @@ func (s *session) printLine(l logLine) error {
 	return write(s.Out, "%s %s", l.pod, strings.ReplaceAll(l.text, "\t", "    "))
 }
 
-// followLogs prints new lines until ctx ends. It opens a log again after its container has ended.
+// followLogs prints new lines until ctx is canceled. It reopens a log after its container restarts.
 func (s *session) followLogs(ctx context.Context, c *v1alpha1.MetaStoreCluster, o *logFlags, newest map[string]time.Time) error {
 	var readers sync.WaitGroup
 	defer readers.Wait()
@@ -194,7 +195,7 @@ func (s *session) followLogs(ctx context.Context, c *v1alpha1.MetaStoreCluster, 
 				return err
 			}
 		case <-look.C:
-			pods, _ := s.loggedPods(ctx, c, o) // pods come and go; the next look tries again
+			pods, _ := s.loggedPods(ctx, c, o) // pods may be missing temporarily; the next poll retries
 			for _, pod := range pods {
 				if since := newest[pod.Name]; !open[pod.Name] {
 					open[pod.Name] = true
@@ -206,11 +207,12 @@ func (s *session) followLogs(ctx context.Context, c *v1alpha1.MetaStoreCluster, 
 	}
 }
 
-// followLog sends the lines after a time, and then the pod's name.
+// followLog sends the pod's log lines that are newer than since. When the stream closes, it sends the pod's
+// name to ended.
 func (s *session) followLog(ctx context.Context, pod *corev1.Pod, since time.Time, lines chan<- logLine, ended chan<- string) {
-	// It fails while the container starts, which the next try makes good.
+	// Reading fails while the container is starting. The next poll retries.
 	_ = s.readLog(ctx, pod, kubeapi.LogOptions{Follow: true, Since: since, TailLines: -1}, func(l logLine) {
-		if l.at.After(since) { // the API takes only whole seconds
+		if l.at.After(since) { // the API truncates sinceTime to whole seconds
 			select {
 			case lines <- l:
 			case <-ctx.Done():

@@ -13,20 +13,21 @@ import (
 )
 
 func (s *session) membersCommand() *cobra.Command {
-	return s.command("members", "List the members with their roles, lags, sizes and nodes", func(ctx context.Context, name string) error {
+	return s.command("members", "List the members with their role, lag, size and node", func(ctx context.Context, name string) error {
 		f, err := s.observe(ctx, name)
 		if err != nil {
 			return err
 		}
 		t := memberTable(f, true)
 		if len(t) == 0 {
-			return write(s.Out, "The cluster has no members now. This tells why: %s", s.commandLine(s.namespace, "metastore", "status", f.Cluster.Name))
+			return write(s.Out, "The cluster currently has no members. To find out why, run: %s", s.commandLine(s.namespace, "metastore", "status", f.Cluster.Name))
 		}
 		return t.print(s.Out)
 	})
 }
 
-// memberTable has a row for each member and each pod; nil if there is none.
+// memberTable returns a row for each member and for each pod that is not a member yet. It returns nil if
+// there are no rows.
 func memberTable(f *advice.Facts, wide bool) table {
 	members := slices.Clone(f.Cluster.Status.Members)
 	for _, pod := range f.Pods {
@@ -49,7 +50,7 @@ func memberTable(f *advice.Facts, wide bool) table {
 	t := table{row([]string{"MEMBER", "ROLE", "LAG", "SIZE"}, []string{"ID", "VERSION", "NODE", "RESTARTS"}, "STATE")}
 	for _, m := range members {
 		lag, used, restarts := none, none, none
-		if m.Version != "" { // it has answered
+		if m.Version != "" { // the member has responded to the operator
 			lag, used = fmt.Sprint(m.Lag), size(m.DBSizeBytes)
 		}
 		pod := podNamed(f.Pods, m.Name)
@@ -68,7 +69,8 @@ func podNamed(pods []corev1.Pod, name string) *corev1.Pod {
 	return nil
 }
 
-// memberState prefers what the pod says, which is newer than the operator's report. pod may be nil.
+// memberState returns the STATE column of a member. It prefers the pod's status, which is more recent than
+// the operator's report. pod may be nil.
 func memberState(m *v1alpha1.MemberStatus, pod *corev1.Pod) string {
 	ready := m.Ready
 	if pod != nil {
@@ -78,13 +80,13 @@ func memberState(m *v1alpha1.MemberStatus, pod *corev1.Pod) string {
 	case pod == nil && m.Pod == "":
 		return "has no pod"
 	case pod != nil && pod.DeletionTimestamp != nil:
-		return "is ending"
+		return "is terminating"
 	case pod != nil && advice.Trouble(pod) != "":
 		return advice.Trouble(pod)
 	case !ready:
 		return "not ready"
 	case m.Health == v1alpha1.HealthUnknown && m.Version == "":
-		return "ready, but does not answer the operator"
+		return "ready, but not responding to the operator"
 	}
 	return "ready"
 }

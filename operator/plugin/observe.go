@@ -23,12 +23,12 @@ import (
 
 const (
 	operatorSelector = "app.kubernetes.io/name=metastore-operator"
-	// operatorNamespace is where the operator usually is.
+	// operatorNamespace is the namespace in which the operator is installed by default.
 	operatorNamespace = "metastore-system"
 )
 
-// observe reads a cluster and what belongs to it. Only the cluster itself has to be readable: a person may lack
-// other rights. A warning says what is missing.
+// observe reads a cluster and its related objects. Only the MetaStoreCluster must be readable: the user may
+// lack other permissions, so other failures only print a warning.
 func (s *session) observe(ctx context.Context, name string) (*advice.Facts, error) {
 	c, err := s.findCluster(ctx, name)
 	if err != nil {
@@ -60,7 +60,8 @@ func (s *session) memberPods(ctx context.Context, c *v1alpha1.MetaStoreCluster) 
 	return kubeapi.Pods.List(ctx, s.api, c.Namespace, labels.FormatLabels(resources.SelectorLabels(c.Name)))
 }
 
-// keyspacesOf looks into all namespaces if the person may do so.
+// listKeyspaces returns the cluster's MetaStoreKeyspaces from all namespaces, or only from the cluster's
+// namespace if the user lacks permission for the others.
 func (s *session) keyspacesOf(ctx context.Context, c *v1alpha1.MetaStoreCluster) ([]v1alpha1.MetaStoreKeyspace, error) {
 	if c.Spec.Keyspaces == nil {
 		return nil, nil
@@ -68,7 +69,7 @@ func (s *session) keyspacesOf(ctx context.Context, c *v1alpha1.MetaStoreCluster)
 	all, err := kubeapi.Keyspaces.List(ctx, s.api, "", "")
 	if apierrors.IsForbidden(err) {
 		if allowed := c.Spec.Keyspaces.AllowedNamespaces; allowed != nil && allowed.From != v1alpha1.NamespacesSame {
-			s.say("Warning: you may not list the MetaStoreKeyspaces of other namespaces, so they are missing here")
+			s.say("Warning: you are not permitted to list MetaStoreKeyspaces in other namespaces, so they are not shown")
 		}
 		all, err = kubeapi.Keyspaces.List(ctx, s.api, c.Namespace, "")
 	}
@@ -87,7 +88,8 @@ func (s *session) observeBackups(ctx context.Context, f *advice.Facts) (err erro
 	return err
 }
 
-// subject is what a backup has: a whole cluster, or one MetaStoreKeyspace. One of the names is empty.
+// backupTarget identifies what a backup or restore applies to: a whole cluster or one MetaStoreKeyspace. Only
+// one of the names is set.
 type subject struct{ cluster, keyspace string }
 
 func subjectOf(spec *v1alpha1.MetaStoreBackupSpec) subject {
@@ -101,9 +103,9 @@ func (s subject) name() string { return s.cluster + s.keyspace }
 
 func (s subject) String() string {
 	if s.keyspace != "" {
-		return "the keyspace " + s.keyspace
+		return "keyspace " + s.keyspace
 	}
-	return "the cluster " + s.cluster
+	return "cluster " + s.cluster
 }
 
 func (s *session) backupsOf(ctx context.Context, of ...subject) ([]v1alpha1.MetaStoreBackup, []v1alpha1.MetaStoreBackupSchedule, error) {
@@ -118,12 +120,13 @@ func (s *session) backupsOf(ctx context.Context, of ...subject) ([]v1alpha1.Meta
 		}), err
 }
 
-// operators returns the operators that look after the namespace. all says that there are no others.
+// operators returns the operator Deployments that watch the session's namespace. complete reports whether all
+// namespaces could be searched.
 func (s *session) operators(ctx context.Context) (found []appsv1.Deployment, all bool) {
 	found, err := kubeapi.Deployments.List(ctx, s.api, "", operatorSelector)
 	if all = err == nil; !all {
 		for _, namespace := range slices.Compact([]string{s.namespace, operatorNamespace}) {
-			some, _ := kubeapi.Deployments.List(ctx, s.api, namespace, operatorSelector) // tenants usually may not
+			some, _ := kubeapi.Deployments.List(ctx, s.api, namespace, operatorSelector) // tenants usually lack this permission
 			found = append(found, some...)
 		}
 	}
@@ -135,7 +138,8 @@ func (s *session) operators(ctx context.Context) (found []appsv1.Deployment, all
 	}), all
 }
 
-// foreignMembers returns the IDs of the members that the status lacks, since they belong to no pod.
+// foreignMembers returns the IDs of the members that have no pod and are therefore missing from the cluster's
+// status.
 func (s *session) foreignMembers(ctx context.Context, f *advice.Facts) (ids []string, err error) {
 	out, err := s.ask(ctx, f, "", "ctl", "member", "list", "--write-out=json")
 	if err != nil {
@@ -148,9 +152,9 @@ func (s *session) foreignMembers(ctx context.Context, f *advice.Facts) (ids []st
 		}
 	}
 	if err := json.Unmarshal(out, &list); err != nil {
-		return nil, fmt.Errorf("read the list of members: %w", err)
+		return nil, fmt.Errorf("parse the member list: %w", err)
 	}
-	// The status may lack a member that the operator has just added, so its address counts, too.
+	// A member that the operator has just added may not be in the status yet, so also match on the peer URL.
 	domain := strings.TrimPrefix(resources.MemberHost(f.Cluster, 0), resources.PodName(f.Cluster.Name, 0))
 	for _, m := range list.Members {
 		id := fmt.Sprintf("%x", m.ID)

@@ -1,8 +1,9 @@
-// Package plugin is `kubectl metastore`: the commands for a person who looks after clusters.
+// Package plugin implements `kubectl metastore`, the kubectl plugin for operating MetaStore clusters.
 //
-// The plugin does nothing that kubectl could not do. It reads what the operator reports, writes the kinds that users
-// write, and runs `metastore` in the members' containers. So it needs no route to the members, and has the rights of
-// its user. Results go to the standard output, progress and warnings to the standard error.
+// The plugin does nothing that kubectl could not do. It reads the status that the operator reports, creates
+// and patches the custom resources, and runs `metastore` in the members' containers. It therefore needs no
+// network access to the members, and runs with the user's own RBAC permissions. Results go to stdout;
+// progress and warnings go to stderr.
 package plugin
 
 import (
@@ -25,46 +26,47 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-const long = `Look after MetaStore clusters. Begin with "kubectl metastore status": it names what is wrong,
-and the command that helps.
+const long = `Operate MetaStore clusters. Start with "kubectl metastore status", which reports what is wrong
+and suggests a command to fix it.
 
-CLUSTER is the name of a MetaStoreCluster. You can leave it out if the namespace has only one.`
+CLUSTER is the name of a MetaStoreCluster. You can omit it if the namespace has only one.`
 
-// version is the plugin's version. A release gives all programs the same one.
+// version is the plugin's version. All binaries of a release share the tag of the server image.
 var _, version, _ = strings.Cut(resources.DefaultServerImage, ":")
 
-// session is one run of the plugin.
+// session holds the state of one invocation of the plugin.
 type session struct {
 	kubeapi.Streams
 	kubeconfig clientcmd.ClientConfig
-	// connection has the flags that choose a Kubernetes and a user.
+	// connectionFlags holds the flags that select the Kubernetes cluster and the user.
 	connection *pflag.FlagSet
-	// The fields below are set before a command runs. kubernetes names the context and its server.
+	// connect sets the following fields before a command runs. kubeContext describes the kubeconfig context
+	// and its API server, for messages.
 	api                   *kubeapi.Client
 	namespace, kubernetes string
 }
 
-// New returns the root of all commands.
+// New returns the plugin's root command.
 func New(streams kubeapi.Streams) *cobra.Command {
 	rules, overrides := clientcmd.NewDefaultClientConfigLoadingRules(), &clientcmd.ConfigOverrides{}
 	s := &session{
 		Streams: streams, kubeconfig: clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, overrides),
 		connection: pflag.NewFlagSet("connection", pflag.ContinueOnError),
 	}
-	s.connection.StringVar(&rules.ExplicitPath, "kubeconfig", "", "The kubeconfig file.")
-	s.connection.StringVar(&overrides.CurrentContext, "context", "", "The context of the kubeconfig.")
-	s.connection.StringVar(&overrides.AuthInfo.Impersonate, "as", "", "The user to act as.")
-	s.connection.StringArrayVar(&overrides.AuthInfo.ImpersonateGroups, "as-group", nil, "A group to act as; can be repeated.")
+	s.connection.StringVar(&rules.ExplicitPath, "kubeconfig", "", "Path to the kubeconfig file.")
+	s.connection.StringVar(&overrides.CurrentContext, "context", "", "Name of the kubeconfig context to use.")
+	s.connection.StringVar(&overrides.AuthInfo.Impersonate, "as", "", "User to impersonate.")
+	s.connection.StringArrayVar(&overrides.AuthInfo.ImpersonateGroups, "as-group", nil, "Group to impersonate; can be repeated.")
 	root := &cobra.Command{
 		Use: "kubectl-metastore", Long: long, Version: version, SilenceUsage: true, SilenceErrors: true,
 		Annotations: map[string]string{cobra.CommandDisplayNameAnnotation: "kubectl metastore"},
 	}
 	root.PersistentFlags().AddFlagSet(s.connection)
-	root.PersistentFlags().StringVarP(&overrides.Context.Namespace, "namespace", "n", "", "The namespace of the cluster.")
+	root.PersistentFlags().StringVarP(&overrides.Context.Namespace, "namespace", "n", "", "Namespace of the cluster.")
 	root.SetOut(streams.Out)
 	root.SetErr(streams.Err)
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return fmt.Errorf("%w; %s --help lists the flags", err, cmd.CommandPath())
+		return fmt.Errorf("%w; run %s --help to list the flags", err, cmd.CommandPath())
 	})
 	root.CompletionOptions.DisableDefaultCmd = true
 	root.AddCommand(s.statusCommand(), s.membersCommand(), s.keyspacesCommand(), s.backupCommand(), s.restoreCommand(), s.recoverCommand(),
@@ -72,13 +74,14 @@ func New(streams kubeapi.Streams) *cobra.Command {
 	return root
 }
 
-// command makes a command that takes the name of a cluster. The name is empty if it was left out.
+// command creates a subcommand that takes an optional cluster name. run receives an empty name if the
+// argument is omitted.
 func (s *session) command(name, short string, run func(ctx context.Context, cluster string) error) *cobra.Command {
 	return &cobra.Command{
 		Use: name + " [CLUSTER]", Short: short,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 1 {
-				return fmt.Errorf("%d arguments were given; the command is: %s", len(args), cmd.UseLine())
+				return fmt.Errorf("too many arguments (%d); usage: %s", len(args), cmd.UseLine())
 			}
 			if err := checkNamed(cmd.Flags(), args); err != nil {
 				return err
@@ -91,15 +94,16 @@ func (s *session) command(name, short string, run func(ctx context.Context, clus
 	}
 }
 
-// checkNamed refuses empty names. An empty variable of a script must not turn a keyspace into its whole cluster,
-// one context into another, or a time into the newest moment.
+// checkNonEmpty rejects empty arguments and flag values. Otherwise an unset variable in a script could select
+// the whole cluster instead of a keyspace, the wrong context, or the latest recovery point instead of a
+// target time.
 func checkNamed(flags *pflag.FlagSet, args []string) (err error) {
 	if slices.Contains(args, "") {
-		return errors.New("the name of the cluster is empty; give a name, or leave it out")
+		return errors.New("the cluster name is empty; specify a name or omit the argument")
 	}
 	flags.Visit(func(f *pflag.Flag) {
 		if f.Value.Type() == "string" && f.Value.String() == "" {
-			err = fmt.Errorf("--%s is empty; give it a value, or leave it out", f.Name)
+			err = fmt.Errorf("--%s is empty; specify a value or omit the flag", f.Name)
 		}
 	})
 	return err
@@ -108,22 +112,22 @@ func checkNamed(flags *pflag.FlagSet, args []string) (err error) {
 func (s *session) connect() error {
 	config, err := s.kubeconfig.ClientConfig()
 	if clientcmd.IsEmptyConfig(err) {
-		return errors.New("no Kubernetes is configured; set KUBECONFIG, or give --kubeconfig and --context")
+		return errors.New("no Kubernetes cluster is configured; set KUBECONFIG, or pass --kubeconfig and --context")
 	}
 	if err == nil {
 		s.namespace, _, err = s.kubeconfig.Namespace()
 	}
 	if err != nil {
-		return fmt.Errorf("read the kubeconfig: %w; kubectl config get-contexts lists what it has", err)
+		return fmt.Errorf("read the kubeconfig: %w; run kubectl config get-contexts to list the contexts", err)
 	}
-	raw, _ := s.kubeconfig.RawConfig() // it has just been read
-	s.kubernetes = fmt.Sprintf("the context %s (%s)", cmp.Or(s.connection.Lookup("context").Value.String(), raw.CurrentContext), config.Host)
+	raw, _ := s.kubeconfig.RawConfig() // ClientConfig has already loaded it successfully
+	s.kubernetes = fmt.Sprintf("context %s (%s)", cmp.Or(s.connection.Lookup("context").Value.String(), raw.CurrentContext), config.Host)
 	config.UserAgent = "kubectl-metastore/" + version
 	s.api, err = kubeapi.New(config)
 	return err
 }
 
-// findCluster returns the named cluster, or the only one of the namespace.
+// findCluster returns the named cluster, or the only cluster in the namespace if name is empty.
 func (s *session) findCluster(ctx context.Context, name string) (*v1alpha1.MetaStoreCluster, error) {
 	if name != "" {
 		if c, err := kubeapi.Clusters.Get(ctx, s.api, s.namespace, name); !apierrors.IsNotFound(err) {
@@ -137,19 +141,19 @@ func (s *session) findCluster(ctx context.Context, name string) (*v1alpha1.MetaS
 	case name == "" && len(here) == 1:
 		return &here[0], nil
 	case name == "" && len(here) > 1:
-		return nil, fmt.Errorf("the namespace %s has several clusters; name one of them: %s", s.namespace, clusterNames(here, false))
+		return nil, fmt.Errorf("namespace %s has several clusters; specify one of: %s", s.namespace, clusterNames(here, false))
 	}
-	missing := strings.TrimSpace(fmt.Sprintf("the namespace %s has no MetaStoreCluster %s", s.namespace, name))
+	missing := strings.TrimSpace(fmt.Sprintf("namespace %s has no MetaStoreCluster %s", s.namespace, name))
 	if len(here) > 0 {
-		return nil, fmt.Errorf("%s; it has: %s", missing, clusterNames(here, false))
+		return nil, fmt.Errorf("%s; available clusters: %s", missing, clusterNames(here, false))
 	}
 	if all, err := kubeapi.Clusters.List(ctx, s.api, "", ""); err == nil && len(all) > 0 {
-		return nil, fmt.Errorf("%s; there are: %s", missing, clusterNames(all, true))
+		return nil, fmt.Errorf("%s; clusters in other namespaces: %s", missing, clusterNames(all, true))
 	}
 	return nil, fmt.Errorf("%s; choose another namespace with -n", missing)
 }
 
-// maxNamed is how many choices an error names.
+// maxListedClusters limits the number of clusters that an error message suggests.
 const maxNamed = 20
 
 func clusterNames(all []v1alpha1.MetaStoreCluster, withNamespace bool) string {
@@ -166,21 +170,21 @@ func clusterNames(all []v1alpha1.MetaStoreCluster, withNamespace bool) string {
 	return strings.Join(names, ", ")
 }
 
-// say tells the person about progress, or about a problem that does not stop the command.
+// logf prints progress or a warning to stderr.
 func (s *session) say(format string, args ...any) {
 	fmt.Fprintln(s.Err, printable(fmt.Sprintf(format, args...)))
 }
 
-// confirm asks the person to type a name before data are given up.
+// confirm asks the user to type name before a destructive operation, unless confirmed is set.
 func (s *session) confirm(ctx context.Context, confirmed bool, name string) error {
-	s.say("This is in the namespace %s of %s.", s.namespace, s.kubernetes)
+	s.say("This affects namespace %s in %s.", s.namespace, s.kubernetes)
 	if confirmed {
 		return nil
 	}
-	fmt.Fprintf(s.Err, "Type %s to go on: ", name)
+	fmt.Fprintf(s.Err, "Type %s to continue: ", name)
 	answered := make(chan string, 1)
-	go func() { // a read cannot be cancelled; the process ends soon after
-		answer, _ := bufio.NewReader(s.In).ReadString('\n') // a failed read is a wrong answer
+	go func() { // the read cannot be canceled, but the process exits soon afterwards
+		answer, _ := bufio.NewReader(s.In).ReadString('\n') // a read error counts as a refusal
 		answered <- answer
 	}()
 	answer := ""
@@ -191,10 +195,11 @@ func (s *session) confirm(ctx context.Context, confirmed bool, name string) erro
 	if fmt.Fprintln(s.Err); strings.TrimSpace(answer) == name {
 		return nil
 	}
-	return errors.New("nothing was changed; --yes goes on without the question")
+	return errors.New("aborted, nothing was changed; pass --yes to skip the confirmation")
 }
 
-// commandLine returns a command of kubectl that goes to the same Kubernetes as this run, ready to be pasted.
+// commandLine returns a shell-quoted kubectl command with this session's connection flags, so that the user
+// can paste it.
 func (s *session) commandLine(namespace string, args ...string) string {
 	flags := []string{"-n", namespace}
 	s.connection.VisitAll(func(f *pflag.Flag) {
@@ -222,7 +227,7 @@ func (s *session) commandLine(namespace string, args ...string) string {
 	return strings.Join(words, " ")
 }
 
-// write is for results.
+// printResult prints one line of a command's result.
 func write(out io.Writer, format string, args ...any) error {
 	_, err := fmt.Fprintln(out, printable(fmt.Sprintf(format, args...)))
 	return err

@@ -17,44 +17,45 @@ import (
 
 const (
 	pollPause = 500 * time.Millisecond
-	// repeatPause is the time after which the same progress is told again.
+	// progressRepeatInterval is how often an unchanged progress message is printed again.
 	repeatPause = 30 * time.Second
-	// stalledLimit is how long an object may wait for a person before the command gives up.
+	// stalledTimeout is how long an object may be Stalled before the command stops waiting.
 	stalledLimit = time.Minute
 )
 
-// waiting has the flags of commands that wait for the operator.
+// waitFlags holds the flags of the commands that wait for the operator.
 type waiting struct {
 	wait    bool
 	timeout time.Duration
 }
 
 func (w *waiting) register(fs *pflag.FlagSet) {
-	fs.BoolVar(&w.wait, "wait", true, "Show the progress until the end. With --wait=false the command returns at once.")
-	fs.DurationVar(&w.timeout, "timeout", time.Hour, "How long to wait; 0 is for ever. The operator goes on after that.")
+	fs.BoolVar(&w.wait, "wait", true, "Wait for completion and show progress. With --wait=false, return immediately.")
+	fs.DurationVar(&w.timeout, "timeout", time.Hour, "How long to wait; 0 waits forever. The operation continues after a timeout.")
 }
 
-// awaited is an object that the operator works on.
+// waitTarget describes an object that a command waits for.
 type awaited struct {
-	// name is for messages, and look is a command that shows the object.
+	// name identifies the object in messages, and inspectCommand is a kubectl command that shows it.
 	name, look string
-	// goal is the condition that ends the wait.
+	// conditionType is the condition that must become True.
 	goal string
-	// read returns the object's conditions; none while they are older than its spec.
+	// readConditions returns the object's conditions, or nil while they predate its current generation.
 	read func(context.Context) ([]metav1.Condition, error)
 }
 
-// failure says that a backup or a restore has failed.
+// failedError reports that a backup or restore has the Failed condition.
 type failure struct {
 	name string
 	metav1.Condition
 }
 
 func (f *failure) Error() string {
-	return fmt.Sprintf("%s has failed (%s): %s", f.name, f.Reason, f.Message)
+	return fmt.Sprintf("%s failed (%s): %s", f.name, f.Reason, f.Message)
 }
 
-// await tells the progress of an object until it has reached its goal. It outlasts failures of the API server.
+// waitFor polls an object and prints its progress until the target condition is True. It retries after
+// transient API server errors.
 func (s *session) await(ctx context.Context, w waiting, a awaited) error {
 	began := time.Now()
 	told, toldAt, movedAt := "", began, began
@@ -70,7 +71,7 @@ func (s *session) await(ctx context.Context, w waiting, a awaited) error {
 		case apierrors.IsNotFound(err), apierrors.IsForbidden(err):
 			return err
 		case ctx.Err() != nil, w.timeout > 0 && time.Since(began) > w.timeout:
-			return fmt.Errorf("stopped waiting for %s; the operator goes on with it: %s", a.name, a.look)
+			return fmt.Errorf("stopped waiting for %s; the operation continues in the background, see: %s", a.name, a.look)
 		case err != nil:
 			message = err.Error()
 		case message == "":
@@ -79,7 +80,7 @@ func (s *session) await(ctx context.Context, w waiting, a awaited) error {
 		if stalled.Status != metav1.ConditionTrue {
 			movedAt = time.Now()
 		} else if time.Since(movedAt) > stalledLimit {
-			return fmt.Errorf("%s waits for you, and goes on once this is mended: %s; see: %s", a.name, stalled.Message, a.look)
+			return fmt.Errorf("%s is stalled, and will continue once you fix this: %s; see: %s", a.name, stalled.Message, a.look)
 		}
 		if message != told || time.Since(toldAt) > repeatPause {
 			s.say("%6s  %s", time.Since(began).Round(time.Second), message)
@@ -92,7 +93,8 @@ func (s *session) await(ctx context.Context, w waiting, a awaited) error {
 	}
 }
 
-// current returns the conditions if they belong to this generation of the spec.
+// currentConditions returns the conditions if the operator has observed the given generation, and otherwise
+// nil.
 func current(all []metav1.Condition, generation int64) []metav1.Condition {
 	if advice.Condition(all, v1alpha1.ConditionReady).ObservedGeneration < generation {
 		return nil
@@ -100,10 +102,10 @@ func current(all []metav1.Condition, generation int64) []metav1.Condition {
 	return all
 }
 
-// awaitCluster waits until a cluster is Ready.
+// waitForCluster waits until a cluster is Ready.
 func (s *session) awaitCluster(ctx context.Context, w waiting, name string) error {
 	err := s.await(ctx, w, awaited{
-		name: "the cluster " + name, look: s.commandLine(s.namespace, "metastore", "status", name), goal: v1alpha1.ConditionReady,
+		name: "cluster " + name, look: s.commandLine(s.namespace, "metastore", "status", name), goal: v1alpha1.ConditionReady,
 		read: func(ctx context.Context) ([]metav1.Condition, error) {
 			c, err := kubeapi.Clusters.Get(ctx, s.api, s.namespace, name)
 			if err != nil {
@@ -115,13 +117,13 @@ func (s *session) awaitCluster(ctx context.Context, w waiting, name string) erro
 	if err != nil {
 		return err
 	}
-	return write(s.Out, "The cluster %s is Ready.", name)
+	return write(s.Out, "Cluster %s is Ready.", name)
 }
 
-// withEvents adds to the error of a failed backup or restore the command that shows its steps and events.
+// withDescribeHint extends the error of a failed backup or restore with the command that shows its events.
 func withEvents(err error, command string) error {
 	if !errors.As(err, new(*failure)) {
 		return err
 	}
-	return fmt.Errorf("%w; mend that and try again, or see: %s", err, command)
+	return fmt.Errorf("%w; fix the cause and try again, or see: %s", err, command)
 }

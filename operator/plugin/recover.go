@@ -11,13 +11,14 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-const recoverLong = `Begin a cluster anew from the best member that is left, after it has lost its quorum for good.
-Writes that only the lost members had are lost. The other members get empty volumes.`
+const recoverLong = `Force a new cluster from the most up-to-date surviving member, after a permanent loss of quorum.
+
+Writes that reached only the lost members are lost. All other members start with empty volumes.`
 
 func (s *session) recoverCommand() *cobra.Command {
 	var w waiting
 	var yes bool
-	cmd := s.command("recover", "Begin anew from the best member after the quorum is lost", func(ctx context.Context, name string) error {
+	cmd := s.command("recover", "Force a new cluster from a surviving member after a loss of quorum", func(ctx context.Context, name string) error {
 		f, err := s.observe(ctx, name)
 		if err != nil {
 			return err
@@ -29,24 +30,24 @@ func (s *session) recoverCommand() *cobra.Command {
 		}
 		switch {
 		case available.Status == metav1.ConditionTrue:
-			return fmt.Errorf("a quorum serves, so there is nothing to recover; see: %s", status)
+			return fmt.Errorf("the cluster has quorum, so there is nothing to recover; see: %s", status)
 		case available.Status != metav1.ConditionFalse:
-			return fmt.Errorf("the operator cannot tell whether a quorum serves; see: %s", status)
+			return fmt.Errorf("the operator cannot determine whether the cluster has quorum; see: %s", status)
 		case f.Cluster.Status.LostQuorum != nil && f.Survivor() == "":
-			return fmt.Errorf("the operator names no member to begin anew from; see: %s", status)
+			return fmt.Errorf("the operator has found no surviving member to recover from; see: %s", status)
 		}
 		s.say("The operator reports: %s.", f.Condition(v1alpha1.ConditionReady).Message)
 		if f.HasSilentMembers() {
-			s.say("Members that do not answer may have newer data. If you bring them back first, less or nothing is lost.")
+			s.say("Unreachable members may have newer data. Bringing them back first reduces or avoids data loss.")
 		}
-		s.say("The cluster %s begins anew from %s. Writes that only the others have are lost.", name, cmp.Or(f.Survivor(), "the best member that answers"))
+		s.say("Cluster %s will be recovered from %s. Writes that reached only the other members will be lost.", name, cmp.Or(f.Survivor(), "the most up-to-date reachable member"))
 		if err := s.confirm(ctx, yes, name); err != nil {
 			return err
 		}
 		return s.restore(ctx, w, subject{cluster: name}, v1alpha1.MetaStoreRestoreSpec{Mode: v1alpha1.RestoreForceNewCluster, ClusterName: name, ConfirmClusterName: name})
 	})
 	cmd.Long = recoverLong
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not ask before the other members are given up.")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not ask for confirmation before discarding the other members' data.")
 	w.register(cmd.Flags())
 	return cmd
 }

@@ -15,11 +15,11 @@ import (
 	"metastore.io/metastore/operator/plugin/advice"
 )
 
-// maxFindings is how many findings a status shows.
+// maxFindings limits the number of findings that the status command prints.
 const maxFindings = 5
 
 func (s *session) statusCommand() *cobra.Command {
-	return s.command("status", "Tell how a cluster is, and what to do next", func(ctx context.Context, name string) error {
+	return s.command("status", "Show the health of a cluster and the recommended next step", func(ctx context.Context, name string) error {
 		f, err := s.observe(ctx, name)
 		if err != nil {
 			return err
@@ -32,7 +32,7 @@ func (s *session) statusCommand() *cobra.Command {
 func (s *session) printStatus(out io.Writer, f *advice.Facts) error {
 	for i, t := range []table{summary(f), memberTable(f, false), s.findingTable(advice.For(f))} {
 		if i > 0 && len(t) > 0 {
-			fmt.Fprintln(out) // the next write has the error, too
+			fmt.Fprintln(out) // the next write returns the same error
 		}
 		if err := t.print(out); err != nil {
 			return err
@@ -43,13 +43,14 @@ func (s *session) printStatus(out io.Writer, f *advice.Facts) error {
 
 func summary(f *advice.Facts) (t table) {
 	c := f.Cluster
-	t.add("Cluster", fmt.Sprintf("%s in namespace %s, engine %s, version %s", c.Name, c.Namespace, c.Spec.Engine, cmp.Or(c.Status.Version, "not known")))
+	t.add("Cluster", fmt.Sprintf("%s in namespace %s, engine %s, version %s", c.Name, c.Namespace, c.Spec.Engine, cmp.Or(c.Status.Version, "unknown")))
 	t.add("State", state(f))
 	if upgrade := f.Condition(v1alpha1.ConditionUpgradeFinished); upgrade.Status == metav1.ConditionFalse {
 		t.add("Upgrade", "not finished: "+upgrade.Message)
 	}
 	t.add("Leader", cmp.Or(c.Status.Leader, "none"))
-	// This is no finding: on a single node, as in development, there is nothing to do about it.
+	// Placement is not reported as a finding, because it cannot be fixed on a single-node development
+	// cluster.
 	if spread := f.Condition(v1alpha1.ConditionMembersSpread); spread.Status == metav1.ConditionFalse {
 		t.add("Placement", "AT RISK: "+spread.Message)
 	}
@@ -61,7 +62,7 @@ func summary(f *advice.Facts) (t table) {
 		t.add("Schedule", describeSchedule(&schedule))
 	}
 	if len(f.Operators) == 0 && !f.OperatorsKnown {
-		t.add("Operator", "you may not see it; if it does not run, this status is old")
+		t.add("Operator", "not visible to you; if it is not running, this status is stale")
 	}
 	if c.Spec.Keyspaces != nil {
 		t.add("Keyspaces", countKeyspaces(f))
@@ -77,13 +78,13 @@ func state(f *advice.Facts) string {
 	case ready.Status == metav1.ConditionTrue:
 		return "Ready, " + ready.Message
 	case len(f.Cluster.Status.Alarms) > 0:
-		return fmt.Sprintf("not Ready (%s), and an alarm refuses requests", ready.Reason)
+		return fmt.Sprintf("not Ready (%s), requests are rejected because of an alarm", ready.Reason)
 	case serves == metav1.ConditionTrue:
-		return fmt.Sprintf("not Ready (%s), but a quorum serves", ready.Reason)
+		return fmt.Sprintf("not Ready (%s), but available", ready.Reason)
 	case serves == metav1.ConditionFalse:
-		return fmt.Sprintf("DOWN (%s), no quorum serves", ready.Reason)
+		return fmt.Sprintf("DOWN (%s), no quorum", ready.Reason)
 	}
-	return fmt.Sprintf("not known (%s)", ready.Reason)
+	return fmt.Sprintf("unknown (%s)", ready.Reason)
 }
 
 func data(status *v1alpha1.MetaStoreClusterStatus) string {
@@ -95,7 +96,7 @@ func data(status *v1alpha1.MetaStoreClusterStatus) string {
 		quota = status.EffectiveTuning.QuotaBackendBytes
 	}
 	if largest == 0 {
-		return fmt.Sprintf("size not known, revision %d", status.Revision)
+		return fmt.Sprintf("size unknown, revision %d", status.Revision)
 	}
 	return fmt.Sprintf("%s, revision %d", use(largest, quota), status.Revision)
 }
@@ -103,7 +104,7 @@ func data(status *v1alpha1.MetaStoreClusterStatus) string {
 func alarms(f *advice.Facts) string {
 	var all []string
 	for _, a := range f.Cluster.Status.Alarms {
-		all = append(all, fmt.Sprintf("%s of %s", a.Type, cmp.Or(a.Member, "member "+a.MemberID)))
+		all = append(all, fmt.Sprintf("%s on %s", a.Type, cmp.Or(a.Member, "member "+a.MemberID)))
 	}
 	switch storage := f.Condition(v1alpha1.ConditionStorageHealthy); {
 	case len(all) > 0:
@@ -111,7 +112,7 @@ func alarms(f *advice.Facts) string {
 	case storage.Status == metav1.ConditionFalse:
 		return storage.Message
 	case storage.Status != metav1.ConditionTrue:
-		return "not known"
+		return "unknown"
 	}
 	return "none"
 }
@@ -122,9 +123,9 @@ func certificates(tls *v1alpha1.TLSStatus) string {
 	}
 	var all []string
 	for _, c := range tls.Certificates {
-		verb := "ends"
+		verb := "expires"
 		if c.NotAfter.Time.Before(time.Now()) {
-			verb = "ENDED"
+			verb = "EXPIRED"
 		}
 		all = append(all, fmt.Sprintf("%s %s %s", c.Name, verb, when(c.NotAfter.Time)))
 	}
@@ -146,7 +147,7 @@ func describeSchedule(s *v1alpha1.MetaStoreBackupSchedule) string {
 		text += ", next backup " + when(next.Time)
 	}
 	if c := s.Status.Changes; c != nil && c.From != nil && c.Until != nil {
-		text += fmt.Sprintf(", every moment from %s to %s", when(c.From.Time), when(c.Until.Time))
+		text += fmt.Sprintf(", recovery window from %s to %s", when(c.From.Time), when(c.Until.Time))
 	}
 	return text
 }
@@ -161,10 +162,11 @@ func countKeyspaces(f *advice.Facts) string {
 	return fmt.Sprintf("%d of %d are Ready", ready, len(f.Keyspaces))
 }
 
-// findingTable has the cure for the most urgent finding. It only names the others, which often follow from it.
+// findingTable shows the remedy for the most urgent finding. For the other findings it shows only the cause,
+// because they are often consequences of the first.
 func (s *session) findingTable(all []advice.Finding) (t table) {
 	if len(all) == 0 {
-		return table{{"Next step", "Nothing has to be done."}}
+		return table{{"Next step", "No action is needed."}}
 	}
 	first := all[0]
 	t.add("Cause", first.Cause)

@@ -16,11 +16,11 @@ import (
 	"metastore.io/metastore/operator/plugin/bundle"
 )
 
-const bundleLong = `Write a zip file with what somebody needs to find a fault: objects, events, logs, metrics,
-versions and settings. It holds no Secrets, and no keys or values of the store. It does have
-names: of namespaces, nodes, keyspaces, images and buckets.`
+const bundleLong = `Write a zip file with diagnostic information: objects, events, logs, metrics, versions and
+settings. It contains no Secrets, and none of the stored keys or values. It does contain the
+names of namespaces, nodes, keyspaces, images and buckets.`
 
-// questions are what a member is asked for a bundle, by the names of the files.
+// bundleQueries lists the commands whose output goes into a support bundle, with their file names.
 var questions = []struct {
 	file    string
 	command []string
@@ -33,7 +33,7 @@ var questions = []struct {
 
 func (s *session) bundleCommand() *cobra.Command {
 	var file string
-	cmd := s.command("support-bundle", "Write a file for those who help, without secrets, keys or values", func(ctx context.Context, name string) error {
+	cmd := s.command("support-bundle", "Collect diagnostics into a zip file, without Secrets, keys or values", func(ctx context.Context, name string) error {
 		f, err := s.observe(ctx, name)
 		if err != nil {
 			return err
@@ -49,12 +49,12 @@ func (s *session) bundleCommand() *cobra.Command {
 			return errors.Join(fmt.Errorf("write %s: %w", file, err), os.Remove(file))
 		}
 		if n := b.Missing(); n > 0 {
-			s.say("%d parts could not be read. The file %s in the bundle says why.", n, bundle.MissingFile)
+			s.say("%d items could not be collected. See %s in the bundle for the reasons.", n, bundle.MissingFile)
 		}
-		return write(s.Out, "The bundle is in %s.", file)
+		return write(s.Out, "Wrote the support bundle to %s.", file)
 	})
 	cmd.Long = bundleLong
-	cmd.Flags().StringVarP(&file, "output", "o", "", "The file to write. It must not exist. By default it is named after the cluster and the time.")
+	cmd.Flags().StringVarP(&file, "output", "o", "", "Output file, which must not exist (default: named after the cluster and the current time).")
 	return cmd
 }
 
@@ -73,7 +73,7 @@ func (s *session) fillBundle(ctx context.Context, b *bundle.Bundle, f *advice.Fa
 	}
 	(&bundle.Collector{API: s.api, Facts: f, OperatorPods: operators, To: b, Tell: s.say}).Collect(ctx)
 
-	s.say("Asking the members.")
+	s.say("Querying the members.")
 	for _, pod := range f.Pods {
 		answer, err := s.ask(ctx, f, pod.Name, "ctl", "endpoint", "status", "--write-out=fields")
 		b.Add("member/"+pod.Name+".txt", answer, err)

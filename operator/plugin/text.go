@@ -15,10 +15,10 @@ import (
 	"k8s.io/apimachinery/pkg/util/duration"
 )
 
-// none fills an empty cell.
+// none is printed in place of an empty cell.
 const none = "-"
 
-// table is rows of cells, which are printed in columns.
+// table holds rows of cells that are printed in aligned columns.
 type table [][]string
 
 func (t *table) add(cells ...string) { *t = append(*t, cells) }
@@ -30,12 +30,13 @@ func (t table) print(out io.Writer) error {
 		for i, cell := range row {
 			cells[i] = printable(cell)
 		}
-		fmt.Fprintln(w, strings.Join(cells, "\t")) // Flush has the error
+		fmt.Fprintln(w, strings.Join(cells, "\t")) // Flush returns any write error
 	}
 	return w.Flush()
 }
 
-// printable replaces control characters. Messages can have text from others, which must not steer the terminal.
+// printable replaces control characters with spaces. Messages can contain untrusted text, which must not
+// inject terminal escape sequences.
 func printable(text string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {
@@ -49,7 +50,7 @@ func orNone(text string) string { return cmp.Or(text, none) }
 
 func size(bytes int64) string { return humanize.IBytes(uint64(max(bytes, 0))) }
 
-// use tells how much of a quota is used.
+// formatUsage formats a size together with its share of the quota.
 func use(bytes, quotaBytes int64) string {
 	if quotaBytes <= 0 {
 		return size(bytes)
@@ -57,7 +58,7 @@ func use(bytes, quotaBytes int64) string {
 	return fmt.Sprintf("%s of %s (%.0f %%)", size(bytes), size(quotaBytes), 100*float64(bytes)/float64(quotaBytes))
 }
 
-// when tells how far a time is from now.
+// relativeTime formats t relative to now, such as "in 5m" or "2h ago".
 func when(t time.Time) string {
 	if left := time.Until(t); left > 0 {
 		return "in " + duration.HumanDuration(left)
@@ -67,12 +68,12 @@ func when(t time.Time) string {
 
 var plainWord = regexp.MustCompile(`^[A-Za-z0-9_@%+=:,./-]+$`)
 
-// quoted returns a word as a shell needs it.
+// shellQuote quotes a word for the user's shell, if necessary.
 func quoted(word string) string {
 	if plainWord.MatchString(word) {
 		return word
 	}
-	if runtime.GOOS == "windows" { // cmd.exe knows only these quotes
+	if runtime.GOOS == "windows" { // cmd.exe supports only double quotes
 		return `"` + word + `"`
 	}
 	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// zoneLayouts are the time zones of RFC 3339, MetaStore's log, PostgreSQL, git and Go. An abbreviation
-// other than UTC needs an offset, because abbreviations are ambiguous.
+// zoneLayouts are the time zone formats of RFC 3339, MetaStore's log, PostgreSQL, git and Go. An abbreviation
+// other than UTC must come with an offset, because abbreviations are ambiguous.
 var zoneLayouts = []string{"Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", " Z07", " -0700 MST", " -0700 -0700", " UTC"}
 
 // toRFC3339 converts a timestamp with a time zone, as logs print it, to the format of the API.

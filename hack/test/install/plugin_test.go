@@ -66,29 +66,29 @@ func TestPluginSaysWhatToDoAboutMistakes(t *testing.T) {
 	c.addBackup("part", "keyspaceRef: {name: blue}")
 	c.report("metastorecluster/store", `{"clusterID":"def","conditions":[`+condition("Available", "True", "QuorumServes")+`]}`)
 	for line, want := range map[string]string{
-		"status stor":                              "has no MetaStoreCluster stor; it has: store",
+		"status stor":                              "has no MetaStoreCluster stor; available clusters: store",
 		"status -n kube-public":                    "store -n mistakes",
-		"status a b":                               "the command is: kubectl metastore status [CLUSTER]",
-		"status --wide":                            "kubectl metastore status --help lists the flags",
-		"status --kubeconfig=/dev/null":            "set KUBECONFIG, or give --kubeconfig",
+		"status a b":                               "usage: kubectl metastore status [CLUSTER]",
+		"status --wide":                            "kubectl metastore status --help to list the flags",
+		"status --kubeconfig=/dev/null":            "set KUBECONFIG, or pass --kubeconfig",
 		"status --context=other":                   "kubectl config get-contexts",
-		"status --as=nobody":                       "ask the owner of this Kubernetes for that right",
-		"ctl member list":                          "has to follow --",
-		"ctl -- member list":                       "no member runs; this tells why: kubectl metastore status store -n mistakes",
-		"logs --member=store-9":                    "allowed are the pods of the cluster",
-		"backup --claim-size=1Gi":                  "--claim-size needs --claim",
+		"status --as=nobody":                       "ask your Kubernetes administrator for this permission",
+		"ctl member list":                          "must follow --",
+		"ctl -- member list":                       "no member is running; to find out why, run: kubectl metastore status store -n mistakes",
+		"logs --member=store-9":                    "must be one of the cluster's pods",
+		"backup --claim-size=1Gi":                  "--claim-size requires --claim",
 		"backup --claim=a --claim-size=lots":       "such as 512Mi",
-		"backup --keyspace=red":                    "--keyspace names a MetaStoreKeyspace",
-		"grow --size=1Gi":                          "allowed is the present size, 10 GiB, or more",
-		"recover --yes":                            "a quorum serves",
+		"backup --keyspace=red":                    "check the MetaStoreKeyspace name (--keyspace)",
+		"grow --size=1Gi":                          "must be at least the current size, 10 GiB",
+		"recover --yes":                            "the cluster has quorum, so there is nothing to recover",
 		"restore":                                  "--backup=whole",
 		"restore --yes --backup=part":              "add --keyspace=blue",
 		"restore --yes --backup=whole":             "add --allow-foreign-cluster",
 		"restore --yes --backup=whole --keyspace=": "--keyspace is empty",
-		"status ''":                                "the name of the cluster is empty",
-		"restore --yes --schedule=a --until=noon":  "allowed is a time with its zone",
+		"status ''":                                "the cluster name is empty",
+		"restore --yes --schedule=a --until=noon":  "must be a time with a time zone",
 		"support-bundle --output=manifest":         "choose another file with --output",
-		"restore --allow-foreign-cluster --backup=whole </dev/null": "nothing was changed; --yes",
+		"restore --allow-foreign-cluster --backup=whole </dev/null": "nothing was changed; pass --yes",
 		"restore --allow-foreign-cluster --backup=whole <<<stor":    "nothing was changed",
 	} {
 		c.want(1, "kubectl metastore "+line, want)
@@ -98,15 +98,15 @@ func TestPluginSaysWhatToDoAboutMistakes(t *testing.T) {
 	const restore = "kubectl metastore restore --yes --allow-foreign-cluster --backup=whole"
 	c.report("metastorecluster/store", `{"lostQuorum":{"members":3,"lost":0,"silent":3},"conditions":[`+condition("Available", "False", "QuorumLost")+`]}`)
 	c.want(1, restore, "--backup-first=false")
-	c.want(1, "kubectl metastore recover --yes", "names no member")
+	c.want(1, "kubectl metastore recover --yes", "found no surviving member")
 	c.run(`kubectl patch metastorecluster store --type=merge -p '{"spec":{"hibernated":true}}'`)
 	c.want(1, restore+" --backup-first=false", "kubectl metastore resume store")
 	c.apply(`{apiVersion: metastore.io/v1alpha1, kind: MetaStoreKeyspace, metadata: {name: red}, spec: {clusterRef: {name: store}}}`)
 	c.want(1, "kubectl metastore restore --keyspace=red", "--backup=whole")
-	c.want(1, "kubectl metastore restore --keyspace=red --yes --backup=part", "the data of the keyspace blue, not of the keyspace red")
+	c.want(1, "kubectl metastore restore --keyspace=red --yes --backup=part", "data of keyspace blue, not of keyspace red")
 	c.want(1, "kubectl metastore restore --keyspace=red --yes --backup=whole", "cannot be restored now")
 	c.report("deployment/operator", `{"readyReplicas":0}`)
-	c.want(1, restore, "no operator runs")
+	c.want(1, restore, "the operator is not running")
 	if made := c.run("kubectl get metastorerestores --output=name"); made != "" {
 		t.Errorf("a refused command has made %s", made)
 	}
@@ -119,17 +119,17 @@ func TestPluginWritesWhatTheOperatorNeeds(t *testing.T) {
 	c.report("metastorecluster/store", `{"clusterID":"abc","revision":3000000040,"conditions":[`+condition("Available", "True", "QuorumServes")+`]}`)
 
 	// A backup without flags is encrypted like the last one.
-	c.want(1, "kubectl metastore backup --timeout=1s", "the operator goes on with it: kubectl describe metastorebackup store-")
+	c.want(1, "kubectl metastore backup --timeout=1s", "the operation continues in the background, see: kubectl describe metastorebackup store-")
 	c.want(0, "kubectl get metastorebackups --output=jsonpath='{..encryption.secretRef.name}'", "age age")
 
 	// After earlier restores, the default bump would take revisions back.
-	c.want(0, "kubectl metastore restore --backup=whole --wait=false <<<store", "backed up first", "namespace requests of the context ", "was requested")
+	c.want(0, "kubectl metastore restore --backup=whole --wait=false <<<store", "backed up first", "namespace requests in context ", "was requested")
 	c.want(0, "kubectl get metastorerestores --output=jsonpath='{..mode} {..revisionBump} {..preRestoreBackup.pvc.claimName}'", "InPlace 4000000000 safe")
-	c.want(1, "kubectl metastore restore --backup=whole --yes", "has not ended")
+	c.want(1, "kubectl metastore restore --backup=whole --yes", "is still in progress")
 
 	c.run(`kubectl patch metastorecluster store --type=merge -p '{"spec":{"paused":true,"hibernated":true}}'`)
 	c.want(0, "kubectl metastore grow --quota=4Gi --size=20Gi --memory=2Gi", "kubectl metastore resume store -n requests")
-	c.want(0, "kubectl metastore resume --wait=false", "is changed")
+	c.want(0, "kubectl metastore resume --wait=false", "Updated the spec")
 	c.want(0, "kubectl get metastorecluster store --output=jsonpath='{.spec.server.quotaBackendBytes} {.spec.storage.size} {.spec.resources.limits.memory}|{.spec.paused}{.spec.hibernated}|'", "4Gi 20Gi 2Gi||")
 }
 

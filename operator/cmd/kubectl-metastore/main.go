@@ -24,13 +24,13 @@ func run() int {
 	klog.SetLogger(logr.Discard()) // client-go logs errors that it also returns
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	context.AfterFunc(ctx, stop) // a second signal ends the process at once
+	context.AfterFunc(ctx, stop) // a second signal terminates the process immediately
 	err := plugin.New(kubeapi.Streams{In: os.Stdin, Out: os.Stdout, Err: os.Stderr}).ExecuteContext(ctx)
 	var exited exec.ExitError
 	switch {
 	case err == nil:
 		return 0
-	case errors.As(err, &exited): // the command of ctl has said why
+	case errors.As(err, &exited): // the remote command has already printed its error
 		return exited.ExitStatus()
 	}
 	fmt.Fprintln(os.Stderr, "error:", err)

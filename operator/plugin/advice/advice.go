@@ -10,17 +10,18 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
-// Finding is one thing that is wrong, and the step that helps.
+// Finding is a problem with the cluster and the recommended remedy.
 type Finding struct {
 	Cause, Step string
-	// Command has the arguments of kubectl that take the step; nil if no command does. It runs in Namespace.
+	// Command holds the kubectl arguments that apply the remedy, to be run in Namespace. It is nil if there
+	// is no such command.
 	Command   []string
 	Namespace string
-	// lacksRoom says that a member needs more memory or a larger volume.
+	// needsResources is set if a member needs more memory or a larger volume.
 	lacksRoom bool
 }
 
-// For returns all findings, the most urgent first. There are none if nothing has to be done.
+// Diagnose returns all findings, the most urgent first. It returns none if no action is needed.
 func For(f *Facts) []Finding {
 	all := slices.Concat(f.operator(), f.state(), f.pods(), f.conditions(), f.keyspaces(), f.backups())
 	var out []Finding
@@ -35,55 +36,55 @@ func For(f *Facts) []Finding {
 	return out
 }
 
-// plugin returns a command of the plugin for the cluster.
+// pluginCommand returns the kubectl arguments that run a plugin subcommand on the cluster.
 func (f *Facts) plugin(command string, args ...string) []string {
 	return append([]string{"metastore", command, f.Cluster.Name}, args...)
 }
 
 func (f *Facts) edit(cause string) Finding {
-	return Finding{Cause: cause, Step: "Correct what the cause names. This opens the cluster's spec.", Command: []string{"edit", "metastorecluster", f.Cluster.Name}}
+	return Finding{Cause: cause, Step: "Edit the cluster's spec to fix the cause.", Command: []string{"edit", "metastorecluster", f.Cluster.Name}}
 }
 
 func (f *Facts) operator() []Finding {
-	const consequence = ", so nothing is repaired, and this status may be old"
+	const consequence = ", so failures are not repaired and this status may be stale"
 	switch {
 	case f.LacksOperator() && len(f.Operators) > 0:
 		d := f.Operators[0]
 		out := Finding{
-			Cause: "no pod of the operator " + d.Name + " is ready" + consequence, Step: "Find out why it does not run.",
+			Cause: "no pod of operator " + d.Name + " is ready" + consequence, Step: "Find out why the operator is not running.",
 			Command: []string{"describe", "pods", "--selector=" + metav1.FormatLabelSelector(d.Spec.Selector)}, Namespace: d.Namespace,
 		}
 		if d.Spec.Replicas != nil && *d.Spec.Replicas == 0 {
-			out.Step, out.Command = "Start it again.", []string{"scale", "deployment", d.Name, "--replicas=1"}
+			out.Step, out.Command = "Scale the operator back up.", []string{"scale", "deployment", d.Name, "--replicas=1"}
 		}
 		return []Finding{out}
 	case f.LacksOperator():
-		return []Finding{{Cause: "no operator looks after this namespace" + consequence, Step: "Install the operator."}}
+		return []Finding{{Cause: "no operator is watching this namespace" + consequence, Step: "Install the operator."}}
 	case f.Cluster.Status.ObservedGeneration != f.Cluster.Generation && f.Condition(v1alpha1.ConditionReady).ObservedGeneration != f.Cluster.Generation:
 		return []Finding{{
-			Cause: "the operator has not seen the newest spec yet", Step: "Wait some seconds. If this stays, read the operator's log.",
+			Cause: "the operator has not observed the latest spec yet", Step: "Wait a few seconds. If this persists, check the operator's log.",
 			Command: f.plugin("logs", "--operator"),
 		}}
 	}
 	return nil
 }
 
-// state says why the cluster is not as its spec asks.
+// stateFindings explains why the cluster does not match its spec.
 func (f *Facts) state() []Finding {
 	ready, stalled := f.Condition(v1alpha1.ConditionReady), f.Condition(v1alpha1.ConditionStalled)
 	restore := f.RunningRestore()
 	switch {
 	case f.Cluster.Spec.Paused:
-		return []Finding{{Cause: "the cluster is paused, so the operator changes and repairs nothing", Step: "Let the operator go on.", Command: f.plugin("resume")}}
+		return []Finding{{Cause: "the cluster is paused, so the operator makes no changes or repairs", Step: "Resume reconciliation.", Command: f.plugin("resume")}}
 	case restore != nil && f.Cluster.Spec.Hibernated:
 		return []Finding{{
-			Cause: "the cluster is hibernated, and the restore " + restore.Name + " begins when it wakes", Step: "If you do not want that restore, delete it first.",
+			Cause: "the cluster is hibernated, and restore " + restore.Name + " will start when it is resumed", Step: "If you do not want that restore, delete it first.",
 			Command: []string{"describe", "metastorerestore", restore.Name},
 		}}
 	case restore != nil:
 		return []Finding{restoring(restore)}
 	case f.Cluster.Spec.Hibernated:
-		return []Finding{{Cause: "the cluster is hibernated, so no member runs", Step: "Wake it.", Command: f.plugin("resume")}}
+		return []Finding{{Cause: "the cluster is hibernated, so no member is running", Step: "Resume the cluster.", Command: f.plugin("resume")}}
 	case stalled.Status == metav1.ConditionTrue:
 		return []Finding{f.stalled(stalled)}
 	case ready.Status == "" || ready.Status == metav1.ConditionTrue:
@@ -93,19 +94,20 @@ func (f *Facts) state() []Finding {
 	case ready.Reason == plan.ReasonVolumeFull:
 		return []Finding{f.volumeFull(ready.Message, f.operation().Member)}
 	case f.operation().Type != v1alpha1.OperationReplace && f.operation().Type != v1alpha1.OperationRecover && len(f.pods()) > 0:
-		return nil // waiting does not help these pods
+		return nil // waiting will not fix these pods; podFindings reports them
 	case f.awaitsDeletion():
 		return []Finding{{
-			Cause: ready.Message + ", and spec.update.strategy is OnDelete", Step: "Delete the outdated pods one after the other, each once the last one is ready again.",
+			Cause: ready.Message + ", and spec.update.strategy is OnDelete", Step: "Delete the outdated pods one at a time, waiting " +
+				"for each replacement to become ready.",
 			Command: []string{"get", "pods", "--selector=" + f.Cluster.Status.Selector, "--label-columns=controller-revision-hash"},
 		}}
 	case !f.holds(v1alpha1.ConditionReconciling):
 		return []Finding{f.describe(ready.Message)}
 	}
-	return []Finding{{Cause: ready.Message, Step: "Wait. The operator is at work."}}
+	return []Finding{{Cause: ready.Message, Step: "Wait. The operator is reconciling the cluster."}}
 }
 
-// awaitsDeletion tells whether only a person restarts the members for the newest spec.
+// awaitsPodDeletion reports whether the latest spec takes effect only after the user deletes the pods.
 func (f *Facts) awaitsDeletion() bool {
 	u := f.Cluster.Spec.Update
 	return u != nil && u.Strategy == v1alpha1.UpdateOnDelete && !f.holds(v1alpha1.ConditionUpToDate) && !f.holds(v1alpha1.ConditionReconciling)
@@ -121,14 +123,14 @@ func (f *Facts) operation() v1alpha1.OperationStatus {
 func restoring(r *v1alpha1.MetaStoreRestore) Finding {
 	if c := Condition(r.Status.Conditions, v1alpha1.ConditionStalled); c.Status == metav1.ConditionTrue {
 		return Finding{
-			Cause: fmt.Sprintf("the restore %s waits: %s", r.Name, c.Message), Step: "Bring what it waits for. To give it up, delete it.",
+			Cause: fmt.Sprintf("restore %s is stalled: %s", r.Name, c.Message), Step: "Fix the cause, or delete the restore to cancel it.",
 			Command: []string{"describe", "metastorerestore", r.Name},
 		}
 	}
-	return Finding{Cause: fmt.Sprintf("the restore %s runs: %s", r.Name, Condition(r.Status.Conditions, v1alpha1.ConditionReady).Message), Step: "Wait until it has ended."}
+	return Finding{Cause: fmt.Sprintf("restore %s is in progress: %s", r.Name, Condition(r.Status.Conditions, v1alpha1.ConditionReady).Message), Step: "Wait for the restore to finish."}
 }
 
-// stalled returns the cure for what the operator cannot mend alone.
+// stalledFinding returns the remedy for a problem that the operator cannot fix by itself.
 func (f *Facts) stalled(c metav1.Condition) Finding {
 	switch c.Reason {
 	case plan.ReasonQuorumLost:
@@ -145,7 +147,7 @@ func (f *Facts) stalled(c metav1.Condition) Finding {
 		if pods := f.pods(); len(pods) > 0 {
 			return pods[0]
 		}
-		return Finding{Cause: c.Message, Step: "Read the logs of the members.", Command: f.plugin("logs")}
+		return Finding{Cause: c.Message, Step: "Check the members' logs.", Command: f.plugin("logs")}
 	case plan.ReasonConfigInvalid, plan.ReasonFormatTooNew, plan.ReasonClassMissing:
 		return f.edit(c.Message)
 	}
@@ -153,10 +155,10 @@ func (f *Facts) stalled(c metav1.Condition) Finding {
 }
 
 func (f *Facts) describe(cause string) Finding {
-	return Finding{Cause: cause, Step: "Mend what the cause names. The cluster's events may tell more.", Command: []string{"describe", "metastorecluster", f.Cluster.Name}}
+	return Finding{Cause: cause, Step: "Fix the cause. The cluster's events may have more details.", Command: []string{"describe", "metastorecluster", f.Cluster.Name}}
 }
 
-// conditions has what is wrong even if the cluster is Ready.
+// conditionFindings reports the problems that can exist while the cluster is Ready.
 func (f *Facts) conditions() (all []Finding) {
 	for _, conditionType := range []string{
 		v1alpha1.ConditionConfigValid, v1alpha1.ConditionTLSReady, v1alpha1.ConditionAuthReady,

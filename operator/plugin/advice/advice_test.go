@@ -15,7 +15,7 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
-// A change makes the facts of a healthy cluster worse.
+// A change modifies the facts of a healthy cluster to introduce a problem.
 type change func(*Facts)
 
 func healthy() *Facts {
@@ -79,7 +79,7 @@ func ended(code int32, reason string) change {
 	}
 }
 
-// claim adds the claim of the pod that has ended, which was last changed on some day.
+// withPVC adds the PVC of the terminated pod, last modified on the given day.
 func claim(changed int) change {
 	return func(f *Facts) {
 		f.Claims = []corev1.PersistentVolumeClaim{{
@@ -128,7 +128,7 @@ func TestNextStep(t *testing.T) {
 	manual := func(f *Facts) { f.Cluster.Spec.Repair = &v1alpha1.RepairSpec{Mode: v1alpha1.RepairManual} }
 	for name, c := range map[string]struct {
 		change change
-		// want is the namespace and the command, or else the beginning of the step.
+		// want is the namespace and the command, or the start of the remedy if there is no command.
 		want string
 	}{
 		"healthy":         {all(), ""},
@@ -178,7 +178,7 @@ func TestNextStep(t *testing.T) {
 		"quota that follows":    {all(stalled(plan.ReasonNoSpace), func(f *Facts) { f.Cluster.Spec.Storage.AutoGrow = &v1alpha1.AutoGrowSpec{} }), "team: edit metastorecluster store"},
 		"volume":                {full, "team: metastore grow store --size=20Gi"},
 		"volume that grows":     {all(full, func(f *Facts) { f.Cluster.Spec.Storage.Size = resource.MustParse("20Gi") }), "team: describe pvc data-store-1"},
-		"volume that has grown": {all(full, claim(3)), "Wait for its next start"},
+		"volume that has grown": {all(full, claim(3)), "Wait for the member to restart"},
 		"keyspace":              {fullKeyspace, "tenant: metastore grow --keyspace=blue --quota=2Gi"},
 		"keyspace that the operator has not seen full": {func(f *Facts) {
 			fullKeyspace(f)

@@ -19,33 +19,34 @@ func (f *Facts) backups() (all []Finding) {
 	}
 	for _, s := range f.Schedules {
 		if c := Condition(s.Status.Conditions, v1alpha1.ConditionChangesCurrent); c.Status == metav1.ConditionFalse && !s.Spec.Suspend {
-			all = append(all, Finding{Cause: fmt.Sprintf("schedule %s: %s", s.Name, c.Message), Step: "Read the log of its archiver.", Command: f.plugin("logs", "--backups")})
+			all = append(all, Finding{Cause: fmt.Sprintf("schedule %s: %s", s.Name, c.Message), Step: "Check the archiver's log.", Command: f.plugin("logs", "--backups")})
 		}
 	}
 	if f.Cluster.Status.LastBackup == nil && len(f.Schedules) == 0 && len(f.CompleteBackups()) == 0 && f.holds(v1alpha1.ConditionReady) {
 		all = append(all, Finding{
-			Cause: "the cluster has no backup", Step: "Make one. This also makes a volume for it.",
+			Cause: "the cluster has no backup", Step: "Create a backup. This command also creates a PVC for it.",
 			Command: f.plugin("backup", "--claim="+f.Cluster.Name+"-backups", "--claim-size="+f.Cluster.Spec.Storage.Size.String()),
 		})
 	}
 	return all
 }
 
-// lateBackup has the schedule make a backup, since only its own ones count for it.
+// overdueBackupFinding recommends triggering the schedule, because only the schedule's own backups satisfy
+// the BackupCurrent condition.
 func (f *Facts) lateBackup(c metav1.Condition) Finding {
 	words := strings.FieldsFunc(c.Message, func(r rune) bool { return strings.ContainsRune(" ,;:", r) })
 	i := slices.IndexFunc(f.Schedules, func(s v1alpha1.MetaStoreBackupSchedule) bool {
 		return len(f.Schedules) == 1 || slices.Contains(words, s.Name)
 	})
 	if i < 0 {
-		return Finding{Cause: c.Message, Step: "Look at the schedules.", Command: []string{"get", "metastorebackupschedules"}}
+		return Finding{Cause: c.Message, Step: "Check the backup schedules.", Command: []string{"get", "metastorebackupschedules"}}
 	}
 	s := f.Schedules[i]
 	if c.Reason == "ScheduleInvalid" {
-		return Finding{Cause: c.Message, Step: "Correct the schedule.", Command: []string{"edit", "metastorebackupschedule", s.Name}}
+		return Finding{Cause: c.Message, Step: "Fix the schedule.", Command: []string{"edit", "metastorebackupschedule", s.Name}}
 	}
 	return Finding{
-		Cause: c.Message, Step: "Have the schedule make a backup now. If that fails, `kubectl get metastorebackups` says why.",
+		Cause: c.Message, Step: "Trigger the schedule now. If the backup fails, `kubectl get metastorebackups` shows why.",
 		Command: []string{"annotate", "--overwrite", "metastorebackupschedule", s.Name, v1alpha1.AnnotationBackupNow + "=" + s.ResourceVersion},
 	}
 }

@@ -1,8 +1,8 @@
-// Package advice finds out what is wrong with a cluster, and what a person should do next. It is a pure function
-// of what the kubectl plugin has read.
+// Package advice diagnoses a cluster and recommends the next step. It is a pure function of the objects that
+// the kubectl plugin has read.
 //
-// The operator's conditions already explain most causes. This package chooses among them, adds what the operator
-// cannot tell, such as its own absence, and turns the cure into a command.
+// The operator's conditions already explain most problems. This package prioritizes them, adds what the
+// operator cannot report, such as its own absence, and turns each remedy into a kubectl command.
 package advice
 
 import (
@@ -17,27 +17,29 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// Facts are a cluster and the objects around it.
+// Facts holds the observed state of a cluster and its related objects.
 type Facts struct {
 	Cluster *v1alpha1.MetaStoreCluster
-	// Pods and Claims belong to the members.
+	// Pods and PVCs are those of the members.
 	Pods      []corev1.Pod
 	Claims    []corev1.PersistentVolumeClaim
 	Keyspaces []v1alpha1.MetaStoreKeyspace
-	// Stored is what a member has just told about keyspaces. The operator looks at each only every few minutes.
+	// LiveKeyspaces is the keyspace state just read from a member. The operator refreshes each
+	// MetaStoreKeyspace only every few minutes.
 	Stored []StoredKeyspace
-	// Backups, Schedules and Restores are about the whole cluster, not about single keyspaces.
+	// Backups, Schedules and Restores include only those of the whole cluster, not those of single keyspaces.
 	Backups   []v1alpha1.MetaStoreBackup
 	Schedules []v1alpha1.MetaStoreBackupSchedule
 	Restores  []v1alpha1.MetaStoreRestore
-	// Operators look after the cluster's namespace. OperatorsKnown says that there are no others.
+	// Operators are the Deployments that watch the cluster's namespace. OperatorsKnown is set if this list is
+	// complete.
 	Operators      []appsv1.Deployment
 	OperatorsKnown bool
-	// ForeignMembers are the IDs of members that belong to no pod.
+	// ForeignMembers holds the IDs of the members that have no pod.
 	ForeignMembers []string
 }
 
-// StoredKeyspace is a line of `metastore keyspace list --json`.
+// LiveKeyspace is one line of the output of `metastore keyspace list --json`.
 type StoredKeyspace struct {
 	Name       string   `json:"name"`
 	Group      int      `json:"group"`
@@ -48,12 +50,12 @@ type StoredKeyspace struct {
 	Alarms     []string `json:"alarms"`
 }
 
-// Condition returns a condition of the cluster; its fields are empty if there is none.
+// Condition returns the cluster's condition of the given type, or the zero value if it is not set.
 func (f *Facts) Condition(conditionType string) metav1.Condition {
 	return Condition(f.Cluster.Status.Conditions, conditionType)
 }
 
-// Condition returns one of the conditions; its fields are empty if there is none.
+// Condition returns the condition of the given type, or the zero value if it is not set.
 func Condition(all []metav1.Condition, conditionType string) metav1.Condition {
 	if c := meta.FindStatusCondition(all, conditionType); c != nil {
 		return *c
@@ -65,7 +67,7 @@ func (f *Facts) holds(conditionType string) bool {
 	return meta.IsStatusConditionTrue(f.Cluster.Status.Conditions, conditionType)
 }
 
-// CompleteBackups returns the backups that can be restored, the newest first.
+// CompleteBackups returns the backups that can be restored, newest first.
 func (f *Facts) CompleteBackups() []v1alpha1.MetaStoreBackup {
 	all := slices.DeleteFunc(slices.Clone(f.Backups), func(b v1alpha1.MetaStoreBackup) bool {
 		return b.Status.Manifest == nil || b.DeletionTimestamp != nil || !meta.IsStatusConditionTrue(b.Status.Conditions, v1alpha1.ConditionComplete)
@@ -76,13 +78,13 @@ func (f *Facts) CompleteBackups() []v1alpha1.MetaStoreBackup {
 	return all
 }
 
-// IsForeign tells whether a complete backup has another cluster ID than the cluster.
+// IsForeign reports whether a complete backup has a different cluster ID than the cluster.
 func (f *Facts) IsForeign(b *v1alpha1.MetaStoreBackup) bool {
 	own, its := f.Cluster.Status.ClusterID, b.Status.Manifest.ClusterID
 	return own != "" && its != "" && own != its
 }
 
-// RunningRestore returns a restore that has not ended; nil if there is none.
+// RunningRestore returns a restore that has neither completed nor failed, or nil if there is none.
 func (f *Facts) RunningRestore() *v1alpha1.MetaStoreRestore {
 	for i, r := range f.Restores {
 		if c := r.Status.Conditions; !meta.IsStatusConditionTrue(c, v1alpha1.ConditionComplete) && !meta.IsStatusConditionTrue(c, v1alpha1.ConditionFailed) {
@@ -92,7 +94,7 @@ func (f *Facts) RunningRestore() *v1alpha1.MetaStoreRestore {
 	return nil
 }
 
-// Survivor returns the member that a recovery would begin anew from; empty if the operator names none.
+// Survivor returns the member that a new cluster would be forced from, or "" if the operator reports none.
 func (f *Facts) Survivor() string {
 	if q := f.Cluster.Status.LostQuorum; q != nil {
 		return q.Survivor
@@ -100,19 +102,20 @@ func (f *Facts) Survivor() string {
 	return ""
 }
 
-// HasSilentMembers tells whether members that do not answer may still have data. Older operators do not say.
+// HasUnreachableMembers reports whether unreachable members may still have data. It also returns true if the
+// operator is too old to report this.
 func (f *Facts) HasSilentMembers() bool {
 	q := f.Cluster.Status.LostQuorum
 	return q == nil || q.Silent > 0
 }
 
-// AllLost tells whether the operator is certain that no member has its data.
+// AllMembersLost reports whether the operator is certain that every member has lost its data.
 func (f *Facts) AllLost() bool {
 	q := f.Cluster.Status.LostQuorum
 	return q != nil && q.Members > 0 && q.Lost == q.Members
 }
 
-// LacksOperator tells whether it is known that no operator runs.
+// OperatorDown reports whether it is certain that no operator is running.
 func (f *Facts) LacksOperator() bool {
 	runs := slices.ContainsFunc(f.Operators, func(d appsv1.Deployment) bool { return d.Status.ReadyReplicas > 0 })
 	return !runs && (f.OperatorsKnown || len(f.Operators) > 0)

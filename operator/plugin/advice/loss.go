@@ -11,31 +11,32 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
-// quorumLost advises a step that gives up data only if the operator is certain that the quorum cannot come back.
+// quorumLostFinding recommends a step that loses data only if the operator is certain that quorum cannot be
+// regained.
 func (f *Facts) quorumLost(cause string) Finding {
 	certain := f.Condition(v1alpha1.ConditionAvailable).Reason == plan.ReasonDataLost
 	pods := f.pods()
-	// Members have the same data, so they often lack room or memory together.
+	// All members store the same data, so they often run out of disk space or memory at the same time.
 	cramped := slices.IndexFunc(pods, func(p Finding) bool { return p.lacksRoom })
 	switch {
 	case f.AllLost():
 		return f.restore(cause)
 	case cramped >= 0:
 		return pods[cramped]
-	case certain && f.Cluster.Status.LostQuorum == nil: // an older operator
+	case certain && f.Cluster.Status.LostQuorum == nil: // older operators do not set LostQuorum
 		return f.describe(cause)
 	case certain && f.Survivor() != "" && !f.HasSilentMembers():
-		step := fmt.Sprintf("Begin anew from %s, the best member that is left. Writes that only the lost members had are lost.", f.Survivor())
+		step := fmt.Sprintf("Force a new cluster from %s, the most up-to-date surviving member. Writes that reached only the lost members will be lost.", f.Survivor())
 		return Finding{Cause: cause, Step: step, Command: f.plugin("recover")}
 	case certain:
-		step := "A member that does not answer may have the newest data. Bring it back first. Only if you cannot, use `kubectl metastore recover` or `restore`."
+		step := "An unreachable member may have the newest data. Bring it back first. Use `kubectl metastore recover` or `restore` only if you cannot."
 		return Finding{Cause: cause, Step: step, Command: f.plugin("members")}
 	}
-	step := "Bring the other members back; nothing is lost then. Only if they are gone for good, use `kubectl metastore recover`."
+	step := "Bring the other members back, and no data is lost. Use `kubectl metastore recover` only if they are permanently gone."
 	return Finding{Cause: cause, Step: step, Command: f.plugin("members")}
 }
 
-// dataLost is about members whose data are gone or wrong.
+// dataLostFinding handles members whose data is missing, corrupt or from another cluster.
 func (f *Facts) dataLost(c metav1.Condition) Finding {
 	name, status := f.operation().Member, f.Cluster.Status
 	i := slices.IndexFunc(status.Members, func(m v1alpha1.MemberStatus) bool { return m.Name == name && m.ID != "" })
@@ -43,7 +44,7 @@ func (f *Facts) dataLost(c metav1.Condition) Finding {
 	switch {
 	case i >= 0 && repair != nil && repair.Mode == v1alpha1.RepairManual && f.holds(v1alpha1.ConditionAvailable) && f.operation().Type == v1alpha1.OperationReplace:
 		return Finding{
-			Cause: c.Message, Step: fmt.Sprintf("Remove %s. A new member takes its place, and copies the data of the others.", name),
+			Cause: c.Message, Step: fmt.Sprintf("Remove %s. A new member will replace it and replicate the data from the others.", name),
 			Command: f.plugin("ctl", "--", "member", "remove", status.Members[i].ID),
 		}
 	case f.AllLost():
@@ -52,19 +53,20 @@ func (f *Facts) dataLost(c metav1.Condition) Finding {
 	return f.describe(c.Message)
 }
 
-// restore chooses the newest data that are stored.
+// restoreFinding recommends restoring from the most recent backup or change archive.
 func (f *Facts) restore(cause string) Finding {
-	out := Finding{Cause: cause, Step: "No backup of this cluster is known here. Bring the volumes back, or write a MetaStoreRestore for a stored backup."}
+	out := Finding{Cause: cause, Step: "No backup of this cluster was found. Recover the volumes, or create a MetaStoreRestore " +
+		"that refers to a backup artifact."}
 	var newest time.Time
 	choose := func(at time.Time, source string) {
 		newest, out.Command = at, f.plugin("restore", source, "--backup-first=false")
-		out.Step = fmt.Sprintf("Restore the data of %s. Later writes are lost.", at.UTC().Format(time.RFC3339))
+		out.Step = fmt.Sprintf("Restore the data as of %s. Later writes will be lost.", at.UTC().Format(time.RFC3339))
 	}
 	backups := f.CompleteBackups()
 	if i := slices.IndexFunc(backups, func(b v1alpha1.MetaStoreBackup) bool { return !f.IsForeign(&b) }); i >= 0 {
 		choose(backups[i].Status.Manifest.CreatedAt.Time, "--backup="+backups[i].Name)
-	} else if len(backups) > 0 { // all are from before a restore, so the newest may have what the user wanted to undo
-		out.Step, out.Command = "Choose a backup from before the last restore. This lists them.", f.plugin("restore")
+	} else if len(backups) > 0 { // all backups predate a restore, so the newest may contain what the user wanted to undo
+		out.Step, out.Command = "Choose a backup from before the last restore. This command lists them.", f.plugin("restore")
 	}
 	for _, s := range f.Schedules {
 		if c := s.Status.Changes; c != nil && c.Until != nil && c.Until.After(newest) {
@@ -76,8 +78,8 @@ func (f *Facts) restore(cause string) Finding {
 
 func (f *Facts) foreignMember(cause string) Finding {
 	if len(f.ForeignMembers) == 0 {
-		return Finding{Cause: cause, Step: "Find its ID.", Command: f.plugin("ctl", "--", "member", "list")}
+		return Finding{Cause: cause, Step: "Look up the member's ID.", Command: f.plugin("ctl", "--", "member", "list")}
 	}
 	id := f.ForeignMembers[0]
-	return Finding{Cause: cause, Step: fmt.Sprintf("Remove the member %s, if nobody needs it.", id), Command: f.plugin("ctl", "--", "member", "remove", id)}
+	return Finding{Cause: cause, Step: fmt.Sprintf("Remove member %s if it is not needed.", id), Command: f.plugin("ctl", "--", "member", "remove", id)}
 }

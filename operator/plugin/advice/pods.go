@@ -12,7 +12,7 @@ import (
 
 const outOfMemory = "OOMKilled"
 
-// Server returns the state of a member's container; its fields are empty if it has none yet.
+// ServerStatus returns the status of the pod's server container, or the zero value if it has none yet.
 func Server(pod *corev1.Pod) corev1.ContainerStatus {
 	for _, s := range pod.Status.ContainerStatuses {
 		if s.Name == resources.Container {
@@ -22,7 +22,8 @@ func Server(pod *corev1.Pod) corev1.ContainerStatus {
 	return corev1.ContainerStatus{}
 }
 
-// lastEnd returns how a container has ended that does not run; nil if it runs, or never did.
+// lastTermination returns how a stopped container terminated. It returns nil if the container is running or
+// has never run.
 func lastEnd(s corev1.ContainerStatus) *corev1.ContainerStateTerminated {
 	if s.State.Waiting != nil {
 		return s.LastTerminationState.Terminated
@@ -30,7 +31,8 @@ func lastEnd(s corev1.ContainerStatus) *corev1.ContainerStateTerminated {
 	return s.State.Terminated
 }
 
-// Trouble says why a pod does not run; empty if it runs, or is starting or ending as usual.
+// PodProblem describes why a pod is not running. It returns "" if the pod is running, or is starting or
+// terminating normally.
 func Trouble(pod *corev1.Pod) string {
 	s := Server(pod)
 	end := lastEnd(s)
@@ -38,17 +40,17 @@ func Trouble(pod *corev1.Pod) string {
 	case pod.DeletionTimestamp != nil:
 		return ""
 	case end != nil && end.Reason == outOfMemory:
-		return "has run out of memory"
+		return "ran out of memory"
 	case end != nil && end.ExitCode == plan.ExitVolumeFull:
-		return "has stopped because its volume is full"
+		return "exited because its volume is full"
 	case end != nil && end.ExitCode != 0:
-		return fmt.Sprintf("has stopped with exit code %d", end.ExitCode)
+		return fmt.Sprintf("exited with code %d", end.ExitCode)
 	case s.State.Waiting != nil && !slices.Contains([]string{"ContainerCreating", "PodInitializing"}, s.State.Waiting.Reason):
 		return fmt.Sprintf("cannot start: %s: %s", s.State.Waiting.Reason, s.State.Waiting.Message)
 	}
 	for _, c := range pod.Status.Conditions {
 		if c.Type == corev1.PodScheduled && c.Reason == corev1.PodReasonUnschedulable {
-			return "has no node: " + c.Message
+			return "cannot be scheduled: " + c.Message
 		}
 	}
 	return ""
@@ -60,23 +62,24 @@ func (f *Facts) pods() (all []Finding) {
 		if trouble == "" {
 			continue
 		}
-		finding := Finding{Cause: pod.Name + " " + trouble, Step: "Look at the pod's events.", Command: []string{"describe", "pod", pod.Name}}
+		finding := Finding{Cause: pod.Name + " " + trouble, Step: "Check the pod's events.", Command: []string{"describe", "pod", pod.Name}}
 		switch end := lastEnd(Server(&pod)); {
 		case end != nil && end.ExitCode == plan.ExitVolumeFull:
 			finding = f.volumeFull(finding.Cause, pod.Name)
 			finding.lacksRoom = true
 		case end != nil && end.Reason == outOfMemory && memoryLimit(&pod) > 0:
-			finding.Step, finding.Command = "Give the members more memory.", f.plugin("grow", "--memory="+doubled(memoryLimit(&pod)).String())
+			finding.Step, finding.Command = "Increase the members' memory limit.", f.plugin("grow", "--memory="+doubled(memoryLimit(&pod)).String())
 			finding.lacksRoom = true
 		case end != nil:
-			finding.Step, finding.Command = "Read its log. The last line says why.", f.plugin("logs", "--member="+pod.Name)
+			finding.Step, finding.Command = "Check its log. The last line shows the reason.", f.plugin("logs", "--member="+pod.Name)
 		}
 		all = append(all, finding)
 	}
 	return all
 }
 
-// memoryLimit is the limit that a member has run with, 0 for none. The spec may have a larger one already.
+// memoryLimit returns the memory limit of the pod's server container, or 0 if it has none. The cluster's spec
+// may already have a larger limit.
 func memoryLimit(pod *corev1.Pod) int64 {
 	for _, c := range pod.Spec.Containers {
 		if c.Name == resources.Container {

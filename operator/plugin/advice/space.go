@@ -12,23 +12,25 @@ import (
 	"metastore.io/metastore/operator/tuning"
 )
 
-// roomFactor is how many times as large as the quota a volume should be, and the memory of the engine Memory.
+// quotaHeadroomFactor is the recommended volume size as a multiple of the quota. With the Memory engine, it
+// also applies to the memory limit.
 const roomFactor = 3
 
-// doubled returns twice a size, in whole MiB.
+// doubled returns twice the size, rounded up to whole MiB.
 func doubled(bytes int64) *resource.Quantity {
 	const mib = 1 << 20
 	return resource.NewQuantity((2*bytes+mib-1)/mib*mib, resource.BinarySI)
 }
 
-// quotaReached doubles the quota. Volumes and memory grow with it if they have to.
+// quotaExceededFinding recommends doubling the quota, and also increasing the volume size and memory limit if
+// the new quota requires it.
 func (f *Facts) quotaReached(cause string) Finding {
 	spec, tuned := f.Cluster.Spec.DeepCopy(), f.Cluster.Status.EffectiveTuning
 	if spec.Server == nil {
 		spec.Server = &v1alpha1.ServerSpec{}
 	}
-	followsVolume := spec.Storage.AutoGrow != nil && spec.Server.QuotaBackendBytes == nil // a fixed quota would end that
-	awaitsRestart := !f.holds(v1alpha1.ConditionUpToDate)                                 // a larger quota may be on its way
+	followsVolume := spec.Storage.AutoGrow != nil && spec.Server.QuotaBackendBytes == nil // an explicit quota would stop growing with the volume
+	awaitsRestart := !f.holds(v1alpha1.ConditionUpToDate)                                 // a larger quota may already be rolling out
 	if tuned == nil || followsVolume || awaitsRestart {
 		return f.edit(cause)
 	}
@@ -42,10 +44,11 @@ func (f *Facts) quotaReached(cause string) Finding {
 	if _, err := tuning.Derive(spec); err != nil {
 		args = append(args, "--memory="+room.String())
 	}
-	return Finding{Cause: cause, Step: "Give the cluster a larger quota, unless you can delete keys. The members restart one after the other.", Command: f.plugin("grow", args...)}
+	return Finding{Cause: cause, Step: "Increase the cluster's quota, or delete keys. Changing the quota triggers a rolling restart.", Command: f.plugin("grow", args...)}
 }
 
-// volumeFull doubles the volumes, unless they have grown since the member stopped. A size can never be lowered.
+// volumeFullFinding recommends doubling the volume size, unless the volume may have been expanded since the
+// member exited. The check matters because volumes cannot be shrunk.
 func (f *Facts) volumeFull(cause, member string) Finding {
 	name := resources.DataVolume + "-" + member
 	i := slices.IndexFunc(f.Claims, func(c corev1.PersistentVolumeClaim) bool { return c.Name == name })
@@ -54,19 +57,20 @@ func (f *Facts) volumeFull(cause, member string) Finding {
 	}
 	capacity := f.Claims[i].Status.Capacity.Storage()
 	if capacity.Cmp(f.Cluster.Spec.Storage.Size) < 0 {
-		step := "Wait until its volume has grown. Its claim tells how far that is."
+		step := "Wait for the volume to be expanded. The PVC shows the progress."
 		if f.Claims[i].Spec.Resources.Requests.Storage().Cmp(f.Cluster.Spec.Storage.Size) < 0 {
-			step = "Its claim does not ask for the spec's size yet. If that stays, set allowVolumeExpansion on its storage class."
+			step = "The PVC does not request the size in the spec yet. If this persists, set allowVolumeExpansion on its StorageClass."
 		}
 		return Finding{Cause: cause, Step: step, Command: []string{"describe", "pvc", name}}
 	}
 	for _, pod := range f.Pods {
 		end := lastEnd(Server(&pod))
 		if pod.Name == member && (end == nil || changedAfter(&f.Claims[i].ObjectMeta, end.FinishedAt)) {
-			return Finding{Cause: cause, Step: "Wait for its next start, which may take five minutes. Its volume may have grown since it stopped."}
+			return Finding{Cause: cause, Step: "Wait for the member to restart, which can take five minutes. Its volume may have been " +
+				"expanded since it exited."}
 		}
 	}
-	return Finding{Cause: cause, Step: "Give the members larger volumes.", Command: f.plugin("grow", "--size="+doubled(capacity.Value()).String())}
+	return Finding{Cause: cause, Step: "Increase the members' volume size.", Command: f.plugin("grow", "--size="+doubled(capacity.Value()).String())}
 }
 
 func changedAfter(object *metav1.ObjectMeta, t metav1.Time) bool {

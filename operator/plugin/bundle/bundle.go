@@ -1,8 +1,8 @@
-// Package bundle makes support bundles: zip files with the objects, events, logs and metrics of a cluster.
+// Package bundle creates support bundles: zip files with the objects, events, logs and metrics of a cluster.
 //
-// A bundle goes to strangers. So no Secret goes into it, and all else passes through this package's
-// filters: scrub.go takes the keys of the store out of text, and redact.go takes out of objects what others may have
-// put there. Members never log values.
+// Bundles are shared with third parties, so they never include Secrets, and everything else is filtered:
+// scrub.go removes the store's keys from text, and redact.go removes the object fields in which other tools
+// may have put credentials. Members never log values.
 package bundle
 
 import (
@@ -13,21 +13,22 @@ import (
 	"time"
 )
 
-// MissingFile lists the parts that could not be read, with the reasons.
+// MissingFile is the file in the bundle that lists the items that could not be collected, with the errors.
 const MissingFile = "missing.txt"
 
-// Bundle is a zip file that is being written.
+// Bundle writes a support bundle as a zip file.
 type Bundle struct {
 	zip     *zip.Writer
 	missing []string
-	// failed is the first error of a write.
+	// writeErr is the first write error.
 	failed error
 }
 
-// New begins a bundle.
+// New creates a Bundle that writes to w.
 func New(w io.Writer) *Bundle { return &Bundle{zip: zip.NewWriter(w)} }
 
-// Add adds a file without the keys in it. If the content could not be read, it notes the error instead.
+// Add scrubs the store's keys from content and adds it as a file. If readErr is not nil, Add records the
+// error in MissingFile instead.
 func (b *Bundle) Add(name string, content []byte, readErr error) {
 	if readErr != nil {
 		b.missing = append(b.missing, fmt.Sprintf("%s: %v\n", name, readErr))
@@ -47,10 +48,10 @@ func (b *Bundle) write(name, content string) {
 	b.failed = err
 }
 
-// Missing is how many parts could not be read.
+// MissingCount returns the number of items that could not be collected.
 func (b *Bundle) Missing() int { return len(b.missing) }
 
-// Close ends the zip file, and returns the first error of a write.
+// Close finishes the zip file and returns the first write error.
 func (b *Bundle) Close() error {
 	if len(b.missing) > 0 {
 		b.Add(MissingFile, []byte(strings.Join(b.missing, "")), nil)

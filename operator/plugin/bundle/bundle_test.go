@@ -31,7 +31,7 @@ func TestScrub(t *testing.T) {
 	}
 }
 
-// Whatever a key has, nothing of it is left.
+// FuzzScrub checks that no part of a key survives scrubbing, whatever bytes it contains.
 func FuzzScrub(f *testing.F) {
 	for _, key := range []string{"", `"`, `\`, `\"`, `key "`, "\xff\n", `{"a":1}`} {
 		f.Add(key)

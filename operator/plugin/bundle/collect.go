@@ -25,7 +25,7 @@ func kind(group, resource string) kubeapi.Untyped {
 }
 
 var (
-	// labelledKinds are what the operator makes, but for Secrets.
+	// managedResources are the resource types that the operator creates, except Secrets.
 	labelledKinds = []kubeapi.Untyped{
 		kind("apps", "statefulsets"), kind("apps", "deployments"), kind("batch", "jobs"), pods, claims,
 		kind("", "services"), kind("", "configmaps"), kind("discovery.k8s.io", "endpointslices"),
@@ -34,23 +34,25 @@ var (
 	pods, claims, events = kind("", "pods"), kind("", "persistentvolumeclaims"), kind("", "events")
 )
 
-// Collector puts what Kubernetes has about a cluster into a bundle. It goes on after errors, which the bundle notes.
+// Collector adds a cluster's Kubernetes objects, events, logs and metrics to a bundle. It records errors in
+// the bundle and continues.
 type Collector struct {
 	API          *kubeapi.Client
 	Facts        *advice.Facts
 	OperatorPods []corev1.Pod
 	To           *Bundle
-	// Tell gets the progress.
+	// Progress is called with progress messages.
 	Tell func(format string, args ...any)
 
-	// added has the files of the objects in the bundle. names has the objects as KIND/NAMESPACE/NAME.
+	// addedFiles holds the file names of the objects in the bundle. addedObjects holds the same objects as
+	// KIND/NAMESPACE/NAME.
 	added, names map[string]bool
 }
 
 // Collect adds objects, events, logs and metrics.
 func (c *Collector) Collect(ctx context.Context) {
 	c.added, c.names = map[string]bool{}, map[string]bool{}
-	c.Tell("Reading objects and events.")
+	c.Tell("Collecting objects and events.")
 	c.addOwnKinds(ctx)
 	selector := c.selector()
 	home := c.Facts.Cluster.Namespace
@@ -62,7 +64,7 @@ func (c *Collector) Collect(ctx context.Context) {
 	if c.usesCertManager() {
 		c.addAll(ctx, kind("cert-manager.io", "certificates"), home, selector, nil)
 	}
-	namespaces := append(c.troubledNamespaces(), home, metav1.NamespaceDefault) // default has the events of nodes
+	namespaces := append(c.troubledNamespaces(), home, metav1.NamespaceDefault) // node events are in the default namespace
 	for _, d := range c.Facts.Operators {
 		c.addOne(ctx, kind("apps", "deployments"), d.Namespace, d.Name)
 		namespaces = append(namespaces, d.Namespace)
@@ -73,10 +75,10 @@ func (c *Collector) Collect(ctx context.Context) {
 	for _, namespace := range slices.Compact(slices.Sorted(slices.Values(namespaces))) {
 		c.addEvents(ctx, namespace)
 	}
-	all, _ := kubeapi.Pods.List(ctx, c.API, c.Facts.Cluster.Namespace, selector) // the list above has noted the error
+	all, _ := kubeapi.Pods.List(ctx, c.API, c.Facts.Cluster.Namespace, selector) // addAll has already recorded this error
 	for _, pod := range append(all, c.OperatorPods...) {
 		if ctx.Err() == nil {
-			c.Tell("Reading log and metrics of %s.", pod.Name)
+			c.Tell("Collecting logs and metrics of %s.", pod.Name)
 			c.addLogs(ctx, &pod)
 			c.addMetrics(ctx, &pod)
 		}
@@ -93,7 +95,8 @@ func (c *Collector) keyspacesIn(namespace string) (names []string) {
 	return names
 }
 
-// selector selects what the operator has made for the cluster, and for its keyspaces in the same namespace.
+// selector returns a label selector for the objects that the operator created for the cluster, and for its
+// keyspaces in the same namespace.
 func (c *Collector) selector() string {
 	var terms []string
 	for label, value := range resources.AllLabels("") {
@@ -126,8 +129,8 @@ func (c *Collector) addOwnKinds(ctx context.Context) {
 	}
 }
 
-// troubledNamespaces returns the other namespaces that have a keyspace which is not Ready. There may be thousands of
-// healthy ones.
+// unhealthyNamespaces returns the namespaces, other than the cluster's, that have a keyspace that is not
+// Ready. Healthy namespaces are skipped because there may be thousands.
 func (c *Collector) troubledNamespaces() (all []string) {
 	for _, k := range c.Facts.Keyspaces {
 		if c.Facts.Readiness(&k).Status != metav1.ConditionTrue && k.Namespace != c.Facts.Cluster.Namespace && !slices.Contains(all, k.Namespace) {
@@ -143,7 +146,8 @@ func (c *Collector) usesCertManager() bool {
 	return t != nil && (t.Client != nil && uses(t.Client.Source) || t.Peer != nil && uses(t.Peer.Source))
 }
 
-// addSurroundings adds the node of a pod, the claim of a backup, and the volume and the class of a claim.
+// addDependencies adds the objects that o refers to: a pod's node, a backup's PVC, and a PVC's
+// PersistentVolume and StorageClass.
 func (c *Collector) addSurroundings(ctx context.Context, k kubeapi.Untyped, o *unstructured.Unstructured) {
 	switch k.Resource {
 	case pods.Resource:
@@ -158,7 +162,7 @@ func (c *Collector) addSurroundings(ctx context.Context, k kubeapi.Untyped, o *u
 	}
 }
 
-// text returns the string at a path with dots; empty if there is none.
+// nestedString returns the string at a dot-separated field path, or "" if there is none.
 func text(o *unstructured.Unstructured, fields string) string {
 	value, _, _ := unstructured.NestedString(o.Object, strings.Split(fields, ".")...)
 	return value
@@ -182,7 +186,8 @@ func (c *Collector) addOne(ctx context.Context, k kubeapi.Untyped, namespace, na
 	c.addObject(ctx, k, o)
 }
 
-// addAll adds the wanted objects of a namespace; nil wants all that the selector chooses.
+// addAll adds the objects in a namespace that match both the selector and filter. A nil filter matches every
+// object.
 func (c *Collector) addAll(ctx context.Context, k kubeapi.Untyped, namespace, selector string, wanted func(*unstructured.Unstructured) bool) {
 	all, err := k.List(ctx, c.API, namespace, selector)
 	if err != nil {
@@ -200,10 +205,10 @@ func (c *Collector) addObject(ctx context.Context, k kubeapi.Untyped, o *unstruc
 	c.added[file], c.names[path.Join(o.GetKind(), o.GetNamespace(), o.GetName())] = true, true
 	c.addSurroundings(ctx, k, o)
 	switch o.GetKind() {
-	case "Node": // its images tell what else runs there
+	case "Node": // the image list reveals other workloads on the node
 		unstructured.RemoveNestedField(o.Object, "status", "images")
 	case "ConfigMap":
-		if o.GetName() != resources.MembersName(c.Facts.Cluster.Name) { // anybody can set the labels
+		if o.GetName() != resources.MembersName(c.Facts.Cluster.Name) { // anyone can put the operator's labels on an unrelated ConfigMap
 			delete(o.Object, "data")
 		}
 		delete(o.Object, "binaryData")
@@ -216,7 +221,8 @@ func (c *Collector) addObject(ctx context.Context, k kubeapi.Untyped, o *unstruc
 	c.To.write(file, string(content))
 }
 
-// addEvents adds the events of the objects in the bundle, and of Jobs, pods and claims that are gone.
+// addEvents adds the events of the objects in the bundle, and of related Jobs, pods and PVCs that have been
+// deleted.
 func (c *Collector) addEvents(ctx context.Context, namespace string) {
 	all, err := events.List(ctx, c.API, namespace, "")
 	var lines []string
@@ -233,7 +239,7 @@ func (c *Collector) addEvents(ctx context.Context, namespace string) {
 	c.To.Add(path.Join("events", namespace+".txt"), []byte(strings.Join(lines, "")), err)
 }
 
-// isRelated tells whether the bundle has an object, or has what the object was made for and is named after.
+// isRelated reports whether an object is in the bundle, or is named after an owner that is in the bundle.
 func (c *Collector) isRelated(kind, namespace, name string) bool {
 	cluster := c.Facts.Cluster
 	_, isMember := resources.Ordinal(cluster.Name, strings.TrimPrefix(name, resources.DataVolume+"-"))

@@ -15,13 +15,14 @@ import (
 )
 
 const (
-	// logLines is how many of the newest lines of each log a bundle has.
+	// maxLogLines is the number of most recent lines collected from each log.
 	logLines = 20_000
-	// logTimeout is how long one log may take.
+	// logTimeout limits the time spent reading one log.
 	logTimeout = time.Minute
 )
 
-// addLogs leaves out the logs of sidecars, since nobody knows what these log.
+// addLogs adds the logs of the pod's main container. It skips sidecars, whose logs could contain sensitive
+// data.
 func (c *Collector) addLogs(ctx context.Context, pod *corev1.Pod) {
 	container := resources.MainContainer(&pod.Spec)
 	if !slices.Contains(ownContainers, container) {
@@ -37,7 +38,7 @@ func (c *Collector) addLogs(ctx context.Context, pod *corev1.Pod) {
 			content, err = io.ReadAll(log)
 		}
 		file = path.Join("logs", pod.Namespace, file)
-		if len(content) > 0 && err != nil { // the beginning is better than nothing
+		if len(content) > 0 && err != nil { // keep the partial log
 			c.To.Add(file, content, nil)
 		}
 		c.To.Add(file, content, err)
@@ -48,7 +49,8 @@ func (c *Collector) addLogs(ctx context.Context, pod *corev1.Pod) {
 	}
 }
 
-// addMetrics is for members and the operator. Members with TLS have their metrics at the port health.
+// addMetrics adds the metrics of a member or operator pod. Members that use TLS serve their metrics on the
+// health port.
 func (c *Collector) addMetrics(ctx context.Context, pod *corev1.Pod) {
 	ports := map[string]int32{}
 	for _, container := range pod.Spec.Containers {

@@ -8,33 +8,38 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// Objects have more than the operator has put there: annotations of tools, sidecars and their settings, options of
-// storage drivers. Any of these may hold a password. So their names stay, and their values go.
+// Objects also contain data that the operator did not write: annotations from other tools, sidecars and their
+// settings, and storage driver options. Any of these can hold a password, so the bundle keeps their names and
+// removes their values.
 
 var (
-	// knownAnnotation matches the annotations of MetaStore, and those in which Kubernetes notes its own decisions.
+	// safeAnnotation matches MetaStore's annotations and those that Kubernetes and Helm use for their own
+	// bookkeeping.
 	knownAnnotation = regexp.MustCompile(`^(metastore\.io|(pv|volume|volume\.beta|storageclass|deployment|batch|endpoints)\.kubernetes\.io|meta\.helm\.sh)/`)
 	knownVariables  = []string{"GOMEMLIMIT", "GOGC", "GOMAXPROCS", "TMPDIR"}
-	// ownContainers are the containers of members, Jobs, archivers and the operator.
+	// ownContainers are the names of the main containers of members, Jobs, archivers and the operator.
 	ownContainers = []string{resources.Container, resources.OperatorContainer}
-	// shownOfOthers are the fields that stay of other containers, and of their states.
+	// safeSidecarFields are the fields that are kept for other containers and their statuses.
 	shownOfOthers = []string{"name", "image", "resources", "ports", "volumeMounts", "restartPolicy", "ready", "restartCount"}
-	// driverOptions are fields of volumes and storage classes that only their driver understands.
+	// driverOptions are the fields of volumes and StorageClasses that hold opaque settings for the storage
+	// driver.
 	driverOptions = []string{"volumeAttributes", "parameters", "options", "mountOptions", "gitRepo"}
 )
 
-// mountArguments is where the kubelet's message about a failed mount begins to quote its options.
+// mountArguments matches the part of the kubelet's mount failure message that quotes the mount options.
 var mountArguments = regexp.MustCompile(`(?s)(Mounting arguments:|\s-o\s).*`)
 
-// redactEvent returns the message of an event. fieldPath is the part of the object that the event is about.
+// redactEvent returns an event's message without sensitive parts. fieldPath is the event's
+// involvedObject.fieldPath.
 func redactEvent(message, fieldPath string) string {
 	if _, container, ok := strings.Cut(fieldPath, "{"); ok && !slices.Contains(ownContainers, strings.TrimSuffix(container, "}")) {
-		return removed // it may have the output of a sidecar's probe
+		return removed // the message may contain the output of a sidecar's probe
 	}
 	return mountArguments.ReplaceAllString(message, "${1} "+removed)
 }
 
-// redact removes secrets and keys from an object, or from a part of one. field is the name under which it stands.
+// redact recursively removes credentials and store keys from an unstructured value. field is the name of the
+// field that holds the value.
 func redact(field string, value any) any {
 	switch v := value.(type) {
 	case string:
@@ -56,7 +61,7 @@ func redact(field string, value any) any {
 	return value
 }
 
-// isHidden tells whether the value of one name in an object is left out.
+// isSensitive reports whether object[name] must be removed. field is the name of the field that holds object.
 func isHidden(field string, object map[string]any, name string) bool {
 	own, _ := object["name"].(string)
 	switch field {
@@ -66,7 +71,7 @@ func isHidden(field string, object map[string]any, name string) bool {
 		return name == "value" && !slices.Contains(knownVariables, own)
 	case "httpHeaders":
 		return name == "value"
-	case "exec": // the operator makes no such probe or hook
+	case "exec": // the operator creates no exec probes or hooks
 		return true
 	case "containers", "initContainers", "ephemeralContainers", "containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses":
 		return !slices.Contains(ownContainers, own) && !slices.Contains(shownOfOthers, name)

@@ -6,22 +6,23 @@ import (
 	"strings"
 )
 
-// removed takes the place of what a bundle leaves out.
+// removed is the placeholder for redacted content.
 const removed = "REMOVED"
 
-// The server names a key in the log of a slow request, and in some errors. It always puts the key in Go's quotes,
-// after one of these words.
+// keyLabelPattern matches the words that precede a key in the server's output. The server prints keys in
+// slow-request logs and in some errors, always as a Go-quoted string after one of these words.
 const beforeKey = `\b((?:key|range_end|attach):? ?)`
 
 var (
-	// quotedKey also matches a key whose end was cut off.
+	// quotedKey matches a quoted key, even if it is truncated.
 	quotedKey = regexp.MustCompile(beforeKey + `"(?:[^"\\]|\\.)*(?:"|\\?$)`)
-	// requotedKey is a key in a text that was quoted once more. Its end is hard to tell, so it takes the rest.
+	// doubleQuotedKey matches a key in text that was quoted a second time. The end of such a key is
+	// ambiguous, so the match extends to the end of the text.
 	requotedKey = regexp.MustCompile(`(?s)` + beforeKey + `\\+".*`)
 	jsonString  = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
 )
 
-// scrub removes the keys of the store from a text.
+// scrub removes the store's keys from text.
 func scrub(text string) string {
 	if !strings.Contains(text, `"`) {
 		return text
@@ -29,7 +30,8 @@ func scrub(text string) string {
 	return requotedKey.ReplaceAllString(quotedKey.ReplaceAllString(text, "${1}"+removed), "${1}"+removed)
 }
 
-// scrubLines is scrub for the lines of a file. A line that ends with a JSON object stays valid.
+// scrubLines applies scrub to each line of text. If a line ends with a JSON object, the object remains valid
+// JSON.
 func scrubLines(text string) string {
 	var out strings.Builder
 	for line := range strings.Lines(text) {
@@ -55,6 +57,6 @@ func scrubJSONString(literal string) string {
 	if clean == text {
 		return literal
 	}
-	out, _ := json.Marshal(clean) // a string can always be encoded
+	out, _ := json.Marshal(clean) // encoding a string cannot fail
 	return string(out)
 }

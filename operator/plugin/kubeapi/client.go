@@ -1,7 +1,7 @@
-// Package kubeapi is how the kubectl plugin talks to Kubernetes: it reads and writes objects, and reaches into pods.
-// Its errors say what a person can do about them.
+// Package kubeapi is the kubectl plugin's Kubernetes client. It reads and writes objects, and provides pod
+// logs, exec and port forwarding. Its errors include advice for the user.
 //
-// It uses the dynamic client, since the typed ones would double the size of the program.
+// It uses the dynamic client, because the typed clientsets would double the size of the binary.
 package kubeapi
 
 import (
@@ -28,40 +28,40 @@ import (
 )
 
 const (
-	// fieldManager is the name under which the plugin changes objects.
+	// fieldManager is the field manager name for the plugin's writes.
 	fieldManager = "kubectl-metastore"
-	// callTimeout is how long the API server may take for a call that is no stream.
+	// requestTimeout limits each non-streaming request to the API server.
 	callTimeout = 30 * time.Second
 )
 
-// Client talks to one API server. All methods may run concurrently.
+// Client is a client for one API server. It is safe for concurrent use.
 type Client struct {
 	config  *rest.Config
 	objects dynamic.Interface
 	raw     rest.Interface
 }
 
-// New makes a client. It does not connect yet.
+// New creates a client. It does not connect to the API server.
 func New(config *rest.Config) (*Client, error) {
 	config = dynamic.ConfigFor(sanitize.Config(config))
 	config.QPS, config.Burst = 50, 100
 	raw, err := rest.UnversionedRESTClientFor(config)
 	if err != nil {
-		return nil, fmt.Errorf("use the kubeconfig: %w", err)
+		return nil, fmt.Errorf("create a client from the kubeconfig: %w", err)
 	}
 	return &Client{config: config, objects: dynamic.New(raw), raw: raw}, nil
 }
 
-// Version returns what the API server says about its version.
+// Version returns the API server's /version response.
 func (c *Client) Version(ctx context.Context) ([]byte, error) {
 	text, err := c.raw.Get().AbsPath("/version").Timeout(callTimeout).DoRaw(ctx)
-	return text, explain("ask for the version of Kubernetes", err)
+	return text, explain("get the Kubernetes version", err)
 }
 
-// Kind is a resource whose objects have the type T.
+// Resource is an API resource whose objects have the Go type T.
 type Kind[T any] schema.GroupVersionResource
 
-// The kinds that the plugin looks into.
+// The resources that the plugin accesses as typed objects.
 var (
 	Clusters    = Kind[v1alpha1.MetaStoreCluster](v1alpha1.GroupVersion.WithResource("metastoreclusters"))
 	Keyspaces   = Kind[v1alpha1.MetaStoreKeyspace](v1alpha1.GroupVersion.WithResource("metastorekeyspaces"))
@@ -74,10 +74,10 @@ var (
 	Deployments = Kind[appsv1.Deployment](appsv1.SchemeGroupVersion.WithResource("deployments"))
 )
 
-// Untyped is any kind, with objects as the API server sends them.
+// Unstructured is any resource, with objects in unstructured form.
 type Untyped = Kind[unstructured.Unstructured]
 
-// do makes one call, and converts its answer.
+// do performs one request and converts the response to T.
 func (k Kind[T]) do(ctx context.Context, c *Client, namespace, verb, name string,
 	call func(context.Context, dynamic.ResourceInterface) (*unstructured.Unstructured, error)) (*T, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
@@ -97,7 +97,7 @@ func (k Kind[T]) Get(ctx context.Context, c *Client, namespace, name string) (*T
 	})
 }
 
-// Create makes an object. The object has to name its kind.
+// Create creates an object. The object's TypeMeta must be set.
 func (k Kind[T]) Create(ctx context.Context, c *Client, object *T) (*T, error) {
 	content, err := runtime.DefaultUnstructuredConverter.ToUnstructured(object)
 	if err != nil {
@@ -110,7 +110,7 @@ func (k Kind[T]) Create(ctx context.Context, c *Client, object *T) (*T, error) {
 	})
 }
 
-// ChangeSpec merges fields into the spec of an object.
+// PatchSpec applies fields to the object's spec as a JSON merge patch.
 func (k Kind[T]) ChangeSpec(ctx context.Context, c *Client, namespace, name string, fields map[string]any) (*T, error) {
 	patch, err := json.Marshal(map[string]any{"spec": fields})
 	if err != nil {
@@ -121,13 +121,13 @@ func (k Kind[T]) ChangeSpec(ctx context.Context, c *Client, namespace, name stri
 	})
 }
 
-// List reads the objects that have the labels of a selector. An empty namespace stands for all.
+// List returns the objects that match a label selector. An empty namespace means all namespaces.
 func (k Kind[T]) List(ctx context.Context, c *Client, namespace, selector string) ([]T, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	list, err := c.objects.Resource(schema.GroupVersionResource(k)).Namespace(namespace).List(ctx, metav1.ListOptions{LabelSelector: selector})
 	if apierrors.IsNotFound(err) && k.Group == v1alpha1.GroupVersion.Group {
-		return nil, fmt.Errorf("list %s: %w; install or upgrade the MetaStore operator, or choose another Kubernetes with --context", k.Resource, err)
+		return nil, fmt.Errorf("list %s: %w; install or upgrade the MetaStore operator, or select another Kubernetes cluster with --context", k.Resource, err)
 	}
 	if err != nil {
 		return nil, explain("list "+k.Resource, err)
@@ -141,7 +141,7 @@ func (k Kind[T]) List(ctx context.Context, c *Client, namespace, selector string
 	return objects, nil
 }
 
-// explain adds the step that failed to an error, and advice. It returns nil for nil.
+// wrapError adds the failed step and advice for the user to err. It returns nil if err is nil.
 func explain(step string, err error) error {
 	var unreached *url.Error
 	advice := ""
@@ -150,11 +150,11 @@ func explain(step string, err error) error {
 		return nil
 	case errors.Is(err, context.Canceled):
 	case apierrors.IsForbidden(err):
-		advice = "; ask the owner of this Kubernetes for that right"
+		advice = "; ask your Kubernetes administrator for this permission"
 	case apierrors.IsUnauthorized(err):
 		advice = "; log in again"
 	case errors.As(err, &unreached):
-		advice = "; check that kubectl reaches this Kubernetes, or choose another one with --context"
+		advice = "; check that kubectl can reach the API server, or select another Kubernetes cluster with --context"
 	}
 	return fmt.Errorf("%s: %w%s", step, err, advice)
 }

@@ -16,18 +16,18 @@ import (
 	"k8s.io/streaming/pkg/httpstream"
 )
 
-// maxFetchBytes bounds what Fetch reads.
+// maxFetchBytes limits the size of the response that Fetch reads.
 const maxFetchBytes = 32 << 20
 
 func (c *Client) podRequest(verb string, pod *corev1.Pod, subresource string) *rest.Request {
 	return c.raw.Verb(verb).AbsPath("/api/v1/namespaces", pod.Namespace, "pods", pod.Name, subresource)
 }
 
-// LogOptions choose a part of a log. Each line begins with its time and a space.
+// LogOptions selects the part of a log to read. Each line is prefixed with a timestamp and a space.
 type LogOptions struct {
 	Container        string
 	Follow, Previous bool
-	// Since is left out if it is zero, and TailLines if it is negative.
+	// Since is ignored if it is zero, and TailLines is ignored if it is negative.
 	Since     time.Time
 	TailLines int64
 }
@@ -46,13 +46,14 @@ func (c *Client) Log(ctx context.Context, pod *corev1.Pod, o LogOptions) (io.Rea
 	return log, explain("read the log of "+pod.Name, err)
 }
 
-// Streams are a command's input and outputs. In may be nil.
+// Streams holds a command's stdin, stdout and stderr. In may be nil.
 type Streams struct {
 	In       io.Reader
 	Out, Err io.Writer
 }
 
-// Exec runs a command in a container. If the command fails, the error is an exec.ExitError of client-go.
+// Exec runs a command in a container. If the command exits with a non-zero code, the error wraps client-go's
+// exec.ExitError.
 func (c *Client) Exec(ctx context.Context, pod *corev1.Pod, container string, command []string, s Streams) error {
 	r := c.podRequest(http.MethodPost, pod, "exec").Param("container", container).
 		Param("stdin", strconv.FormatBool(s.In != nil)).Param("stdout", "true").Param("stderr", "true")
@@ -66,7 +67,7 @@ func (c *Client) Exec(ctx context.Context, pod *corev1.Pod, container string, co
 	return explain("run a command in "+pod.Name, err)
 }
 
-// executor tries WebSockets first and then SPDY, as kubectl does.
+// executor returns an executor that tries WebSockets and falls back to SPDY, as kubectl does.
 func (c *Client) executor(r *rest.Request) (remotecommand.Executor, error) {
 	first, err := remotecommand.NewWebSocketExecutor(c.config, http.MethodGet, r.URL().String())
 	if err != nil {
@@ -81,12 +82,12 @@ func (c *Client) executor(r *rest.Request) (remotecommand.Executor, error) {
 	})
 }
 
-// Fetch gets a page from a port of a pod. It forwards the port, since a NetworkPolicy may keep the API server's
-// proxy away.
+// Fetch sends an HTTP GET request to a port of a pod and returns the response body. It uses port forwarding,
+// because a NetworkPolicy may block the API server's pod proxy.
 func (c *Client) Fetch(ctx context.Context, pod *corev1.Pod, port int32, path string) (page []byte, err error) {
-	defer func() { err = explain(fmt.Sprintf("get %s of %s", path, pod.Name), err) }()
+	defer func() { err = explain(fmt.Sprintf("get %s from %s", path, pod.Name), err) }()
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel() // this also ends the forwarding
+	defer cancel() // also stops the port forwarding
 	local, err := c.forward(ctx, pod, port)
 	if err != nil {
 		return nil, err
@@ -101,12 +102,12 @@ func (c *Client) Fetch(ctx context.Context, pod *corev1.Pod, port int32, path st
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("the answer is %s", response.Status)
+		return nil, fmt.Errorf("unexpected HTTP status %s", response.Status)
 	}
 	return io.ReadAll(io.LimitReader(response.Body, maxFetchBytes))
 }
 
-// forward leads a port of this machine to a port of a pod, until ctx ends.
+// forward forwards a local port to a port of a pod until ctx is canceled.
 func (c *Client) forward(ctx context.Context, pod *corev1.Pod, port int32) (local uint16, err error) {
 	transport, upgrader, err := spdy.RoundTripperFor(c.config)
 	if err != nil {
@@ -118,7 +119,7 @@ func (c *Client) forward(ctx context.Context, pod *corev1.Pod, port int32) (loca
 	if err != nil {
 		return 0, err
 	}
-	go func() { ended <- forwarder.ForwardPorts() }() // nobody waits for it, since its dial cannot be cancelled
+	go func() { ended <- forwarder.ForwardPorts() }() // not waited for, because its dial cannot be canceled
 	select {
 	case <-ready:
 	case err := <-ended:
