@@ -12,6 +12,8 @@ import (
 
 	"filippo.io/age"
 
+	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/node/storage"
 	"metastore.io/metastore/server/store/state"
 )
@@ -64,17 +66,17 @@ func (k *keyspace) pack(to *tar.Writer, snapshot *incoming) error {
 }
 
 // unpackKeyspaces unpacks the keyspaces of a backup into a new folder.
-func unpackKeyspaces(ctx context.Context, s store, m *Manifest, keys []age.Identity, dir string) (all []keyspace, err error) {
+func unpackKeyspaces(ctx context.Context, s destination.Store, m *Manifest, keys []age.Identity, dir string) (all []keyspace, err error) {
 	return unpackSome(ctx, s, m, keys, dir, func(string) bool { return true })
 }
 
 // unpackSome reads all keyspaces of a backup, and unpacks those whose names are wanted.
-func unpackSome(ctx context.Context, s store, m *Manifest, keys []age.Identity, dir string, wanted func(name string) bool) (all []keyspace, err error) {
+func unpackSome(ctx context.Context, s destination.Store, m *Manifest, keys []age.Identity, dir string, wanted func(name string) bool) (all []keyspace, err error) {
 	if m.Keyspaces.Count == 0 {
 		return nil, nil
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, scratchError("make a folder", err)
+		return nil, failure.LocalIO("make a folder", err)
 	}
 	archive, w := io.Pipe()
 	done := make(chan error)
@@ -94,7 +96,7 @@ func unpackSome(ctx context.Context, s store, m *Manifest, keys []age.Identity, 
 		return nil, err
 	}
 	if len(all) != m.Keyspaces.Count {
-		return nil, failf(Corrupt, "%s has %d keyspaces, its manifest says %d", m.keyspaces().name, len(all), m.Keyspaces.Count)
+		return nil, failure.Errorf(failure.Corrupt, "%s has %d keyspaces, its manifest says %d", m.keyspaces().name, len(all), m.Keyspaces.Count)
 	}
 	return all, nil
 }
@@ -125,18 +127,18 @@ func extract(r io.Reader, dir string, wanted func(name string) bool) (all []keys
 		k.file = filepath.Join(dir, k.Name+".db")
 		f, err := os.OpenFile(k.file, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 		if err != nil {
-			return nil, scratchError("make a file", err)
+			return nil, failure.LocalIO("make a file", err)
 		}
 		_, err = io.Copy(f, archive)
 		if err := errors.Join(err, f.Close()); err != nil {
-			return nil, scratchError("write the snapshot of "+k.Name, err)
+			return nil, failure.LocalIO("write the snapshot of "+k.Name, err)
 		}
 		all = append(all, k)
 	}
 }
 
 func damagedArchive(err error) error {
-	return failf(Corrupt, "the archive of keyspaces is not readable: %w", err)
+	return failure.Errorf(failure.Corrupt, "the archive of keyspaces is not readable: %w", err)
 }
 
 // restored describes the keyspaces as they are after a restore.

@@ -3,6 +3,9 @@ package backup
 import (
 	"path/filepath"
 	"testing"
+
+	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/failure"
 )
 
 // A snapshot file without a manifest is verified in the same way as for a restore.
@@ -13,7 +16,7 @@ func TestBareFileIsVerified(t *testing.T) {
 	m := take(t, endpoint, "b", dest, func(o *TakeOptions) { o.Codec.Compression = CompressionNone })
 	whole := read(t, filepath.Join(dest, m.snapshot().name))
 	verify := func(name string) (*Manifest, error) {
-		return Verify(t.Context(), VerifyOptions{Name: name, From: Location{URL: dest}, EtcdSnapshot: true, Scratch: t.TempDir(), Logger: quiet})
+		return Verify(t.Context(), VerifyOptions{Name: name, From: destination.Location{URL: dest}, EtcdSnapshot: true, Scratch: t.TempDir(), Logger: quiet})
 	}
 	got, err := verify(m.snapshot().name)
 	if err != nil || got.Revision != m.Revision || got.Verified != VerifiedChecksum {
@@ -21,14 +24,14 @@ func TestBareFileIsVerified(t *testing.T) {
 	}
 	write(t, filepath.Join(dest, "short.db"), whole[:len(whole)/2])
 	_, err = verify("short.db")
-	wantReason(t, "half a file", err, Corrupt)
+	wantReason(t, "half a file", err, failure.Corrupt)
 	flipped := append([]byte(nil), whole...)
 	flipped[len(flipped)/2] ^= 1
 	write(t, filepath.Join(dest, "flipped.db"), flipped)
 	_, err = verify("flipped.db")
-	wantReason(t, "a flipped bit", err, Corrupt)
+	wantReason(t, "a flipped bit", err, failure.Corrupt)
 	_, err = verify("none.db")
-	wantReason(t, "no file", err, NotFound)
-	_, err = Verify(t.Context(), VerifyOptions{Name: "flipped.db", From: Location{URL: dest}, EtcdSnapshot: true, RestoreTest: true, Logger: quiet})
-	wantReason(t, "a restore test of it", err, InvalidArgument)
+	wantReason(t, "no file", err, failure.NotFound)
+	_, err = Verify(t.Context(), VerifyOptions{Name: "flipped.db", From: destination.Location{URL: dest}, EtcdSnapshot: true, RestoreTest: true, Logger: quiet})
+	wantReason(t, "a restore test of it", err, failure.InvalidArgument)
 }

@@ -9,6 +9,8 @@ import (
 	"path"
 	"slices"
 	"strings"
+
+	"metastore.io/metastore/server/backup/failure"
 )
 
 // claimPrefix begins the name of a claim, which ends with the ID of a cluster.
@@ -33,7 +35,7 @@ const claimPrefix = "taking-"
 // claim and removes nothing. Both may then finish, and one of them has made the backup.
 func (t *taker) claim(ctx context.Context) error {
 	id := rand.Text()
-	earlier, err := t.to.files(ctx, t.o.Name)
+	earlier, err := t.to.Files(ctx, t.o.Name)
 	if err != nil {
 		return err
 	}
@@ -52,16 +54,16 @@ func (t *taker) claim(ctx context.Context) error {
 	}
 	t.process = next.marker(t.m.ClusterID, id)
 	refused := t.storeClaim(ctx)
-	if ReasonOf(refused) == DestinationFull {
+	if failure.ReasonOf(refused) == failure.DestinationFull {
 		if err := t.makeRoom(ctx, earlier, own); err != nil {
 			return err
 		}
 		refused = t.storeClaim(ctx)
 	}
-	if refused != nil && (t.replaced == "" || ReasonOf(refused) == Unreachable) {
+	if refused != nil && (t.replaced == "" || failure.ReasonOf(refused) == failure.Unreachable) {
 		return refused
 	}
-	files, err := t.to.files(ctx, t.o.Name)
+	files, err := t.to.Files(ctx, t.o.Name)
 	if err != nil {
 		return err
 	}
@@ -78,7 +80,7 @@ func (t *taker) claim(ctx context.Context) error {
 }
 
 func (t *taker) storeClaim(ctx context.Context) error {
-	return t.to.put(ctx, t.claimed, bytes.NewReader([]byte(t.process)), maxManifestBytes)
+	return t.to.Put(ctx, t.claimed, bytes.NewReader([]byte(t.process)), maxManifestBytes)
 }
 
 // makeRoom removes what earlier processes have left if the destination is too full for a claim. It
@@ -87,7 +89,7 @@ func (t *taker) makeRoom(ctx context.Context, earlier []string, own ownership) e
 	if err := t.checkAlone(earlier); err != nil {
 		return err
 	}
-	if err := t.to.drop(ctx, t.claimed); err != nil {
+	if err := t.to.Delete(ctx, t.claimed); err != nil {
 		return err
 	}
 	t.replaced = ""
@@ -98,10 +100,10 @@ func (t *taker) makeRoom(ctx context.Context, earlier []string, own ownership) e
 func (t *taker) checkAlone(files []string) error {
 	for _, file := range files {
 		if file == manifestFile {
-			return failf(AlreadyExists, "there is a backup %q in %s meanwhile", t.o.Name, t.to)
+			return failure.Errorf(failure.AlreadyExists, "there is a backup %q in %s meanwhile", t.o.Name, t.to)
 		}
 		if other, ok := strings.CutPrefix(file, claimPrefix); ok && other != t.m.ClusterID && claimPattern.MatchString(file) {
-			return failf(AlreadyExists, "cluster %s has begun a backup %q in %s: take this one with another name or prefix, or delete that one if nobody makes it any more",
+			return failure.Errorf(failure.AlreadyExists, "cluster %s has begun a backup %q in %s: take this one with another name or prefix, or delete that one if nobody makes it any more",
 				other, t.o.Name, t.to)
 		}
 	}
@@ -130,7 +132,7 @@ func (t *taker) checkClaim(ctx context.Context) error {
 	if _, err := t.existing(ctx); err != nil {
 		return err
 	}
-	return failf(Failed, "another process has begun to take or to delete the backup %q in %s: this one gives way", t.o.Name, t.to)
+	return failure.Errorf(failure.Failed, "another process has begun to take or to delete the backup %q in %s: this one gives way", t.o.Name, t.to)
 }
 
 // checkStored is called before an object becomes visible. It returns an error also if there is a
@@ -153,7 +155,7 @@ func (t *taker) storeReceipt(ctx context.Context, object, sha256 string) error {
 		return nil
 	}
 	t.receipts, t.published = append(t.receipts, receipt), append(t.published, path.Base(object))
-	return t.to.put(ctx, receipt, strings.NewReader(t.process), maxManifestBytes)
+	return t.to.Put(ctx, receipt, strings.NewReader(t.process), maxManifestBytes)
 }
 
 // guardedReader asks check at its end. If that fails, the store drops what it has read.
@@ -178,7 +180,7 @@ func (t *taker) unclaim(ctx context.Context) error {
 		return nil
 	}
 	if own := new(ownership); own.addMarker(t.replaced) {
-		files, err := t.to.files(ctx, t.o.Name)
+		files, err := t.to.Files(ctx, t.o.Name)
 		if err == nil {
 			err = own.prove(ctx, t.to, t.o.Name, files)
 		}
@@ -189,16 +191,16 @@ func (t *taker) unclaim(ctx context.Context) error {
 			return err
 		}
 	}
-	return t.to.drop(ctx, t.claimed)
+	return t.to.Delete(ctx, t.claimed)
 }
 
 // checkClaims returns an error unless an incomplete backup has the claim of the cluster and no other one.
 func checkClaims(claims []string, clusterID string) error {
 	if len(claims) == 0 {
-		return failf(WrongCluster, "nobody knows which cluster made what is stored: it has neither a manifest nor a claim")
+		return failure.Errorf(failure.WrongCluster, "nobody knows which cluster made what is stored: it has neither a manifest nor a claim")
 	}
 	for _, file := range claims {
-		if err := checkCluster(strings.TrimPrefix(file, claimPrefix), clusterID); err != nil {
+		if err := failure.CheckCluster(strings.TrimPrefix(file, claimPrefix), clusterID); err != nil {
 			return err
 		}
 	}

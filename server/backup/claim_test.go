@@ -8,6 +8,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/failure"
 )
 
 // Two clusters take a backup with the same name at the same time. One of them succeeds, and its
@@ -24,7 +27,7 @@ func TestTwoClustersWithOneName(t *testing.T) {
 			go func() {
 				m, err := Take(context.Background(), o)
 				if err != nil {
-					if m = nil; ReasonOf(err) != AlreadyExists {
+					if m = nil; failure.ReasonOf(err) != failure.AlreadyExists {
 						t.Error(err)
 					}
 				}
@@ -41,7 +44,7 @@ func TestTwoClustersWithOneName(t *testing.T) {
 			}
 			continue
 		}
-		got, err := Verify(t.Context(), VerifyOptions{Name: "ns/c/b", From: Location{URL: dest}, Logger: quiet})
+		got, err := Verify(t.Context(), VerifyOptions{Name: "ns/c/b", From: destination.Location{URL: dest}, Logger: quiet})
 		if err != nil || got.ClusterID != all[0].ClusterID {
 			t.Fatalf("the backup of cluster %s is done, stored is %+v: %v", all[0].ClusterID, got, err)
 		}
@@ -54,23 +57,23 @@ func TestTwoClustersWithOneName(t *testing.T) {
 // interrupted is a destination of a process that is killed when it stores a certain file. It
 // cleans nothing up.
 type interrupted struct {
-	store
+	destination.Store
 	at     string
 	killed bool
 }
 
-func (i *interrupted) put(ctx context.Context, name string, r io.Reader, most int64) error {
+func (i *interrupted) Put(ctx context.Context, name string, r io.Reader, most int64) error {
 	if i.killed = i.killed || strings.Contains(name, i.at); i.killed {
-		return failf(Failed, "killed")
+		return failure.Errorf(failure.Failed, "killed")
 	}
-	return i.store.put(ctx, name, r, most)
+	return i.Store.Put(ctx, name, r, most)
 }
 
-func (i *interrupted) drop(ctx context.Context, name string) error {
+func (i *interrupted) Delete(ctx context.Context, name string) error {
 	if i.killed {
 		return nil
 	}
-	return i.store.drop(ctx, name)
+	return i.Store.Delete(ctx, name)
 }
 
 // kill begins the backup "b" in a process that is killed when it stores a certain file.
@@ -81,8 +84,8 @@ func kill(t *testing.T, endpoint, dest, at string) *taker {
 		t.Fatal(err)
 	}
 	k.scratch = &scratch{dir: t.TempDir()}
-	k.to = &interrupted{store: k.to, at: at}
-	wantReason(t, "killed", k.take(t.Context()), Failed)
+	k.to = &interrupted{Store: k.to, at: at}
+	wantReason(t, "killed", k.take(t.Context()), failure.Failed)
 	return k
 }
 
@@ -95,13 +98,13 @@ func TestClaimOfAKilledBackup(t *testing.T) {
 	dest := t.TempDir()
 	kill(t, first, dest, manifestFile)
 	_, err := Take(t.Context(), takeOptions(t, second, "b", dest))
-	wantReason(t, "another cluster's backup", err, AlreadyExists)
+	wantReason(t, "another cluster's backup", err, failure.AlreadyExists)
 	take(t, first, "b", dest, nil)
-	if err := Delete(t.Context(), "b", Location{URL: dest}, ""); err != nil {
+	if err := Delete(t.Context(), "b", destination.Location{URL: dest}, ""); err != nil {
 		t.Fatal(err)
 	}
 	kill(t, first, dest, manifestFile)
-	if err := Delete(t.Context(), "b", Location{URL: dest}, ""); err != nil {
+	if err := Delete(t.Context(), "b", destination.Location{URL: dest}, ""); err != nil {
 		t.Fatal(err)
 	}
 	take(t, second, "b", dest, nil)
@@ -113,25 +116,25 @@ func TestDeletionOfAnIncompleteBackup(t *testing.T) {
 	endpoint, _ := serve(t, 10)
 	dest := t.TempDir()
 	kill(t, endpoint, dest, lastStepFile)
-	if err := DeleteIncomplete(t.Context(), "b", Location{URL: dest}, ""); err != nil || len(names(t, dest)) > 0 {
+	if err := DeleteIncomplete(t.Context(), "b", destination.Location{URL: dest}, ""); err != nil || len(names(t, dest)) > 0 {
 		t.Errorf("%v is left: %v", names(t, dest), err)
 	}
 	take(t, endpoint, "b", dest, nil)
-	wantReason(t, "a complete backup", DeleteIncomplete(t.Context(), "b", Location{URL: dest}, ""), AlreadyExists)
+	wantReason(t, "a complete backup", DeleteIncomplete(t.Context(), "b", destination.Location{URL: dest}, ""), failure.AlreadyExists)
 	verifies(t, "after the refusal", dest)
 }
 
 // meanwhile is a destination where something happens before or after an object is stored.
 type meanwhile struct {
-	store
+	destination.Store
 	before, after func(name string)
 }
 
-func (m meanwhile) put(ctx context.Context, name string, r io.Reader, most int64) error {
+func (m meanwhile) Put(ctx context.Context, name string, r io.Reader, most int64) error {
 	if m.before != nil {
 		m.before(name)
 	}
-	err := m.store.put(ctx, name, r, most)
+	err := m.Store.Put(ctx, name, r, most)
 	if m.after != nil {
 		m.after(name)
 	}
@@ -149,17 +152,17 @@ func TestSecondProcessIsFaster(t *testing.T) {
 		t.Fatal(err)
 	}
 	var stored *Manifest
-	k.to = meanwhile{store: k.to, before: func(name string) {
+	k.to = meanwhile{Store: k.to, before: func(name string) {
 		if strings.Contains(name, snapshotFile) {
 			stored = take(t, endpoint, "b", dest, nil)
 		}
 	}}
 	m, err := k.run(t.Context())
-	wantReason(t, "the first process", err, AlreadyExists)
+	wantReason(t, "the first process", err, failure.AlreadyExists)
 	if m == nil || stored == nil || m.Sum != stored.Sum {
 		t.Errorf("the first process returns %+v, stored is %+v", m, stored)
 	}
-	if _, err := Verify(t.Context(), VerifyOptions{Name: "b", From: Location{URL: dest}, Logger: quiet}); err != nil {
+	if _, err := Verify(t.Context(), VerifyOptions{Name: "b", From: destination.Location{URL: dest}, Logger: quiet}); err != nil {
 		t.Error(err)
 	}
 }
@@ -175,7 +178,7 @@ func TestSecondProcessIsInTheMidst(t *testing.T) {
 		t.Fatal(err)
 	}
 	var left []string
-	k.to = meanwhile{store: k.to, after: func(name string) {
+	k.to = meanwhile{Store: k.to, after: func(name string) {
 		if !strings.Contains(name, snapshotFile) {
 			return
 		}
@@ -183,18 +186,18 @@ func TestSecondProcessIsInTheMidst(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		second.to = &interrupted{store: second.to, at: lastStepFile}
+		second.to = &interrupted{Store: second.to, at: lastStepFile}
 		_, err = second.run(t.Context())
-		wantReason(t, "the second process", err, Failed)
+		wantReason(t, "the second process", err, failure.Failed)
 		left = names(t, filepath.Join(dest, "b"))
 	}}
 	_, err = k.run(t.Context())
-	wantReason(t, "the first process", err, Failed)
+	wantReason(t, "the first process", err, failure.Failed)
 	if now := names(t, filepath.Join(dest, "b")); !slices.Equal(now, left) || len(now) != 2 {
 		t.Errorf("the second process has stored %v, and %v is there", left, now)
 	}
 	take(t, endpoint, "b", dest, nil)
-	if _, err := Verify(t.Context(), VerifyOptions{Name: "b", From: Location{URL: dest}, Logger: quiet}); err != nil {
+	if _, err := Verify(t.Context(), VerifyOptions{Name: "b", From: destination.Location{URL: dest}, Logger: quiet}); err != nil {
 		t.Error(err)
 	}
 }
@@ -204,8 +207,8 @@ func TestDeletionOfAnotherClustersBackup(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 10)
 	dest := t.TempDir()
-	from, own := Location{URL: dest}, take(t, endpoint, "b", dest, nil).ClusterID
-	expect := func(what, clusterID string, want Reason) {
+	from, own := destination.Location{URL: dest}, take(t, endpoint, "b", dest, nil).ClusterID
+	expect := func(what, clusterID string, want failure.Reason) {
 		t.Helper()
 		before := names(t, dest)
 		wantReason(t, what, Delete(t.Context(), "b", from, clusterID), want)
@@ -213,33 +216,33 @@ func TestDeletionOfAnotherClustersBackup(t *testing.T) {
 			t.Errorf("%s: %v is left of %v", what, now, before)
 		}
 	}
-	expect("of another cluster", "abc", WrongCluster)
+	expect("of another cluster", "abc", failure.WrongCluster)
 	manifest := filepath.Join(dest, "b", manifestFile)
 	whole := read(t, manifest)
 	write(t, manifest, whole[1:])
-	expect("with a damaged manifest", own, WrongCluster)
+	expect("with a damaged manifest", own, failure.WrongCluster)
 	if err := os.Remove(manifest); err != nil {
 		t.Fatal(err)
 	}
-	expect("without a manifest", own, WrongCluster)
+	expect("without a manifest", own, failure.WrongCluster)
 	write(t, manifest, whole)
 	if err := Delete(t.Context(), "b", from, own); err != nil || len(names(t, dest)) > 0 {
 		t.Errorf("its own: %v, and %v is left", err, names(t, dest))
 	}
-	expect("none", own, NotFound)
+	expect("none", own, failure.NotFound)
 }
 
 // failing is a destination that removes a few objects, and then does not answer any more.
 type failing struct {
-	store
+	destination.Store
 	drops int
 }
 
-func (f *failing) drop(ctx context.Context, name string) error {
+func (f *failing) Delete(ctx context.Context, name string) error {
 	if f.drops--; f.drops < 0 {
-		return failf(Unreachable, "no answer")
+		return failure.Errorf(failure.Unreachable, "no answer")
 	}
-	return f.store.drop(ctx, name)
+	return f.Store.Delete(ctx, name)
 }
 
 // An interrupted deletion can be repeated, but only by the cluster that made the backup.
@@ -248,14 +251,14 @@ func TestInterruptedDeletion(t *testing.T) {
 	endpoint, _ := serve(t, 10)
 	for drops := range 3 {
 		dest := t.TempDir()
-		from, own := Location{URL: dest}, take(t, endpoint, "b", dest, nil).ClusterID
-		err := remove(t.Context(), &failing{&folder{dir: dest}, drops}, "b", own)
-		wantReason(t, "interrupted", err, Unreachable)
+		from, own := destination.Location{URL: dest}, take(t, endpoint, "b", dest, nil).ClusterID
+		err := remove(t.Context(), &failing{openDir(t, dest), drops}, "b", own)
+		wantReason(t, "interrupted", err, failure.Unreachable)
 		left := names(t, filepath.Join(dest, "b"))
 		if len(left) != 3-drops {
 			t.Errorf("%v is left after %d objects are gone", left, drops)
 		}
-		wantReason(t, "by another cluster", Delete(t.Context(), "b", from, "abc"), WrongCluster)
+		wantReason(t, "by another cluster", Delete(t.Context(), "b", from, "abc"), failure.WrongCluster)
 		if err := Delete(t.Context(), "b", from, strings.ToUpper(own)); err != nil || len(names(t, dest)) > 0 {
 			t.Errorf("%v cannot be deleted: %v", left, err)
 		}
@@ -263,12 +266,12 @@ func TestInterruptedDeletion(t *testing.T) {
 }
 
 // deaf is a destination whose answer to the manifest is lost.
-type deaf struct{ store }
+type deaf struct{ destination.Store }
 
-func (d deaf) put(ctx context.Context, name string, r io.Reader, most int64) error {
-	err := d.store.put(ctx, name, r, most)
+func (d deaf) Put(ctx context.Context, name string, r io.Reader, most int64) error {
+	err := d.Store.Put(ctx, name, r, most)
 	if err == nil && strings.HasSuffix(name, manifestFile) {
-		return failf(Unreachable, "no answer")
+		return failure.Errorf(failure.Unreachable, "no answer")
 	}
 	return err
 }
@@ -285,16 +288,16 @@ func TestCompleteBackupStays(t *testing.T) {
 	}
 	k.scratch = &scratch{dir: t.TempDir()}
 	k.to = deaf{k.to}
-	wantReason(t, "without an answer", k.take(t.Context()), Unreachable)
+	wantReason(t, "without an answer", k.take(t.Context()), failure.Unreachable)
 	if err := k.takeBack(t.Context()); err != nil {
 		t.Error(err)
 	}
 	m, err := Take(t.Context(), takeOptions(t, endpoint, "b", dest))
-	wantReason(t, "again", err, AlreadyExists)
+	wantReason(t, "again", err, failure.AlreadyExists)
 	if m == nil {
 		t.Error("the backup does not say that it is complete")
 	}
-	if _, err := Verify(t.Context(), VerifyOptions{Name: "b", From: Location{URL: dest}, Logger: quiet}); err != nil {
+	if _, err := Verify(t.Context(), VerifyOptions{Name: "b", From: destination.Location{URL: dest}, Logger: quiet}); err != nil {
 		t.Error(err)
 	}
 }

@@ -13,7 +13,10 @@ import (
 	"os"
 
 	"filippo.io/age"
-	"github.com/klauspost/compress/zstd"
+
+	"metastore.io/metastore/server/backup/codec"
+	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/failure"
 )
 
 // Codec says how snapshots are compressed and encrypted.
@@ -25,13 +28,9 @@ type Codec struct {
 	RecipientsFile, IdentityFile string
 }
 
-// decoderMemoryBytes bounds the window that a damaged zstd stream can ask for;
-// the decoder takes up to twice as much.
-const decoderMemoryBytes = 64 << 20
-
 func (c Codec) validate() error {
 	if c.Compression != CompressionZstd && c.Compression != CompressionNone {
-		return failf(InvalidArgument, "--compression=%s is not valid: zstd or none is allowed", c.Compression)
+		return failure.Errorf(failure.InvalidArgument, "--compression=%s is not valid: zstd or none is allowed", c.Compression)
 	}
 	return nil
 }
@@ -42,11 +41,11 @@ func (c Codec) recipients() ([]age.Recipient, error) {
 	}
 	b, err := os.ReadFile(c.RecipientsFile)
 	if err != nil {
-		return nil, failf(InvalidArgument, "--age-recipients-file: %w", err)
+		return nil, failure.Errorf(failure.InvalidArgument, "--age-recipients-file: %w", err)
 	}
 	all, err := age.ParseRecipients(bytes.NewReader(b))
 	if err != nil {
-		return nil, failf(InvalidArgument, "--age-recipients-file=%s is not valid: %w", c.RecipientsFile, err)
+		return nil, failure.Errorf(failure.InvalidArgument, "--age-recipients-file=%s is not valid: %w", c.RecipientsFile, err)
 	}
 	return all, nil
 }
@@ -57,11 +56,11 @@ func (c Codec) identities() ([]age.Identity, error) {
 	}
 	b, err := os.ReadFile(c.IdentityFile)
 	if err != nil {
-		return nil, failf(InvalidArgument, "--age-identity-file: %w", err)
+		return nil, failure.Errorf(failure.InvalidArgument, "--age-identity-file: %w", err)
 	}
 	all, err := age.ParseIdentities(bytes.NewReader(b))
 	if err != nil {
-		return nil, failf(InvalidArgument, "--age-identity-file=%s is not valid: %w", c.IdentityFile, err)
+		return nil, failure.Errorf(failure.InvalidArgument, "--age-identity-file=%s is not valid: %w", c.IdentityFile, err)
 	}
 	return all, nil
 }
@@ -144,7 +143,7 @@ func pipe(write func(io.Writer) error) io.ReadCloser {
 	p := &piped{PipeReader: pr, done: make(chan struct{})}
 	go func() {
 		defer close(p.done)
-		buffer := bufio.NewWriterSize(pw, copyBytes)
+		buffer := bufio.NewWriterSize(pw, codec.BufferBytes)
 		err := write(buffer)
 		if err == nil {
 			err = buffer.Flush()
@@ -156,118 +155,74 @@ func pipe(write func(io.Writer) error) io.ReadCloser {
 
 // encode returns the compressed and then encrypted contents of r.
 func encode(r io.Reader, compression string, to []age.Recipient) io.ReadCloser {
-	return pipe(func(w io.Writer) error { return encodeTo(w, r, compression, to) })
-}
-
-func encodeTo(w io.Writer, r io.Reader, compression string, to []age.Recipient) (err error) {
-	var closers []io.Closer
-	if len(to) > 0 {
-		e, err := age.Encrypt(w, to...)
-		if err != nil {
-			return fmt.Errorf("encrypt: %w", err)
-		}
-		w, closers = e, append(closers, e)
-	}
-	if compression == CompressionZstd {
-		z, err := zstd.NewWriter(w, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1))
-		if err != nil {
-			return fmt.Errorf("compress: %w", err)
-		}
-		w, closers = z, append(closers, z)
-	}
-	_, err = io.CopyBuffer(struct{ io.Writer }{w}, struct{ io.Reader }{r}, make([]byte, copyBytes))
-	for i := len(closers) - 1; i >= 0 && err == nil; i-- {
-		err = closers[i].Close()
-	}
-	return err
-}
-
-// decode reverses encode. The caller closes the result.
-func decode(r io.Reader, m *Manifest, keys []age.Identity) (io.ReadCloser, error) {
-	if m.Encryption == EncryptionAge {
-		plain, err := age.Decrypt(r, keys...)
-		if err != nil {
-			return nil, fmt.Errorf("decrypt: %w", err)
-		}
-		r = plain
-	}
-	if m.Compression != CompressionZstd {
-		return io.NopCloser(r), nil
-	}
-	// Decoding in the caller's goroutine, with more memory for the window, takes less than half
-	// the time of the decoder's own goroutines.
-	z, err := zstd.NewReader(r, zstd.WithDecoderMaxMemory(decoderMemoryBytes), zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(false))
-	if err != nil {
-		return nil, fmt.Errorf("decompress: %w", err)
-	}
-	return z.IOReadCloser(), nil
+	return pipe(func(w io.Writer) error { return codec.Encode(w, r, compression, to) })
 }
 
 // checkKeys returns an error if the backup is encrypted and there is no key.
 func checkKeys(m *Manifest, keys []age.Identity) error {
 	if m.Encryption == EncryptionAge && len(keys) == 0 {
-		return failf(WrongKey, "backup %q is encrypted: give --age-identity-file", m.Name)
+		return failure.Errorf(failure.WrongKey, "backup %q is encrypted: give --age-identity-file", m.Name)
 	}
 	return nil
 }
 
 // unpack decodes an object of a backup and writes it to w. If it returns nil, every
 // byte matches the manifest; otherwise what it has written must not be used.
-func unpack(ctx context.Context, s store, m *Manifest, o object, keys []age.Identity, w io.Writer) error {
+func unpack(ctx context.Context, s destination.Store, m *Manifest, o object, keys []age.Identity, w io.Writer) error {
 	r, err := openObject(ctx, s, m, o)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = r.Close() }() // only read from
-	source := &sourceReader{ctx: ctx, r: r}
+	source := destination.NewSourceReader(ctx, r)
 	stored := newDigest(source)
 	target := &targetWriter{w: w}
 	plain, err := decodeAll(stored, m, o, keys, target)
 	switch {
 	case target.err != nil:
 		return target.err
-	case source.err != nil:
-		return withReason(Unreachable, fmt.Errorf("read %s: %w", o.name, source.err))
+	case source.Err != nil:
+		return failure.WithReason(failure.Unreachable, fmt.Errorf("read %s: %w", o.name, source.Err))
 	}
 	// Read the rest too, for the sum of the stored bytes. If that does not match the
 	// manifest, the backup is damaged, whatever error the decoders have returned.
 	if _, drained := io.Copy(io.Discard, stored); drained != nil {
-		return withReason(Unreachable, fmt.Errorf("read %s: %w", o.name, drained))
+		return failure.WithReason(failure.Unreachable, fmt.Errorf("read %s: %w", o.name, drained))
 	}
 	if sum := stored.hex(); stored.bytes != o.storedBytes || sum != o.storedSHA256 {
-		return failf(Corrupt, "%s is damaged: its sha256 is %s, its manifest says %s", o.name, sum, o.storedSHA256)
+		return failure.Errorf(failure.Corrupt, "%s is damaged: its sha256 is %s, its manifest says %s", o.name, sum, o.storedSHA256)
 	}
 	var noKey *age.NoIdentityMatchError
 	if errors.As(err, &noKey) {
-		return failf(WrongKey, "backup %q: no identity of --age-identity-file is one of its recipients'", m.Name)
+		return failure.Errorf(failure.WrongKey, "backup %q: no identity of --age-identity-file is one of its recipients'", m.Name)
 	}
 	if err != nil {
-		return failf(Corrupt, "%s cannot be read: %w", o.name, err)
+		return failure.Errorf(failure.Corrupt, "%s cannot be read: %w", o.name, err)
 	}
 	if plain.bytes != o.bytes || plain.hex() != o.sha256 {
-		return failf(Corrupt, "%s has the sha256 %s when it is decoded, its manifest says %s", o.name, plain.hex(), o.sha256)
+		return failure.Errorf(failure.Corrupt, "%s has the sha256 %s when it is decoded, its manifest says %s", o.name, plain.hex(), o.sha256)
 	}
 	return nil
 }
 
 // openObject opens an object of a backup. Its size must match the manifest.
-func openObject(ctx context.Context, s store, m *Manifest, o object) (io.ReadCloser, error) {
-	r, size, err := s.open(ctx, o.name)
-	if ReasonOf(err) == NotFound {
-		return nil, failf(Corrupt, "backup %q lacks its object %s", m.Name, o.name)
+func openObject(ctx context.Context, s destination.Store, m *Manifest, o object) (io.ReadCloser, error) {
+	r, size, err := s.Open(ctx, o.name)
+	if failure.ReasonOf(err) == failure.NotFound {
+		return nil, failure.Errorf(failure.Corrupt, "backup %q lacks its object %s", m.Name, o.name)
 	}
 	if err != nil {
 		return nil, err
 	}
 	if size != o.storedBytes {
 		_ = r.Close() // nothing was read
-		return nil, failf(Corrupt, "%s has %d bytes, its manifest says %d", o.name, size, o.storedBytes)
+		return nil, failure.Errorf(failure.Corrupt, "%s has %d bytes, its manifest says %d", o.name, size, o.storedBytes)
 	}
 	return r, nil
 }
 
 func decodeAll(stored io.Reader, m *Manifest, o object, keys []age.Identity, w io.Writer) (*digest, error) {
-	r, err := decode(bufio.NewReaderSize(stored, copyBytes), m, keys)
+	r, err := codec.Decode(bufio.NewReaderSize(stored, codec.BufferBytes), m.Compression, m.Encryption, keys)
 	if err != nil {
 		return nil, err
 	}
@@ -286,17 +241,17 @@ type targetWriter struct {
 func (t *targetWriter) Write(b []byte) (int, error) {
 	n, err := t.w.Write(b)
 	if err != nil {
-		t.err = scratchError("write the snapshot", err)
+		t.err = failure.LocalIO("write the snapshot", err)
 	}
 	return n, err
 }
 
 // copyBare copies an object that has no manifest to w.
 func copyBare(ctx context.Context, r io.Reader, w io.Writer) error {
-	source, target := &sourceReader{ctx: ctx, r: r}, &targetWriter{w: w}
-	_, err := io.CopyBuffer(target, source, make([]byte, copyBytes))
+	source, target := destination.NewSourceReader(ctx, r), &targetWriter{w: w}
+	_, err := io.CopyBuffer(target, source, make([]byte, codec.BufferBytes))
 	if err != nil && target.err == nil {
-		return withReason(Unreachable, fmt.Errorf("read the snapshot: %w", err))
+		return failure.WithReason(failure.Unreachable, fmt.Errorf("read the snapshot: %w", err))
 	}
 	return target.err
 }

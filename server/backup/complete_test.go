@@ -9,29 +9,32 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/failure"
 )
 
 // verifies reads the whole backup "b".
 func verifies(t *testing.T, what, dest string) {
 	t.Helper()
-	if _, err := Verify(t.Context(), VerifyOptions{Name: "b", From: Location{URL: dest}, Logger: quiet}); err != nil {
+	if _, err := Verify(t.Context(), VerifyOptions{Name: "b", From: destination.Location{URL: dest}, Logger: quiet}); err != nil {
 		t.Errorf("%s: %v", what, err)
 	}
 }
 
 // recorded is a destination that notes what a process stores.
 type recorded struct {
-	store
+	destination.Store
 	puts map[string][]byte
 }
 
-func (r recorded) put(ctx context.Context, name string, from io.Reader, most int64) error {
+func (r recorded) Put(ctx context.Context, name string, from io.Reader, most int64) error {
 	b, err := io.ReadAll(from)
 	if err != nil {
 		return err
 	}
 	r.puts[name] = b
-	return r.store.put(ctx, name, bytes.NewReader(b), most)
+	return r.Store.Put(ctx, name, bytes.NewReader(b), most)
 }
 
 // A process is killed, or fails by itself, and the next one completes the backup. Then the last
@@ -41,7 +44,7 @@ func TestLateRequestsOfAReplacedProcess(t *testing.T) {
 	endpoint, _ := serve(t, 10)
 	for _, killed := range []bool{true, false} {
 		dest := t.TempDir()
-		s := &folder{dir: dest}
+		s := openDir(t, dest)
 		first, err := newTaker(takeOptions(t, endpoint, "b", dest))
 		if err != nil {
 			t.Fatal(err)
@@ -54,14 +57,14 @@ func TestLateRequestsOfAReplacedProcess(t *testing.T) {
 		} else {
 			_, err = first.run(t.Context())
 		}
-		wantReason(t, "the first process", err, AccessDenied)
+		wantReason(t, "the first process", err, failure.AccessDenied)
 		between, err := newTaker(takeOptions(t, endpoint, "b", dest))
 		if err != nil {
 			t.Fatal(err)
 		}
 		between.to = refusing{s, snapshotFile}
 		_, err = between.run(t.Context())
-		wantReason(t, "a process that stores no object", err, AccessDenied)
+		wantReason(t, "a process that stores no object", err, failure.AccessDenied)
 
 		m := take(t, endpoint, "b", dest, nil)
 		if m.Format != attemptFormat || m.snapshot().name == first.m.snapshot().name {
@@ -71,7 +74,7 @@ func TestLateRequestsOfAReplacedProcess(t *testing.T) {
 			if path.Base(name) == manifestFile {
 				continue // see TestManifestIsNotReplaced
 			}
-			if err := s.put(t.Context(), name, bytes.NewReader(append(b, "late"...)), 0); err != nil {
+			if err := s.Put(t.Context(), name, bytes.NewReader(append(b, "late"...)), 0); err != nil {
 				t.Fatal(err)
 			}
 			verifies(t, "after a late "+name, dest)
@@ -81,7 +84,7 @@ func TestLateRequestsOfAReplacedProcess(t *testing.T) {
 			t.Fatal(err)
 		}
 		verifies(t, "after a late removal", dest)
-		if err := Delete(t.Context(), "b", Location{URL: dest}, ""); err != nil || len(names(t, dest)) > 0 {
+		if err := Delete(t.Context(), "b", destination.Location{URL: dest}, ""); err != nil || len(names(t, dest)) > 0 {
 			t.Errorf("the deletion leaves %v: %v", names(t, dest), err)
 		}
 	}
@@ -89,15 +92,15 @@ func TestLateRequestsOfAReplacedProcess(t *testing.T) {
 
 // refusing is a destination that refuses certain files.
 type refusing struct {
-	store
+	destination.Store
 	file string
 }
 
-func (r refusing) put(ctx context.Context, name string, from io.Reader, most int64) error {
+func (r refusing) Put(ctx context.Context, name string, from io.Reader, most int64) error {
 	if strings.Contains(name, r.file) {
-		return failf(AccessDenied, "refused")
+		return failure.Errorf(failure.AccessDenied, "refused")
 	}
-	return r.store.put(ctx, name, from, most)
+	return r.Store.Put(ctx, name, from, most)
 }
 
 // Each process removes what killed ones before it have left.
@@ -128,7 +131,7 @@ func TestNextProcessBeginsInTheLastStep(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	k.to = meanwhile{store: k.to, before: func(name string) {
+	k.to = meanwhile{Store: k.to, before: func(name string) {
 		if path.Base(name) == manifestFile {
 			kill(t, endpoint, dest, lastStepFile)
 		}
@@ -152,18 +155,18 @@ func TestDeletionOfARunningBackup(t *testing.T) {
 			}
 			remove := func(name string) {
 				if strings.Contains(name, step) {
-					if err := Delete(t.Context(), "b", Location{URL: dest}, ""); err != nil {
+					if err := Delete(t.Context(), "b", destination.Location{URL: dest}, ""); err != nil {
 						t.Error(err)
 					}
 				}
 			}
 			if after {
-				k.to = meanwhile{store: k.to, after: remove}
+				k.to = meanwhile{Store: k.to, after: remove}
 			} else {
-				k.to = meanwhile{store: k.to, before: remove}
+				k.to = meanwhile{Store: k.to, before: remove}
 			}
 			_, err = k.run(t.Context())
-			wantReason(t, "deleted at "+step, err, Failed, Corrupt)
+			wantReason(t, "deleted at "+step, err, failure.Failed, failure.Corrupt)
 			if left := names(t, dest); len(left) > 0 {
 				t.Errorf("deleted at %s: %v is left", step, names(t, filepath.Join(dest, "b")))
 			}
@@ -173,17 +176,17 @@ func TestDeletionOfARunningBackup(t *testing.T) {
 
 // completing is a destination where a manifest is stored when somebody removes the snapshot.
 type completing struct {
-	store
+	destination.Store
 	manifest []byte
 }
 
-func (c completing) drop(ctx context.Context, name string) error {
+func (c completing) Delete(ctx context.Context, name string) error {
 	if strings.Contains(name, snapshotFile) {
-		if err := c.put(ctx, "b/"+manifestFile, bytes.NewReader(c.manifest), 0); err != nil {
+		if err := c.Put(ctx, "b/"+manifestFile, bytes.NewReader(c.manifest), 0); err != nil {
 			return err
 		}
 	}
-	return c.store.drop(ctx, name)
+	return c.Store.Delete(ctx, name)
 }
 
 // A backup becomes complete while it is deleted.
@@ -192,20 +195,20 @@ func TestDeletionOfABackupThatBecomesComplete(t *testing.T) {
 	endpoint, _ := serve(t, 10)
 	dest := t.TempDir()
 	take(t, endpoint, "b", dest, nil)
-	s := completing{&folder{dir: dest}, read(t, filepath.Join(dest, "b", manifestFile))}
+	s := completing{openDir(t, dest), read(t, filepath.Join(dest, "b", manifestFile))}
 	if err := remove(t.Context(), s, "b", ""); err != nil || len(names(t, dest)) > 0 {
 		t.Errorf("the deletion leaves %v: %v", names(t, dest), err)
 	}
 }
 
 // silent is a destination that does not answer when a snapshot is read.
-type silent struct{ store }
+type silent struct{ destination.Store }
 
-func (s silent) open(ctx context.Context, name string) (io.ReadCloser, int64, error) {
+func (s silent) Open(ctx context.Context, name string) (io.ReadCloser, int64, error) {
 	if strings.Contains(name, snapshotFile) {
-		return nil, 0, failf(Unreachable, "no answer")
+		return nil, 0, failure.Errorf(failure.Unreachable, "no answer")
 	}
-	return s.store.open(ctx, name)
+	return s.Store.Open(ctx, name)
 }
 
 // A backup whose snapshot is gone does not become complete, and does not count as complete.
@@ -218,15 +221,15 @@ func TestLostObject(t *testing.T) {
 		t.Fatal(err)
 	}
 	inner := k.to
-	k.to = meanwhile{store: inner, after: func(name string) {
+	k.to = meanwhile{Store: inner, after: func(name string) {
 		if strings.Contains(name, snapshotFile) {
-			if err := inner.drop(t.Context(), name); err != nil {
+			if err := inner.Delete(t.Context(), name); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}}
 	_, err = k.run(t.Context())
-	wantReason(t, "without its snapshot", err, Corrupt)
+	wantReason(t, "without its snapshot", err, failure.Corrupt)
 	if left := names(t, filepath.Join(dest, "b")); !slices.Equal(left, []string{"taking-" + k.m.ClusterID}) {
 		t.Errorf("%v is left", left)
 	}
@@ -234,31 +237,31 @@ func TestLostObject(t *testing.T) {
 	m := take(t, endpoint, "b", dest, nil)
 	k.to = silent{inner}
 	_, err = k.run(t.Context())
-	wantReason(t, "again, while the storage does not answer", err, Unreachable)
-	if err := inner.drop(t.Context(), m.snapshot().name); err != nil {
+	wantReason(t, "again, while the storage does not answer", err, failure.Unreachable)
+	if err := inner.Delete(t.Context(), m.snapshot().name); err != nil {
 		t.Fatal(err)
 	}
 	m, err = Take(t.Context(), takeOptions(t, endpoint, "b", dest))
-	if wantReason(t, "again", err, Corrupt); m != nil {
+	if wantReason(t, "again", err, failure.Corrupt); m != nil {
 		t.Errorf("a backup without a snapshot counts as complete: %+v", m)
 	}
 }
 
 // slow is a destination that stores the manifest long after the request was given up.
 type slow struct {
-	store
+	destination.Store
 	manifest *[]byte
 }
 
-func (s slow) put(ctx context.Context, name string, r io.Reader, most int64) error {
+func (s slow) Put(ctx context.Context, name string, r io.Reader, most int64) error {
 	if path.Base(name) != manifestFile {
-		return s.store.put(ctx, name, r, most)
+		return s.Store.Put(ctx, name, r, most)
 	}
 	var err error
 	if *s.manifest, err = io.ReadAll(r); err != nil {
 		return err
 	}
-	return failf(Unreachable, "no answer")
+	return failure.Errorf(failure.Unreachable, "no answer")
 }
 
 // If nobody knows whether the manifest is stored, what it describes stays.
@@ -273,7 +276,7 @@ func TestLateManifest(t *testing.T) {
 	var manifest []byte
 	k.to = slow{k.to, &manifest}
 	_, err = k.run(t.Context())
-	wantReason(t, "without an answer", err, Unreachable)
+	wantReason(t, "without an answer", err, failure.Unreachable)
 	write(t, filepath.Join(dest, "b", manifestFile), manifest)
 	verifies(t, "after the late manifest", dest)
 	if left := names(t, filepath.Join(dest, "b")); !slices.Contains(left, "taking-"+k.m.ClusterID) {
@@ -292,15 +295,15 @@ func TestOwnBackupBehindAnError(t *testing.T) {
 		t.Fatal(err)
 	}
 	var stored *Manifest
-	k.to = silent{meanwhile{store: k.to, before: func(name string) {
+	k.to = silent{meanwhile{Store: k.to, before: func(name string) {
 		if strings.Contains(name, "taking-") {
 			stored = take(t, endpoint, "b", dest, nil)
 		}
 	}}}
 	_, err = k.run(t.Context())
-	wantReason(t, "while the storage does not answer", err, Unreachable)
+	wantReason(t, "while the storage does not answer", err, failure.Unreachable)
 	m, err := Take(t.Context(), takeOptions(t, endpoint, "b", dest))
-	if wantReason(t, "again", err, AlreadyExists); m == nil || m.Sum != stored.Sum {
+	if wantReason(t, "again", err, failure.AlreadyExists); m == nil || m.Sum != stored.Sum {
 		t.Errorf("the next try reports %+v, stored is %+v", m, stored)
 	}
 }

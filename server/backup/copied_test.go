@@ -4,12 +4,14 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"metastore.io/metastore/server/backup/destination"
 )
 
 // readEveryWay verifies, restores and loads a source, which must have the given revision.
 func readEveryWay(t *testing.T, name, dest string, etcdSnapshot bool, revision int64) {
 	t.Helper()
-	from := Location{URL: dest}
+	from := destination.Location{URL: dest}
 	m, err := Verify(t.Context(), VerifyOptions{Name: name, From: from, EtcdSnapshot: etcdSnapshot, Logger: quiet})
 	if err != nil || m.Name != name || m.Revision != revision {
 		t.Errorf("verify: %+v, %v", m, err)
@@ -20,7 +22,7 @@ func readEveryWay(t *testing.T, name, dest string, etcdSnapshot bool, revision i
 		t.Errorf("restore: %+v, %v", done, err)
 	}
 	l := &loader{
-		verifier: verifier{from: &folder{dir: dest}, scratch: &scratch{dir: t.TempDir()}, logger: quiet},
+		verifier: verifier{from: openDir(t, dest), scratch: &scratch{dir: t.TempDir()}, logger: quiet},
 		o:        LoadOptions{Name: name, EtcdSnapshot: etcdSnapshot},
 	}
 	if _, err := l.file(t.Context()); err != nil {
@@ -38,13 +40,13 @@ func TestCopiedBackup(t *testing.T) {
 		t.Fatal(err)
 	}
 	readEveryWay(t, name, dest, false, m.Revision)
-	if all, err := List(t.Context(), Location{URL: dest}, quiet); err != nil || len(all) != 2 || all[1].Name != name {
+	if all, err := List(t.Context(), destination.Location{URL: dest}, quiet); err != nil || len(all) != 2 || all[1].Name != name {
 		t.Errorf("list: %+v, %v", all, err)
 	}
-	if err := Delete(t.Context(), name, Location{URL: dest}, m.ClusterID); err != nil || len(names(t, dest)) != 1 {
+	if err := Delete(t.Context(), name, destination.Location{URL: dest}, m.ClusterID); err != nil || len(names(t, dest)) != 1 {
 		t.Errorf("delete leaves %v: %v", names(t, dest), err)
 	}
-	if _, err := Verify(t.Context(), VerifyOptions{Name: m.Name, From: Location{URL: dest}, Logger: quiet}); err != nil {
+	if _, err := Verify(t.Context(), VerifyOptions{Name: m.Name, From: destination.Location{URL: dest}, Logger: quiet}); err != nil {
 		t.Errorf("the original, after the copy was deleted: %v", err)
 	}
 }

@@ -5,6 +5,9 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+
+	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/failure"
 )
 
 // damaged is a backup of which a test changes bytes.
@@ -36,7 +39,7 @@ func kinds(t *testing.T) []damaged {
 }
 
 func (d damaged) verify(t *testing.T) error {
-	_, err := Verify(t.Context(), VerifyOptions{Name: "b", From: Location{URL: d.dest}, Codec: d.keys, Logger: quiet})
+	_, err := Verify(t.Context(), VerifyOptions{Name: "b", From: destination.Location{URL: d.dest}, Codec: d.keys, Logger: quiet})
 	return err
 }
 
@@ -89,12 +92,12 @@ func (d damaged) flipBits(t *testing.T, file string, flips int) {
 		bad[bit/8] ^= 1 << (bit % 8)
 		write(t, file, bad)
 		err := d.verify(t)
-		reasons := []Reason{Corrupt}
+		reasons := []failure.Reason{failure.Corrupt}
 		if file == d.manifest {
-			reasons = append(reasons, NewerFormat) // the bit is in the version of the format
+			reasons = append(reasons, failure.NewerFormat) // the bit is in the version of the format
 		}
-		if err == nil || !slices.Contains(reasons, ReasonOf(err)) {
-			t.Fatalf("bit %d of %s is flipped, and verify says %s: %v", bit, filepath.Base(file), ReasonOf(err), err)
+		if err == nil || !slices.Contains(reasons, failure.ReasonOf(err)) {
+			t.Fatalf("bit %d of %s is flipped, and verify says %s: %v", bit, filepath.Base(file), failure.ReasonOf(err), err)
 		}
 		if bit/step%250 == 0 {
 			d.wantNotRestored(t, "a flipped bit")
@@ -122,17 +125,17 @@ func testTruncated(t *testing.T, lengths, manifestStepBytes int) {
 			good := read(t, file)
 			for n := 0; n < len(good); n += len(good)/lengths + 1 {
 				write(t, file, good[:n])
-				wantReason(t, "truncated", d.verify(t), Corrupt)
+				wantReason(t, "truncated", d.verify(t), failure.Corrupt)
 			}
 			d.wantNotRestored(t, "what is truncated")
 			write(t, file, append(bytes.Clone(good), 0))
-			wantReason(t, "one byte more", d.verify(t), Corrupt)
+			wantReason(t, "one byte more", d.verify(t), failure.Corrupt)
 			write(t, file, good)
 		}
 		manifest := read(t, d.manifest)
 		for n := len(manifest) - 1; n >= 0; n -= manifestStepBytes {
 			write(t, d.manifest, manifest[:n])
-			wantReason(t, "a truncated manifest", d.verify(t), Corrupt)
+			wantReason(t, "a truncated manifest", d.verify(t), failure.Corrupt)
 		}
 	}
 }

@@ -8,6 +8,9 @@ import (
 	"path/filepath"
 	"strings"
 
+	"metastore.io/metastore/server/backup/codec"
+	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/store/etcdsnap"
 )
 
@@ -16,10 +19,10 @@ import (
 func decompress(ctx context.Context, file string, tempDir func() (string, error)) (string, error) {
 	source, err := etcdsnap.OpenSource(file)
 	if errors.Is(err, etcdsnap.ErrBehindWAL) {
-		return "", withReason(InvalidArgument, err)
+		return "", failure.WithReason(failure.InvalidArgument, err)
 	}
 	if err != nil {
-		return "", fileError(err)
+		return "", failure.SnapshotFile(err)
 	}
 	defer func() { _ = source.Close() }() // only read from
 	if source.Compression == "" {
@@ -31,20 +34,20 @@ func decompress(ctx context.Context, file string, tempDir func() (string, error)
 	}
 	f, err := os.OpenFile(filepath.Join(dir, "decompressed.db"), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
-		return "", scratchError("create a file", err)
+		return "", failure.LocalIO("create a file", err)
 	}
 	target := &targetWriter{w: f}
-	_, err = io.CopyBuffer(target, &sourceReader{ctx: ctx, r: source}, make([]byte, copyBytes))
-	if err = fileError(err); target.err != nil {
+	_, err = io.CopyBuffer(target, destination.NewSourceReader(ctx, source), make([]byte, codec.BufferBytes))
+	if err = failure.SnapshotFile(err); target.err != nil {
 		err = target.err
 	}
 	return f.Name(), errors.Join(err, f.Close())
 }
 
 // nameSource makes an error about a temporary copy name the user's source instead.
-func nameSource(err error, temp string, from store, name string) error {
+func nameSource(err error, temp string, from destination.Store, name string) error {
 	if err == nil || !strings.Contains(err.Error(), temp+":") {
 		return err
 	}
-	return failf(ReasonOf(err), "%s", strings.ReplaceAll(err.Error(), temp+":", from.String()+"/"+name+":"))
+	return failure.Errorf(failure.ReasonOf(err), "%s", strings.ReplaceAll(err.Error(), temp+":", from.String()+"/"+name+":"))
 }

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/node/config"
 )
 
@@ -19,8 +21,8 @@ func TestCompressedBareSnapshot(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	from := Location{URL: t.TempDir()}
-	for name, want := range map[string]Reason{"whole": "", "truncated": Corrupt} {
+	from := destination.Location{URL: t.TempDir()}
+	for name, want := range map[string]failure.Reason{"whole": "", "truncated": failure.Corrupt} {
 		stored := content
 		if want != "" {
 			stored = content[:len(content)/2]
@@ -33,7 +35,7 @@ func TestCompressedBareSnapshot(t *testing.T) {
 		o.Member.StorageEngine, o.Member.DataDir, o.Member.Logger = config.EngineMemory, filepath.Join(t.TempDir(), "data"), quiet
 		_, restoreErr := Restore(t.Context(), o)
 		for _, err := range []error{verifyErr, restoreErr} {
-			if (err == nil) != (want == "") || err != nil && ReasonOf(err) != want {
+			if (err == nil) != (want == "") || err != nil && failure.ReasonOf(err) != want {
 				t.Errorf("%s: got %v, want reason %q", name, err, want)
 			}
 		}
@@ -54,7 +56,7 @@ func TestErrorNamesCompressedFile(t *testing.T) {
 	_, restoreErr := Restore(t.Context(), o)
 	_, verifyErr := Verify(t.Context(), VerifyOptions{Name: o.Name, From: o.From, EtcdSnapshot: true, Scratch: t.TempDir(), Logger: quiet})
 	for _, err := range []error{restoreErr, verifyErr} {
-		if ReasonOf(err) != Corrupt || !strings.Contains(err.Error(), file) {
+		if failure.ReasonOf(err) != failure.Corrupt || !strings.Contains(err.Error(), file) {
 			t.Errorf("the error does not name %s: %v", file, err)
 		}
 	}

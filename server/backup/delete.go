@@ -7,24 +7,28 @@ import (
 	"errors"
 	"path"
 	"slices"
+
+	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/failure"
+	"metastore.io/metastore/server/backup/pitr"
 )
 
 // Delete removes stored changes, or a backup, complete or not. It need not exist. If clusterID is not empty, only a
 // backup of that cluster is removed. Files that are not provably ours stay. It may be repeated after an
 // interruption.
-func Delete(ctx context.Context, name string, from Location, clusterID string) error {
+func Delete(ctx context.Context, name string, from destination.Location, clusterID string) error {
 	if err := errors.Join(checkSourceName(name), checkClusterID(clusterID)); err != nil {
 		return err
 	}
-	s, err := from.store()
+	s, err := from.Open()
 	if err != nil {
 		return err
 	}
 	if clusterID == "" { // changes may be of several clusters
-		if err := s.check(ctx, true); err != nil {
+		if err := s.Check(ctx, true); err != nil {
 			return err
 		}
-		if err := deleteArchive(ctx, s, name); err != nil {
+		if err := (pitr.Archive{Store: s, Name: name}).Delete(ctx); err != nil {
 			return err
 		}
 	}
@@ -33,20 +37,20 @@ func Delete(ctx context.Context, name string, from Location, clusterID string) e
 
 // DeleteIncomplete removes what an incomplete backup has left. If the backup is complete, it stays, and
 // the reason of the error is AlreadyExists.
-func DeleteIncomplete(ctx context.Context, name string, from Location, clusterID string) error {
+func DeleteIncomplete(ctx context.Context, name string, from destination.Location, clusterID string) error {
 	if err := errors.Join(checkSourceName(name), checkClusterID(clusterID)); err != nil {
 		return err
 	}
-	s, err := from.store()
+	s, err := from.Open()
 	if err != nil {
 		return err
 	}
-	manifest, _, err := s.open(ctx, path.Join(name, manifestFile))
+	manifest, _, err := s.Open(ctx, path.Join(name, manifestFile))
 	if err == nil {
 		_ = manifest.Close() // nothing was read
-		return failf(AlreadyExists, "the backup %q in %s is complete", name, s)
+		return failure.Errorf(failure.AlreadyExists, "the backup %q in %s is complete", name, s)
 	}
-	if ReasonOf(err) != NotFound {
+	if failure.ReasonOf(err) != failure.NotFound {
 		return err
 	}
 	return remove(ctx, s, name, clusterID)
@@ -54,15 +58,15 @@ func DeleteIncomplete(ctx context.Context, name string, from Location, clusterID
 
 // remove deletes the files of a backup that are provably ours. The proof is deleted last, so that an
 // interrupted deletion can be repeated.
-func remove(ctx context.Context, s store, name, clusterID string) error {
-	if err := s.check(ctx, true); err != nil {
+func remove(ctx context.Context, s destination.Store, name, clusterID string) error {
+	if err := s.Check(ctx, true); err != nil {
 		return err
 	}
 	own, claims, err := beginDeletion(ctx, s, name, clusterID)
 	if err != nil || !own.marked {
 		return err
 	}
-	files, err := s.files(ctx, name)
+	files, err := s.Files(ctx, name)
 	if err != nil {
 		return err
 	}
@@ -73,7 +77,7 @@ func remove(ctx context.Context, s store, name, clusterID string) error {
 		return err
 	}
 	for _, file := range append([]string{manifestFile}, claims...) { // a process may have completed the backup meanwhile
-		if err := s.drop(ctx, path.Join(name, file)); err != nil {
+		if err := s.Delete(ctx, path.Join(name, file)); err != nil {
 			return err
 		}
 	}
@@ -85,18 +89,18 @@ func remove(ctx context.Context, s store, name, clusterID string) error {
 //
 // It replaces the manifest of a complete backup by a claim, which hides the backup and still proves who
 // owns the objects. If the destination does not accept the claim, the manifest stays as the proof.
-func beginDeletion(ctx context.Context, s store, name, clusterID string) (own ownership, claims []string, err error) {
+func beginDeletion(ctx context.Context, s destination.Store, name, clusterID string) (own ownership, claims []string, err error) {
 	m, missing := readManifest(ctx, s, name, clusterID)
-	switch reason := ReasonOf(missing); {
-	case reason == Corrupt || reason == NewerFormat:
+	switch reason := failure.ReasonOf(missing); {
+	case reason == failure.Corrupt || reason == failure.NewerFormat:
 		if clusterID != "" {
-			reason = WrongCluster
+			reason = failure.WrongCluster
 		}
-		return own, nil, failf(reason, "nothing is deleted, because the files of %q in %s cannot be identified without a valid manifest: %w", name, s, missing)
-	case missing != nil && reason != NotFound:
+		return own, nil, failure.Errorf(reason, "nothing is deleted, because the files of %q in %s cannot be identified without a valid manifest: %w", name, s, missing)
+	case missing != nil && reason != failure.NotFound:
 		return own, nil, missing
 	}
-	files, err := s.files(ctx, name)
+	files, err := s.Files(ctx, name)
 	if err != nil {
 		return own, nil, err
 	}
@@ -115,8 +119,8 @@ func beginDeletion(ctx context.Context, s store, name, clusterID string) (own ow
 	}
 	claim := claimPrefix + m.ClusterID
 	content := own.marker("deleted", rand.Text()) // a process that began after an earlier deletion has to notice this one
-	err = s.put(ctx, path.Join(name, claim), bytes.NewReader([]byte(content)), maxManifestBytes)
-	if reason := ReasonOf(err); reason == DestinationFull || reason == AccessDenied {
+	err = s.Put(ctx, path.Join(name, claim), bytes.NewReader([]byte(content)), maxManifestBytes)
+	if reason := failure.ReasonOf(err); reason == failure.DestinationFull || reason == failure.AccessDenied {
 		return own, claims, nil
 	}
 	if err != nil {
@@ -125,5 +129,5 @@ func beginDeletion(ctx context.Context, s store, name, clusterID string) (own ow
 	if !slices.Contains(claims, claim) {
 		claims = append(claims, claim)
 	}
-	return own, claims, s.drop(ctx, path.Join(name, manifestFile))
+	return own, claims, s.Delete(ctx, path.Join(name, manifestFile))
 }

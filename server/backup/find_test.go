@@ -4,6 +4,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/failure"
 )
 
 // The last part of a name, which tells the backups of two clusters apart, is needed only where
@@ -14,7 +17,7 @@ func TestShortNames(t *testing.T) {
 	second, _ := serve(t, 2)
 	dest := t.TempDir()
 	verify := func(name, clusterID string) (*Manifest, error) {
-		return Verify(t.Context(), VerifyOptions{Name: name, From: Location{URL: dest}, ClusterID: clusterID, Logger: quiet})
+		return Verify(t.Context(), VerifyOptions{Name: name, From: destination.Location{URL: dest}, ClusterID: clusterID, Logger: quiet})
 	}
 	a := take(t, first, "apps/store/b/1", dest, nil)
 	a.Verified = VerifiedChecksum // verify has set this
@@ -22,13 +25,13 @@ func TestShortNames(t *testing.T) {
 		t.Errorf("the only backup is %+v: %v", m, err)
 	}
 	_, err := verify("apps/store", "")
-	wantReason(t, "a folder of backups", err, NotFound)
+	wantReason(t, "a folder of backups", err, failure.NotFound)
 	_, err = verify("apps/store/b", "5")
-	wantReason(t, "the backup of no such cluster", err, NotFound)
+	wantReason(t, "the backup of no such cluster", err, failure.NotFound)
 
 	b := take(t, second, "apps/store/b/2", dest, nil)
 	_, err = verify("apps/store/b", "")
-	wantReason(t, "one of two", err, InvalidArgument)
+	wantReason(t, "one of two", err, failure.InvalidArgument)
 	if err == nil || !strings.Contains(err.Error(), "apps/store/b/1, apps/store/b/2") {
 		t.Errorf("the error does not name them: %v", err)
 	}

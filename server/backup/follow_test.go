@@ -16,6 +16,9 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/failure"
+	"metastore.io/metastore/server/backup/pitr"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/rpc/metastorepb"
 	"metastore.io/metastore/server/store/lease"
@@ -71,13 +74,13 @@ func TestEachMomentIsRestored(t *testing.T) {
 		}
 		want[f.moment()] = keys
 		if r.IntN(2) == 0 {
-			must(t)(nil, f.store(t.Context()))
+			must(t)(nil, f.Flush(t.Context()))
 			if r.IntN(2) == 0 && i < 8 { // members wait for few followers
 				f.start(o)
 			}
 		}
 	}
-	must(t)(nil, f.store(t.Context()))
+	must(t)(nil, f.Flush(t.Context()))
 	if s := f.Status(); s.Gaps != 0 || !s.Whole {
 		t.Errorf("the status is %+v", s)
 	}
@@ -86,8 +89,8 @@ func TestEachMomentIsRestored(t *testing.T) {
 			o.Until.Time, o.Codec.IdentityFile = moment.Add(500*time.Millisecond), identity
 		}, moment, keys)
 	}
-	_, _, err := restoreUntil(t, dest, at(Until{Latest: true}), nil)
-	wantReason(t, "without the key", err, WrongKey)
+	_, _, err := restoreUntil(t, dest, at(pitr.Target{Latest: true}), nil)
+	wantReason(t, "without the key", err, failure.WrongKey)
 	for _, key := range []string{"", identity} {
 		done, err := VerifyChanges(t.Context(), VerifyOptions{Name: "all", From: o.To, Codec: Codec{IdentityFile: key}, Logger: quiet})
 		if err != nil || len(done.Spans) != 1 || !done.Spans[0].Until.Equal(f.Until) {
@@ -118,7 +121,7 @@ func TestRestoreToARevision(t *testing.T) {
 	wantMoment(t, dest, of(6), second, map[string]string{"": keysOf(t, client), "a": byRev[6]})
 	for rev, nearest := range map[int64]string{2: "can: revision 3", 7: "can: revision 6"} {
 		_, _, err := restoreUntil(t, dest, of(rev), nil)
-		if ReasonOf(err) != MomentUnreachable || !strings.HasSuffix(err.Error(), nearest) {
+		if failure.ReasonOf(err) != failure.TargetUnreachable || !strings.HasSuffix(err.Error(), nearest) {
 			t.Errorf("revision %d: %v; want %q", rev, err, nearest)
 		}
 	}
@@ -137,14 +140,14 @@ func TestRevisionOfAQuietKeyspace(t *testing.T) {
 	}
 	step()
 	pinned, pinnedKeys := step()
-	wantMoment(t, dest, at(Until{Revision: 2}), pinned, pinnedKeys)
+	wantMoment(t, dest, at(pitr.Target{Revision: 2}), pinned, pinnedKeys)
 	last, lastKeys := step()
 	must(t)(client.Delete(t.Context(), "k0"))
 	step()
-	wantMoment(t, dest, at(Until{Revision: 2}), last, lastKeys)
-	wantMoment(t, dest, at(Until{Revision: 2, Time: pinned}), pinned, pinnedKeys)
-	_, _, err := restoreUntil(t, dest, at(Until{Revision: 3, Time: pinned}), nil)
-	wantReason(t, "a revision that came long after the time", err, MomentUnreachable)
+	wantMoment(t, dest, at(pitr.Target{Revision: 2}), last, lastKeys)
+	wantMoment(t, dest, at(pitr.Target{Revision: 2, Time: pinned}), pinned, pinnedKeys)
+	_, _, err := restoreUntil(t, dest, at(pitr.Target{Revision: 3, Time: pinned}), nil)
+	wantReason(t, "a revision that came long after the time", err, failure.TargetUnreachable)
 }
 
 func TestMomentHasLeasesUsersAndSettings(t *testing.T) {
@@ -162,7 +165,7 @@ func TestMomentHasLeasesUsersAndSettings(t *testing.T) {
 	must(t)(a.RoleAdd(t.Context(), "later"))
 	f.stored()
 
-	_, _, err = restoreUntil(t, dest, at(Until{Time: wanted}), func(m *state.Machine) {
+	_, _, err = restoreUntil(t, dest, at(pitr.Target{Time: wanted}), func(m *state.Machine) {
 		k, id := m.Find("a"), lease.ID(granted.ID)
 		l, _ := k.Leases().Lookup(id)
 		got := fmt.Sprintf("%d %s %v %d", l.TTLSeconds, k.LeaseKeys(id), k.Auth().RoleNames(), k.Info().Settings.QuotaBytes>>30)
@@ -171,7 +174,7 @@ func TestMomentHasLeasesUsersAndSettings(t *testing.T) {
 		}
 	})
 	must(t)(nil, err)
-	done, err := VerifyChanges(t.Context(), VerifyOptions{Name: "all", From: Location{URL: dest}, RestoreTest: true, Scratch: t.TempDir(), Logger: quiet})
+	done, err := VerifyChanges(t.Context(), VerifyOptions{Name: "all", From: destination.Location{URL: dest}, RestoreTest: true, Scratch: t.TempDir(), Logger: quiet})
 	if err != nil || done.Manifest.Verified != VerifiedRestoreTest || done.Manifest.Keyspaces.Count != 1 {
 		t.Errorf("the restore test: %+v, %v", done, err)
 	}
@@ -199,16 +202,16 @@ func TestGap(t *testing.T) {
 	if f.start(o); f.Status().Gaps != 1 {
 		t.Errorf("the status is %+v, want one gap", f.Status())
 	}
-	wantMoment(t, dest, at(Until{Time: before.Add(maxDistance)}), before, map[string]string{"": oldKeys})
-	wantMoment(t, dest, at(Until{Latest: true}), after, map[string]string{"": keysOf(t, client)})
+	wantMoment(t, dest, at(pitr.Target{Time: before.Add(pitr.MaxPointDistance)}), before, map[string]string{"": oldKeys})
+	wantMoment(t, dest, at(pitr.Target{Latest: true}), after, map[string]string{"": keysOf(t, client)})
 	berlin := time.FixedZone("", 3600)
 	for wanted, nearest := range map[time.Time]string{
-		longAgo.Add(-time.Minute):            "can: 2020-01-02T14:00:01.001Z",
-		longAgo.Add(time.Minute).In(berlin):  "can: 2020-01-02T15:00:01.001+01:00 and 2020-01-02T15:59:03.001+01:00",
-		after.Add(maxDistance + time.Second): "can: 2020-01-02T14:59:03.001Z",
+		longAgo.Add(-time.Minute):                      "can: 2020-01-02T14:00:01.001Z",
+		longAgo.Add(time.Minute).In(berlin):            "can: 2020-01-02T15:00:01.001+01:00 and 2020-01-02T15:59:03.001+01:00",
+		after.Add(pitr.MaxPointDistance + time.Second): "can: 2020-01-02T14:59:03.001Z",
 	} {
-		_, _, err := restoreUntil(t, dest, at(Until{Time: wanted}), nil)
-		if ReasonOf(err) != MomentUnreachable || !strings.HasSuffix(err.Error(), nearest) {
+		_, _, err := restoreUntil(t, dest, at(pitr.Target{Time: wanted}), nil)
+		if failure.ReasonOf(err) != failure.TargetUnreachable || !strings.HasSuffix(err.Error(), nearest) {
 			t.Errorf("%s: %v; want %q", wanted, err, nearest)
 		}
 	}
@@ -228,17 +231,17 @@ func TestKeyspaceGoesBack(t *testing.T) {
 	bad, badKeys := owner.stored(), keysOf(t, client)
 	tenant.stored()
 
-	load := func(from string, u Until) (value string, rev int64) {
+	load := func(from string, u pitr.Target) (value string, rev int64) {
 		t.Helper()
-		must(t)(Load(t.Context(), LoadOptions{Name: "all", From: Location{URL: from}, Until: u, Members: l.asTenant("root"), Scratch: t.TempDir(), Logger: quiet}))
+		must(t)(Load(t.Context(), LoadOptions{Name: "all", From: destination.Location{URL: from}, Until: u, Members: l.asTenant("root"), Scratch: t.TempDir(), Logger: quiet}))
 		r, err := client.Get(t.Context(), "k")
 		must(t)(nil, err)
 		return string(r.Kvs[0].Value), r.Header.Revision
 	}
-	if value, rev := load(ownDest, Until{Time: good}); value != "good" || rev <= 3 {
+	if value, rev := load(ownDest, pitr.Target{Time: good}); value != "good" || rev <= 3 {
 		t.Errorf("the keyspace has %s at revision %d; want good at a higher revision than before", value, rev)
 	}
-	if i := slices.Index(l.endpoints, owner.source.endpoint); i < len(l.nodes)-1 { // the tenant needs the last one
+	if i := slices.Index(l.endpoints, owner.config.Source.(*changeSource).source.endpoint); i < len(l.nodes)-1 { // the tenant needs the last one
 		must(t)(nil, l.nodes[i].Stop(t.Context()))
 	}
 	after := owner.stored()
@@ -246,15 +249,15 @@ func TestKeyspaceGoesBack(t *testing.T) {
 	if owner.Status().Gaps+tenant.Status().Gaps != 0 {
 		t.Errorf("there are gaps: %+v, %+v", owner.Status(), tenant.Status())
 	}
-	wantMoment(t, dest, at(Until{Time: after}), after, map[string]string{"": "revision 1:", "tenant": keysOf(t, client)})
-	wantMoment(t, dest, at(Until{Time: bad}), bad, map[string]string{"": "revision 1:", "tenant": badKeys})
-	if value, _ := load(dest, Until{Revision: 3}); value != "bad" {
+	wantMoment(t, dest, at(pitr.Target{Time: after}), after, map[string]string{"": "revision 1:", "tenant": keysOf(t, client)})
+	wantMoment(t, dest, at(pitr.Target{Time: bad}), bad, map[string]string{"": "revision 1:", "tenant": badKeys})
+	if value, _ := load(dest, pitr.Target{Revision: 3}); value != "bad" {
 		t.Errorf("revision 3 of the old history has %s", value)
 	}
 
 	addUsers(t, client)
-	_, err := follow(t, followOptions(t.TempDir(), l.asTenant("writer"))).read(t.Context())
-	wantReason(t, "a user without the role root", err, AccessDenied)
+	_, err := follow(t, followOptions(t.TempDir(), l.asTenant("writer"))).Poll(t.Context())
+	wantReason(t, "a user without the role root", err, failure.AccessDenied)
 }
 
 // After a restore of the cluster, another one answers at the same address.
@@ -267,24 +270,24 @@ func TestAnotherClusterBeginsANewHistory(t *testing.T) {
 	second, newClient := serve(t, 1)
 	f.start(followOptions(dest, Members{Endpoints: []string{second}}))
 	after := f.stored()
-	wantMoment(t, dest, at(Until{Time: before}), before, map[string]string{"": keysOf(t, oldClient)})
-	wantMoment(t, dest, at(Until{Revision: 4, Time: after}), before, map[string]string{"": keysOf(t, oldClient)})
-	wantMoment(t, dest, at(Until{Latest: true}), after, map[string]string{"": keysOf(t, newClient)})
+	wantMoment(t, dest, at(pitr.Target{Time: before}), before, map[string]string{"": keysOf(t, oldClient)})
+	wantMoment(t, dest, at(pitr.Target{Revision: 4, Time: after}), before, map[string]string{"": keysOf(t, oldClient)})
+	wantMoment(t, dest, at(pitr.Target{Latest: true}), after, map[string]string{"": keysOf(t, newClient)})
 	_, _, err := restoreUntil(t, dest, func(o *RestoreOptions) { o.Until.Time, o.ClusterID = before, fmt.Sprintf("%x", f.ClusterID) }, nil)
-	wantReason(t, "a moment of the cluster before", err, WrongCluster)
+	wantReason(t, "a moment of the cluster before", err, failure.WrongCluster)
 
 	// The second cluster reaches a revision that the first one had.
 	for _, value := range []string{"3", "4"} {
 		must(t)(newClient.Put(t.Context(), "k", value))
 	}
 	again := f.stored()
-	_, _, err = restoreUntil(t, dest, at(Until{Revision: 4}), nil)
+	_, _, err = restoreUntil(t, dest, at(pitr.Target{Revision: 4}), nil)
 	for _, choice := range []time.Time{before, again} {
-		if ReasonOf(err) != MomentUnreachable || !strings.Contains(err.Error(), "--until="+choice.Format(momentFormat)) {
+		if failure.ReasonOf(err) != failure.TargetUnreachable || !strings.Contains(err.Error(), "--until="+choice.Format(pitr.TimeFormat)) {
 			t.Errorf("a revision of two histories: %v; want the choice %s", err, choice)
 		}
 	}
-	wantMoment(t, dest, at(Until{Revision: 4, Time: before}), before, map[string]string{"": keysOf(t, oldClient)})
+	wantMoment(t, dest, at(pitr.Target{Revision: 4, Time: before}), before, map[string]string{"": keysOf(t, oldClient)})
 	wantMoment(t, dest, func(o *RestoreOptions) { o.Until.Revision, o.ClusterID = 4, fmt.Sprintf("%x", f.ClusterID) }, again, map[string]string{"": keysOf(t, newClient)})
 }
 
@@ -303,7 +306,7 @@ func TestRestoreThatKeepsTheClusterID(t *testing.T) {
 			f.clock = f.clock.Add(10 * time.Minute)
 			f.start(o)
 		}
-		wantMoment(t, dest, at(Until{Latest: true}), f.stored(), map[string]string{"": keysOf(t, client)})
+		wantMoment(t, dest, at(pitr.Target{Latest: true}), f.stored(), map[string]string{"": keysOf(t, client)})
 	}
 }
 
@@ -320,18 +323,18 @@ func TestOldChangesAreDeleted(t *testing.T) {
 	for i := range 14 {
 		must(t)(client.Put(t.Context(), fmt.Sprint("n", i), "v"))
 		moments, keys = append(moments, f.stored()), append(keys, keysOf(t, client))
-		must(t)(nil, f.prune(t.Context()))
+		must(t)(nil, f.Prune(t.Context()))
 	}
 	oldest := len(moments) - 7
-	wantMoment(t, dest, at(Until{Time: moments[oldest]}), moments[oldest], map[string]string{"": keys[oldest]})
-	_, _, err := restoreUntil(t, dest, at(Until{Time: moments[0]}), nil)
-	if from := f.Status().From; ReasonOf(err) != MomentUnreachable || !strings.HasSuffix(err.Error(), from.Format(momentFormat)) {
+	wantMoment(t, dest, at(pitr.Target{Time: moments[oldest]}), moments[oldest], map[string]string{"": keys[oldest]})
+	_, _, err := restoreUntil(t, dest, at(pitr.Target{Time: moments[0]}), nil)
+	if from := f.Status().From; failure.ReasonOf(err) != failure.TargetUnreachable || !strings.HasSuffix(err.Error(), from.Format(pitr.TimeFormat)) {
 		t.Errorf("the first moment: %v; want that %s is the nearest", err, from)
 	}
 
 	f.clock = f.clock.Add(1000 * time.Hour) // the cluster was lost long ago
-	must(t)(nil, f.prune(t.Context()))
-	wantMoment(t, dest, at(Until{Latest: true}), moments[13], map[string]string{"": keys[13]})
+	must(t)(nil, f.Prune(t.Context()))
+	wantMoment(t, dest, at(pitr.Target{Latest: true}), moments[13], map[string]string{"": keys[13]})
 	must(t)(nil, Delete(t.Context(), "all", o.To, ""))
 	if left := names(t, dest); len(left) > 0 {
 		t.Errorf("after the deletion, %v is left", left)
@@ -343,17 +346,19 @@ func TestRun(t *testing.T) {
 	t.Parallel()
 	endpoint, client := serve(t, 1)
 	dest := filepath.Join(t.TempDir(), "later")
-	f, err := NewFollower(followOptions(dest, Members{Endpoints: []string{endpoint}}))
+	archiver, err := NewArchiver(followOptions(dest, Members{Endpoints: []string{endpoint}}))
 	must(t)(nil, err)
-	f.pause = 10 * time.Millisecond
+	const pollInterval = 10 * time.Millisecond
+	f := pitr.Stepper{Archiver: archiver}
+	f.SetPollInterval(pollInterval)
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	ended := make(chan error, 1)
 	go func() { ended <- f.Run(ctx) }()
-	until := func(what string, is func(FollowStatus) bool) {
+	until := func(what string, is func(pitr.ArchiverStatus) bool) {
 		t.Helper()
-		for deadline := time.Now().Add(time.Minute); ; sleep(t.Context(), f.pause) {
-			answer, s := httptest.NewRecorder(), FollowStatus{}
+		for deadline := time.Now().Add(time.Minute); ; time.Sleep(pollInterval) {
+			answer, s := httptest.NewRecorder(), pitr.ArchiverStatus{}
 			f.Handler().ServeHTTP(answer, httptest.NewRequestWithContext(ctx, http.MethodGet, "/status", nil))
 			if must(t)(nil, json.Unmarshal(answer.Body.Bytes(), &s)); is(s) {
 				return
@@ -363,20 +368,22 @@ func TestRun(t *testing.T) {
 			}
 		}
 	}
-	until("the folder is missing", func(s FollowStatus) bool { return s.Reason == DestinationMissing })
+	until("the folder is missing", func(s pitr.ArchiverStatus) bool { return s.Reason == failure.DestinationMissing })
 	must(t)(nil, os.Mkdir(dest, 0o700))
 	must(t)(client.Put(t.Context(), "k", "v"))
-	until("the put is stored", func(s FollowStatus) bool { return s.Revision == 3 && s.Reason == "" && s.Whole && !s.From.IsZero() })
+	until("the put is stored", func(s pitr.ArchiverStatus) bool {
+		return s.Revision == 3 && s.Reason == "" && s.Whole && !s.From.IsZero()
+	})
 
 	// The segment of this time is not stored yet.
 	must(t)(client.Put(t.Context(), "k", "last"))
 	wanted := time.Now().Add(2 * time.Second)
-	_, chosen, err := restoreUntil(t, dest, at(Until{Time: wanted}), nil)
+	_, chosen, err := restoreUntil(t, dest, at(pitr.Target{Time: wanted}), nil)
 	if err != nil || chosen.Time.After(wanted) || f.Status().Until.Before(chosen.Time) || time.Now().Before(wanted) {
 		t.Errorf("a restore to %s has %v, %v", wanted, chosen, err)
 	}
 	stop()
-	if err := <-ended; err != nil || len(f.records) > 0 {
-		t.Errorf("it ends with %v, and has not stored %d bytes", err, len(f.records))
+	if err := <-ended; err != nil || f.BufferedBytes() > 0 {
+		t.Errorf("it ends with %v, and has not stored %d bytes", err, f.BufferedBytes())
 	}
 }

@@ -9,6 +9,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"metastore.io/metastore/server/backup/failure"
+	"metastore.io/metastore/server/backup/pitr"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
@@ -28,12 +30,12 @@ func followOne(t *testing.T) followed {
 }
 
 // put stores a moment with a new value, and returns a function that expects a restore to choose it.
-func (f followed) put(value string) (moment time.Time, want func(Until)) {
+func (f followed) put(value string) (moment time.Time, want func(pitr.Target)) {
 	f.t.Helper()
 	must(f.t)(f.client.Put(f.t.Context(), "k", value))
 	f.Until = time.Time{} // so that a new moment comes after the clock has gone back
 	moment, keys := f.stored(), keysOf(f.t, f.client)
-	return moment, func(u Until) {
+	return moment, func(u pitr.Target) {
 		f.t.Helper()
 		wantMoment(f.t, f.dest, at(u), moment, map[string]string{"": keys})
 	}
@@ -49,16 +51,16 @@ func TestClockThatWasAhead(t *testing.T) {
 			f.put("old")
 			f.clock = right.Add(ahead)
 			f.put("ahead")
-			_, _, err := restoreUntil(t, f.dest, at(Until{Latest: true}), nil)
-			if ReasonOf(err) != MomentUnreachable || !strings.Contains(err.Error(), "a clock is wrong") {
+			_, _, err := restoreUntil(t, f.dest, at(pitr.Target{Latest: true}), nil)
+			if failure.ReasonOf(err) != failure.TargetUnreachable || !strings.Contains(err.Error(), "a clock is wrong") {
 				t.Errorf("the newest moment lies in the future: %v", err)
 			}
 			if f.clock = right.Add(time.Minute); restart {
 				f.start(f.o)
 			}
 			moment, want := f.put("new")
-			want(Until{Time: moment})
-			want(Until{Latest: true})
+			want(pitr.Target{Time: moment})
+			want(pitr.Target{Latest: true})
 		}
 	}
 }
@@ -75,12 +77,13 @@ func TestClockThatWasBehind(t *testing.T) {
 	f.put("behind")
 	f.clock = moment.Add(10 * time.Minute)
 	_, wantLast := f.put("last")
-	want(Until{Time: moment})
-	wantLast(Until{Latest: true})
+	want(pitr.Target{Time: moment})
+	wantLast(pitr.Target{Latest: true})
 }
 
 func TestBusyMemberIsAskedSooner(t *testing.T) {
 	t.Parallel()
+	const momentPause, freshBytes = time.Second, 512 << 10 // as in package pitr
 	f := followOne(t)
 	f.moment()
 	for _, c := range []struct {
@@ -89,7 +92,7 @@ func TestBusyMemberIsAskedSooner(t *testing.T) {
 	}{{1, momentPause, momentPause}, {2 * freshBytes, momentPause / 4, momentPause / 2}, {1, momentPause, momentPause}} {
 		must(t)(f.client.Put(t.Context(), "k", strings.Repeat("v", c.valueBytes)))
 		f.clock = f.clock.Add(momentPause)
-		if pause, err := f.read(t.Context()); err != nil || pause < c.least || pause > c.most {
+		if pause, err := f.Poll(t.Context()); err != nil || pause < c.least || pause > c.most {
 			t.Errorf("after %d bytes, the pause is %s: %v", c.valueBytes, pause, err)
 		}
 	}
@@ -99,20 +102,21 @@ func TestSecondFollowerHidesNothing(t *testing.T) {
 	t.Parallel()
 	f := followOne(t)
 	f.o.FullEvery = 24 * time.Hour
+	f.start(f.o)
 	second := follow(t, f.o)
 	f.put("old")
 	second.clock = second.clock.Add(time.Second)
 	second.stored()
 	f.clock = f.clock.Add(2 * f.o.Keep)
 	moment, want := f.put("new")
-	must(t)(nil, f.prune(t.Context()))
-	want(Until{Time: moment})
-	want(Until{Latest: true})
+	must(t)(nil, f.Prune(t.Context()))
+	want(pitr.Target{Time: moment})
+	want(pitr.Target{Latest: true})
 
 	second.clock = f.clock.Add(10 * time.Minute) // it was away
 	second.stored()
-	must(t)(nil, second.prune(t.Context()))
-	want(Until{Time: moment})
+	must(t)(nil, second.Prune(t.Context()))
+	want(pitr.Target{Time: moment})
 }
 
 func TestNewRecipientsGetACopy(t *testing.T) {
@@ -124,7 +128,7 @@ func TestNewRecipientsGetACopy(t *testing.T) {
 		f.start(o)
 		moment, _ := f.put(value)
 		wantMoment(t, f.dest, func(o *RestoreOptions) { o.Until.Latest, o.Codec.IdentityFile = true, identity }, moment, map[string]string{"": keysOf(t, f.client)})
-		if f.start(o); f.isRoundDue() {
+		if f.start(o); f.BaseDue() {
 			t.Error("the same recipients get another copy")
 		}
 	}
@@ -135,17 +139,17 @@ func TestDeletedChangesAreAGap(t *testing.T) {
 	f := followOne(t)
 	_, want := f.put("old")
 	must(t)(nil, DeleteIncomplete(t.Context(), "all", f.o.To, ""))
-	want(Until{Latest: true})
+	want(pitr.Target{Latest: true})
 
 	must(t)(nil, Delete(t.Context(), "all", f.o.To, ""))
 	f.put("lost")
-	must(t)(nil, f.prune(t.Context()))
+	must(t)(nil, f.Prune(t.Context()))
 	_, want = f.put("new")
-	must(t)(nil, f.prune(t.Context()))
-	if s := f.Status(); s.Gaps != 1 || f.isRoundDue() {
+	must(t)(nil, f.Prune(t.Context()))
+	if s := f.Status(); s.Gaps != 1 || f.BaseDue() {
 		t.Errorf("the status is %+v, want one gap and no further copy", s)
 	}
-	want(Until{Latest: true})
+	want(pitr.Target{Latest: true})
 }
 
 func TestSegmentThatWentWhileTheFollowerWasAway(t *testing.T) {
@@ -155,12 +159,12 @@ func TestSegmentThatWentWhileTheFollowerWasAway(t *testing.T) {
 		for range 3 {
 			f.put("old")
 		}
-		all, err := listSegments(t.Context(), f.archive.from, "all")
+		all, err := f.config.Archive.Objects(t.Context())
 		must(t)(nil, err)
-		must(t)(nil, f.archive.from.drop(t.Context(), all[gone].in("all")))
+		must(t)(nil, f.config.Archive.Store.Delete(t.Context(), all[gone]))
 		f.start(f.o)
 		_, want := f.put("new")
-		if want(Until{Latest: true}); f.Status().Gaps != 1 {
+		if want(pitr.Target{Latest: true}); f.Status().Gaps != 1 {
 			t.Errorf("without segment %d, the status is %+v", gone, f.Status())
 		}
 	}
@@ -171,13 +175,13 @@ func TestMomentAtTheEndOfACopy(t *testing.T) {
 	t.Parallel()
 	f := followOne(t)
 	f.put("old")
-	all, err := listSegments(t.Context(), f.archive.from, "all")
+	all, err := f.config.Archive.Objects(t.Context())
 	must(t)(nil, err)
-	f.beginRound(t.Context())
+	f.BeginBase(t.Context())
 	moment, keys := f.moment(), keysOf(t, f.client)
 	f.put("later")
-	must(t)(nil, os.WriteFile(filepath.Join(f.dest, all[0].in("all")), []byte("damaged"), 0o600))
-	wantMoment(t, f.dest, at(Until{Time: moment}), moment, map[string]string{"": keys})
+	must(t)(nil, os.WriteFile(filepath.Join(f.dest, all[0]), []byte("damaged"), 0o600))
+	wantMoment(t, f.dest, at(pitr.Target{Time: moment}), moment, map[string]string{"": keys})
 }
 
 func TestTenantDoesNotGetTheDefaultKeyspace(t *testing.T) {
@@ -188,6 +192,25 @@ func TestTenantDoesNotGetTheDefaultKeyspace(t *testing.T) {
 	must(t)(keyspaces.Delete(t.Context(), &metastorepb.KeyspaceDeleteRequest{Name: "tenant"}))
 	gone := f.stored()
 	must(t)(keyspaces.Undelete(t.Context(), &metastorepb.KeyspaceUndeleteRequest{Name: "tenant"}))
-	_, err := Load(t.Context(), LoadOptions{Name: "all", From: f.o.To, Until: Until{Time: gone}, Members: l.asTenant("root"), Scratch: t.TempDir(), Logger: quiet})
-	wantReason(t, "a time at which the cluster had no other keyspace", err, MomentUnreachable)
+	_, err := Load(t.Context(), LoadOptions{Name: "all", From: f.o.To, Until: pitr.Target{Time: gone}, Members: l.asTenant("root"), Scratch: t.TempDir(), Logger: quiet})
+	wantReason(t, "a time at which the cluster had no other keyspace", err, failure.TargetUnreachable)
+}
+
+func TestRevisionAfterAKeyRotation(t *testing.T) {
+	t.Parallel()
+	f := followOne(t)
+	o, identity := f.o, ""
+	var last time.Time
+	for _, value := range []string{"old", "new"} {
+		o.Codec.RecipientsFile, identity = newKey(t)
+		f.start(o)
+		last, _ = f.put(value)
+	}
+	_, _, err := restoreUntil(t, f.dest, func(o *RestoreOptions) { o.Until.Revision, o.Codec.IdentityFile = 3, identity }, nil)
+	if failure.ReasonOf(err) != failure.WrongKey || !strings.Contains(err.Error(), "add --until="+last.Format(pitr.TimeFormat)) {
+		t.Errorf("without the old key: %v", err)
+	}
+	wantMoment(t, f.dest, func(o *RestoreOptions) {
+		o.Until, o.Codec.IdentityFile = pitr.Target{Revision: 3, Time: last}, identity
+	}, last, map[string]string{"": keysOf(t, f.client)})
 }

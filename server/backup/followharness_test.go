@@ -10,6 +10,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/pitr"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/tools/check"
 )
@@ -19,14 +21,16 @@ var longAgo = time.Date(2020, 1, 2, 14, 0, 0, 0, time.UTC)
 
 // following is a follower that a test drives step by step, with a clock of its own.
 type following struct {
-	*Follower
-	t     *testing.T
-	clock time.Time
+	pitr.Stepper
+	o      FollowOptions
+	config pitr.Config
+	t      *testing.T
+	clock  time.Time
 }
 
 func followOptions(dest string, m Members) FollowOptions {
 	return FollowOptions{
-		Name: "all", To: Location{URL: dest}, Members: m, Codec: Codec{Compression: CompressionZstd},
+		Name: "all", To: destination.Location{URL: dest}, Members: m, Codec: Codec{Compression: CompressionZstd},
 		Every: time.Second, Keep: time.Hour, FullEvery: time.Hour, Logger: quiet,
 	}
 }
@@ -35,21 +39,21 @@ func follow(t *testing.T, o FollowOptions) *following {
 	t.Helper()
 	f := &following{t: t, clock: longAgo}
 	f.start(o)
-	t.Cleanup(func() { f.disconnect() })
+	t.Cleanup(func() { f.config.Source.Close() })
 	return f
 }
 
 // start restarts the follower. Records that were not stored are lost.
 func (f *following) start(o FollowOptions) {
 	f.t.Helper()
-	if f.Follower != nil {
-		f.disconnect()
+	if f.Archiver != nil {
+		f.config.Source.Close()
 	}
 	var err error
-	f.Follower, err = NewFollower(o)
+	f.config, err = o.config()
 	must(f.t)(nil, err)
-	f.now, f.packSegments = func() time.Time { return f.clock }, 3
-	must(f.t)(nil, f.resume(f.t.Context()))
+	f.o, f.Stepper = o, pitr.NewStepper(f.config, func() time.Time { return f.clock }, 3)
+	must(f.t)(nil, f.Resume(f.t.Context()))
 }
 
 // moment reads until there is a new moment with complete copies, a second after the last one.
@@ -58,11 +62,11 @@ func (f *following) moment() time.Time {
 	ctx, cancel := context.WithTimeout(f.t.Context(), time.Minute)
 	defer cancel()
 	f.clock = f.clock.Add(time.Second)
-	for !f.Until.After(f.clock) || f.cursor.Copying() {
-		if f.isRoundDue() {
-			f.beginRound(ctx)
+	for !f.Until.After(f.clock) || f.Copying() {
+		if f.BaseDue() {
+			f.BeginBase(ctx)
 		}
-		if _, err := f.read(ctx); ctx.Err() != nil {
+		if _, err := f.Poll(ctx); ctx.Err() != nil {
 			f.t.Fatalf("there is no new moment: %v", err)
 		}
 	}
@@ -73,17 +77,9 @@ func (f *following) moment() time.Time {
 func (f *following) stored() time.Time {
 	f.t.Helper()
 	at := f.moment()
-	must(f.t)(nil, f.store(f.t.Context()))
-	f.dropReplaced()
+	must(f.t)(nil, f.Flush(f.t.Context()))
+	must(f.t)(nil, f.DeleteReplaced(f.t.Context()))
 	return at
-}
-
-// dropReplaced deletes the segments that packs have replaced, as the pruning goroutine does.
-func (f *following) dropReplaced() {
-	f.t.Helper()
-	for len(f.replaced) > 0 {
-		must(f.t)(nil, f.archive.dropAll(f.t.Context(), <-f.replaced))
-	}
 }
 
 func must(t *testing.T) func(any, error) {
@@ -114,7 +110,7 @@ func keysOf(t *testing.T, c *clientv3.Client) string {
 }
 
 // restoreUntil restores a moment, and shows the keys of each keyspace. look sees the state, if it is set.
-func restoreUntil(t *testing.T, dest string, change func(*RestoreOptions), look func(*state.Machine)) (map[string]string, *Moment, error) {
+func restoreUntil(t *testing.T, dest string, change func(*RestoreOptions), look func(*state.Machine)) (map[string]string, *pitr.Point, error) {
 	t.Helper()
 	o := restoreOptions("all", dest, filepath.Join(t.TempDir(), "data"))
 	change(&o)
@@ -137,7 +133,7 @@ func restoreUntil(t *testing.T, dest string, change func(*RestoreOptions), look 
 	return keys, done.Until, nil
 }
 
-func at(u Until) func(*RestoreOptions) { return func(o *RestoreOptions) { o.Until = u } }
+func at(u pitr.Target) func(*RestoreOptions) { return func(o *RestoreOptions) { o.Until = u } }
 
 // wantMoment expects a restore to choose a moment with these keys. The default keyspace has no name.
 func wantMoment(t *testing.T, dest string, change func(*RestoreOptions), moment time.Time, want map[string]string) {

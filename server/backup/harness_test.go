@@ -20,6 +20,8 @@ import (
 	"google.golang.org/grpc"
 
 	"metastore.io/metastore/hack/test/freeport"
+	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/node"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/rpc/metastorepb"
@@ -119,7 +121,7 @@ func take(t *testing.T, endpoint, name, dest string, change func(*TakeOptions)) 
 
 func takeOptions(t *testing.T, endpoint, name, dest string) TakeOptions {
 	return TakeOptions{
-		Name: name, To: Location{URL: dest}, Members: Members{Endpoints: []string{endpoint}},
+		Name: name, To: destination.Location{URL: dest}, Members: Members{Endpoints: []string{endpoint}},
 		Codec: Codec{Compression: CompressionZstd}, Scratch: t.TempDir(), Logger: quiet,
 	}
 }
@@ -169,18 +171,48 @@ func names(t *testing.T, dir string) (all []string) {
 
 // restoreOptions returns the options for a member that is alone.
 func restoreOptions(name, from, dir string) RestoreOptions {
-	o := RestoreOptions{Name: name, From: Location{URL: from}, Member: config.Default(), Once: "w1", Logger: quiet}
+	o := RestoreOptions{Name: name, From: destination.Location{URL: from}, Member: config.Default(), Once: "w1", Logger: quiet}
 	o.Member.DataDir, o.Member.StorageEngine, o.Member.Logger = dir, config.EngineMemory, quiet
 	return o
 }
 
 // wantReason wants an error with a reason.
-func wantReason(t *testing.T, what string, err error, reasons ...Reason) {
+func wantReason(t *testing.T, what string, err error, reasons ...failure.Reason) {
 	t.Helper()
 	for _, r := range reasons {
-		if err != nil && ReasonOf(err) == r {
+		if err != nil && failure.ReasonOf(err) == r {
 			return
 		}
 	}
-	t.Errorf("%s: the reason is %s, want one of %v: %v", what, ReasonOf(err), reasons, err)
+	t.Errorf("%s: the reason is %s, want one of %v: %v", what, failure.ReasonOf(err), reasons, err)
+}
+
+// plant creates files of a user below dir. The returned function checks that they are unchanged.
+func plant(t *testing.T, dir string, files ...string) (intact func(after string)) {
+	t.Helper()
+	const content = `{"owner": "user"}`
+	for _, file := range files {
+		if err := os.MkdirAll(filepath.Dir(filepath.Join(dir, file)), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		write(t, filepath.Join(dir, file), []byte(content))
+	}
+	return func(after string) {
+		t.Helper()
+		for _, file := range files {
+			if b, err := os.ReadFile(filepath.Join(dir, file)); err != nil || string(b) != content {
+				t.Errorf("after %s, the user's %s is deleted or overwritten: %v", after, file, err)
+			}
+		}
+	}
+}
+
+// openDir returns the destination for a local directory.
+func openDir(t testing.TB, dir string) destination.Store {
+	t.Helper()
+	s, err := destination.Location{URL: dir}.Open()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
 }

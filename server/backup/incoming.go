@@ -11,6 +11,8 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
+	"metastore.io/metastore/server/backup/codec"
+	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/store/etcdsnap"
 )
 
@@ -123,10 +125,10 @@ func (in *incoming) Read(b []byte) (int, error) {
 func (in *incoming) copyTo(name string) error {
 	f, err := os.OpenFile(name, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600)
 	if err != nil {
-		return scratchError("make a file", err)
+		return failure.LocalIO("make a file", err)
 	}
 	target := &targetWriter{w: f}
-	_, err = io.CopyBuffer(struct{ io.Writer }{target}, struct{ io.Reader }{in}, make([]byte, copyBytes))
+	_, err = io.CopyBuffer(struct{ io.Writer }{target}, struct{ io.Reader }{in}, make([]byte, codec.BufferBytes))
 	if target.err != nil {
 		err = target.err
 	}
@@ -149,7 +151,7 @@ func (in *incoming) close() error {
 		return nil
 	}
 	if err := errors.Join(in.file.Close(), os.Remove(in.file.Name())); err != nil {
-		return scratchError("remove the snapshot", err)
+		return failure.LocalIO("remove the snapshot", err)
 	}
 	return nil
 }

@@ -17,6 +17,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
@@ -148,7 +150,7 @@ func TestBackupStreams(t *testing.T) {
 			t.Fatal(err)
 		}
 		var copied []string
-		k.to = meanwhile{store: k.to, before: func(name string) {
+		k.to = meanwhile{Store: k.to, before: func(name string) {
 			if base := path.Base(name); strings.HasPrefix(base, snapshotFile) || strings.HasPrefix(base, keyspacesFile) {
 				copied = append(copied, names(t, k.scratch.dir)...)
 			}
@@ -195,7 +197,7 @@ func TestInterruptedSnapshotIsNoBackup(t *testing.T) {
 				dest := t.TempDir()
 				o := takeOptions(t, r.serve(t), "b", dest)
 				_, err := Take(t.Context(), o)
-				wantReason(t, "the only member fails", err, Unreachable)
+				wantReason(t, "the only member fails", err, failure.Unreachable)
 				if left := names(t, dest); len(left) > 0 { // see takeBack
 					if left = names(t, filepath.Join(dest, "b")); what == "snapshot" || len(left) != 1 || !strings.HasPrefix(left[0], claimPrefix) {
 						t.Errorf("it leaves %v", left)
@@ -280,7 +282,7 @@ func TestCompactionBeforeTheHash(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		k.to = meanwhile{store: k.to, before: func(name string) {
+		k.to = meanwhile{Store: k.to, before: func(name string) {
 			if strings.HasPrefix(path.Base(name), snapshotFile) {
 				tries++
 				if there := names(t, filepath.Join(dest, "b")); len(there) != 1 { // the claim
@@ -346,7 +348,7 @@ func TestFailingDestinationIsAskedOnce(t *testing.T) {
 	var puts []string
 	k.to = filling{k.to, &puts}
 	_, err = k.run(t.Context())
-	wantReason(t, "a full storage", err, DestinationFull)
+	wantReason(t, "a full storage", err, failure.DestinationFull)
 	if len(puts) != 1 {
 		t.Errorf("it was asked to store %v", puts)
 	}
@@ -354,15 +356,15 @@ func TestFailingDestinationIsAskedOnce(t *testing.T) {
 
 // filling is a destination that takes a claim, and then a part of an object.
 type filling struct {
-	store
+	destination.Store
 	puts *[]string
 }
 
-func (f filling) put(ctx context.Context, name string, r io.Reader, most int64) error {
+func (f filling) Put(ctx context.Context, name string, r io.Reader, most int64) error {
 	if strings.Contains(name, claimPrefix) {
-		return f.store.put(ctx, name, r, most)
+		return f.Store.Put(ctx, name, r, most)
 	}
 	*f.puts = append(*f.puts, name)
 	_, _ = io.CopyN(io.Discard, r, 10)
-	return failf(DestinationFull, "no room")
+	return failure.Errorf(failure.DestinationFull, "no room")
 }

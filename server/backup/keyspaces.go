@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
@@ -180,5 +181,5 @@ func (s *source) isKeyspace(ctx context.Context) (bool, error) {
 	case err == nil, status.Code(err) == codes.Unimplemented:
 		return false, nil
 	}
-	return false, failf(memberReason(err), "%s has no leader, and does not tell whether its address belongs to a keyspace: %w", s.endpoint, err)
+	return false, failure.Errorf(memberReason(err), "%s has no leader, and does not tell whether its address belongs to a keyspace: %w", s.endpoint, err)
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"metastore.io/metastore/server/backup/destination"
 	"metastore.io/metastore/server/rpc/metastorepb"
 	"metastore.io/metastore/server/tools/check"
 )
@@ -64,7 +65,7 @@ func TestKeyspacesAreRestored(t *testing.T) {
 			t.Errorf("keyspace %s is restored with a bump as %+v", name, bumped)
 		}
 	}
-	if err := Delete(t.Context(), "two", Location{URL: dest}, ""); err != nil {
+	if err := Delete(t.Context(), "two", destination.Location{URL: dest}, ""); err != nil {
 		t.Fatal(err)
 	}
 	if left := names(t, dest); !slices.Equal(left, []string{"none"}) {

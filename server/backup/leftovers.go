@@ -5,11 +5,18 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"time"
+
+	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/failure"
 )
 
 // lastStepFile begins the name of a file that a process stores before its last step. The process may
 // store its manifest at any time from then on, so later ones do not remove its objects.
 const lastStepFile = "completing"
+
+// cleanTimeout limits how long the cleanup after a failed backup may take.
+const cleanTimeout = 15 * time.Second
 
 func (m *Manifest) lastStep() string { return path.Join(m.Name, m.attemptName(lastStepFile)) }
 
@@ -34,10 +41,10 @@ func (t *taker) removeEarlier(ctx context.Context, before []string, own ownershi
 			continue
 		}
 		m := Manifest{Name: t.o.Name, Attempt: attempt}
-		r, _, err := t.to.open(ctx, m.lastStep())
+		r, _, err := t.to.Open(ctx, m.lastStep())
 		if err == nil {
 			_ = r.Close() // nothing was read
-		} else if ReasonOf(err) != NotFound {
+		} else if failure.ReasonOf(err) != failure.NotFound {
 			return err
 		}
 		kept[attempt] = err == nil
@@ -69,7 +76,7 @@ func (t *taker) takeBack(ctx context.Context) error {
 	}
 	if t.stored {
 		_, err := readManifest(ctx, t.to, t.o.Name, "")
-		if ReasonOf(err) == NotFound {
+		if failure.ReasonOf(err) == failure.NotFound {
 			err = t.removeOwn(ctx)
 		}
 		if err != nil {
@@ -83,7 +90,7 @@ func (t *taker) takeBack(ctx context.Context) error {
 }
 
 func (t *taker) removeOwn(ctx context.Context) error {
-	files, err := t.to.files(ctx, t.o.Name)
+	files, err := t.to.Files(ctx, t.o.Name)
 	if err != nil {
 		return err
 	}
@@ -97,13 +104,13 @@ func (t *taker) removeOwn(ctx context.Context) error {
 
 // removeObjects deletes the chosen ones of a backup's files, and interrupted uploads of such files.
 // files is sorted. The order is reversed so that a last-step file outlives the objects that it lists.
-func removeObjects(ctx context.Context, s store, name string, files []string, chosen func(file string) bool) error {
+func removeObjects(ctx context.Context, s destination.Store, name string, files []string, chosen func(file string) bool) error {
 	for _, file := range slices.Backward(files) {
 		if chosen(file) {
-			if err := s.drop(ctx, path.Join(name, file)); err != nil {
+			if err := s.Delete(ctx, path.Join(name, file)); err != nil {
 				return err
 			}
 		}
 	}
-	return s.abort(ctx, name, func(file string) bool { return chosen(file + partMark + "00000") }) // an upload counts as a part file
+	return s.AbortUploads(ctx, name, func(file string) bool { return chosen(file + destination.PartInfix + "00000") }) // an upload counts as a part file
 }

@@ -5,23 +5,26 @@ import (
 	"log/slog"
 	"path"
 	"strings"
+
+	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/failure"
 )
 
 // List returns the manifests of all backups, sorted by name. Those that cannot be read
 // are logged and left out.
-func List(ctx context.Context, from Location, logger *slog.Logger) ([]*Manifest, error) {
-	s, err := from.store()
+func List(ctx context.Context, from destination.Location, logger *slog.Logger) ([]*Manifest, error) {
+	s, err := from.Open()
 	if err != nil {
 		return nil, err
 	}
-	if err := s.check(ctx, false); err != nil {
+	if err := s.Check(ctx, false); err != nil {
 		return nil, err
 	}
 	all := []*Manifest{}
-	err = s.backups(ctx, "", func(name string) error {
+	err = s.ListBackups(ctx, "", func(name string) error {
 		m, err := readManifest(ctx, s, name, "")
-		switch ReasonOf(err) {
-		case Corrupt, NewerFormat, NotFound:
+		switch failure.ReasonOf(err) {
+		case failure.Corrupt, failure.NewerFormat, failure.NotFound:
 			logger.Warn("a backup cannot be read", "backup", name, "error", err)
 			return nil
 		}
@@ -37,18 +40,18 @@ func List(ctx context.Context, from Location, logger *slog.Logger) ([]*Manifest,
 // find reads the manifest of a backup. The operator gives each backup its own folder,
 // NAMESPACE/CLUSTER/BACKUP/ID. The name may leave out the ID if there is only one backup with
 // this name. If clusterID is not empty, only backups of this cluster count.
-func find(ctx context.Context, s store, name, clusterID string) (*Manifest, error) {
+func find(ctx context.Context, s destination.Store, name, clusterID string) (*Manifest, error) {
 	m, err := readManifest(ctx, s, name, clusterID)
-	if r := ReasonOf(err); err == nil || r != NotFound && r != WrongCluster {
+	if r := failure.ReasonOf(err); err == nil || r != failure.NotFound && r != failure.WrongCluster {
 		return m, err
 	}
 	var all []string
-	listed := s.backups(ctx, name, func(below string) error {
+	listed := s.ListBackups(ctx, name, func(below string) error {
 		if path.Dir(below) != name {
 			return nil
 		}
 		other, err := readManifest(ctx, s, below, clusterID)
-		if ReasonOf(err) == WrongCluster {
+		if failure.ReasonOf(err) == failure.WrongCluster {
 			return nil
 		}
 		m, all = other, append(all, below)
@@ -60,7 +63,7 @@ func find(ctx context.Context, s store, name, clusterID string) (*Manifest, erro
 	case len(all) == 0:
 		return nil, err
 	case len(all) > 1:
-		return nil, failf(InvalidArgument, "%q can be several backups: name one of %s", name, strings.Join(all, ", "))
+		return nil, failure.Errorf(failure.InvalidArgument, "%q can be several backups: name one of %s", name, strings.Join(all, ", "))
 	}
 	return m, nil
 }

@@ -18,16 +18,18 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/failure"
+	"metastore.io/metastore/server/backup/pitr"
 	"metastore.io/metastore/server/rpc/metastorepb"
 	"metastore.io/metastore/server/store/changefeed"
 	"metastore.io/metastore/server/store/etcdsnap"
-	"metastore.io/metastore/server/store/state"
 )
 
 // LoadOptions name a backup, and the keyspace whose contents it replaces.
 type LoadOptions struct {
 	Name  string
-	From  Location
+	From  destination.Location
 	Codec Codec
 	// EtcdSnapshot and ClusterID are as for a restore.
 	EtcdSnapshot bool
@@ -36,7 +38,7 @@ type LoadOptions struct {
 	// one, or one with the name that the members' address begins with.
 	Keyspace string
 	// Until, if it is set, says that Name has changes, and chooses a moment of them.
-	Until Until
+	Until pitr.Target
 	// Members are reached at the address of the keyspace that is replaced.
 	Members Members
 	// Scratch is a folder for temporary files; if it is empty, the system's is used.
@@ -52,7 +54,7 @@ const defaultKeyspace = changefeed.DefaultName
 func Load(ctx context.Context, o LoadOptions) (*Restored, error) {
 	err := errors.Join(checkClusterID(o.ClusterID), checkSourceName(o.Name), o.Members.validate(), checkUntil(o.Until, o.EtcdSnapshot))
 	if err == nil && o.EtcdSnapshot && (o.ClusterID != "" || o.Keyspace != "") {
-		err = failf(InvalidArgument, "--cluster-id and --keyspace do not go with --etcd-snapshot: a bare snapshot has one keyspace, and does not say of which cluster it is")
+		err = failure.Errorf(failure.InvalidArgument, "--cluster-id and --keyspace do not go with --etcd-snapshot: a bare snapshot has one keyspace, and does not say of which cluster it is")
 	}
 	if err != nil {
 		return nil, err
@@ -61,7 +63,7 @@ func Load(ctx context.Context, o LoadOptions) (*Restored, error) {
 	if l.keys, err = o.Codec.identities(); err != nil {
 		return nil, err
 	}
-	if l.from, err = o.From.store(); err != nil {
+	if l.from, err = o.From.Open(); err != nil {
 		return nil, err
 	}
 	if l.members, err = newCluster(o.Members, o.Logger); err != nil {
@@ -80,11 +82,11 @@ type loader struct {
 	o       LoadOptions
 	members *cluster
 	// moment is nil for a backup.
-	moment *Moment
+	moment *pitr.Point
 }
 
 func (l *loader) load(ctx context.Context) (*Restored, error) {
-	if err := l.from.check(ctx, false); err != nil {
+	if err := l.from.Check(ctx, false); err != nil {
 		return nil, err
 	}
 	client, err := l.connect(ctx) // a wrong address or password shows before a long download
@@ -114,11 +116,11 @@ func (l *loader) file(ctx context.Context) (string, error) {
 		}
 		if err == nil {
 			_, err = inspect(file, etcdsnap.HashIfPresent)
-			err = nameSource(fileError(err), file, l.from, l.o.Name)
+			err = nameSource(failure.SnapshotFile(err), file, l.from, l.o.Name)
 		}
 		return file, err
 	}
-	if l.o.Until.isSet() {
+	if l.o.Until.IsSet() {
 		return l.fileOfMoment(ctx)
 	}
 	var err error
@@ -152,18 +154,12 @@ func (l *loader) file(ctx context.Context) (string, error) {
 
 // fileOfMoment is file for stored changes.
 func (l *loader) fileOfMoment(ctx context.Context) (string, error) {
-	g := goalOf(l.o.Until, cmp.Or(l.o.Keyspace, l.address()), true)
-	if named := g.pick; l.o.Keyspace == "" {
-		g.pick = func(c *changefeed.Cursor) *changefeed.Keyspace {
-			// The changes of a cluster can have a single keyspace for a time. That one is not the tenant's.
-			if own := c.Get(0); own != nil && own.Position.Id != uint32(state.DefaultKeyspace) {
-				return own
-			}
-			return named(c)
-		}
+	g := pitr.NewQuery(l.o.Until, cmp.Or(l.o.Keyspace, l.address()), true)
+	if l.o.Keyspace == "" {
+		g = g.PreferOwnKeyspace()
 	}
 	file := filepath.Join(l.scratch.dir, snapshotFile)
-	done, _, err := stored{l.from, l.o.Name, l.keys}.unpack(ctx, g, l.o.ClusterID, file, "", l.logger)
+	done, _, err := unpackPoint(ctx, pitr.Archive{Store: l.from, Name: l.o.Name, Identities: l.keys}, g, l.o.ClusterID, file, "", l.logger)
 	if err != nil {
 		return "", err
 	}
@@ -202,14 +198,14 @@ func (l *loader) other(ctx context.Context, name string) (string, error) {
 	for _, k := range all {
 		if k.file != "" {
 			_, err := inspect(k.file, etcdsnap.HashVerified)
-			return k.file, fileError(err)
+			return k.file, failure.SnapshotFile(err)
 		}
 		names = append(names, k.Name)
 	}
 	if len(names) > maxNamed {
 		names = append(slices.Clip(names[:maxNamed]), fmt.Sprintf("and %d more", len(names)-maxNamed))
 	}
-	return "", failf(NotFound, "backup %q has no keyspace %q; choose another one with --keyspace: %s", l.o.Name, name, strings.Join(names, ", "))
+	return "", failure.Errorf(failure.NotFound, "backup %q has no keyspace %q; choose another one with --keyspace: %s", l.o.Name, name, strings.Join(names, ", "))
 }
 
 // maxNamed is how many keyspaces an error names.
@@ -222,7 +218,7 @@ const loadPatience = 30 * time.Second
 // connect returns a client of a member. If none answers soon, it asks them again.
 func (l *loader) connect(ctx context.Context) (*clientv3.Client, error) {
 	client, err := l.connectOnce(ctx)
-	if ReasonOf(err) != Unreachable || ctx.Err() != nil || l.members.patience == loadPatience {
+	if failure.ReasonOf(err) != failure.Unreachable || ctx.Err() != nil || l.members.patience == loadPatience {
 		return client, err
 	}
 	l.logger.Warn("the members get more time", "time", loadPatience, "error", err)
@@ -243,19 +239,19 @@ func (l *loader) connectOnce(ctx context.Context) (*clientv3.Client, error) {
 		}
 		errs = append(errs, fmt.Errorf("%s: %w", e, err))
 	}
-	return nil, failf(memberReason(errs...), "no member answers: %w", errors.Join(errs...))
+	return nil, failure.Errorf(memberReason(errs...), "no member answers: %w", errors.Join(errs...))
 }
 
 // replace gives the keyspace the contents of a file.
 func (l *loader) replace(ctx context.Context, file string) (*metastorepb.Keyspace, error) {
 	f, err := os.Open(file)
 	if err != nil {
-		return nil, fileError(err)
+		return nil, failure.SnapshotFile(err)
 	}
 	defer func() { _ = f.Close() }() // only read from
 	info, err := f.Stat()
 	if err != nil {
-		return nil, fileError(err)
+		return nil, failure.SnapshotFile(err)
 	}
 	client, err := l.connect(ctx)
 	if err != nil {
@@ -264,7 +260,7 @@ func (l *loader) replace(ctx context.Context, file string) (*metastorepb.Keyspac
 	defer func() { _ = client.Close() }() // all is sent, or has failed
 	done, err := l.upload(ctx, metastorepb.NewKeyspacesClient(client.ActiveConnection()), f, !etcdsnap.HasHash(info.Size()))
 	if err != nil {
-		return nil, failf(loadReason(err), "replace the contents of the keyspace: %w", err)
+		return nil, failure.Errorf(loadReason(err), "replace the contents of the keyspace: %w", err)
 	}
 	if done.Leaseless > 0 {
 		l.logger.Warn("the backup lacks the lease of some keys", "keys", done.Leaseless)
@@ -294,20 +290,20 @@ func (l *loader) upload(ctx context.Context, s metastorepb.KeyspacesClient, f io
 	}
 }
 
-func loadReason(err error) Reason {
+func loadReason(err error) failure.Reason {
 	switch status.Code(err) {
 	case codes.ResourceExhausted:
-		return NoSpace
+		return failure.NoSpace
 	case codes.Unavailable, codes.DeadlineExceeded:
-		return Unreachable
+		return failure.Unreachable
 	case codes.PermissionDenied, codes.Unauthenticated:
-		return AccessDenied
+		return failure.AccessDenied
 	case codes.InvalidArgument:
-		return InvalidArgument
+		return failure.InvalidArgument
 	case codes.NotFound:
-		return NotFound
+		return failure.NotFound
 	}
-	return Failed
+	return failure.Failed
 }
 
 // uploadBytes is the size of the part of a file in each message.

@@ -8,6 +8,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/failure"
 )
 
 // After a member was lost while its snapshot was stored, the next snapshot is copied first. So that
@@ -26,7 +29,7 @@ func TestSnapshotIsCopiedAfterLoss(t *testing.T) {
 		t.Fatal(err)
 	}
 	var copied []int // files, before each upload
-	k.to = meanwhile{store: k.to, before: func(name string) {
+	k.to = meanwhile{Store: k.to, before: func(name string) {
 		if strings.HasPrefix(path.Base(name), snapshotFile) {
 			copied = append(copied, len(names(t, k.scratch.dir)))
 		}
@@ -56,7 +59,7 @@ func TestCopyWaitsForTheHash(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	k.to = meanwhile{store: k.to, before: func(name string) {
+	k.to = meanwhile{Store: k.to, before: func(name string) {
 		if strings.HasPrefix(path.Base(name), snapshotFile) {
 			uploads++
 		}
@@ -67,13 +70,13 @@ func TestCopyWaitsForTheHash(t *testing.T) {
 }
 
 // claimsOnly is a destination that takes a claim only.
-type claimsOnly struct{ store }
+type claimsOnly struct{ destination.Store }
 
-func (f claimsOnly) put(ctx context.Context, name string, r io.Reader, most int64) error {
+func (f claimsOnly) Put(ctx context.Context, name string, r io.Reader, most int64) error {
 	if strings.Contains(name, claimPrefix) {
-		return f.store.put(ctx, name, r, most)
+		return f.Store.Put(ctx, name, r, most)
 	}
-	return failf(DestinationFull, "no room")
+	return failure.Errorf(failure.DestinationFull, "no room")
 }
 
 // The error of a destination is returned at once, even if the member sends nothing more.
@@ -97,7 +100,7 @@ func TestRefusedWhileMemberIsSilent(t *testing.T) {
 	defer cancel()
 	_, err = k.run(ctx)
 	close(done)
-	wantReason(t, "a full storage", err, DestinationFull)
+	wantReason(t, "a full storage", err, failure.DestinationFull)
 	if ctx.Err() != nil {
 		t.Error("the backup waited for the member")
 	}

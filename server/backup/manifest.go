@@ -12,8 +12,11 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
-	"strings"
 	"time"
+
+	"metastore.io/metastore/server/backup/codec"
+	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/failure"
 )
 
 const (
@@ -25,17 +28,17 @@ const (
 	attemptFormat   = 3
 	newestFormat    = attemptFormat
 
-	manifestFile     = "manifest.json"
-	snapshotFile     = "snapshot.db"
-	keyspacesFile    = "keyspaces.tar"
+	manifestFile     = destination.ManifestFile
+	snapshotFile     = destination.SnapshotFile
+	keyspacesFile    = destination.KeyspacesFile
 	maxManifestBytes = 64 << 10
 )
 
 // The values of Manifest.Compression, Encryption and Verified.
 const (
-	CompressionZstd     = "zstd"
-	CompressionNone     = "none"
-	EncryptionAge       = "age"
+	CompressionZstd     = codec.Zstd
+	CompressionNone     = codec.None
+	EncryptionAge       = codec.Age
 	VerifiedChecksum    = "checksum"
 	VerifiedRestoreTest = "restore-test"
 )
@@ -167,23 +170,23 @@ func (m *Manifest) encode() ([]byte, error) {
 func decodeManifest(b []byte) (*Manifest, error) {
 	var m Manifest
 	if err := json.Unmarshal(b, &m); err != nil {
-		return nil, failf(Corrupt, "%s is not readable: %w", manifestFile, err)
+		return nil, failure.Errorf(failure.Corrupt, "%s is not readable: %w", manifestFile, err)
 	}
 	if m.Format > newestFormat {
-		return nil, failf(NewerFormat, "the backup has format %d, this version knows up to %d; use a newer version", m.Format, newestFormat)
+		return nil, failure.Errorf(failure.NewerFormat, "the backup has format %d, this version knows up to %d; use a newer version", m.Format, newestFormat)
 	}
 	same := m
 	if want, err := same.encode(); err != nil || !bytes.Equal(b, want) {
-		return nil, failf(Corrupt, "%s does not match its own sum", manifestFile)
+		return nil, failure.Errorf(failure.Corrupt, "%s does not match its own sum", manifestFile)
 	}
 	if m.Attempt != "" && !attemptPattern.MatchString(m.Attempt) {
-		return nil, failf(Corrupt, "%s has the attempt %q, which no version writes", manifestFile, m.Attempt)
+		return nil, failure.Errorf(failure.Corrupt, "%s has the attempt %q, which no version writes", manifestFile, m.Attempt)
 	}
 	if !idPattern.MatchString(m.ClusterID) { // it becomes part of a file name
-		return nil, failf(Corrupt, "%s has the cluster ID %q, which no version writes", manifestFile, m.ClusterID)
+		return nil, failure.Errorf(failure.Corrupt, "%s has the cluster ID %q, which no version writes", manifestFile, m.ClusterID)
 	}
 	if m.Format != m.format() || m.Compression != CompressionZstd && m.Compression != CompressionNone || m.Encryption != "" && m.Encryption != EncryptionAge {
-		return nil, failf(Corrupt, "%s has format %d, compression %q and encryption %q, which no version writes", manifestFile, m.Format, m.Compression, m.Encryption)
+		return nil, failure.Errorf(failure.Corrupt, "%s has format %d, compression %q and encryption %q, which no version writes", manifestFile, m.Format, m.Compression, m.Encryption)
 	}
 	return &m, nil
 }
@@ -191,11 +194,11 @@ func decodeManifest(b []byte) (*Manifest, error) {
 // readManifest reads the manifest of a backup. If clusterID is not empty, the backup must
 // be of that cluster. The directory may have been copied or renamed, so Name is set to where the
 // backup is now.
-func readManifest(ctx context.Context, s store, name, clusterID string) (*Manifest, error) {
-	r, _, err := s.open(ctx, path.Join(name, manifestFile))
+func readManifest(ctx context.Context, s destination.Store, name, clusterID string) (*Manifest, error) {
+	r, _, err := s.Open(ctx, path.Join(name, manifestFile))
 	if err != nil {
-		if ReasonOf(err) == NotFound {
-			return nil, failf(NotFound, "there is no backup %q in %s", name, s)
+		if failure.ReasonOf(err) == failure.NotFound {
+			return nil, failure.Errorf(failure.NotFound, "there is no backup %q in %s", name, s)
 		}
 		return nil, err
 	}
@@ -208,16 +211,7 @@ func readManifest(ctx context.Context, s store, name, clusterID string) (*Manife
 		return nil, fmt.Errorf("backup %q: %w", name, err)
 	}
 	m.Name = name
-	return m, checkCluster(m.ClusterID, clusterID)
-}
-
-// checkCluster compares cluster IDs in hexadecimal. An empty want allows any.
-func checkCluster(got, want string) error {
-	trim := func(id string) string { return strings.TrimLeft(strings.ToLower(id), "0") }
-	if want == "" || trim(got) == trim(want) {
-		return nil
-	}
-	return failf(WrongCluster, "it is of cluster %s, not of --cluster-id=%s", got, want)
+	return m, failure.CheckCluster(m.ClusterID, clusterID)
 }
 
 var (
@@ -232,7 +226,7 @@ const maxNameBytes = 512
 // checkName validates the name of a new backup or change archive.
 func checkName(name string) error {
 	if len(name) > maxNameBytes || !namePattern.MatchString(name) || path.Base(name) == manifestFile {
-		return failf(InvalidArgument, "the name %q is not valid: parts of letters, digits, '.', '_' and '-' with '/' between them are allowed, %d bytes at most", name, maxNameBytes)
+		return failure.Errorf(failure.InvalidArgument, "the name %q is not valid: parts of letters, digits, '.', '_' and '-' with '/' between them are allowed, %d bytes at most", name, maxNameBytes)
 	}
 	return nil
 }
@@ -241,14 +235,14 @@ func checkName(name string) error {
 // these, so any path inside the destination is valid.
 func checkSourceName(name string) error {
 	if !filepath.IsLocal(name) || path.Clean(name) == "." {
-		return failf(InvalidArgument, "the name %q is not valid: a relative path inside --from is allowed", name)
+		return failure.Errorf(failure.InvalidArgument, "the name %q is not valid: a relative path inside --from is allowed", name)
 	}
 	return nil
 }
 
 func checkClusterID(id string) error {
 	if id != "" && !idPattern.MatchString(id) {
-		return failf(InvalidArgument, "--cluster-id=%s is not valid: a cluster ID in hexadecimal is allowed", id)
+		return failure.Errorf(failure.InvalidArgument, "--cluster-id=%s is not valid: a cluster ID in hexadecimal is allowed", id)
 	}
 	return nil
 }

@@ -23,6 +23,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
@@ -57,15 +58,15 @@ type Members struct {
 
 func (m Members) validate() error {
 	if len(m.Endpoints) == 0 {
-		return failf(InvalidArgument, "--endpoints is needed: the client URLs of all members")
+		return failure.Errorf(failure.InvalidArgument, "--endpoints is needed: the client URLs of all members")
 	}
 	for _, e := range m.Endpoints {
 		if u, err := url.Parse(e); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
-			return failf(InvalidArgument, "--endpoints=%s is not valid: URLs such as https://10.0.0.1:2379 are allowed", e)
+			return failure.Errorf(failure.InvalidArgument, "--endpoints=%s is not valid: URLs such as https://10.0.0.1:2379 are allowed", e)
 		}
 	}
 	if (m.TLS.CertFile == "") != (m.TLS.KeyFile == "") {
-		return failf(InvalidArgument, "--cert and --key go together: give both or none")
+		return failure.Errorf(failure.InvalidArgument, "--cert and --key go together: give both or none")
 	}
 	return nil
 }
@@ -111,7 +112,7 @@ func newCluster(m Members, logger *slog.Logger) (*cluster, error) {
 	c := &cluster{members: m, logger: logger, failed: map[string]bool{}, patience: statusTimeout}
 	var err error
 	if c.tls, err = m.TLS.ClientConfig(); err != nil {
-		return nil, failf(InvalidArgument, "--cacert, --cert or --key: %w", err)
+		return nil, failure.Errorf(failure.InvalidArgument, "--cacert, --cert or --key: %w", err)
 	}
 	return c, nil
 }
@@ -200,7 +201,7 @@ func (c *cluster) next(ctx context.Context) (*source, error) {
 		if time.Since(begin) >= leaderPatience {
 			keyspace, err := s.isKeyspace(ctx)
 			if keyspace {
-				err = failf(Unreachable, "no member that can be reached has a leader, so that a backup of the keyspace could lack what was acknowledged")
+				err = failure.Errorf(failure.Unreachable, "no member that can be reached has a leader, so that a backup of the keyspace could lack what was acknowledged")
 			}
 			if err != nil {
 				return nil, errors.Join(err, s.client.Close())
@@ -209,7 +210,7 @@ func (c *cluster) next(ctx context.Context) (*source, error) {
 				c.logger.Warn("the member has no leader; the backup can lack what only other members have", "endpoint", s.endpoint)
 				return s, nil
 			}
-			err = failf(Unreachable, "no member that can be reached has a leader, so that a backup could lack what was acknowledged; to save what one member has, name it alone in --endpoints")
+			err = failure.Errorf(failure.Unreachable, "no member that can be reached has a leader, so that a backup could lack what was acknowledged; to save what one member has, name it alone in --endpoints")
 			return nil, errors.Join(err, s.client.Close())
 		}
 		_ = s.client.Close() // another one will be asked
@@ -266,7 +267,7 @@ func (c *cluster) choose(ctx context.Context) (*source, error) {
 		}
 	}
 	if best == nil {
-		return nil, failf(memberReason(errs...), "no member can be asked: %w", orNone(errors.Join(errs...)))
+		return nil, failure.Errorf(memberReason(errs...), "no member can be asked: %w", orNone(errors.Join(errs...)))
 	}
 	return best, nil
 }
@@ -287,11 +288,11 @@ func better(a, b *source) bool {
 
 // memberReason returns AccessDenied if a member has refused a request, and Unreachable
 // for other errors, which may be temporary.
-func memberReason(errs ...error) Reason {
+func memberReason(errs ...error) failure.Reason {
 	if slices.ContainsFunc(errs, refused) {
-		return AccessDenied
+		return failure.AccessDenied
 	}
-	return Unreachable
+	return failure.Unreachable
 }
 
 // refused tells whether a member has denied access. For a wrong password or a missing

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
@@ -159,11 +160,11 @@ func TestBackupWithoutLeader(t *testing.T) {
 	o := takeOptions(t, lag.serve(t), "b", t.TempDir())
 	o.Members.Endpoints = append(o.Members.Endpoints, lag.serve(t))
 	_, err := Take(t.Context(), o)
-	wantReason(t, "a member without a leader beside another one", err, Unreachable)
+	wantReason(t, "a member without a leader beside another one", err, failure.Unreachable)
 	if m := take(t, lag.serve(t), "b", t.TempDir(), nil); m.Revision != 2 {
 		t.Errorf("the only member has revision 2, its backup has %d", m.Revision)
 	}
 	lag.keyspaces = unsure{}
 	_, err = Take(t.Context(), takeOptions(t, lag.serve(t), "b", t.TempDir()))
-	wantReason(t, "a member without a leader that may be one of a keyspace's address", err, Unreachable)
+	wantReason(t, "a member without a leader that may be one of a keyspace's address", err, failure.Unreachable)
 }

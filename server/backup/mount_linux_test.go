@@ -6,6 +6,9 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/failure"
 )
 
 // small mounts a small file system.
@@ -34,7 +37,7 @@ func TestFullDestination(t *testing.T) {
 	o := takeOptions(t, endpoint, "ns/b", dest)
 	o.Codec.Compression = CompressionNone
 	_, err := Take(t.Context(), o)
-	wantReason(t, "a full destination", err, DestinationFull)
+	wantReason(t, "a full destination", err, failure.DestinationFull)
 	if left := names(t, dest); len(left) > 0 {
 		t.Errorf("the full destination keeps %v", left)
 	}
@@ -50,8 +53,8 @@ func TestReadOnlyDestination(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := Take(t.Context(), takeOptions(t, endpoint, "c", dest))
-	wantReason(t, "take to a read-only destination", err, DestinationReadOnly)
-	wantReason(t, "delete there", Delete(t.Context(), "b", Location{URL: dest}, ""), DestinationReadOnly)
+	wantReason(t, "take to a read-only destination", err, failure.DestinationReadOnly)
+	wantReason(t, "delete there", Delete(t.Context(), "b", destination.Location{URL: dest}, ""), failure.DestinationReadOnly)
 	dir := filepath.Join(t.TempDir(), "data")
 	if _, err := Restore(t.Context(), restoreOptions("b", dest, dir)); err != nil {
 		t.Errorf("restore from a read-only destination: %v", err)
@@ -66,17 +69,17 @@ func TestNoSpace(t *testing.T) {
 	o.Scratch = small(t, "24")
 	o.Members.Endpoints = []string{(&relay{to: client, silent: true}).serve(t)} // only its snapshot is copied there
 	_, err := Take(t.Context(), o)
-	wantReason(t, "a full scratch folder", err, NoSpace)
+	wantReason(t, "a full scratch folder", err, failure.NoSpace)
 	o.Members.Endpoints = []string{endpoint}
 	if _, err := Take(t.Context(), o); err != nil {
 		t.Fatal(err)
 	}
 	volume := small(t, "512")
 	_, err = Restore(t.Context(), restoreOptions("b", o.To.URL, filepath.Join(volume, "data")))
-	wantReason(t, "a full volume", err, NoSpace)
+	wantReason(t, "a full volume", err, failure.NoSpace)
 	if left := names(t, volume); len(left) > 0 {
 		t.Errorf("the full volume keeps %v", left)
 	}
 	_, err = Verify(t.Context(), VerifyOptions{Name: "b", From: o.To, RestoreTest: true, Scratch: volume, Logger: quiet})
-	wantReason(t, "a restore test in it", err, NoSpace)
+	wantReason(t, "a restore test in it", err, failure.NoSpace)
 }

@@ -9,6 +9,9 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/failure"
 )
 
 // ownership is the proof of which files in the directory of a backup were written by MetaStore. The
@@ -46,7 +49,7 @@ var (
 	// objectPattern matches the files of an attempt other than its claim and the manifest.
 	objectPattern = regexp.MustCompile(`^(?:snapshot\.db|keyspaces\.tar|completing)(?:-([A-Z2-7]{26}))?(?:\.zst)?(?:\.age)?$`)
 	// partPattern matches the suffix that createPart adds, but not the short ones of split(1).
-	partPattern = regexp.MustCompile(regexp.QuoteMeta(partMark) + `[0-9]{5,}$`)
+	partPattern = regexp.MustCompile(regexp.QuoteMeta(destination.PartInfix) + `[0-9]{5,}$`)
 )
 
 // legacyReserved are the names that a marker of an earlier version stands for, which has only the first
@@ -57,7 +60,7 @@ var legacyReserved = []string{
 }
 
 // readOwnership reads the markers among the files of a backup. It also returns those that are claims.
-func readOwnership(ctx context.Context, s store, name string, files []string) (own ownership, claims []string, err error) {
+func readOwnership(ctx context.Context, s destination.Store, name string, files []string) (own ownership, claims []string, err error) {
 	for _, file := range files {
 		isClaim := claimPattern.MatchString(file)
 		if !isClaim && (!strings.HasPrefix(file, lastStepFile) || !objectPattern.MatchString(file)) {
@@ -75,9 +78,9 @@ func readOwnership(ctx context.Context, s store, name string, files []string) (o
 }
 
 // readMarker returns the content of a marker, which is empty if the marker does not exist.
-func readMarker(ctx context.Context, s store, name string) (string, error) {
-	r, _, err := s.open(ctx, name)
-	if ReasonOf(err) == NotFound {
+func readMarker(ctx context.Context, s destination.Store, name string) (string, error) {
+	r, _, err := s.Open(ctx, name)
+	if failure.ReasonOf(err) == failure.NotFound {
 		return "", nil
 	}
 	if err != nil {
@@ -85,7 +88,7 @@ func readMarker(ctx context.Context, s store, name string) (string, error) {
 	}
 	b, err := io.ReadAll(io.LimitReader(r, maxManifestBytes))
 	if err := errors.Join(err, r.Close()); err != nil {
-		return "", withReason(Failed, fmt.Errorf("read %s: %w", name, err))
+		return "", failure.WithReason(failure.Failed, fmt.Errorf("read %s: %w", name, err))
 	}
 	return string(b), nil
 }
@@ -115,13 +118,13 @@ func (o *ownership) reserve(names ...string) {
 }
 
 // prove finds the reserved objects among files that match a recorded size or a receipt.
-func (o *ownership) prove(ctx context.Context, s store, name string, files []string) error {
+func (o *ownership) prove(ctx context.Context, s destination.Store, name string, files []string) error {
 	for _, file := range files {
 		if _, ok := o.attemptOf(file); ok || !slices.Contains(o.reserved, file) {
 			continue
 		}
-		r, size, err := s.open(ctx, path.Join(name, file))
-		if ReasonOf(err) == NotFound {
+		r, size, err := s.Open(ctx, path.Join(name, file))
+		if failure.ReasonOf(err) == failure.NotFound {
 			continue
 		}
 		if err != nil {
@@ -129,12 +132,12 @@ func (o *ownership) prove(ctx context.Context, s store, name string, files []str
 		}
 		ours := slices.Contains(o.reserved, sized(file, size))
 		if !ours && slices.ContainsFunc(files, receiptPattern.MatchString) {
-			content := newDigest(&sourceReader{ctx: ctx, r: r})
+			content := newDigest(destination.NewSourceReader(ctx, r))
 			_, err = io.Copy(io.Discard, content)
 			ours = slices.Contains(files, receiptPrefix+content.hex())
 		}
 		if err := errors.Join(err, r.Close()); err != nil {
-			return withReason(Failed, fmt.Errorf("read %s: %w", file, err))
+			return failure.WithReason(failure.Failed, fmt.Errorf("read %s: %w", file, err))
 		}
 		if ours {
 			o.proven = append(o.proven, file)

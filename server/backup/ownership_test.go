@@ -6,6 +6,9 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+
+	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/failure"
 )
 
 // userFiles resemble the files of a backup.
@@ -26,7 +29,7 @@ func TestTakeAndDeleteKeepUserFiles(t *testing.T) {
 	endpoint, _ := serve(t, 5)
 	for _, compression := range []string{CompressionNone, CompressionZstd} {
 		dest := t.TempDir()
-		from, dir := Location{URL: dest}, filepath.Join(dest, "b")
+		from, dir := destination.Location{URL: dest}, filepath.Join(dest, "b")
 		intact := plant(t, dir, userFiles...)
 		withCodec := func(o *TakeOptions) { o.Codec.Compression = compression }
 		deleted := func(what string, err error) {
@@ -39,7 +42,7 @@ func TestTakeAndDeleteKeepUserFiles(t *testing.T) {
 		}
 		deleted("delete without a backup", Delete(t.Context(), "b", from, ""))
 		deleted("delete --incomplete without a backup", DeleteIncomplete(t.Context(), "b", from, ""))
-		wantReason(t, "delete --cluster-id without a backup", Delete(t.Context(), "b", from, "abc"), WrongCluster)
+		wantReason(t, "delete --cluster-id without a backup", Delete(t.Context(), "b", from, "abc"), failure.WrongCluster)
 
 		o := takeOptions(t, endpoint, "b", dest)
 		withCodec(&o)
@@ -49,7 +52,7 @@ func TestTakeAndDeleteKeepUserFiles(t *testing.T) {
 		}
 		failed.to = refusing{failed.to, manifestFile}
 		_, err = failed.run(t.Context())
-		wantReason(t, "a failed backup", err, AccessDenied)
+		wantReason(t, "a failed backup", err, failure.AccessDenied)
 		intact("a failed backup")
 		id := kill(t, endpoint, dest, manifestFile).m.ClusterID
 		deleted("delete --incomplete", DeleteIncomplete(t.Context(), "b", from, id))
@@ -73,7 +76,7 @@ func TestUserFilesAddedLater(t *testing.T) {
 	plant(t, dir, "snapshot.db")
 	take(t, endpoint, "b", dest, nil)
 	plant(t, dir, "snapshot.db.zst", "taking-2025")
-	if err := Delete(t.Context(), "b", Location{URL: dest}, ""); err != nil {
+	if err := Delete(t.Context(), "b", destination.Location{URL: dest}, ""); err != nil {
 		t.Error(err)
 	}
 	wantFiles(t, "delete", dir, "snapshot.db", "snapshot.db.zst", "taking-2025")
@@ -92,7 +95,7 @@ func TestUserFileWithReservedName(t *testing.T) {
 			if retry {
 				take(t, endpoint, "b", dest, nil)
 			}
-			if err := Delete(t.Context(), "b", Location{URL: dest}, ""); err != nil {
+			if err := Delete(t.Context(), "b", destination.Location{URL: dest}, ""); err != nil {
 				t.Error(err)
 			}
 			intact("a backup that was killed at " + at)
@@ -105,12 +108,12 @@ func TestUserManifestIsKept(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 5)
 	dest := t.TempDir()
-	from, intact := Location{URL: dest}, plant(t, dest, "b/manifest.json", "b/snapshot.db")
+	from, intact := destination.Location{URL: dest}, plant(t, dest, "b/manifest.json", "b/snapshot.db")
 	_, err := Take(t.Context(), takeOptions(t, endpoint, "b", dest))
-	wantReason(t, "take", err, AlreadyExists)
-	wantReason(t, "delete", Delete(t.Context(), "b", from, ""), Corrupt)
-	wantReason(t, "delete --cluster-id", Delete(t.Context(), "b", from, "abc"), WrongCluster)
-	wantReason(t, "delete --incomplete", DeleteIncomplete(t.Context(), "b", from, ""), AlreadyExists)
+	wantReason(t, "take", err, failure.AlreadyExists)
+	wantReason(t, "delete", Delete(t.Context(), "b", from, ""), failure.Corrupt)
+	wantReason(t, "delete --cluster-id", Delete(t.Context(), "b", from, "abc"), failure.WrongCluster)
+	wantReason(t, "delete --incomplete", DeleteIncomplete(t.Context(), "b", from, ""), failure.AlreadyExists)
 	intact("the refusals")
 }
 
@@ -129,7 +132,7 @@ func TestLeftoversOfEarlierVersion(t *testing.T) {
 			m := take(t, endpoint, "b", dest, nil)
 			wantFiles(t, "take", dir, manifestFile, "snapshot.db", filepath.Base(m.snapshot().name), "snapshot.db.gz", "snapshot.db.zst")
 		}
-		if err := Delete(t.Context(), "b", Location{URL: dest}, id); err != nil {
+		if err := Delete(t.Context(), "b", destination.Location{URL: dest}, id); err != nil {
 			t.Error(err)
 		}
 		wantFiles(t, "delete", dir, "snapshot.db", "snapshot.db.gz", "snapshot.db.zst")
@@ -142,19 +145,19 @@ func TestProofIsDeletedLast(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 5)
 	dest := t.TempDir()
-	s := &folder{dir: dest}
+	s := openDir(t, dest)
 	wantDeletable := func(what string) {
 		t.Helper()
-		if err := Delete(t.Context(), "b", Location{URL: dest}, ""); err != nil {
+		if err := Delete(t.Context(), "b", destination.Location{URL: dest}, ""); err != nil {
 			t.Error(err)
 		}
-		if _, err := os.Stat(s.path("b")); !errors.Is(err, os.ErrNotExist) {
-			t.Fatalf("%s: %v is left", what, names(t, s.path("b")))
+		if _, err := os.Stat(filepath.Join(dest, "b")); !errors.Is(err, os.ErrNotExist) {
+			t.Fatalf("%s: %v is left", what, names(t, filepath.Join(dest, "b")))
 		}
 	}
-	for _, from := range []store{s, refusing{s, claimPrefix}} {
+	for _, from := range []destination.Store{s, refusing{s, claimPrefix}} {
 		take(t, endpoint, "b", dest, nil)
-		wantReason(t, "interrupted", remove(t.Context(), &failing{from, 1}, "b", ""), Unreachable)
+		wantReason(t, "interrupted", remove(t.Context(), &failing{from, 1}, "b", ""), failure.Unreachable)
 		wantDeletable("an interrupted deletion")
 	}
 	kill(t, endpoint, dest, lastStepFile)
@@ -163,7 +166,7 @@ func TestProofIsDeletedLast(t *testing.T) {
 		t.Fatal(err)
 	}
 	unreliable := &failing{s, 0}
-	next.to = meanwhile{store: unreliable, before: func(name string) {
+	next.to = meanwhile{Store: unreliable, before: func(name string) {
 		if filepath.Base(name) == manifestFile {
 			unreliable.drops = 10
 		}

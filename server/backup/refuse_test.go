@@ -7,6 +7,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/failure"
 )
 
 // A backup with the wrong manifest or key is refused, each case with its own reason.
@@ -30,17 +33,17 @@ func TestRefusals(t *testing.T) {
 	write(t, filepath.Join(dest, "newer", manifestFile), b)
 	for _, c := range []struct {
 		name, cluster, key string
-		reason             Reason
+		reason             failure.Reason
 	}{
-		{"newer", "", "", NewerFormat},
-		{"none", "", "", NotFound},
-		{"secret", "abc", identity, WrongCluster},
-		{"secret", "xyz", identity, InvalidArgument},
-		{"secret", "", otherKey, WrongKey},
-		{"secret", "", "", WrongKey},
-		{"../secret", "", "", InvalidArgument},
-		{"secret", "", filepath.Join(dest, "no-such-file"), InvalidArgument},
-		{"secret", "", recipients, InvalidArgument},
+		{"newer", "", "", failure.NewerFormat},
+		{"none", "", "", failure.NotFound},
+		{"secret", "abc", identity, failure.WrongCluster},
+		{"secret", "xyz", identity, failure.InvalidArgument},
+		{"secret", "", otherKey, failure.WrongKey},
+		{"secret", "", "", failure.WrongKey},
+		{"../secret", "", "", failure.InvalidArgument},
+		{"secret", "", filepath.Join(dest, "no-such-file"), failure.InvalidArgument},
+		{"secret", "", recipients, failure.InvalidArgument},
 	} {
 		dir := filepath.Join(t.TempDir(), "data")
 		o := restoreOptions(c.name, dest, dir)
@@ -53,13 +56,13 @@ func TestRefusals(t *testing.T) {
 	}
 	o := takeOptions(t, endpoint, "secret", dest)
 	got, err := Take(t.Context(), o)
-	if wantReason(t, "take again", err, AlreadyExists); got == nil || got.Name != "secret" {
+	if wantReason(t, "take again", err, failure.AlreadyExists); got == nil || got.Name != "secret" {
 		t.Errorf("take again gives the manifest %+v", got)
 	}
-	if err := Delete(t.Context(), "secret", Location{URL: dest}, ""); err != nil {
+	if err := Delete(t.Context(), "secret", destination.Location{URL: dest}, ""); err != nil {
 		t.Fatal(err)
 	}
-	if err := Delete(t.Context(), "secret", Location{URL: dest}, ""); err != nil {
+	if err := Delete(t.Context(), "secret", destination.Location{URL: dest}, ""); err != nil {
 		t.Errorf("delete again: %v", err)
 	}
 	if left := names(t, dest); !slices.Equal(left, []string{"newer", "plain"}) {
@@ -75,27 +78,29 @@ func TestTakeRefusals(t *testing.T) {
 	for _, c := range []struct {
 		what   string
 		change func(*TakeOptions)
-		reason Reason
+		reason failure.Reason
 	}{
-		{"name", func(o *TakeOptions) { o.Name = "a//b" }, InvalidArgument},
-		{"reserved name", func(o *TakeOptions) { o.Name = "a/manifest.json" }, InvalidArgument},
-		{"long name", func(o *TakeOptions) { o.Name = strings.Repeat("a", maxNameBytes+1) }, InvalidArgument},
-		{"verify", func(o *TakeOptions) { o.Verify = "twice" }, InvalidArgument},
-		{"compression", func(o *TakeOptions) { o.Codec.Compression = "rar" }, InvalidArgument},
-		{"no endpoint", func(o *TakeOptions) { o.Members.Endpoints = nil }, InvalidArgument},
-		{"endpoint", func(o *TakeOptions) { o.Members.Endpoints = []string{"127.0.0.1:2379"} }, InvalidArgument},
-		{"cert alone", func(o *TakeOptions) { o.Members.TLS.CertFile = file }, InvalidArgument},
-		{"CA", func(o *TakeOptions) { o.Members.TLS.TrustedCAFile = file + ".not" }, InvalidArgument},
-		{"recipients", func(o *TakeOptions) { o.Codec.RecipientsFile = file }, InvalidArgument},
-		{"no destination", func(o *TakeOptions) { o.To.URL = "" }, InvalidArgument},
-		{"destination's scheme", func(o *TakeOptions) { o.To.URL = "ftp://host/x" }, InvalidArgument},
-		{"destination is a file", func(o *TakeOptions) { o.To.URL = file }, InvalidArgument},
-		{"S3 endpoint", func(o *TakeOptions) { o.To = Location{URL: "s3://b/p", S3: S3{Endpoint: "host:1"}} }, InvalidArgument},
-		{"S3 CA", func(o *TakeOptions) { o.To = Location{URL: "s3://b/p", S3: S3{CAFile: file}} }, InvalidArgument},
-		{"cluster ID", func(o *TakeOptions) { o.ClusterID = "id" }, InvalidArgument},
-		{"missing folder", func(o *TakeOptions) { o.To.URL = file + ".not" }, DestinationMissing},
-		{"no scratch", func(o *TakeOptions) { o.Scratch = file + ".not" }, Failed},
-		{"no member", func(*TakeOptions) {}, Unreachable},
+		{"name", func(o *TakeOptions) { o.Name = "a//b" }, failure.InvalidArgument},
+		{"reserved name", func(o *TakeOptions) { o.Name = "a/manifest.json" }, failure.InvalidArgument},
+		{"long name", func(o *TakeOptions) { o.Name = strings.Repeat("a", maxNameBytes+1) }, failure.InvalidArgument},
+		{"verify", func(o *TakeOptions) { o.Verify = "twice" }, failure.InvalidArgument},
+		{"compression", func(o *TakeOptions) { o.Codec.Compression = "rar" }, failure.InvalidArgument},
+		{"no endpoint", func(o *TakeOptions) { o.Members.Endpoints = nil }, failure.InvalidArgument},
+		{"endpoint", func(o *TakeOptions) { o.Members.Endpoints = []string{"127.0.0.1:2379"} }, failure.InvalidArgument},
+		{"cert alone", func(o *TakeOptions) { o.Members.TLS.CertFile = file }, failure.InvalidArgument},
+		{"CA", func(o *TakeOptions) { o.Members.TLS.TrustedCAFile = file + ".not" }, failure.InvalidArgument},
+		{"recipients", func(o *TakeOptions) { o.Codec.RecipientsFile = file }, failure.InvalidArgument},
+		{"no destination", func(o *TakeOptions) { o.To.URL = "" }, failure.InvalidArgument},
+		{"destination's scheme", func(o *TakeOptions) { o.To.URL = "ftp://host/x" }, failure.InvalidArgument},
+		{"destination is a file", func(o *TakeOptions) { o.To.URL = file }, failure.InvalidArgument},
+		{"S3 endpoint", func(o *TakeOptions) {
+			o.To = destination.Location{URL: "s3://b/p", S3: destination.S3{Endpoint: "host:1"}}
+		}, failure.InvalidArgument},
+		{"S3 CA", func(o *TakeOptions) { o.To = destination.Location{URL: "s3://b/p", S3: destination.S3{CAFile: file}} }, failure.InvalidArgument},
+		{"cluster ID", func(o *TakeOptions) { o.ClusterID = "id" }, failure.InvalidArgument},
+		{"missing folder", func(o *TakeOptions) { o.To.URL = file + ".not" }, failure.DestinationMissing},
+		{"no scratch", func(o *TakeOptions) { o.Scratch = file + ".not" }, failure.Failed},
+		{"no member", func(*TakeOptions) {}, failure.Unreachable},
 	} {
 		o := takeOptions(t, "http://127.0.0.1:1", "b", t.TempDir())
 		c.change(&o)

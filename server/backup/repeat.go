@@ -7,6 +7,8 @@ import (
 	"io"
 	"strings"
 	"time"
+
+	"metastore.io/metastore/server/backup/failure"
 )
 
 // compareTimeout limits how long a repeated restore waits for its source.
@@ -16,14 +18,14 @@ const compareTimeout = 15 * time.Second
 // arguments or another source. The source need not be readable any more.
 func (r *restorer) repeat(ctx context.Context, first *seal) (*Restored, error) {
 	if all := first.differences(r.o, r.request); len(all) > 0 {
-		return nil, failf(AlreadyExists, "--once=%s has already restored %s with other arguments: %s; repeat those arguments, undo that restore, or use another word",
+		return nil, failure.Errorf(failure.AlreadyExists, "--once=%s has already restored %s with other arguments: %s; repeat those arguments, undo that restore, or use another word",
 			r.o.Once, r.swap.dir, strings.Join(all, ", "))
 	}
 	switch replaced, err := r.sourceReplaced(ctx, first); {
 	case err != nil:
 		r.o.Logger.Warn("cannot compare the source with what was restored", "error", err)
 	case replaced:
-		return nil, failf(AlreadyExists, "--once=%s has already restored %s to revision %d, and %q in %s was replaced since; undo that restore, or use another word",
+		return nil, failure.Errorf(failure.AlreadyExists, "--once=%s has already restored %s to revision %d, and %q in %s was replaced since; undo that restore, or use another word",
 			r.o.Once, r.swap.dir, first.Restored.Revision, r.o.Name, r.from)
 	}
 	r.o.Logger.Info("nothing to do: this restore was completed earlier", "once", r.o.Once, "data-dir", r.swap.dir, "source", r.o.Name, "revision", first.Restored.Revision)
@@ -33,19 +35,19 @@ func (r *restorer) repeat(ctx context.Context, first *seal) (*Restored, error) {
 // sourceReplaced compares a backup or a bare snapshot file with the one that was restored. A change
 // archive is not compared, because it grows.
 func (r *restorer) sourceReplaced(ctx context.Context, first *seal) (bool, error) {
-	if r.o.Until.isSet() || first.Restored.Manifest == nil && first.Fingerprint == "" {
+	if r.o.Until.IsSet() || first.Restored.Manifest == nil && first.Fingerprint == "" {
 		return false, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, compareTimeout)
 	defer cancel()
-	if err := r.from.check(ctx, false); err != nil {
+	if err := r.from.Check(ctx, false); err != nil {
 		return false, err
 	}
 	if restored := first.Restored.Manifest; restored != nil {
 		m, err := find(ctx, r.from, r.o.Name, r.o.ClusterID)
 		return err == nil && m.Sum != restored.Sum, err
 	}
-	source, size, err := r.from.open(ctx, r.o.Name)
+	source, size, err := r.from.Open(ctx, r.o.Name)
 	if err != nil {
 		return false, err
 	}

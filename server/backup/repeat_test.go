@@ -4,6 +4,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"metastore.io/metastore/server/backup/failure"
 )
 
 func TestOnceWithReplacedSource(t *testing.T) {
@@ -28,6 +30,6 @@ func TestOnceWithReplacedSource(t *testing.T) {
 		}
 		take(t, endpoint, "b", dest, uncompressed)
 		_, err := k.restore(-1)
-		wantReason(t, "a replaced source", err, AlreadyExists)
+		wantReason(t, "a replaced source", err, failure.AlreadyExists)
 	}
 }

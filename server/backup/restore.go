@@ -9,6 +9,9 @@ import (
 	"os"
 	"strings"
 
+	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/failure"
+	"metastore.io/metastore/server/backup/pitr"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/node/exit"
 	"metastore.io/metastore/server/node/storage"
@@ -20,7 +23,7 @@ import (
 // RestoreOptions name the backup to restore, and the member for which it is restored.
 type RestoreOptions struct {
 	Name  string
-	From  Location
+	From  destination.Location
 	Codec Codec
 	// EtcdSnapshot says that Name is a snapshot file of etcd or MetaStore without a
 	// manifest.
@@ -30,7 +33,7 @@ type RestoreOptions struct {
 	ClusterID string
 	// Until, if it is set, says that Name has changes, and chooses a moment of them. Keyspace is the keyspace of
 	// its revision; empty: the default one.
-	Until    Until
+	Until    pitr.Target
 	Keyspace string
 	// Member is the configuration of the member, with its cluster, engine and data dir.
 	Member config.Config
@@ -53,9 +56,9 @@ type Restored struct {
 	// Revision is the newest revision in the data dir.
 	Revision int64 `json:"revision"`
 	// Until is the moment of stored changes; nil for a backup.
-	Until *Moment `json:"until,omitempty"`
+	Until *pitr.Point `json:"until,omitempty"`
 	// Spans are the times that can be restored, if all stored changes were verified.
-	Spans []Span `json:"-"`
+	Spans []pitr.Window `json:"-"`
 }
 
 // Restore makes a data dir. It builds the new data dir beside the old one, and does not touch
@@ -71,7 +74,7 @@ func Restore(ctx context.Context, o RestoreOptions) (*Restored, error) {
 // restorer makes one data dir.
 type restorer struct {
 	o       RestoreOptions
-	from    store
+	from    destination.Store
 	swap    *swap
 	request request
 	// fingerprint identifies a bare snapshot file, once it is open.
@@ -85,11 +88,11 @@ func newRestorer(o RestoreOptions) (*restorer, error) {
 		return nil, err
 	}
 	if o.EtcdSnapshot && o.ClusterID != "" {
-		return nil, failf(InvalidArgument, "--cluster-id does not go with --etcd-snapshot: a bare snapshot does not say of which cluster it is")
+		return nil, failure.Errorf(failure.InvalidArgument, "--cluster-id does not go with --etcd-snapshot: a bare snapshot does not say of which cluster it is")
 	}
 	r := &restorer{o: o}
 	var err error
-	if r.from, err = o.From.store(); err != nil {
+	if r.from, err = o.From.Open(); err != nil {
 		return nil, err
 	}
 	if r.swap, err = newSwap(disk.OS(), o.Member.DataDir, o.Once); err != nil {
@@ -97,7 +100,7 @@ func newRestorer(o RestoreOptions) (*restorer, error) {
 	}
 	r.request, r.o.Member.DataDir = newRequest(o, r.from), r.swap.fresh
 	if err := r.o.Member.Validate(); err != nil {
-		return nil, withReason(InvalidArgument, err)
+		return nil, failure.WithReason(failure.InvalidArgument, err)
 	}
 	return r, nil
 }
@@ -110,7 +113,7 @@ func (r *restorer) restore(ctx context.Context) (*Restored, error) {
 	if found != nil {
 		return r.repeat(ctx, found)
 	}
-	if err := r.from.check(ctx, false); err != nil {
+	if err := r.from.Check(ctx, false); err != nil {
 		return nil, err
 	}
 	lock, err := r.swap.prepare()
@@ -125,7 +128,7 @@ func (r *restorer) restore(ctx context.Context) (*Restored, error) {
 }
 
 func (r *restorer) buildAndReplace(ctx context.Context) (*Restored, error) {
-	source, _ := r.from.local(r.o.Name)
+	source, _ := r.from.LocalPath(r.o.Name)
 	if err := r.swap.checkReplaceable(source); err != nil {
 		return nil, err
 	}
@@ -142,7 +145,7 @@ func (r *restorer) buildAndReplace(ctx context.Context) (*Restored, error) {
 func (r *restorer) buildFrom(ctx context.Context, file string, check etcdsnap.HashCheck, done *Restored) error {
 	f, err := etcdsnap.Open(file, check)
 	if err != nil {
-		return fileError(err)
+		return failure.SnapshotFile(err)
 	}
 	var counters etcdsnap.Counters
 	c, err := f.Inspect(0)
@@ -150,7 +153,7 @@ func (r *restorer) buildFrom(ctx context.Context, file string, check etcdsnap.Ha
 		counters, err = f.Counters()
 	}
 	if err := errors.Join(err, f.Close()); err != nil {
-		return fileError(err)
+		return failure.SnapshotFile(err)
 	}
 	done.Revision = max(c.Revision, 1) + int64(r.o.BumpRevision)
 	err = storage.Restore(ctx, r.o.Member, storage.RestoreOptions{
@@ -166,13 +169,13 @@ func (r *restorer) failure(err error) error {
 	var coded *exit.Error
 	switch {
 	case disk.IsFull(err):
-		return failf(NoSpace, "restore: %w", err)
+		return failure.Errorf(failure.NoSpace, "restore: %w", err)
 	case errors.As(err, &coded) && coded.Code == exit.Usage, strings.Contains(err.Error(), "--bump-revision="):
-		return failf(InvalidArgument, "restore: %w", err)
+		return failure.Errorf(failure.InvalidArgument, "restore: %w", err)
 	case errors.As(err, &coded) && coded.Code == exit.Corrupt:
-		return failf(Corrupt, "restore: %w", err)
+		return failure.Errorf(failure.Corrupt, "restore: %w", err)
 	}
-	return withReason(Failed, fmt.Errorf("restore: %w", err))
+	return failure.WithReason(failure.Failed, fmt.Errorf("restore: %w", err))
 }
 
 // snapshot returns the path of the snapshot file, after the whole backup was compared with
@@ -189,9 +192,9 @@ func (r *restorer) snapshot(ctx context.Context) (string, *Restored, etcdsnap.Ha
 	if err != nil {
 		return "", nil, 0, err
 	}
-	if r.o.Until.isSet() {
+	if r.o.Until.IsSet() {
 		var done *Restored
-		done, r.keyspaces, err = stored{r.from, r.o.Name, keys}.unpack(ctx, goalOf(r.o.Until, r.o.Keyspace, false), r.o.ClusterID, r.swap.spool, r.swap.keyspaces, r.o.Logger)
+		done, r.keyspaces, err = unpackPoint(ctx, pitr.Archive{Store: r.from, Name: r.o.Name, Identities: keys}, pitr.NewQuery(r.o.Until, r.o.Keyspace, false), r.o.ClusterID, r.swap.spool, r.swap.keyspaces, r.o.Logger)
 		return r.swap.spool, done, etcdsnap.HashVerified, err
 	}
 	m, err := find(ctx, r.from, r.o.Name, r.o.ClusterID)
@@ -217,7 +220,7 @@ func (r *restorer) snapshot(ctx context.Context) (string, *Restored, etcdsnap.Ha
 // bareFile returns the path of a snapshot file without a manifest. It copies the file
 // first unless it is on this machine.
 func (r *restorer) bareFile(ctx context.Context) (string, error) {
-	source, size, err := r.from.open(ctx, r.o.Name)
+	source, size, err := r.from.Open(ctx, r.o.Name)
 	if err != nil {
 		return "", err
 	}
@@ -226,7 +229,7 @@ func (r *restorer) bareFile(ctx context.Context) (string, error) {
 	if err := checkFree(r.swap.parent(), restoreBytes(size)); err != nil {
 		return "", err
 	}
-	if p, ok := r.from.local(r.o.Name); ok {
+	if p, ok := r.from.LocalPath(r.o.Name); ok {
 		return p, nil
 	}
 	return r.swap.spool, copyTo(ctx, source, r.swap.spool)
@@ -235,7 +238,7 @@ func (r *restorer) bareFile(ctx context.Context) (string, error) {
 func copyTo(ctx context.Context, source io.Reader, file string) error {
 	f, err := os.OpenFile(file, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
-		return scratchError("make a file", err)
+		return failure.LocalIO("make a file", err)
 	}
 	return errors.Join(copyBare(ctx, source, f), f.Close())
 }

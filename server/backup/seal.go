@@ -15,6 +15,9 @@ import (
 	"syscall"
 	"time"
 
+	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/failure"
+	"metastore.io/metastore/server/backup/pitr"
 	"metastore.io/metastore/server/store/etcdsnap"
 	"metastore.io/metastore/server/sys/disk"
 )
@@ -44,7 +47,7 @@ type seal struct {
 // default. Credentials are not part of it, since they may be rotated between two attempts.
 type request map[string]string
 
-func newRequest(o RestoreOptions, from store) request {
+func newRequest(o RestoreOptions, from destination.Store) request {
 	var peerURLs []string
 	for _, u := range o.Member.AdvertisePeerURLs {
 		peerURLs = append(peerURLs, u.String())
@@ -61,7 +64,7 @@ func newRequest(o RestoreOptions, from store) request {
 		"--initial-cluster-token":       o.Member.InitialClusterToken,
 		"--initial-advertise-peer-urls": strings.Join(peerURLs, ","),
 	}
-	if _, local := from.local(o.Name); !local {
+	if _, local := from.LocalPath(o.Name); !local {
 		r["--s3-endpoint"] = o.From.S3.Endpoint
 	}
 	if o.Until.Revision != 0 {
@@ -73,7 +76,7 @@ func newRequest(o RestoreOptions, from store) request {
 	case !o.Until.Time.IsZero():
 		r["--until"] = formatUntil(o.Until.Time)
 	}
-	if o.Until.isSet() {
+	if o.Until.IsSet() {
 		r["--keyspace"] = cmp.Or(o.Keyspace, defaultKeyspace)
 	}
 	return r
@@ -100,7 +103,7 @@ func (s *seal) differences(o RestoreOptions, asked request) (all []string) {
 			all = append(all, fmt.Sprintf("%s was %q and is now %q", arg, first[arg], asked[arg]))
 		}
 	}
-	if m := s.Restored.Manifest; m != nil && checkCluster(m.ClusterID, o.ClusterID) != nil {
+	if m := s.Restored.Manifest; m != nil && failure.CheckCluster(m.ClusterID, o.ClusterID) != nil {
 		all = append(all, fmt.Sprintf("the backup was of cluster %s and --cluster-id is now %s", m.ClusterID, o.ClusterID))
 	}
 	return all
@@ -127,7 +130,7 @@ func (s *seal) inferRequest(o RestoreOptions, asked request) request {
 		if !o.Until.Time.IsZero() && o.Until.Time.Before(until.Time) {
 			first["--until"] = formatUntil(until.Time)
 		}
-	case !o.Until.Latest && (o.Until.Time.Before(until.Time) || o.Until.Time.Sub(until.Time) > maxDistance):
+	case !o.Until.Latest && (o.Until.Time.Before(until.Time) || o.Until.Time.Sub(until.Time) > pitr.MaxPointDistance):
 		first["--until"] = formatUntil(until.Time)
 	}
 	if o.Keyspace != "" {
@@ -143,11 +146,11 @@ func (s *swap) readSeal(dir string) (*seal, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, scratchError("read the seal of "+dir, err)
+		return nil, failure.LocalIO("read the seal of "+dir, err)
 	}
 	var found seal
 	if err := json.Unmarshal(b, &found); err != nil {
-		return nil, failf(Failed, "%s is not readable: %w", filepath.Join(dir, sealFile), err)
+		return nil, failure.Errorf(failure.Failed, "%s is not readable: %w", filepath.Join(dir, sealFile), err)
 	}
 	if found.Once != s.once {
 		return nil, nil
@@ -164,10 +167,10 @@ func (s *swap) seal(content seal) error {
 	content.Once, content.Replaced = s.once, there
 	b, err := json.Marshal(content)
 	if err != nil {
-		return withReason(Failed, err)
+		return failure.WithReason(failure.Failed, err)
 	}
 	if err := disk.WriteFile(s.fs, s.fresh, sealFile, b); err != nil {
-		return scratchError("seal "+s.fresh, err)
+		return failure.LocalIO("seal "+s.fresh, err)
 	}
 	return nil
 }

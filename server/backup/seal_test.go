@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"metastore.io/metastore/server/backup/failure"
+	"metastore.io/metastore/server/backup/pitr"
 	"metastore.io/metastore/server/node/config"
 )
 
@@ -31,7 +33,7 @@ func TestOnceWithAnotherBackup(t *testing.T) {
 		switch {
 		case !installed && (err != nil || done.Revision != second.Revision):
 			t.Errorf("after a crash at step %d: %+v, %v", crash, done, err)
-		case installed && (ReasonOf(err) != AlreadyExists || !strings.Contains(err.Error(), `NAME was "b" and is now "c"`)):
+		case installed && (failure.ReasonOf(err) != failure.AlreadyExists || !strings.Contains(err.Error(), `NAME was "b" and is now "c"`)):
 			t.Errorf("after a crash at step %d, with the first backup in place: %+v, %v", crash, done, err)
 		}
 		if !k.isOld(k.dir + ".before-w1") {
@@ -56,20 +58,20 @@ func TestSealDifferences(t *testing.T) {
 		legacy  bool
 	}{
 		{func(*RestoreOptions) {}, "", true},
-		{func(o *RestoreOptions) { o.Until = Until{Time: at.In(time.FixedZone("", 3600))} }, "", true},
+		{func(o *RestoreOptions) { o.Until = pitr.Target{Time: at.In(time.FixedZone("", 3600))} }, "", true},
 		{func(o *RestoreOptions) { o.From.S3.SecretAccessKey, o.Codec.IdentityFile = "rotated", "moved" }, "", true},
 		{func(o *RestoreOptions) { o.From.URL, o.ClusterID, o.Keyspace = "s3://bucket/prefix/", "0C1", "default" }, "", true},
 		{func(o *RestoreOptions) { o.Name = "other" }, "NAME", true},
 		{func(o *RestoreOptions) { o.ClusterID = "c2" }, "--cluster-id", true},
 		{func(o *RestoreOptions) { o.EtcdSnapshot = true }, "--etcd-snapshot", true},
-		{func(o *RestoreOptions) { o.Until = Until{} }, "--until", true},
-		{func(o *RestoreOptions) { o.Until = Until{Time: at.Add(-time.Second)} }, "--until", true},
-		{func(o *RestoreOptions) { o.Until = Until{Time: at.Add(time.Hour)} }, "--until", true},
-		{func(o *RestoreOptions) { o.Until = Until{Revision: 5} }, "--until-revision", true},
-		{func(o *RestoreOptions) { o.Until = Until{Time: at, Revision: current.Restored.Until.Revision} }, "", true},
-		{func(o *RestoreOptions) { o.Until = Until{Time: at, Revision: 5} }, "--until-revision", true},
+		{func(o *RestoreOptions) { o.Until = pitr.Target{} }, "--until", true},
+		{func(o *RestoreOptions) { o.Until = pitr.Target{Time: at.Add(-time.Second)} }, "--until", true},
+		{func(o *RestoreOptions) { o.Until = pitr.Target{Time: at.Add(time.Hour)} }, "--until", true},
+		{func(o *RestoreOptions) { o.Until = pitr.Target{Revision: 5} }, "--until-revision", true},
+		{func(o *RestoreOptions) { o.Until = pitr.Target{Time: at, Revision: current.Restored.Until.Revision} }, "", true},
+		{func(o *RestoreOptions) { o.Until = pitr.Target{Time: at, Revision: 5} }, "--until-revision", true},
 		{func(o *RestoreOptions) {
-			o.Until = Until{Time: at.Add(-time.Second), Revision: current.Restored.Until.Revision}
+			o.Until = pitr.Target{Time: at.Add(-time.Second), Revision: current.Restored.Until.Revision}
 		}, "--until", true},
 		{func(o *RestoreOptions) { o.Keyspace = "tenant" }, "--keyspace", true},
 		{func(o *RestoreOptions) { o.BumpRevision = 0 }, "--bump-revision", true},
@@ -82,11 +84,11 @@ func TestSealDifferences(t *testing.T) {
 		{func(o *RestoreOptions) { o.Member.AdvertisePeerURLs[0].Scheme = "https" }, "--initial-advertise-peer-urls", false},
 	} {
 		o := restoreOptions("all", "s3://bucket/prefix", "data")
-		o.From.S3.Endpoint, o.Until, o.BumpRevision = "http://127.0.0.1:1", Until{Latest: true}, 1000
+		o.From.S3.Endpoint, o.Until, o.BumpRevision = "http://127.0.0.1:1", pitr.Target{Latest: true}, 1000
 		o.Member.Name, o.Member.InitialCluster, o.Member.InitialClusterToken = "m0", "m0=http://m0:2380", "token"
 		o.Member.AdvertisePeerURLs = []url.URL{{Scheme: "http", Host: "m0:2380"}}
 		c.change(&o)
-		from, err := o.From.store()
+		from, err := o.From.Open()
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -9,31 +9,34 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/failure"
 )
 
 // protected is a destination with a retention policy: nobody can replace or delete an object.
-type protected struct{ store }
+type protected struct{ destination.Store }
 
-func (p protected) put(ctx context.Context, name string, r io.Reader, most int64) error {
-	if there, _, err := p.open(ctx, name); err == nil {
+func (p protected) Put(ctx context.Context, name string, r io.Reader, most int64) error {
+	if there, _, err := p.Open(ctx, name); err == nil {
 		_ = there.Close() // nothing was read
-		return failf(AccessDenied, "%s is protected", name)
+		return failure.Errorf(failure.AccessDenied, "%s is protected", name)
 	}
-	return p.store.put(ctx, name, r, most)
+	return p.Store.Put(ctx, name, r, most)
 }
 
-func (p protected) drop(_ context.Context, name string) error {
-	return failf(AccessDenied, "%s is protected", name)
+func (p protected) Delete(_ context.Context, name string) error {
+	return failure.Errorf(failure.AccessDenied, "%s is protected", name)
 }
 
 // stale is a destination that returns the first version of an object for a long time.
 type stale struct {
-	store
+	destination.Store
 	first map[string][]byte
 }
 
-func (s stale) open(ctx context.Context, name string) (io.ReadCloser, int64, error) {
-	r, size, err := s.store.open(ctx, name)
+func (s stale) Open(ctx context.Context, name string) (io.ReadCloser, int64, error) {
+	r, size, err := s.Store.Open(ctx, name)
 	if err != nil {
 		return r, size, err
 	}
@@ -52,9 +55,9 @@ func (s stale) open(ctx context.Context, name string) (io.ReadCloser, int64, err
 func TestClaimThatCannotBeReplaced(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 10)
-	for what, change := range map[string]func(store) store{
-		"protected": func(s store) store { return protected{s} },
-		"stale":     func(s store) store { return stale{s, map[string][]byte{}} },
+	for what, change := range map[string]func(destination.Store) destination.Store{
+		"protected": func(s destination.Store) destination.Store { return protected{s} },
+		"stale":     func(s destination.Store) destination.Store { return stale{s, map[string][]byte{}} },
 	} {
 		dest := t.TempDir()
 		killed := kill(t, endpoint, dest, lastStepFile)
@@ -63,7 +66,7 @@ func TestClaimThatCannotBeReplaced(t *testing.T) {
 			t.Fatal(err)
 		}
 		next.to = change(next.to)
-		claim, _, err := next.to.open(t.Context(), killed.claimed) // stale storage returns this version from now on
+		claim, _, err := next.to.Open(t.Context(), killed.claimed) // stale storage returns this version from now on
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -83,7 +86,7 @@ func TestDeletionsDiffer(t *testing.T) {
 	dest := t.TempDir()
 	own := take(t, endpoint, "b", dest, nil).ClusterID
 	deletion := func() string {
-		wantReason(t, "interrupted", remove(t.Context(), &failing{&folder{dir: dest}, 0}, "b", own), Unreachable)
+		wantReason(t, "interrupted", remove(t.Context(), &failing{openDir(t, dest), 0}, "b", own), failure.Unreachable)
 		return string(read(t, filepath.Join(dest, "b", claimPrefix+own)))
 	}
 	if first, second := deletion(), deletion(); first == second {
@@ -92,10 +95,10 @@ func TestDeletionsDiffer(t *testing.T) {
 }
 
 // unlisted is a destination whose lists lack the newest files.
-type unlisted struct{ store }
+type unlisted struct{ destination.Store }
 
-func (u unlisted) files(ctx context.Context, name string) ([]string, error) {
-	files, err := u.store.files(ctx, name)
+func (u unlisted) Files(ctx context.Context, name string) ([]string, error) {
+	files, err := u.Store.Files(ctx, name)
 	return slices.DeleteFunc(files, func(file string) bool {
 		return file == manifestFile || strings.HasPrefix(file, lastStepFile) || strings.HasPrefix(file, claimPrefix)
 	}), err
@@ -117,8 +120,8 @@ func TestLaggingLists(t *testing.T) {
 				t.Fatal(err)
 			}
 			next.scratch = &scratch{dir: t.TempDir()}
-			next.to = &interrupted{store: unlisted{next.to}, at: snapshotFile}
-			wantReason(t, "the next process", next.take(t.Context()), Failed)
+			next.to = &interrupted{Store: unlisted{next.to}, at: snapshotFile}
+			wantReason(t, "the next process", next.take(t.Context()), failure.Failed)
 		}
 		k, err := newTaker(takeOptions(t, endpoint, "b", dest))
 		if err != nil {
@@ -128,7 +131,7 @@ func TestLaggingLists(t *testing.T) {
 			take(t, endpoint, "b", dest, nil)
 			begin(manifestFile)
 		} else {
-			k.to = meanwhile{store: k.to, before: begin}
+			k.to = meanwhile{Store: k.to, before: begin}
 			if _, err := k.run(t.Context()); err != nil {
 				t.Error(err)
 			}
@@ -158,16 +161,16 @@ func TestUploadBehindALaggingList(t *testing.T) {
 
 // full is a destination without room until a snapshot is removed.
 type full struct {
-	*folder
+	destination.Store
 	by string
 }
 
-func (f full) put(ctx context.Context, name string, r io.Reader, most int64) error {
-	if there, _, err := f.open(ctx, f.by); err == nil {
+func (f full) Put(ctx context.Context, name string, r io.Reader, most int64) error {
+	if there, _, err := f.Open(ctx, f.by); err == nil {
 		_ = there.Close() // nothing was read
-		return failf(DestinationFull, "no room for %s", name)
+		return failure.Errorf(failure.DestinationFull, "no room for %s", name)
 	}
-	return f.folder.put(ctx, name, r, most)
+	return f.Store.Put(ctx, name, r, most)
 }
 
 // A killed process has left so much that the destination has no room for a claim.
@@ -180,7 +183,7 @@ func TestLeftoversFillTheDestination(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	next.to = full{&folder{dir: dest}, killed.m.snapshot().name}
+	next.to = full{openDir(t, dest), killed.m.snapshot().name}
 	if _, err := next.run(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"syscall"
 
+	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/node/datadir"
 	"metastore.io/metastore/server/sys/disk"
 )
@@ -47,14 +48,14 @@ var oncePattern = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,62}[A-Za-z0-
 
 func newSwap(f disk.FS, dir, once string) (*swap, error) {
 	if dir == "" {
-		return nil, failf(InvalidArgument, "--data-dir is needed")
+		return nil, failure.Errorf(failure.InvalidArgument, "--data-dir is needed")
 	}
 	if once != "" && !oncePattern.MatchString(once) {
-		return nil, failf(InvalidArgument, "--once=%s is not valid: up to 64 letters, digits, '.', '_' and '-' are allowed", once)
+		return nil, failure.Errorf(failure.InvalidArgument, "--once=%s is not valid: up to 64 letters, digits, '.', '_' and '-' are allowed", once)
 	}
 	dir, err := filepath.Abs(dir)
 	if err != nil {
-		return nil, failf(InvalidArgument, "--data-dir: %w", err)
+		return nil, failure.Errorf(failure.InvalidArgument, "--data-dir: %w", err)
 	}
 	s := &swap{fs: f, dir: dir, once: once}
 	suffix := ""
@@ -76,7 +77,7 @@ func (s *swap) exists(dir string) (bool, error) {
 		return false, nil
 	}
 	if err != nil {
-		return false, scratchError("look for "+dir, err)
+		return false, failure.LocalIO("look for "+dir, err)
 	}
 	return true, nil
 }
@@ -95,7 +96,7 @@ func (s *swap) requireAbsent(dirs ...string) error {
 }
 
 func (s *swap) existsError() error {
-	return failf(AlreadyExists, "the data dir %s exists; without --once a restore makes a new one", s.dir)
+	return failure.Errorf(failure.AlreadyExists, "the data dir %s exists; without --once a restore makes a new one", s.dir)
 }
 
 // done returns the seal of a restore with this word if it is done. Without a word, it returns an
@@ -125,11 +126,11 @@ func (s *swap) done() (*seal, error) {
 			return nil, err
 		}
 		if !before {
-			return nil, failf(AlreadyExists, "the restore %s was undone, and its data stay in %s; take another word", s.once, s.written)
+			return nil, failure.Errorf(failure.AlreadyExists, "the restore %s was undone, and its data stay in %s; take another word", s.once, s.written)
 		}
 		next = "undo" // it was interrupted
 	}
-	return nil, failf(AlreadyExists, "the restore %s was undone, and its data stay in %s; run metastore backup %s --data-dir=%s --once=%s first, or take another word",
+	return nil, failure.Errorf(failure.AlreadyExists, "the restore %s was undone, and its data stay in %s; run metastore backup %s --data-dir=%s --once=%s first, or take another word",
 		s.once, s.written, next, s.dir, s.once)
 }
 
@@ -180,16 +181,16 @@ func (s *swap) checkReplaceable(source string) error {
 	}
 	owned, foreign, err := s.owned(s.dir)
 	if err != nil {
-		return scratchError("list "+s.dir, err)
+		return failure.LocalIO("list "+s.dir, err)
 	}
 	if !datadir.Recognize(owned, foreign) {
-		return failf(InvalidArgument, "--data-dir=%s is not a MetaStore data directory, it holds %q; --once replaces only a data directory or an empty one",
+		return failure.Errorf(failure.InvalidArgument, "--data-dir=%s is not a MetaStore data directory, it holds %q; --once replaces only a data directory or an empty one",
 			s.dir, append(foreign, owned...)[0])
 	}
 	dir, dirErr := filepath.EvalSymlinks(s.dir)
 	resolved, err := filepath.EvalSymlinks(source)
 	if rel, _ := filepath.Rel(dir, resolved); source != "" && dirErr == nil && err == nil && filepath.IsLocal(rel) {
-		return failf(InvalidArgument, "the source %s is inside --data-dir=%s, which the restore replaces; move the source elsewhere", source, s.dir)
+		return failure.Errorf(failure.InvalidArgument, "the source %s is inside --data-dir=%s, which the restore replaces; move the source elsewhere", source, s.dir)
 	}
 	return nil
 }
@@ -198,7 +199,7 @@ func (s *swap) checkReplaceable(source string) error {
 func (s *swap) replace() error {
 	for _, unpacked := range []string{s.spool, s.keyspaces} { // a crash after the renames must not leave them
 		if err := s.fs.RemoveAll(unpacked); err != nil {
-			return scratchError("remove "+unpacked, err)
+			return failure.LocalIO("remove "+unpacked, err)
 		}
 	}
 	there, err := s.exists(s.dir)
@@ -228,10 +229,10 @@ func (s *swap) replace() error {
 func (s *swap) lock() (io.Closer, error) {
 	lock, err := s.fs.Lock(filepath.Join(s.dir, lockFile))
 	if errors.Is(err, disk.ErrLocked) {
-		return nil, failf(Failed, "the data dir %s is in use by another process", s.dir)
+		return nil, failure.Errorf(failure.Failed, "the data dir %s is in use by another process", s.dir)
 	}
 	if err != nil {
-		return nil, scratchError("lock the data dir", err)
+		return nil, failure.LocalIO("lock the data dir", err)
 	}
 	return lock, nil
 }
@@ -246,10 +247,10 @@ func (s *swap) rename(from, to string) error {
 		err = s.fs.SyncDir(s.parent())
 	}
 	if errors.Is(err, syscall.EBUSY) || errors.Is(err, syscall.EXDEV) {
-		return failf(InvalidArgument, "--data-dir=%s is a mount point: it has to be a folder in a volume: %w", s.dir, err)
+		return failure.Errorf(failure.InvalidArgument, "--data-dir=%s is a mount point: it has to be a folder in a volume: %w", s.dir, err)
 	}
 	if err != nil {
-		return scratchError(fmt.Sprintf("rename %s to %s", from, to), err)
+		return failure.LocalIO(fmt.Sprintf("rename %s to %s", from, to), err)
 	}
 	return nil
 }

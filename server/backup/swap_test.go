@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/sys/disk"
 )
 
@@ -231,7 +232,7 @@ func TestFinishSurvivesEveryCrash(t *testing.T) {
 	take(t, endpoint, "b", dest, nil)
 	for crash, err := 0, errCrash; err != nil; crash++ {
 		k := newKept(t, dest, true)
-		wantReason(t, "finish before a restore", finish(k.dir, "w1"), Failed)
+		wantReason(t, "finish before a restore", finish(k.dir, "w1"), failure.Failed)
 		if _, err := k.restore(-1); err != nil {
 			t.Fatal(err)
 		}
@@ -241,7 +242,7 @@ func TestFinishSurvivesEveryCrash(t *testing.T) {
 		what := fmt.Sprintf("a finish that crashes before change %d", crash)
 		if !k.isOld(k.dir + ".before-w1") {
 			_, err := Undo(k.dir, "w1")
-			wantReason(t, "undo after "+what, err, Failed)
+			wantReason(t, "undo after "+what, err, failure.Failed)
 		}
 		for range 2 {
 			if err := finish(k.dir, "w1"); err != nil {
@@ -267,7 +268,7 @@ func TestDataDirIsProtected(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = k.restore(-1)
-	if wantReason(t, "a data dir in use", err, Failed); !k.isOld(k.dir) {
+	if wantReason(t, "a data dir in use", err, failure.Failed); !k.isOld(k.dir) {
 		t.Error("a data dir in use is moved")
 	}
 	if err := lock.Close(); err != nil {
@@ -275,11 +276,11 @@ func TestDataDirIsProtected(t *testing.T) {
 	}
 	k.options.Once = ""
 	_, err = k.restore(-1)
-	wantReason(t, "a data dir that exists", err, AlreadyExists)
+	wantReason(t, "a data dir that exists", err, failure.AlreadyExists)
 	_, err = Undo(k.dir, "")
-	wantReason(t, "undo without a word", err, InvalidArgument)
+	wantReason(t, "undo without a word", err, failure.InvalidArgument)
 	k.options.Once = "a/b"
-	if _, err := newRestorer(k.options); ReasonOf(err) != InvalidArgument {
+	if _, err := newRestorer(k.options); failure.ReasonOf(err) != failure.InvalidArgument {
 		t.Errorf("a word with a slash: %v", err)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 
+	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/node/datadir"
 	"metastore.io/metastore/server/sys/disk"
 )
@@ -25,7 +26,7 @@ const (
 func (s *swap) replacedMarker() string { return replacedPrefix + s.once }
 
 func foreignError(dir string) error {
-	return failf(AlreadyExists, "%s is in the way and is not marked as part of this restore: move it elsewhere", dir)
+	return failure.Errorf(failure.AlreadyExists, "%s is in the way and is not marked as part of this restore: move it elsewhere", dir)
 }
 
 // list returns the names in dir. isDir is false if dir is missing or a file.
@@ -35,7 +36,7 @@ func (s *swap) list(dir string) (names []string, isDir bool, err error) {
 		return nil, false, nil
 	}
 	if err != nil {
-		return nil, false, scratchError("list "+dir, err)
+		return nil, false, failure.LocalIO("list "+dir, err)
 	}
 	return names, true, nil
 }
@@ -52,7 +53,7 @@ func (s *swap) mark(dir, marker string) error {
 		err = errors.Join(f.Close(), s.fs.SyncDir(dir))
 	}
 	if err != nil {
-		return scratchError("mark "+dir, err)
+		return failure.LocalIO("mark "+dir, err)
 	}
 	return nil
 }
@@ -64,7 +65,7 @@ func (s *swap) unmarkReplaced() error {
 		return err
 	}
 	if err := s.fs.Remove(filepath.Join(s.dir, s.replacedMarker())); err != nil {
-		return scratchError("unmark "+s.dir, err)
+		return failure.LocalIO("unmark "+s.dir, err)
 	}
 	return nil
 }
@@ -96,7 +97,7 @@ func (s *swap) createWork() (io.Closer, error) {
 		return nil, err
 	}
 	if err := s.fs.MkdirAll(s.work); err != nil {
-		return nil, scratchError("create "+s.work, err)
+		return nil, failure.LocalIO("create "+s.work, err)
 	}
 	if err := s.mark(s.work, workMarker); err != nil {
 		return nil, errors.Join(err, s.removeWork())
@@ -107,10 +108,10 @@ func (s *swap) createWork() (io.Closer, error) {
 func (s *swap) lockWork() (io.Closer, error) {
 	lock, err := s.fs.Lock(filepath.Join(s.work, workMarker))
 	if errors.Is(err, disk.ErrLocked) {
-		return nil, failf(Failed, "another restore is running in %s", s.work)
+		return nil, failure.Errorf(failure.Failed, "another restore is running in %s", s.work)
 	}
 	if err != nil {
-		return nil, scratchError("lock "+s.work, err)
+		return nil, failure.LocalIO("lock "+s.work, err)
 	}
 	return lock, nil
 }
@@ -127,7 +128,7 @@ func (s *swap) removeWork() error {
 			return err
 		}
 		if err := errors.Join(s.clear(s.work, workMarker), lock.Close()); err != nil { // NFS cannot unlink an open file
-			return scratchError("remove "+s.work, err)
+			return failure.LocalIO("remove "+s.work, err)
 		}
 	}
 	return s.removeMarked(s.work, workMarker)
@@ -161,7 +162,7 @@ func (s *swap) removeMarked(dir, marker string) error {
 		err = s.fs.SyncDir(s.parent())
 	}
 	if err != nil {
-		return scratchError("remove "+dir, err)
+		return failure.LocalIO("remove "+dir, err)
 	}
 	return nil
 }

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"metastore.io/metastore/server/backup/failure"
 )
 
 func mustRename(t *testing.T, from, to string) {
@@ -125,7 +127,7 @@ func TestConcurrentRestoreIsRefused(t *testing.T) {
 	defer func() { _ = lock.Close() }() // the test is over
 	intact := plant(t, running.work, snapshotFile)
 	_, err = k.restore(-1)
-	wantReason(t, "a second restore", err, Failed)
+	wantReason(t, "a second restore", err, failure.Failed)
 	intact("a second restore")
 }
 
@@ -188,7 +190,7 @@ func TestOnceReplacesOnlyDataDirs(t *testing.T) {
 		intact := plant(t, k.dir, strings.Fields(files)...)
 		_, err := k.restore(-1)
 		if !replaced {
-			wantReason(t, files, err, InvalidArgument)
+			wantReason(t, files, err, failure.InvalidArgument)
 			intact("a refused restore")
 			k.wantOnly("a refused restore", "")
 		} else if err != nil || finish(k.dir, "w1") != nil {
@@ -199,7 +201,7 @@ func TestOnceReplacesOnlyDataDirs(t *testing.T) {
 	take(t, endpoint, "b", k.dir, nil)
 	k.options.From.URL = k.dir
 	_, err := k.restore(-1)
-	wantReason(t, "a source inside the data directory", err, InvalidArgument)
+	wantReason(t, "a source inside the data directory", err, failure.InvalidArgument)
 }
 
 func TestUndoAndFinishKeepUserFiles(t *testing.T) {

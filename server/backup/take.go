@@ -12,6 +12,9 @@ import (
 
 	"filippo.io/age"
 
+	"metastore.io/metastore/server/backup/codec"
+	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/store/etcdsnap"
 	"metastore.io/metastore/server/sys/disk"
 )
@@ -19,7 +22,7 @@ import (
 // TakeOptions say which cluster is backed up, and where to.
 type TakeOptions struct {
 	Name    string
-	To      Location
+	To      destination.Location
 	Members Members
 	Codec   Codec
 	// Verify is VerifiedChecksum, VerifiedRestoreTest or empty.
@@ -49,7 +52,7 @@ func Take(ctx context.Context, o TakeOptions) (*Manifest, error) {
 }
 
 func (t *taker) run(ctx context.Context) (*Manifest, error) {
-	if err := t.to.check(ctx, true); err != nil {
+	if err := t.to.Check(ctx, true); err != nil {
 		return nil, err
 	}
 	if m, err := t.existing(ctx); err != nil {
@@ -63,7 +66,7 @@ func (t *taker) run(ctx context.Context) (*Manifest, error) {
 	if err = t.take(ctx); err == nil {
 		return &t.m, nil
 	}
-	if err = errors.Join(err, t.takeBack(ctx)); ReasonOf(err) == AlreadyExists {
+	if err = errors.Join(err, t.takeBack(ctx)); failure.ReasonOf(err) == failure.AlreadyExists {
 		if m, exists := t.existing(ctx); exists != nil { // another process has taken this backup meanwhile
 			return m, exists
 		}
@@ -76,17 +79,17 @@ func (t *taker) run(ctx context.Context) (*Manifest, error) {
 // the reason is not AlreadyExists: a later try may find the complete backup.
 func (t *taker) existing(ctx context.Context) (*Manifest, error) {
 	m, err := readManifest(ctx, t.to, t.o.Name, "")
-	switch ReasonOf(err) {
-	case NotFound:
+	switch failure.ReasonOf(err) {
+	case failure.NotFound:
 		return nil, nil
-	case NewerFormat, Corrupt:
-		return nil, failf(AlreadyExists, "there is something else at %q in %s: %w", t.o.Name, t.to, err)
+	case failure.NewerFormat, failure.Corrupt:
+		return nil, failure.Errorf(failure.AlreadyExists, "there is something else at %q in %s: %w", t.o.Name, t.to, err)
 	}
 	if err != nil {
 		return nil, err
 	}
-	err = failf(AlreadyExists, "there is a backup %q in %s, of cluster %s, created at %s", t.o.Name, t.to, m.ClusterID, m.CreatedAt.Format(time.RFC3339))
-	if checkCluster(m.ClusterID, t.o.ClusterID) != nil {
+	err = failure.Errorf(failure.AlreadyExists, "there is a backup %q in %s, of cluster %s, created at %s", t.o.Name, t.to, m.ClusterID, m.CreatedAt.Format(time.RFC3339))
+	if failure.CheckCluster(m.ClusterID, t.o.ClusterID) != nil {
 		return nil, err // without its manifest, so that nobody takes it for a backup of this cluster
 	}
 	if damaged := checkObjects(ctx, t.to, m); damaged != nil {
@@ -98,7 +101,7 @@ func (t *taker) existing(ctx context.Context) (*Manifest, error) {
 // taker takes one backup.
 type taker struct {
 	o       TakeOptions
-	to      store
+	to      destination.Store
 	cluster *cluster
 	crypt   []age.Recipient
 	keys    []age.Identity
@@ -125,7 +128,7 @@ type taker struct {
 
 func newTaker(o TakeOptions) (*taker, error) {
 	if o.Verify != "" && o.Verify != VerifiedChecksum && o.Verify != VerifiedRestoreTest {
-		return nil, failf(InvalidArgument, "--verify=%s is not valid: checksum or restore-test is allowed", o.Verify)
+		return nil, failure.Errorf(failure.InvalidArgument, "--verify=%s is not valid: checksum or restore-test is allowed", o.Verify)
 	}
 	if err := errors.Join(checkName(o.Name), checkClusterID(o.ClusterID), o.Members.validate(), o.Codec.validate()); err != nil {
 		return nil, err
@@ -141,15 +144,13 @@ func newTaker(o TakeOptions) (*taker, error) {
 	if len(t.crypt) > 0 {
 		t.m.Encryption = EncryptionAge
 		if o.Verify == VerifiedRestoreTest && len(t.keys) == 0 {
-			return nil, failf(InvalidArgument, "--verify=restore-test of an encrypted backup needs --age-identity-file")
+			return nil, failure.Errorf(failure.InvalidArgument, "--verify=restore-test of an encrypted backup needs --age-identity-file")
 		}
 	}
-	if t.to, err = o.To.store(); err != nil {
+	if t.to, err = o.To.Open(); err != nil {
 		return nil, err
 	}
-	if b, ok := t.to.(*bucket); ok {
-		t.copyFirst = b.isGoogles()
-	}
+	t.copyFirst = destination.NeedsSteadyUpload(t.to)
 	t.cluster, err = newCluster(o.Members, o.Logger)
 	return t, err
 }
@@ -169,7 +170,7 @@ func (t *taker) take(ctx context.Context) error {
 	}
 	var left error
 	for _, name := range append(t.receipts, t.m.lastStep()) {
-		left = errors.Join(left, t.to.drop(ctx, name))
+		left = errors.Join(left, t.to.Delete(ctx, name))
 	}
 	if err := errors.Join(left, t.unclaim(ctx)); err != nil {
 		t.o.Logger.Warn("a small file stays beside the backup, where it does no harm", "error", err)
@@ -208,12 +209,12 @@ func (t *taker) lost(ctx context.Context, s *source, try int, err error) error {
 	if ctx.Err() == nil && errors.As(err, &cause) {
 		err = cause.error
 	}
-	var final *Error
+	var final *failure.Error
 	if ctx.Err() != nil || errors.As(err, &final) {
-		return withReason(Failed, err)
+		return failure.WithReason(failure.Failed, err)
 	}
-	if reason := memberReason(err); reason == AccessDenied || try == maxTries {
-		return failf(reason, "snapshot of %s: %w", s.endpoint, err)
+	if reason := memberReason(err); reason == failure.AccessDenied || try == maxTries {
+		return failure.Errorf(reason, "snapshot of %s: %w", s.endpoint, err)
 	}
 	t.o.Logger.Warn("a member was lost", "endpoint", s.endpoint, "error", err)
 	t.cluster.failed[s.endpoint] = true
@@ -313,9 +314,9 @@ func (h *hashAnswer) wait() error {
 // checkSource returns an error if the member is of another cluster than the backup.
 func (t *taker) checkSource(s *source) error {
 	if t.claimed != "" && s.clusterID() != t.m.ClusterID {
-		return failf(WrongCluster, "%s is of cluster %s, the other members are of %s", s.endpoint, s.clusterID(), t.m.ClusterID)
+		return failure.Errorf(failure.WrongCluster, "%s is of cluster %s, the other members are of %s", s.endpoint, s.clusterID(), t.m.ClusterID)
 	}
-	if err := checkCluster(s.clusterID(), t.o.ClusterID); err != nil {
+	if err := failure.CheckCluster(s.clusterID(), t.o.ClusterID); err != nil {
 		return fmt.Errorf("%s: %w", s.endpoint, err)
 	}
 	return nil
@@ -348,7 +349,7 @@ func (t *taker) store(ctx context.Context, file string, r io.Reader, mostBytes i
 		return t.storeReceipt(ctx, name, stored.hex())
 	}
 	// zstd and age make it longer by a thousandth at most.
-	if err := t.to.put(ctx, name, &guardedReader{stored, beforeVisible}, mostBytes+mostBytes/100+copyBytes); err != nil {
+	if err := t.to.Put(ctx, name, &guardedReader{stored, beforeVisible}, mostBytes+mostBytes/100+codec.BufferBytes); err != nil {
 		return object{}, err
 	}
 	t.o.Logger.Info("stored", "object", name, "bytes", stored.bytes)
@@ -373,7 +374,7 @@ func newScratch(in string) (*scratch, error) {
 	}
 	dir, err := os.MkdirTemp(in, "metastore-backup-")
 	if err != nil {
-		return nil, scratchError("make a folder for temporary files (--scratch says where)", err)
+		return nil, failure.LocalIO("make a folder for temporary files (--scratch says where)", err)
 	}
 	return &scratch{dir: dir}, nil
 }
@@ -388,10 +389,10 @@ func (s *scratch) close(logger *slog.Logger) {
 func checkFree(dir string, bytes int64) error {
 	v, err := disk.VolumeOf(dir)
 	if err != nil {
-		return scratchError("look for free space in "+dir, err)
+		return failure.LocalIO("look for free space in "+dir, err)
 	}
 	if v.SizeBytes > 0 && v.FreeBytes < bytes {
-		return failf(NoSpace, "%s has %d bytes free, %d are needed", dir, v.FreeBytes, bytes)
+		return failure.Errorf(failure.NoSpace, "%s has %d bytes free, %d are needed", dir, v.FreeBytes, bytes)
 	}
 	return nil
 }

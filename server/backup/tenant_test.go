@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc"
 
 	"metastore.io/metastore/hack/test/freeport"
+	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/node"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/rpc/metastorepb"
@@ -162,7 +163,7 @@ func TestTenantBacksUpItsKeyspace(t *testing.T) {
 		o := takeOptions(t, "", "by-another-user", dest)
 		o.Members = l.asTenant("writer")
 		_, err := Take(t.Context(), o)
-		wantReason(t, "a user without the role root", err, AccessDenied)
+		wantReason(t, "a user without the role root", err, failure.AccessDenied)
 		if left := names(t, dest); !slices.Equal(left, []string{"by-certificate", "by-password"}) {
 			t.Errorf("the destination has %v", left)
 		}
@@ -199,7 +200,7 @@ func TestKeyspaceNeedsALeaderForItsBackup(t *testing.T) {
 	o := takeOptions(t, "", "b", t.TempDir())
 	o.Members = l.asTenant("root")
 	_, err := Take(t.Context(), o)
-	wantReason(t, "a keyspace without a leader", err, Unreachable)
+	wantReason(t, "a keyspace without a leader", err, failure.Unreachable)
 	l.endpoints = l.endpoints[1:]
 	o.Members = l.asOwner()
 	if _, err := Take(t.Context(), o); err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
+	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/store/state"
 	"metastore.io/metastore/server/sys/disk"
 	"metastore.io/metastore/server/tools/check"
@@ -48,7 +49,7 @@ func Finish(dir, once string) (kept string, err error) {
 
 func newOnce(dir, once string) (*swap, error) {
 	if once == "" {
-		return nil, failf(InvalidArgument, "--once is needed: the word of the restore")
+		return nil, failure.Errorf(failure.InvalidArgument, "--once is needed: the word of the restore")
 	}
 	return newSwap(disk.OS(), dir, once)
 }
@@ -63,7 +64,7 @@ func (s *swap) undo() error {
 		return err
 	}
 	if made != nil && made.Replaced && !before {
-		return failf(Failed, "the restore %s is finished: the data dir before it is deleted", s.once)
+		return failure.Errorf(failure.Failed, "the restore %s is finished: the data dir before it is deleted", s.once)
 	}
 	if made != nil {
 		if err := s.takeAway(); err != nil {
@@ -122,7 +123,7 @@ func (s *swap) describeKept() (string, error) {
 		return err
 	})
 	if err != nil {
-		return "", scratchError("look at the restored data", err)
+		return "", failure.LocalIO("look at the restored data", err)
 	}
 	old, err := s.exists(s.dir)
 	if err != nil {
@@ -166,7 +167,7 @@ func (s *swap) finishUndone() error {
 		return err
 	}
 	if !begun || !there {
-		return failf(Failed, "the data dir %s is not of the restore %s: nothing is deleted", s.dir, s.once)
+		return failure.Errorf(failure.Failed, "the data dir %s is not of the restore %s: nothing is deleted", s.dir, s.once)
 	}
 	return s.removeSealed(s.undone)
 }

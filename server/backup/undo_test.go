@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"metastore.io/metastore/hack/test/freeport"
+	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/node"
 	"metastore.io/metastore/server/node/config"
 )
@@ -88,7 +89,7 @@ func TestUndoneRestoreWithoutDataDir(t *testing.T) {
 	refused := func(k *kept, way string) {
 		t.Helper()
 		_, err := k.restore(-1)
-		if wantReason(t, "the same restore again", err, AlreadyExists); err == nil || !strings.Contains(err.Error(), way) {
+		if wantReason(t, "the same restore again", err, failure.AlreadyExists); err == nil || !strings.Contains(err.Error(), way) {
 			t.Errorf("the error does not say %q: %v", way, err)
 		}
 	}

@@ -12,6 +12,9 @@ import (
 
 	"filippo.io/age"
 
+	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/failure"
+	"metastore.io/metastore/server/backup/pitr"
 	"metastore.io/metastore/server/store/etcdsnap"
 	"metastore.io/metastore/server/sys/disk"
 )
@@ -19,13 +22,13 @@ import (
 // VerifyOptions say which backup is verified and how.
 type VerifyOptions struct {
 	Name  string
-	From  Location
+	From  destination.Location
 	Codec Codec
 	// EtcdSnapshot says that Name is a snapshot file of etcd or MetaStore without a
 	// manifest. It is checked as for a restore.
 	EtcdSnapshot bool
 	// Until and Keyspace are as for a restore, for VerifyChanges. OnlyKeyspace says that no other keyspace is needed.
-	Until        Until
+	Until        pitr.Target
 	Keyspace     string
 	OnlyKeyspace bool
 	// RestoreTest restores the backup, starts a server on it, and compares its contents
@@ -50,10 +53,10 @@ func Verify(ctx context.Context, o VerifyOptions) (*Manifest, error) {
 	if v.keys, err = o.Codec.identities(); err != nil {
 		return nil, err
 	}
-	if v.from, err = o.From.store(); err != nil {
+	if v.from, err = o.From.Open(); err != nil {
 		return nil, err
 	}
-	if err := v.from.check(ctx, false); err != nil {
+	if err := v.from.Check(ctx, false); err != nil {
 		return nil, err
 	}
 	if o.EtcdSnapshot {
@@ -77,7 +80,7 @@ func Verify(ctx context.Context, o VerifyOptions) (*Manifest, error) {
 // known.
 func (v *verifier) bare(ctx context.Context, o VerifyOptions) (*Manifest, error) {
 	if o.RestoreTest {
-		return nil, failf(InvalidArgument, "--restore-test compares with a manifest, which a bare snapshot file has not: give one of --restore-test and --etcd-snapshot")
+		return nil, failure.Errorf(failure.InvalidArgument, "--restore-test compares with a manifest, which a bare snapshot file has not: give one of --restore-test and --etcd-snapshot")
 	}
 	// A local, uncompressed file needs no scratch directory.
 	scratchDir := sync.OnceValues(func() (_ string, err error) {
@@ -91,7 +94,7 @@ func (v *verifier) bare(ctx context.Context, o VerifyOptions) (*Manifest, error)
 			v.scratch.close(o.Logger)
 		}
 	}()
-	if _, ok := v.from.local(o.Name); !ok {
+	if _, ok := v.from.LocalPath(o.Name); !ok {
 		if _, err := scratchDir(); err != nil {
 			return nil, err
 		}
@@ -105,11 +108,11 @@ func (v *verifier) bare(ctx context.Context, o VerifyOptions) (*Manifest, error)
 	}
 	plain, err := os.Stat(file)
 	if err != nil {
-		return nil, fileError(err)
+		return nil, failure.SnapshotFile(err)
 	}
 	c, err := inspect(file, etcdsnap.HashIfPresent)
 	if err != nil {
-		return nil, nameSource(fileError(err), file, v.from, o.Name)
+		return nil, nameSource(failure.SnapshotFile(err), file, v.from, o.Name)
 	}
 	return &Manifest{Name: o.Name, Revision: max(c.Revision, 1), SnapshotBytes: plain.Size(), StoredBytes: size, Verified: VerifiedChecksum}, nil
 }
@@ -117,12 +120,12 @@ func (v *verifier) bare(ctx context.Context, o VerifyOptions) (*Manifest, error)
 // bareFile returns the path and the size of a snapshot file without a manifest. If the file is not on this
 // machine, it is copied to the scratch folder first.
 func (v *verifier) bareFile(ctx context.Context, name string) (file string, size int64, err error) {
-	source, size, err := v.from.open(ctx, name)
+	source, size, err := v.from.Open(ctx, name)
 	if err != nil {
 		return "", 0, err
 	}
 	defer func() { _ = source.Close() }() // only read from
-	if file, ok := v.from.local(name); ok {
+	if file, ok := v.from.LocalPath(name); ok {
 		return file, size, nil
 	}
 	file = filepath.Join(v.scratch.dir, snapshotFile)
@@ -131,7 +134,7 @@ func (v *verifier) bareFile(ctx context.Context, name string) (file string, size
 
 // verifier verifies a stored backup.
 type verifier struct {
-	from    store
+	from    destination.Store
 	m       *Manifest
 	keys    []age.Identity
 	scratch *scratch
@@ -202,11 +205,11 @@ func (v *verifier) serve(ctx context.Context, file string, others []keyspace) (h
 	case err == nil:
 		return got, nil
 	case disk.IsFull(err):
-		return got, failf(NoSpace, "restore test: %w", err)
+		return got, failure.Errorf(failure.NoSpace, "restore test: %w", err)
 	case ctx.Err() != nil:
-		return got, withReason(Failed, err)
+		return got, failure.WithReason(failure.Failed, err)
 	}
-	return got, failf(RestoreTestFailed, "restore test: %w", err)
+	return got, failure.Errorf(failure.RestoreTestFailed, "restore test: %w", err)
 }
 
 // compare returns an error if the server's contents differ from the manifest. If the manifest
@@ -218,7 +221,7 @@ func (v *verifier) compare(got held) error {
 	}
 	want := held{compactRevision: m.CompactRevision, keys: m.Keys, hash: m.Hash}
 	if got != want {
-		return failf(RestoreTestFailed, "restore test: the restored server holds %s, the backup's manifest says %s", got, want)
+		return failure.Errorf(failure.RestoreTestFailed, "restore test: the restored server holds %s, the backup's manifest says %s", got, want)
 	}
 	v.logger.Info("the restore test passed", "backup", m.Name, "held", got.String(), "keyspaces", 1+m.Keyspaces.Count)
 	return nil
@@ -235,10 +238,10 @@ func (h held) String() string {
 }
 
 // unpackTo unpacks the snapshot of a backup into a new file.
-func unpackTo(ctx context.Context, s store, m *Manifest, keys []age.Identity, name string) error {
+func unpackTo(ctx context.Context, s destination.Store, m *Manifest, keys []age.Identity, name string) error {
 	f, err := os.OpenFile(name, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
-		return scratchError("make a file", err)
+		return failure.LocalIO("make a file", err)
 	}
 	err = unpack(ctx, s, m, m.snapshot(), keys, f)
 	return errors.Join(err, f.Close())
@@ -257,10 +260,10 @@ func (m *Manifest) restoreBytes() int64 {
 func checkContents(m *Manifest, file string) error {
 	c, err := inspect(file, etcdsnap.HashVerified)
 	if err != nil {
-		return fileError(err)
+		return failure.SnapshotFile(err)
 	}
 	if max(c.Revision, 1) != m.Revision || max(c.Compaction.Scheduled, 0) != m.CompactRevision || c.Index != m.RaftIndex || c.Term != m.RaftTerm {
-		return failf(Corrupt, "backup %q holds revision %d, compacted to %d, of index %d and term %d, which is not what its manifest says",
+		return failure.Errorf(failure.Corrupt, "backup %q holds revision %d, compacted to %d, of index %d and term %d, which is not what its manifest says",
 			m.Name, c.Revision, c.Compaction.Scheduled, c.Index, c.Term)
 	}
 	return nil

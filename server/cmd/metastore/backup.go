@@ -18,6 +18,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"metastore.io/metastore/server/backup"
+	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/failure"
+	"metastore.io/metastore/server/backup/pitr"
 	"metastore.io/metastore/server/node/exit"
 	"metastore.io/metastore/server/sys/disk"
 )
@@ -28,17 +31,17 @@ const maxResultBytes = 4096
 // backupResult is the content of --result-file.
 type backupResult struct {
 	OK       bool             `json:"ok"`
-	Reason   backup.Reason    `json:"reason,omitempty"`
+	Reason   failure.Reason   `json:"reason,omitempty"`
 	Message  string           `json:"message,omitempty"`
 	Manifest *backup.Manifest `json:"manifest,omitempty"`
 	Revision int64            `json:"revision,omitempty"`
-	Until    *backup.Moment   `json:"until,omitempty"`
+	Until    *pitr.Point      `json:"until,omitempty"`
 }
 
 // backupFlags are the flags that several commands share.
 type backupFlags struct {
 	resultFile, logLevel, format string
-	location                     backup.Location
+	location                     destination.Location
 	codec                        backup.Codec
 	members                      backup.Members
 	clusterID, scratch, once     string
@@ -60,7 +63,7 @@ role of the pod's service account counts, on Amazon's EKS.`,
 	c.PersistentFlags().StringVar(&f.logLevel, "log-level", "info", "debug, info, warn, error, dpanic, panic or fatal.")
 	c.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		err = fmt.Errorf("%w; %s --help lists the flags", err, cmd.CommandPath())
-		return f.finish(nil, &backup.Error{Reason: backup.InvalidArgument, Err: err})
+		return f.finish(nil, &failure.Error{Reason: failure.InvalidArgument, Err: err})
 	})
 	c.AddCommand(f.take(), f.follow(), f.verify(), f.restore(), f.load(), f.undo(), f.finished(), f.remove(), f.list())
 	return c
@@ -99,7 +102,7 @@ func (f *backupFlags) run(args int, work backupWork) func(*cobra.Command, []stri
 				err = fmt.Errorf("%q is given, and only flags are allowed", given[0])
 			}
 			err = fmt.Errorf("%w: %s %s", err, cmd.Parent().CommandPath(), cmd.Use)
-			return f.finish(nil, &backup.Error{Reason: backup.InvalidArgument, Err: err})
+			return f.finish(nil, &failure.Error{Reason: failure.InvalidArgument, Err: err})
 		}
 		if err := f.readEnvironment(); err != nil {
 			return f.finish(nil, usage(err))
@@ -118,10 +121,10 @@ func (f *backupFlags) finish(r *backupResult, err error) error {
 	}
 	r.OK = err == nil
 	if err != nil {
-		r.Reason, r.Message = backup.ReasonOf(err), disk.ExplainDenied(err).Error()
+		r.Reason, r.Message = failure.ReasonOf(err), disk.ExplainDenied(err).Error()
 	}
 	code := exit.Failure
-	if r.Reason == backup.InvalidArgument {
+	if r.Reason == failure.InvalidArgument {
 		code = exit.Usage
 	}
 	if err := errors.Join(err, f.writeResult(r)); err != nil {
@@ -208,8 +211,8 @@ func (f *backupFlags) verify() *cobra.Command {
 			return nil, usage(err)
 		}
 		o.Name, o.From, o.Codec, o.Scratch, o.ClusterID = args[0], f.location, f.codec, f.scratch, f.clusterID
-		if o.Until == (backup.Until{}) {
-			if m, err := backup.Verify(ctx, o); backup.ReasonOf(err) != backup.NotFound || o.EtcdSnapshot {
+		if o.Until == (pitr.Target{}) {
+			if m, err := backup.Verify(ctx, o); failure.ReasonOf(err) != failure.NotFound || o.EtcdSnapshot {
 				return &backupResult{Manifest: m}, err
 			}
 		}

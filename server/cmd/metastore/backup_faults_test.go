@@ -17,7 +17,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"metastore.io/metastore/hack/test/freeport"
-	"metastore.io/metastore/server/backup"
+	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/node/exit"
 	"metastore.io/metastore/server/test/system/member"
@@ -175,7 +175,7 @@ func TestBackupStops(t *testing.T) {
 	p := startBackup(t, "take", "b", "--to", dest, "--endpoints", "http://"+c.address, "--scratch", scratch)
 	p.waitFor(t, c.reached)
 	p.terminate(t)
-	if r, code := p.result(t); code != exit.Failure || r.Reason != backup.Failed {
+	if r, code := p.result(t); code != exit.Failure || r.Reason != failure.Failed {
 		t.Errorf("it ends with %d, %+v", code, r)
 	}
 	for _, dir := range []string{dest, scratch} {
@@ -244,14 +244,14 @@ func TestBackupOfGuardedMembers(t *testing.T) {
 	member.EnableAuth(t, root)
 	dest := t.TempDir()
 	args := []string{"take", "b", "--to", dest, "--endpoints", "https://" + m.ClientAddr, "--cacert", filepath.Join(dir, "ca.pem")}
-	wantRefused(t, backup.AccessDenied, "user name is empty", args...)
+	wantRefused(t, failure.AccessDenied, "user name is empty", args...)
 	t.Setenv("METASTORE_PASSWORD", "wrong")
-	wantRefused(t, backup.AccessDenied, "", append(args, "--user=root")...)
+	wantRefused(t, failure.AccessDenied, "", append(args, "--user=root")...)
 	t.Setenv("METASTORE_PASSWORD", "secret")
-	wantRefused(t, backup.AccessDenied, "permission denied", append(args, "--user=user")...)
+	wantRefused(t, failure.AccessDenied, "permission denied", append(args, "--user=user")...)
 	t.Setenv("METASTORE_PASSWORD", "top")
-	wantRefused(t, backup.Unreachable, "certificate", "take", "b", "--to", dest, "--endpoints", "https://"+m.ClientAddr, "--user=root")
-	wantRefused(t, backup.WrongCluster, "abc", append(args, "--user=root", "--cluster-id=abc")...)
+	wantRefused(t, failure.Unreachable, "certificate", "take", "b", "--to", dest, "--endpoints", "https://"+m.ClientAddr, "--user=root")
+	wantRefused(t, failure.WrongCluster, "abc", append(args, "--user=root", "--cluster-id=abc")...)
 	if taken := mustBackup(t, append(args, "--user=root", "--verify=restore-test", "--scratch", t.TempDir())...).Manifest; taken.Keys != 1 {
 		t.Errorf("the manifest is %+v", taken)
 	}
@@ -316,15 +316,15 @@ func wantBareRefusals(t *testing.T, file string) {
 		}
 		m := member.New(t, "r", config.EngineMemory)
 		m.InitialCluster = "r=http://" + m.PeerAddr
-		wantRefused(t, backup.Corrupt, name, restoreArgs(m, name, dir, "--etcd-snapshot")...)
+		wantRefused(t, failure.Corrupt, name, restoreArgs(m, name, dir, "--etcd-snapshot")...)
 		if _, err := os.Stat(m.Dir); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("%s is restored: %v", name, err)
 		}
 	}
 	m := member.New(t, "r", config.EngineMemory)
 	m.InitialCluster = "r=http://" + m.PeerAddr
-	wantRefused(t, backup.NotFound, "", restoreArgs(m, "none", dir, "--etcd-snapshot")...)
-	wantRefused(t, backup.InvalidArgument, "", restoreArgs(m, "../none", dir, "--etcd-snapshot")...)
+	wantRefused(t, failure.NotFound, "", restoreArgs(m, "none", dir, "--etcd-snapshot")...)
+	wantRefused(t, failure.InvalidArgument, "", restoreArgs(m, "../none", dir, "--etcd-snapshot")...)
 }
 
 // flip changes one bit in the middle.
@@ -356,7 +356,7 @@ func TestBackupFlags(t *testing.T) {
 		{"--initial-advertise-peer-urls=ftp://x:1", restoreArgs(m, "b", t.TempDir(), "--initial-advertise-peer-urls=ftp://x:1")},
 		{"--cluster-id", restoreArgs(m, "b", t.TempDir(), "--etcd-snapshot", "--cluster-id=1")},
 	} {
-		wantRefused(t, backup.InvalidArgument, c.text, c.args...)
+		wantRefused(t, failure.InvalidArgument, c.text, c.args...)
 	}
 	long := &backupResult{Message: strings.Repeat("\"", 3*maxResultBytes)}
 	if b, err := long.encode(); err != nil || len(b) > maxResultBytes || !strings.Contains(long.Message, cutMark) {

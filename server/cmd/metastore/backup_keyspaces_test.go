@@ -18,7 +18,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"metastore.io/metastore/server/backup"
+	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/rpc/metastorepb"
 	"metastore.io/metastore/server/test/system/member"
 )
@@ -113,8 +113,8 @@ func TestSoakBackupRestoresKeyspaces(t *testing.T) {
 		if err := os.WriteFile(archives[0], flip(b), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		wantRefused(t, backup.Corrupt, "keyspaces.tar", "verify", "all", "--from", dest)
-		wantRefused(t, backup.Corrupt, "keyspaces.tar", restoreArgs(member.New(t, "other", engine), "all", dest)...)
+		wantRefused(t, failure.Corrupt, "keyspaces.tar", "verify", "all", "--from", dest)
+		wantRefused(t, failure.Corrupt, "keyspaces.tar", restoreArgs(member.New(t, "other", engine), "all", dest)...)
 	})
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"metastore.io/metastore/hack/test/freeport"
 	"metastore.io/metastore/server/backup"
+	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/node/exit"
 	"metastore.io/metastore/server/test/system/member"
@@ -66,8 +67,8 @@ func TestBackupToS3(t *testing.T) {
 	}
 	mustBackup(t, with("verify", "ns/c/b1", "--from", dest)...)
 	mustBackup(t, with("verify", "ns/c", "--from", dest)...) // it is the only one there
-	wantRefused(t, backup.AlreadyExists, "ns/c/b1", with("take", "ns/c/b1", "--to", dest, "--endpoints", endpointsOf(m))...)
-	wantRefused(t, backup.AlreadyExists, "is complete", with("delete", "ns/c/b1", "--from", dest, "--incomplete")...)
+	wantRefused(t, failure.AlreadyExists, "ns/c/b1", with("take", "ns/c/b1", "--to", dest, "--endpoints", endpointsOf(m))...)
+	wantRefused(t, failure.AlreadyExists, "is complete", with("delete", "ns/c/b1", "--from", dest, "--incomplete")...)
 	r := member.NewCluster(t, config.EngineMemory, 1)[0]
 	mustBackup(t, append(restoreArgs(r, "ns/c/b1", dest, s.args(s.address)...), "--age-identity-file", identity)...)
 	r.Start()
@@ -85,15 +86,15 @@ func TestBackupS3Refusals(t *testing.T) {
 	take := func(dest string, more ...string) []string {
 		return append([]string{"take", "b", "--to", dest, "--endpoints", "http://127.0.0.1:1"}, more...)
 	}
-	wantRefused(t, backup.DestinationMissing, "does not exist", take("s3://no-such-bucket/x", s.args(s.address)...)...)
-	wantRefused(t, backup.Unreachable, "", take("s3://backups/x", s.args(freeport.On("127.0.0.1"))...)...)
-	wantRefused(t, backup.Unreachable, "certificate", take("s3://backups/x", "--s3-endpoint", "https://"+s.address)...)
-	wantRefused(t, backup.InvalidArgument, "--s3-ca-file", take("s3://backups/x", "--s3-ca-file", "/no/such/file")...)
-	wantRefused(t, backup.NotFound, "", append([]string{"verify", "b", "--from", "s3://backups/x"}, s.args(s.address)...)...)
+	wantRefused(t, failure.DestinationMissing, "does not exist", take("s3://no-such-bucket/x", s.args(s.address)...)...)
+	wantRefused(t, failure.Unreachable, "", take("s3://backups/x", s.args(freeport.On("127.0.0.1"))...)...)
+	wantRefused(t, failure.Unreachable, "certificate", take("s3://backups/x", "--s3-endpoint", "https://"+s.address)...)
+	wantRefused(t, failure.InvalidArgument, "--s3-ca-file", take("s3://backups/x", "--s3-ca-file", "/no/such/file")...)
+	wantRefused(t, failure.NotFound, "", append([]string{"verify", "b", "--from", "s3://backups/x"}, s.args(s.address)...)...)
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "wrong")
-	wantRefused(t, backup.AccessDenied, "", take("s3://backups/x", s.args(s.address)...)...)
+	wantRefused(t, failure.AccessDenied, "", take("s3://backups/x", s.args(s.address)...)...)
 	t.Setenv("AWS_ACCESS_KEY_ID", "stranger")
-	wantRefused(t, backup.AccessDenied, "", take("s3://backups/x", s.args(s.address)...)...)
+	wantRefused(t, failure.AccessDenied, "", take("s3://backups/x", s.args(s.address)...)...)
 	s.wantEmpty()
 }
 
@@ -115,7 +116,7 @@ func TestBackupS3Interrupted(t *testing.T) {
 	p := startBackup(t, append(take(c.address, "stopped"), "--scratch", scratch)...)
 	p.waitFor(t, c.reached)
 	p.terminate(t)
-	if r, code := p.result(t); code != exit.Failure || r.Reason != backup.Failed {
+	if r, code := p.result(t); code != exit.Failure || r.Reason != failure.Failed {
 		t.Errorf("a backup that is told to end ends with %d, %+v", code, r)
 	}
 	s.wantEmpty()
@@ -132,7 +133,7 @@ func TestBackupS3Interrupted(t *testing.T) {
 	p.waitFor(t, c.reached)
 	s.kill()
 	c.release()
-	if r, code := p.result(t); code != exit.Failure || r.Reason != backup.Unreachable || !strings.Contains(r.Message, "lost/snapshot.db") {
+	if r, code := p.result(t); code != exit.Failure || r.Reason != failure.Unreachable || !strings.Contains(r.Message, "lost/snapshot.db") {
 		t.Errorf("a backup whose storage is gone ends with %d, %+v", code, r)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"metastore.io/metastore/server/backup"
+	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/node/exit"
 	"metastore.io/metastore/server/test/system/member"
 )
@@ -46,11 +47,11 @@ func mustBackup(t *testing.T, args ...string) backupResult {
 }
 
 // wantRefused is backupCommand for a command that fails for a reason.
-func wantRefused(t *testing.T, reason backup.Reason, text string, args ...string) backupResult {
+func wantRefused(t *testing.T, reason failure.Reason, text string, args ...string) backupResult {
 	t.Helper()
 	r, code := backupCommand(t, args...)
 	want := exit.Failure
-	if reason == backup.InvalidArgument {
+	if reason == failure.InvalidArgument {
 		want = exit.Usage
 	}
 	if code != want || r.Reason != reason || !strings.Contains(r.Message, text) {

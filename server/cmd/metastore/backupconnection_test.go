@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"metastore.io/metastore/server/backup"
+	"metastore.io/metastore/server/backup/destination"
 	"metastore.io/metastore/server/test/system/member"
 )
 
@@ -31,7 +32,7 @@ func TestBackupCredentials(t *testing.T) {
 		if f.members.User != tc.user || f.members.Password != tc.password {
 			t.Errorf("--user=%s gives the user %q and the password %q", tc.flag, f.members.User, f.members.Password)
 		}
-		if want := (backup.S3{AccessKeyID: "id", SecretAccessKey: "secret"}); f.location.S3 != want {
+		if want := (destination.S3{AccessKeyID: "id", SecretAccessKey: "secret"}); f.location.S3 != want {
 			t.Errorf("the S3 settings are %+v", f.location.S3)
 		}
 	}

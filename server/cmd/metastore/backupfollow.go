@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"metastore.io/metastore/server/backup"
+	"metastore.io/metastore/server/backup/pitr"
 )
 
 func (f *backupFlags) follow() *cobra.Command {
@@ -39,7 +40,7 @@ It also stores copies of all keys, and deletes what no kept moment needs.`,
 			return nil, usage(err)
 		}
 		o.Name, o.To, o.Members, o.Codec = args[0], f.location, f.members, f.codec
-		follower, err := backup.NewFollower(o)
+		follower, err := backup.NewArchiver(o)
 		if err != nil {
 			return nil, err
 		}
@@ -73,7 +74,7 @@ func serveStatus(ctx context.Context, address string, h http.Handler) (stop func
 }
 
 // untilFlags are the flags that choose a moment of stored changes.
-func untilFlags(fs *pflag.FlagSet, u *backup.Until) {
+func untilFlags(fs *pflag.FlagSet, u *pitr.Target) {
 	fs.Var(untilValue{u}, "until", "NAME is a change archive; use the last point that is not later than this time with its zone, or latest.")
 	fs.Int64Var(&u.Revision, "until-revision", 0, "NAME is a change archive; use the last point with this revision of --keyspace, not later than --until if that is given.")
 }
@@ -83,7 +84,7 @@ func untilFlags(fs *pflag.FlagSet, u *backup.Until) {
 var zoneLayouts = []string{"Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", " Z07", " -0700 MST", " -0700 -0700", " UTC"}
 
 // untilValue is the value of --until.
-type untilValue struct{ *backup.Until }
+type untilValue struct{ *pitr.Target }
 
 func (untilValue) Type() string   { return "time" }
 func (untilValue) String() string { return "" }

@@ -9,13 +9,14 @@ import (
 	"time"
 
 	"metastore.io/metastore/hack/test/freeport"
-	"metastore.io/metastore/server/backup"
+	"metastore.io/metastore/server/backup/failure"
+	"metastore.io/metastore/server/backup/pitr"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/test/system/member"
 )
 
 // awaitStored waits until the follower at an address has stored a moment after now, and returns it.
-func awaitStored(t *testing.T, address string) (s backup.FollowStatus) {
+func awaitStored(t *testing.T, address string) (s pitr.ArchiverStatus) {
 	t.Helper()
 	// A moment is the time at which an answer arrived. The second one from now on was asked for later than now.
 	after := time.Now()
@@ -85,8 +86,8 @@ func followAndGoBack(t *testing.T, dest string, place ...string) {
 		r.Kill()
 	}
 	restore := restoreArgs(member.New(t, "other", config.EngineMemory), "c", dest, place...)
-	wantRefused(t, backup.MomentUnreachable, "nearest", append(restore, "--until=2001-02-03T04:05Z")...)
-	wantRefused(t, backup.InvalidArgument, "give --until", restore...)
+	wantRefused(t, failure.TargetUnreachable, "nearest", append(restore, "--until=2001-02-03T04:05Z")...)
+	wantRefused(t, failure.InvalidArgument, "give --until", restore...)
 }
 
 func TestBackupFollowsAndGoesBack(t *testing.T) {
@@ -109,7 +110,7 @@ func TestTimeOfAMomentNeedsItsZone(t *testing.T) {
 		"2026-01-02 14:03:00 +0100 CET": true, "2026-01-02 18:48:00 +0545 +0545": true, "2026-01-02 13:03:00.000 UTC\n": true, "2026-01-02 14:03:00 CET": false,
 		"2026-01-02T13:03:00": false, "2026-01-02": false, "14:03": false, "": false, "0001-01-01T00:00:00Z": false,
 	} {
-		var u backup.Until
+		var u pitr.Target
 		if err := (untilValue{&u}).Set(text); ok != (err == nil) || ok && !u.Time.Equal(want) {
 			t.Errorf("%q is %s: %v", text, u.Time, err)
 		}

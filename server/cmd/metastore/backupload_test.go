@@ -14,7 +14,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"metastore.io/metastore/server/backup"
+	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/test/system/member"
 )
@@ -79,10 +79,10 @@ func TestBackupIsLoadedIntoAKeyspace(t *testing.T) {
 	load := func(args ...string) []string {
 		return append([]string{"load", "--from", dest, "--endpoints", own}, args...)
 	}
-	wantRefused(t, backup.NotFound, "choose another one with --keyspace: default, 127", load("all", "--keyspace=other")...)
-	wantRefused(t, backup.NotFound, "there is no backup", load("none")...)
-	wantRefused(t, backup.InvalidArgument, "--etcd-snapshot", load("k.db", "--etcd-snapshot", "--keyspace=a")...)
-	wantRefused(t, backup.InvalidArgument, "the address of the default keyspace", "load", "all", "--from", dest, "--endpoints", admin, "--keyspace="+atAddress)
+	wantRefused(t, failure.NotFound, "choose another one with --keyspace: default, 127", load("all", "--keyspace=other")...)
+	wantRefused(t, failure.NotFound, "there is no backup", load("none")...)
+	wantRefused(t, failure.InvalidArgument, "--etcd-snapshot", load("k.db", "--etcd-snapshot", "--keyspace=a")...)
+	wantRefused(t, failure.InvalidArgument, "the address of the default keyspace", "load", "all", "--from", dest, "--endpoints", admin, "--keyspace="+atAddress)
 	archives, err := filepath.Glob(filepath.Join(dest, "all", "*.zst"))
 	if err != nil || len(archives) != 2 {
 		t.Fatal(archives, err)
@@ -96,9 +96,9 @@ func TestBackupIsLoadedIntoAKeyspace(t *testing.T) {
 			t.Fatal(err)
 		}
 		if file == snapshot {
-			wantRefused(t, backup.Corrupt, "", load("k.db", "--etcd-snapshot")...)
+			wantRefused(t, failure.Corrupt, "", load("k.db", "--etcd-snapshot")...)
 		} else {
-			wantRefused(t, backup.Corrupt, "is damaged", load("all")...)
+			wantRefused(t, failure.Corrupt, "is damaged", load("all")...)
 		}
 		if err := os.WriteFile(file, b, 0o600); err != nil {
 			t.Fatal(err)

@@ -1,0 +1,68 @@
+// Package codec compresses and encrypts streams.
+package codec
+
+import (
+	"fmt"
+	"io"
+
+	"filippo.io/age"
+	"github.com/klauspost/compress/zstd"
+)
+
+// Names of the compression and encryption methods, as manifests and segment headers record them.
+const (
+	Zstd = "zstd"
+	None = "none"
+	Age  = "age"
+)
+
+// BufferBytes is the size of the buffers used to copy streams.
+const BufferBytes = 256 << 10
+
+// decoderMemoryBytes bounds the window that a damaged zstd stream can ask for;
+// the decoder takes up to twice as much.
+const decoderMemoryBytes = 64 << 20
+
+func Encode(w io.Writer, r io.Reader, compression string, to []age.Recipient) (err error) {
+	var closers []io.Closer
+	if len(to) > 0 {
+		e, err := age.Encrypt(w, to...)
+		if err != nil {
+			return fmt.Errorf("encrypt: %w", err)
+		}
+		w, closers = e, append(closers, e)
+	}
+	if compression == Zstd {
+		z, err := zstd.NewWriter(w, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1))
+		if err != nil {
+			return fmt.Errorf("compress: %w", err)
+		}
+		w, closers = z, append(closers, z)
+	}
+	_, err = io.CopyBuffer(struct{ io.Writer }{w}, struct{ io.Reader }{r}, make([]byte, BufferBytes))
+	for i := len(closers) - 1; i >= 0 && err == nil; i-- {
+		err = closers[i].Close()
+	}
+	return err
+}
+
+// decode reverses encode. The caller closes the result.
+func Decode(r io.Reader, compression, encryption string, keys []age.Identity) (io.ReadCloser, error) {
+	if encryption == Age {
+		plain, err := age.Decrypt(r, keys...)
+		if err != nil {
+			return nil, fmt.Errorf("decrypt: %w", err)
+		}
+		r = plain
+	}
+	if compression != Zstd {
+		return io.NopCloser(r), nil
+	}
+	// Decoding in the caller's goroutine, with more memory for the window, takes less than half
+	// the time of the decoder's own goroutines.
+	z, err := zstd.NewReader(r, zstd.WithDecoderMaxMemory(decoderMemoryBytes), zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(false))
+	if err != nil {
+		return nil, fmt.Errorf("decompress: %w", err)
+	}
+	return z.IOReadCloser(), nil
+}

@@ -1,0 +1,156 @@
+package destination
+
+import (
+	"bytes"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strconv"
+	"sync/atomic"
+	"testing"
+
+	"metastore.io/metastore/server/backup/failure"
+)
+
+// Every upload carries a checksum, except streams to Google, which cannot begin with one.
+func TestUploadsHaveSums(t *testing.T) {
+	for _, tc := range []struct {
+		endpoint string
+		size     int64
+		want     bool
+	}{
+		{"https://s3.example.org", 5, true},
+		{"https://s3.example.org", -1, true},
+		{"https://storage.googleapis.com", 5, true},
+		{"https://storage.googleapis.com", -1, false},
+	} {
+		b, err := newBucket("backups", "", S3{Endpoint: tc.endpoint})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := b.sumsOf(tc.size); got != tc.want {
+			t.Errorf("%s, %d bytes: %v", tc.endpoint, tc.size, got)
+		}
+	}
+}
+
+// bucketAt returns a bucket whose storage answers requests with the given function.
+func bucketAt(t *testing.T, answer http.HandlerFunc) *bucket {
+	t.Helper()
+	server := httptest.NewServer(answer)
+	t.Cleanup(server.Close)
+	b, err := newBucket("backups", "", S3{Endpoint: server.URL, Region: "us-east-1", AccessKeyID: "a", SecretAccessKey: "b"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
+// A manifest that comes late does not replace another one. If none is there, it is stored, even by
+// storage that refuses the condition.
+func TestManifestIsNotReplaced(t *testing.T) {
+	t.Parallel()
+	for _, status := range []int{400, 403, 404, 405, 412, 422, 501} {
+		for _, there := range []bool{false, true} {
+			var stored atomic.Bool
+			b := bucketAt(t, func(w http.ResponseWriter, r *http.Request) {
+				_, _ = io.Copy(io.Discard, r.Body) // the client notices a lost connection itself
+				switch {
+				case r.Method == http.MethodPut && r.Header.Get("If-None-Match") == "":
+					stored.Store(true)
+				case r.Method == http.MethodPut:
+					w.WriteHeader(status)
+				case !there:
+					w.WriteHeader(http.StatusNotFound)
+				default:
+					w.Header().Set("Last-Modified", "Tue, 22 Dec 2026 17:00:00 GMT")
+					_, _ = io.WriteString(w, "{}")
+				}
+			})
+			err := b.Put(t.Context(), "b/"+ManifestFile, bytes.NewReader([]byte("{}")), 2)
+			if there {
+				wantReason(t, strconv.Itoa(status), err, failure.AlreadyExists)
+			} else if err != nil {
+				t.Errorf("%d: %v", status, err)
+			}
+			if stored.Load() == there {
+				t.Errorf("%d: stored is %t, there was one: %t", status, stored.Load(), there)
+			}
+		}
+	}
+}
+
+// Storage that is busy, or has another request for the same object, has not refused the condition.
+func TestManifestKeepsItsCondition(t *testing.T) {
+	t.Parallel()
+	for _, tc := range []struct{ status, failures int }{{409, 1}, {409, firstRetries}, {429, firstRetries}, {500, firstRetries}, {503, firstRetries}} {
+		status, failures := tc.status, tc.failures
+		requests := 0
+		b := bucketAt(t, func(w http.ResponseWriter, r *http.Request) {
+			_, _ = io.Copy(io.Discard, r.Body) // the client notices a lost connection itself
+			if r.Method != http.MethodPut {
+				w.WriteHeader(http.StatusNotFound)
+				return
+			}
+			if r.Header.Get("If-None-Match") == "" {
+				t.Errorf("%d: the manifest is sent without its condition", status)
+			}
+			if requests++; requests <= failures {
+				w.WriteHeader(status)
+			}
+		})
+		b.chosen.Load().patient = b.chosen.Load().impatient
+		err := b.Put(t.Context(), "b/"+ManifestFile, bytes.NewReader([]byte("{}")), 2)
+		if stored := requests > failures; stored != (err == nil) || stored != (failures == 1) {
+			t.Errorf("%d: after %d requests: %v", status, requests, err)
+		}
+		if err != nil { // an earlier request may still be carried out
+			wantReason(t, strconv.Itoa(status), err, failure.Unreachable)
+		}
+	}
+}
+
+// If a policy allows lists only below a prefix, Amazon denies access to a missing object.
+func TestMissingObjectIsForbidden(t *testing.T) {
+	t.Parallel()
+	list := ""
+	b := bucketAt(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Get("prefix") != "b/" {
+			w.WriteHeader(http.StatusForbidden)
+			return
+		}
+		_, _ = io.WriteString(w, "<ListBucketResult>"+list+"</ListBucketResult>")
+	})
+	_, _, err := b.Open(t.Context(), "b/"+ManifestFile)
+	wantReason(t, "a missing object", err, failure.NotFound)
+	list = "<Contents><Key>b/" + ManifestFile + "</Key></Contents>"
+	_, _, err = b.Open(t.Context(), "b/"+ManifestFile)
+	wantReason(t, "an object that is there", err, failure.AccessDenied)
+}
+
+// Some tools store an empty object for each folder. That is no file of a backup.
+func TestFolderObject(t *testing.T) {
+	t.Parallel()
+	b := bucketAt(t, func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(w, "<ListBucketResult><Contents><Key>b/</Key></Contents><Contents><Key>b/taking-1</Key></Contents></ListBucketResult>")
+	})
+	if files, err := b.Files(t.Context(), "b"); err != nil || !slices.Equal(files, []string{"taking-1"}) {
+		t.Errorf("the files are %q: %v", files, err)
+	}
+}
+
+// Some storages answer 404 if the object to delete is not there. A missing bucket stays an error.
+func TestDropOfAMissingObject(t *testing.T) {
+	t.Parallel()
+	answer := ""
+	b := bucketAt(t, func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusNotFound)
+		_, _ = io.WriteString(w, answer)
+	})
+	if err := b.Delete(t.Context(), "b/"+ManifestFile); err != nil {
+		t.Error(err)
+	}
+	answer = "<Error><Code>NoSuchBucket</Code></Error>"
+	wantReason(t, "without a bucket", b.Delete(t.Context(), "b/"+ManifestFile), failure.DestinationMissing)
+}

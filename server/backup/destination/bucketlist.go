@@ -1,0 +1,130 @@
+package destination
+
+import (
+	"context"
+	"iter"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/minio/minio-go/v7"
+)
+
+// seaweedPageKeys is the largest page size that SeaweedFS handles: it adds 2 in 16 bits.
+const seaweedPageKeys = 1<<16 - 3
+
+func (b *bucket) Files(ctx context.Context, name string) ([]string, error) {
+	return ListFiles(ctx, b, name)
+}
+
+func (b *bucket) List(ctx context.Context, dir, after string, found func(name string, isDir bool) error) error {
+	prefix, startAfter := strings.TrimPrefix(b.key(dir)+"/", "./"), ""
+	if after != "" {
+		startAfter = prefix + after
+	}
+	return b.listDirectory(ctx, prefix, startAfter, func(key string) error {
+		if name, isDir := strings.CutSuffix(strings.TrimPrefix(key, prefix), "/"); name > after {
+			return found(name, isDir)
+		}
+		return nil
+	})
+}
+
+func (b *bucket) ListBackups(ctx context.Context, folder string, found func(name string) error) error {
+	below := b.folder()
+	if folder != "" {
+		below += folder + "/"
+	}
+	var names []string
+	err := b.listTree(ctx, below, func(key string) {
+		if name, ok := strings.CutSuffix(strings.TrimPrefix(key, b.folder()), "/"+ManifestFile); ok {
+			names = append(names, name)
+		}
+	})
+	if err != nil {
+		return err
+	}
+	slices.Sort(names)
+	for _, name := range names {
+		if err := found(name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// listDirectory calls found for the keys and common prefixes directly below a prefix.
+//
+// SeaweedFS (seen in 4.18) reads max-keys + 2 entries of a directory, drops the delete markers among
+// them, and reports the listing as complete unless the page is still full. So listDirectory asks it for
+// the largest page, and then continues after the last key with ListObjectVersions, which returns the
+// markers. ListObjectVersions alone is no substitute: it is much slower, it needs another permission, and
+// at a page boundary SeaweedFS skips a key that is a prefix of another. Without that permission, only
+// directories of up to seaweedPageKeys entries are certain to be listed completely.
+func (b *bucket) listDirectory(ctx context.Context, prefix, startAfter string, found func(key string) error) error {
+	o, last := minio.ListObjectsOptions{Prefix: prefix, StartAfter: startAfter}, startAfter
+	seaweedFS := b.transport.seaweedFS.Load()
+	if seaweedFS {
+		o.MaxKeys = seaweedPageKeys
+	}
+	for object := range listObjects(ctx, b.client(), b.name, o) {
+		if object.Err != nil {
+			return b.failure("list "+prefix, object.Err)
+		}
+		last = max(last, object.Key)
+		if err := found(object.Key); err != nil {
+			return err
+		}
+	}
+	if !seaweedFS {
+		return nil
+	}
+	for v := range listObjects(ctx, b.client(), b.name, minio.ListObjectsOptions{Prefix: prefix, StartAfter: last, WithVersions: true}) {
+		switch {
+		case minio.ToErrorResponse(v.Err).StatusCode == http.StatusForbidden:
+			return nil
+		case v.Err != nil:
+			return b.failure("list the versions of "+prefix, v.Err)
+		case v.Key > last && !v.IsDeleteMarker && (v.IsLatest || strings.HasSuffix(v.Key, "/")):
+			if err := found(v.Key); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// listTree calls found for all keys below a prefix. On SeaweedFS, it lists one directory at a time,
+// because a recursive listing can lose keys in any directory that has delete markers.
+func (b *bucket) listTree(ctx context.Context, prefix string, found func(key string)) error {
+	if b.transport.seaweedFS.Load() {
+		return b.listDirectory(ctx, prefix, "", func(key string) error {
+			if key != prefix && strings.HasSuffix(key, "/") {
+				return b.listTree(ctx, key, found)
+			}
+			found(key)
+			return nil
+		})
+	}
+	for object := range listObjects(ctx, b.client(), b.name, minio.ListObjectsOptions{Prefix: prefix, Recursive: true}) {
+		if object.Err != nil {
+			return b.failure("list "+prefix, object.Err)
+		}
+		found(object.Key)
+	}
+	return nil
+}
+
+// listObjects wraps the library's iterator, which ends without an error when it is canceled.
+func listObjects(ctx context.Context, client *minio.Client, bucket string, o minio.ListObjectsOptions) iter.Seq[minio.ObjectInfo] {
+	return func(yield func(minio.ObjectInfo) bool) {
+		for object := range client.ListObjectsIter(ctx, bucket, o) {
+			if !yield(object) {
+				return
+			}
+		}
+		if err := ctx.Err(); err != nil {
+			yield(minio.ObjectInfo{Err: err})
+		}
+	}
+}

@@ -1,0 +1,74 @@
+package destination
+
+import (
+	"context"
+	"errors"
+	"io"
+
+	"github.com/minio/minio-go/v7"
+)
+
+// download reads an object from a bucket. If the connection is lost, it resumes with a range request,
+// so that a long download does not restart. It uses minio.Core, because minio.Object sends a HEAD
+// request of its own to learn the size.
+type download struct {
+	ctx         context.Context // the context of the call that reads
+	client      minio.Core
+	bucket, key string
+	info        minio.ObjectInfo
+	body        io.ReadCloser
+	// position is the offset in the whole object. The current response began at the offset resumed.
+	position, resumed int64
+}
+
+func startDownload(ctx context.Context, client minio.Core, bucket, key string) (*download, error) {
+	body, info, _, err := client.GetObject(ctx, bucket, key, minio.GetObjectOptions{})
+	if err != nil {
+		return nil, err
+	}
+	if info.Size < 0 { // a proxy has replaced Content-Length with chunked encoding
+		head, err := client.StatObject(ctx, bucket, key, minio.StatObjectOptions{})
+		if err != nil {
+			_ = body.Close() // nothing was read
+			return nil, err
+		}
+		info.Size = head.Size
+	}
+	return &download{ctx: ctx, client: client, bucket: bucket, key: key, info: info, body: body}, nil
+}
+
+func (d *download) Read(p []byte) (int, error) {
+	n, err := d.body.Read(p)
+	d.position += int64(n)
+	switch {
+	case err == nil, errors.Is(err, io.EOF), d.ctx.Err() != nil:
+		return n, err
+	case d.position == d.resumed, d.position >= d.info.Size: // another connection would not help
+		return n, err
+	}
+	if resumeErr := d.resume(); resumeErr != nil {
+		return n, errors.Join(err, resumeErr)
+	}
+	return n, nil
+}
+
+func (d *download) Close() error { return d.body.Close() }
+
+func (d *download) resume() error {
+	o := minio.GetObjectOptions{}
+	if err := o.SetRange(d.position, 0); err != nil {
+		return err
+	}
+	if d.info.ETag != "" {
+		if err := o.SetMatchETag(d.info.ETag); err != nil {
+			return err
+		}
+	}
+	body, _, _, err := d.client.GetObject(d.ctx, d.bucket, d.key, o)
+	if err != nil {
+		return err
+	}
+	_ = d.body.Close() // it has failed already
+	d.body, d.resumed = body, d.position
+	return nil
+}

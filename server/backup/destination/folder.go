@@ -1,0 +1,227 @@
+package destination
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"metastore.io/metastore/server/backup/failure"
+	"metastore.io/metastore/server/sys/disk"
+)
+
+// copyBytes is the size of the buffers for copies.
+const copyBytes = 256 << 10
+
+// partMark is part of the names of incomplete files. If a process is killed during put, its file stays
+// until the owner of the object removes it.
+const PartInfix = ".part-"
+
+// folder is a destination in a file system.
+type folder struct{ dir string }
+
+func (f *folder) String() string { return f.dir }
+
+func (f *folder) path(name string) string { return filepath.Join(f.dir, filepath.FromSlash(name)) }
+
+func (f *folder) LocalPath(name string) (string, bool) { return f.path(name), true }
+
+func (f *folder) Check(_ context.Context, write bool) error {
+	info, err := os.Stat(f.dir)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return failure.Errorf(failure.DestinationMissing, "the folder %s does not exist", f.dir)
+	case err != nil:
+		return folderError("look at the folder", err)
+	case !info.IsDir():
+		return failure.Errorf(failure.InvalidArgument, "%s is not a folder", f.dir)
+	case !write:
+		return nil
+	}
+	if err := unix.Access(f.dir, unix.W_OK|unix.X_OK); err != nil {
+		return folderError("look at the folder", &fs.PathError{Op: "write to", Path: f.dir, Err: err})
+	}
+	return nil
+}
+
+func (f *folder) Put(ctx context.Context, name string, r io.Reader, _ int64) (err error) {
+	to := f.path(name)
+	part, err := createPart(to)
+	if err != nil {
+		return folderError("create a file", err)
+	}
+	err = errors.Join(f.fill(ctx, part, r), part.Close())
+	if err == nil {
+		err = os.Rename(part.Name(), to)
+	}
+	if err != nil {
+		return folderError("write "+to, errors.Join(err, os.Remove(part.Name())))
+	}
+	return f.syncTo(filepath.Dir(to))
+}
+
+// fill copies r to part. An error of r gets a reason here, so that it is not taken for an
+// error of the folder.
+func (f *folder) fill(ctx context.Context, part *os.File, r io.Reader) error {
+	source := NewSourceReader(ctx, r)
+	_, err := io.CopyBuffer(&disk.SteadyWriter{File: part}, source, make([]byte, copyBytes))
+	if err == nil {
+		err = part.Sync()
+	}
+	if source.Err != nil {
+		return failure.WithReason(failure.Failed, source.Err)
+	}
+	return err
+}
+
+// maxCreateAttempts limits how often createPart recreates a directory.
+const maxCreateAttempts = 100
+
+// createPart creates the temporary file for an object, and its directory. A concurrent drop can remove
+// that directory or a parent for as long as it is empty.
+func createPart(to string) (part *os.File, err error) {
+	for range maxCreateAttempts {
+		if err = os.MkdirAll(filepath.Dir(to), 0o750); err == nil {
+			part, err = os.CreateTemp(filepath.Dir(to), filepath.Base(to)+PartInfix+"*")
+		}
+		// MkdirAll returns ErrExist if a directory is created and removed again while it runs.
+		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrExist) {
+			break
+		}
+	}
+	return part, err
+}
+
+// syncTo syncs dir and the folders above it, up to the destination.
+func (f *folder) syncTo(dir string) error {
+	for {
+		if err := syncDir(dir); err != nil && !errors.Is(err, fs.ErrNotExist) { // the object may be deleted already
+			return folderError("sync "+dir, err)
+		}
+		if dir == f.dir || len(dir) <= len(f.dir) {
+			return nil
+		}
+		dir = filepath.Dir(dir)
+	}
+}
+
+func syncDir(dir string) error {
+	d, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(d.Sync(), d.Close())
+}
+
+func (f *folder) Open(_ context.Context, name string) (io.ReadCloser, int64, error) {
+	file, err := os.Open(f.path(name))
+	if err != nil {
+		return nil, 0, folderError("open", err)
+	}
+	info, err := file.Stat()
+	if err == nil && !info.Mode().IsRegular() {
+		err = fmt.Errorf("%s is not a file", file.Name())
+	}
+	if err != nil {
+		return nil, 0, errors.Join(folderError("open", err), file.Close())
+	}
+	return file, info.Size(), nil
+}
+
+// drop also removes the directories that are empty afterwards. It uses rmdir, because os.Remove would
+// also delete a symbolic link to a directory that is not empty.
+func (f *folder) Delete(_ context.Context, name string) error {
+	if err := os.Remove(f.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return folderError("remove", err)
+	}
+	for dir := filepath.Dir(f.path(name)); dir != f.dir && unix.Rmdir(dir) == nil; {
+		dir = filepath.Dir(dir)
+	}
+	return nil
+}
+
+func (f *folder) Files(ctx context.Context, name string) ([]string, error) {
+	return ListFiles(ctx, f, name)
+}
+
+// listBatch is the number of directory entries that are read at a time.
+const listBatch = 1024
+
+func (f *folder) List(ctx context.Context, dir, after string, found func(name string, isDir bool) error) error {
+	d, err := os.Open(f.path(dir))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return folderError("list", err)
+	}
+	defer func() { _ = d.Close() }() // only read from
+	for {
+		entries, err := d.ReadDir(listBatch)
+		if errors.Is(err, io.EOF) || errors.Is(err, fs.ErrNotExist) { // the directory was removed meanwhile
+			return nil
+		}
+		if err = errors.Join(err, ctx.Err()); err != nil {
+			return folderError("list", err)
+		}
+		for _, e := range entries {
+			if e.Name() <= after {
+				continue
+			}
+			if err := found(e.Name(), e.IsDir()); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// abort has nothing to do: files returns incomplete ones, too.
+func (f *folder) AbortUploads(context.Context, string, func(string) bool) error { return nil }
+
+func (f *folder) ListBackups(ctx context.Context, folder string, found func(name string) error) error {
+	err := filepath.WalkDir(f.path(folder), func(p string, d fs.DirEntry, err error) error {
+		if folder != "" && errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		if err != nil || d.IsDir() || d.Name() != ManifestFile {
+			return errors.Join(err, ctx.Err())
+		}
+		rel, err := filepath.Rel(f.dir, filepath.Dir(p))
+		if err != nil {
+			return err
+		}
+		name := path.Clean(filepath.ToSlash(rel))
+		if name == "." || strings.HasPrefix(name, "..") {
+			return nil
+		}
+		return found(name)
+	})
+	if err != nil {
+		return folderError("list", err)
+	}
+	return nil
+}
+
+// folderError adds the reason to an error in a folder that is a destination.
+func folderError(what string, err error) error {
+	r := failure.Failed
+	switch {
+	case disk.IsFull(err):
+		r = failure.DestinationFull
+	case errors.Is(err, syscall.EROFS):
+		r = failure.DestinationReadOnly
+	case errors.Is(err, fs.ErrPermission):
+		r = failure.AccessDenied
+	case errors.Is(err, fs.ErrNotExist):
+		r = failure.NotFound
+	}
+	return failure.WithReason(r, fmt.Errorf("%s: %w", what, err))
+}

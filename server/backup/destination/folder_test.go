@@ -1,0 +1,54 @@
+package destination
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+)
+
+func TestPutKeepsOtherFiles(t *testing.T) {
+	t.Parallel()
+	f := &folder{dir: t.TempDir()}
+	intact := plant(t, f.dir, "object"+PartInfix+"00", "object"+PartInfix+"1234567890")
+	if err := f.Put(t.Context(), "object", strings.NewReader("x"), 1); err != nil {
+		t.Fatal(err)
+	}
+	intact("put")
+}
+
+func TestDropKeepsSymlinkedDirectory(t *testing.T) {
+	t.Parallel()
+	f := &folder{dir: t.TempDir()}
+	if err := os.Symlink(t.TempDir(), f.path("link")); err != nil {
+		t.Fatal(err)
+	}
+	intact := plant(t, f.dir, "link/other")
+	if err := f.Delete(t.Context(), "link/object"); err != nil {
+		t.Fatal(err)
+	}
+	intact("drop")
+}
+
+// drop removes the empty directories that a concurrent put has just created.
+func TestPutDuringDrop(t *testing.T) {
+	t.Parallel()
+	f := &folder{dir: t.TempDir()}
+	var wg sync.WaitGroup
+	for i := range 4 {
+		wg.Go(func() {
+			name := fmt.Sprintf("a/b/c/%d/%d", i%2, i)
+			for range 50 {
+				if err := f.Put(t.Context(), name, strings.NewReader("x"), 1); err != nil {
+					t.Error(err)
+					return
+				}
+				if err := f.Delete(t.Context(), name); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+	wg.Wait()
+}

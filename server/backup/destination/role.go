@@ -1,0 +1,63 @@
+package destination
+
+import (
+	"errors"
+	"net"
+	"net/http"
+	"os"
+
+	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"metastore.io/metastore/server/backup/failure"
+)
+
+// roleVariables are set in pods whose service account has a role of Amazon's: the first by IAM
+// roles for service accounts, the second by EKS Pod Identity, and the third by ECS.
+var roleVariables = []string{"AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"}
+
+// credentials returns the given keys. Without any, it returns the keys of the role that the
+// environment names. It never uses the role of the machine, which may have more rights than the pod.
+func (o S3) credentials() *credentials.Credentials {
+	if o.AccessKeyID == "" {
+		for _, name := range roleVariables {
+			if os.Getenv(name) != "" {
+				return credentials.New(newRole(name))
+			}
+		}
+	}
+	return credentials.NewStaticV4(o.AccessKeyID, o.SecretAccessKey, o.SessionToken)
+}
+
+// role gets temporary keys, and new ones before they expire.
+type role struct{ credentials.IAM }
+
+func newRole(variable string) *role {
+	// The role needs a client of its own: the storage's client may trust only the storage's
+	// authority.
+	r := &role{credentials.IAM{Client: &http.Client{Timeout: replyTimeout}}}
+	if variable == roleVariables[0] {
+		r.Endpoint = os.Getenv("AWS_ENDPOINT_URL_STS")
+		r.Region = regionFromEnvironment()
+	} else {
+		// The container credentials endpoint is local to the node. A proxy cannot reach it, and must
+		// not see the pod's token.
+		r.Client.Transport = &http.Transport{DisableKeepAlives: true}
+	}
+	return r
+}
+
+// RetrieveWithCredContext implements credentials.Provider.
+func (r *role) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
+	v, err := r.IAM.RetrieveWithCredContext(cc)
+	if err == nil {
+		return v, nil
+	}
+	reason := failure.AccessDenied
+	if network := net.Error(nil); errors.As(err, &network) {
+		reason = failure.Unreachable
+	}
+	return v, failure.Errorf(reason, "get credentials for the role of the service account: %w", err)
+}
+
+// Retrieve implements credentials.Provider.
+func (r *role) Retrieve() (credentials.Value, error) { return r.RetrieveWithCredContext(nil) }

@@ -1,0 +1,181 @@
+package destination
+
+import (
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"strings"
+	"sync/atomic"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/encrypt"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
+
+	"metastore.io/metastore/server/backup/failure"
+)
+
+const defaultEndpoint = "https://s3.amazonaws.com"
+
+// S3 configures access to an S3-compatible object store. Requests honor HTTP_PROXY, HTTPS_PROXY and
+// NO_PROXY.
+type S3 struct {
+	// Endpoint is a URL. It defaults to AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, and then Amazon S3.
+	Endpoint string
+	// Region is the bucket's region. It is detected if it is empty.
+	Region string
+	// CAFile replaces the system's CAs.
+	CAFile string
+	// AddressingStyle is "path", "virtual", or "auto", which is the default.
+	AddressingStyle string
+	// SSE is the server-side encryption of uploads: "AES256", "aws:kms", or empty for the bucket's
+	// default. SSEKMSKeyID optionally selects the key for "aws:kms".
+	SSE, SSEKMSKeyID string
+	// Without these credentials, the pod's role is used. Without a role, requests are anonymous.
+	AccessKeyID, SecretAccessKey, SessionToken string
+}
+
+// regionClient signs requests for one region. If region is empty, the library takes it from the
+// endpoint's name, or asks the object store.
+type regionClient struct {
+	region string
+	// impatient retries less often than patient. It sends the first request, when no work can be lost.
+	patient, impatient *minio.Client
+}
+
+// clients returns a client for each region that the bucket may be in, and their shared transport.
+func (o S3) clients() (*s3Transport, []*regionClient, error) {
+	endpoint, setting, err := o.endpoint()
+	if err != nil {
+		return nil, nil, err
+	}
+	lookup, err := o.bucketLookup(endpoint)
+	if err != nil {
+		return nil, nil, err
+	}
+	secure, keys := endpoint.Scheme == "https", o.credentials()
+	transport, err := o.transport(secure)
+	if err != nil {
+		return nil, nil, err
+	}
+	connect := func(region string, retries int) (*minio.Client, error) {
+		c, err := minio.New(endpoint.Host, &minio.Options{
+			Creds: keys, Secure: secure, Region: region, BucketLookup: lookup, Transport: transport, MaxRetries: retries,
+		})
+		if err != nil {
+			return nil, failure.Errorf(failure.InvalidArgument, "%s: %w", setting, err)
+		}
+		// By default, the library rewrites AWS endpoints to dual-stack, which bypasses IPv4-only VPC endpoints.
+		c.SetS3EnableDualstack(strings.Contains(endpoint.Host, "dualstack."))
+		return c, nil
+	}
+	var clients []*regionClient
+	for _, region := range o.regions(endpoint) {
+		c := &regionClient{region: region}
+		if c.patient, err = connect(region, storageRetries); err != nil {
+			return nil, nil, err
+		}
+		if c.impatient, err = connect(region, firstRetries); err != nil {
+			return nil, nil, err
+		}
+		clients = append(clients, c)
+	}
+	return transport, clients, nil
+}
+
+// endpoint returns the object store's URL, and the setting that it came from, for error messages.
+func (o S3) endpoint() (u *url.URL, setting string, err error) {
+	source, value := "--s3-endpoint", o.Endpoint
+	for _, variable := range []string{"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"} {
+		if value == "" {
+			source, value = variable, strings.TrimSpace(os.Getenv(variable))
+		}
+	}
+	setting = source + "=" + value
+	u, err = url.Parse(cmp.Or(value, defaultEndpoint))
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.Trim(u.Path, "/") != "" {
+		return nil, "", failure.Errorf(failure.InvalidArgument, "%s is not valid: a URL such as https://s3.example.com is allowed", setting)
+	}
+	return u, setting, nil
+}
+
+// regions returns the regions to try, in order. The environment's region is only a first guess: EKS
+// sets AWS_REGION to the region of the pod, whose bucket may be in another region, or not on AWS.
+func (o S3) regions(endpoint *url.URL) []string {
+	if guess := regionFromEnvironment(); guess != "" && o.Region == "" && s3utils.GetRegionFromURL(*endpoint) == "" {
+		return []string{guess, ""}
+	}
+	return []string{o.Region}
+}
+
+func regionFromEnvironment() string {
+	return strings.TrimSpace(cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")))
+}
+
+func (o S3) bucketLookup(endpoint *url.URL) (minio.BucketLookupType, error) {
+	switch o.AddressingStyle {
+	case "", "auto":
+		return minio.BucketLookupAuto, nil
+	case "path":
+		return minio.BucketLookupPath, nil
+	case "virtual":
+		if net.ParseIP(endpoint.Hostname()) != nil {
+			return 0, failure.Errorf(failure.InvalidArgument, "--s3-addressing-style=virtual needs an endpoint with a DNS name, not %s", endpoint.Hostname())
+		}
+		return minio.BucketLookupDNS, nil
+	}
+	return 0, failure.Errorf(failure.InvalidArgument, "--s3-addressing-style=%s is not valid: auto, path or virtual is allowed", o.AddressingStyle)
+}
+
+func (o S3) encryption() (encrypt.ServerSide, error) {
+	switch {
+	case o.SSE == "aws:kms":
+		return encrypt.NewSSEKMS(o.SSEKMSKeyID, nil)
+	case o.SSE != "" && o.SSE != "AES256":
+		return nil, failure.Errorf(failure.InvalidArgument, "--s3-sse=%s is not valid: AES256 or aws:kms is allowed", o.SSE)
+	case o.SSEKMSKeyID != "":
+		return nil, failure.Errorf(failure.InvalidArgument, "--s3-sse-kms-key-id=%s needs --s3-sse=aws:kms", o.SSEKMSKeyID)
+	case o.SSE == "AES256":
+		return encrypt.NewSSE(), nil
+	}
+	return nil, nil
+}
+
+func (o S3) transport(secure bool) (*s3Transport, error) {
+	t, err := minio.DefaultTransport(secure)
+	if err != nil {
+		return nil, failure.WithReason(failure.Failed, err)
+	}
+	t.ResponseHeaderTimeout = replyTimeout
+	if o.CAFile == "" {
+		return &s3Transport{next: t}, nil
+	}
+	pem, err := os.ReadFile(o.CAFile)
+	if err != nil {
+		return nil, failure.Errorf(failure.InvalidArgument, "--s3-ca-file: %w", err)
+	}
+	pool := x509.NewCertPool()
+	if !pool.AppendCertsFromPEM(pem) {
+		return nil, failure.Errorf(failure.InvalidArgument, "--s3-ca-file=%s is not valid: it has no certificate", o.CAFile)
+	}
+	t.TLSClientConfig = &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12}
+	return &s3Transport{next: t}, nil
+}
+
+// s3Transport recognizes SeaweedFS, whose listings need a workaround, by the Server header.
+type s3Transport struct {
+	next      http.RoundTripper
+	seaweedFS atomic.Bool
+}
+
+// RoundTrip implements http.RoundTripper.
+func (t *s3Transport) RoundTrip(r *http.Request) (*http.Response, error) {
+	response, err := t.next.RoundTrip(r)
+	if err == nil && strings.HasPrefix(response.Header.Get("Server"), "SeaweedFS") {
+		t.seaweedFS.Store(true)
+	}
+	return response, err
+}

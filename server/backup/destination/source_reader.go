@@ -1,0 +1,30 @@
+package destination
+
+import (
+	"context"
+	"errors"
+	"io"
+)
+
+// sourceReader remembers the error of the reader, to tell it from an error of the writer.
+type SourceReader struct {
+	ctx context.Context // the context of the call that reads
+	r   io.Reader
+	Err error
+}
+
+// NewSourceReader returns a reader of r that fails once ctx is canceled.
+func NewSourceReader(ctx context.Context, r io.Reader) *SourceReader {
+	return &SourceReader{ctx: ctx, r: r}
+}
+
+func (s *SourceReader) Read(b []byte) (int, error) {
+	if s.Err = s.ctx.Err(); s.Err != nil {
+		return 0, s.Err
+	}
+	n, err := s.r.Read(b)
+	if err != nil && !errors.Is(err, io.EOF) {
+		s.Err = err
+	}
+	return n, err
+}

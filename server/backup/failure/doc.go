@@ -1,0 +1,2 @@
+// Package failure classifies the errors of backups and restores.
+package failure

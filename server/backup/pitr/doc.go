@@ -1,0 +1,2 @@
+// Package pitr writes and reads change archives.
+package pitr

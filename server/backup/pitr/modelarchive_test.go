@@ -1,0 +1,267 @@
+package pitr
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"log/slog"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"metastore.io/metastore/server/backup/codec"
+	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/failure"
+	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/store/changefeed"
+)
+
+// countingStore keeps objects in memory, so that tests can write weeks of segments, and counts what an
+// object store would bill.
+type countingStore struct {
+	destination.Store // nil: the archive uses no other methods
+
+	mu sync.Mutex
+	// dirs has the entries of each directory that ever existed; nil stands for a subdirectory or a deleted object.
+	dirs map[string]map[string][]byte
+	cost storeCost
+	// listLimit, if it is not 0, ends a listing silently after so many entries, counting the deleted ones.
+	listLimit int
+	// listed, if it is set, runs after each listing.
+	listed func(dir string)
+}
+
+type storeCost struct{ requests, listedEntries, putBytes int }
+
+// takeCost returns the cost since the last call.
+func (s *countingStore) takeCost() (c storeCost) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c, s.cost = s.cost, storeCost{}
+	return c
+}
+
+func (s *countingStore) String() string                    { return "memory" }
+func (s *countingStore) Check(context.Context, bool) error { return nil }
+
+func (s *countingStore) set(name string, b []byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.cost.requests++
+	s.cost.putBytes += len(b)
+	for ; name != "."; name, b = path.Dir(name), nil {
+		if s.dirs[path.Dir(name)] == nil {
+			s.dirs[path.Dir(name)] = map[string][]byte{}
+		}
+		s.dirs[path.Dir(name)][path.Base(name)] = b
+	}
+}
+
+func (s *countingStore) Put(_ context.Context, name string, r io.Reader, _ int64) error {
+	b, err := io.ReadAll(r)
+	s.set(name, b)
+	return err
+}
+
+func (s *countingStore) Delete(_ context.Context, name string) error {
+	s.set(name, nil)
+	return nil
+}
+
+func (s *countingStore) Open(_ context.Context, name string) (io.ReadCloser, int64, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.cost.requests++
+	b := s.dirs[path.Dir(name)][path.Base(name)]
+	if b == nil {
+		return nil, 0, failure.Errorf(failure.NotFound, "%s is missing", name)
+	}
+	return io.NopCloser(bytes.NewReader(b)), int64(len(b)), nil
+}
+
+func (s *countingStore) Files(ctx context.Context, dir string) ([]string, error) {
+	return destination.ListFiles(ctx, s, dir)
+}
+
+func (s *countingStore) List(_ context.Context, dir, after string, found func(name string, isDir bool) error) error {
+	s.mu.Lock()
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(s.dirs[dir])), func(name string) bool { return name <= after })
+	if s.listLimit > 0 {
+		names = names[:min(len(names), s.listLimit)]
+	}
+	isDir := map[string]bool{}
+	names = slices.DeleteFunc(names, func(name string) bool {
+		isDir[name] = s.dirs[path.Join(dir, name)] != nil
+		return !isDir[name] && s.dirs[dir][name] == nil
+	})
+	s.cost.requests += 1 + len(names)/1000
+	s.cost.listedEntries += len(names)
+	s.mu.Unlock()
+	for _, name := range names {
+		if err := found(name, isDir[name]); err != nil {
+			return err
+		}
+	}
+	if s.listed != nil {
+		s.listed(dir)
+	}
+	return nil
+}
+
+// objects returns the names of all objects that contain a text.
+func (s *countingStore) objects(with string) (all []string) {
+	for dir, entries := range s.dirs {
+		for file, b := range entries {
+			if name := path.Join(dir, file); b != nil && strings.Contains(name, with) {
+				all = append(all, name)
+			}
+		}
+	}
+	slices.Sort(all)
+	return all
+}
+
+// modelKeyspace has revisions, but no keys.
+type modelKeyspace struct {
+	name     string
+	revision int64
+	// gap makes the next response report a gap. slow is how many more responses its base snapshot takes.
+	gap  bool
+	slow int
+}
+
+// model is an archiver of a modeled cluster, for tests that need more time or keyspaces than real
+// members allow. Only the request is replaced.
+type model struct {
+	*Archiver
+	t         *testing.T
+	clock     time.Time
+	store     *countingStore
+	log       bytes.Buffer
+	clusterID uint64
+	keyspaces map[uint32]*modelKeyspace
+	// dataSince is when the cluster was restored; zero if it never was.
+	dataSince time.Time
+	// interval is the time between two segments.
+	interval time.Duration
+}
+
+func newModel(t *testing.T, keep, fullEvery time.Duration) *model {
+	m := &model{
+		t: t, clock: longAgo, store: &countingStore{dirs: map[string]map[string][]byte{}},
+		clusterID: 1, keyspaces: map[uint32]*modelKeyspace{0: {name: changefeed.DefaultName, revision: 1}}, interval: 10 * time.Second,
+	}
+	o := Config{
+		Archive: Archive{Store: m.store, Name: "all"}, Compression: codec.None,
+		FlushInterval: time.Second, Retention: keep, BaseInterval: fullEvery, Logger: slog.New(slog.NewTextHandler(&m.log, nil)),
+	}
+	m.Archiver = &Archiver{o: o, packSegments: packSegments}
+	m.restart()
+	return m
+}
+
+func (m *model) restart() {
+	m.t.Helper()
+	f := NewArchiver(m.o)
+	f.now, f.packSegments = func() time.Time { return m.clock }, m.packSegments
+	m.Archiver = f
+	must(m.t)(nil, f.resume(m.t.Context()))
+}
+
+// dropReplaced deletes the segments that packs have replaced, as the pruning goroutine does.
+func (m *model) dropReplaced() {
+	m.t.Helper()
+	must(m.t)(nil, Stepper{m.Archiver}.DeleteReplaced(m.t.Context()))
+}
+
+// respond answers the archiver's next request.
+func (m *model) respond() *metastorepb.ChangesResponse {
+	r := &metastorepb.ChangesResponse{ClusterId: m.clusterID}
+	if !m.dataSince.IsZero() {
+		r.DataSince, r.DataAgeMillis = m.dataSince.UnixMilli(), m.clock.Sub(m.dataSince).Milliseconds()
+	}
+	for _, k := range m.cursor.Keyspaces() {
+		if m.keyspaces[k.Position.Origin] == nil {
+			r.Deleted = append(r.Deleted, k.Position.Origin)
+		}
+	}
+	for origin, k := range m.keyspaces {
+		was := m.cursor.Get(origin)
+		if was != nil && !k.gap && was.Position.Revision == k.revision && was.Position.Description != 0 && !was.Position.Copying {
+			continue
+		}
+		c := &metastorepb.KeyspaceChanges{Position: &metastorepb.ChangesPosition{Origin: origin, Revision: k.revision, Description: 1, Copying: true}}
+		switch {
+		case was == nil:
+			c.Beginning, k.gap = metastorepb.ChangesBeginning_CHANGES_BEGIN_NEW, false
+		case k.gap:
+			c.Beginning, k.gap = metastorepb.ChangesBeginning_CHANGES_BEGIN_GAP, false
+		default:
+			c.AfterRevision, c.Position.Copying = was.Position.Revision, was.Position.Copying
+		}
+		if changefeed.Begins(c) || was.Position.Description == 0 {
+			c.Description = &metastorepb.KeyspaceDescription{Name: k.name}
+		}
+		if c.Position.Copying {
+			c.Copied, c.Position.Copying, k.slow = k.slow == 0, k.slow > 0, max(k.slow-1, 0)
+		}
+		r.Keyspaces = append(r.Keyspaces, c)
+	}
+	return r
+}
+
+// step stores a segment with one record, and prunes when the archiver asks for that. It returns the time of the record.
+func (m *model) step() time.Time {
+	m.t.Helper()
+	ctx := m.t.Context()
+	if m.clock = m.clock.Add(m.interval); m.isRoundDue() {
+		m.beginRound(ctx)
+	}
+	for len(m.records) == 0 {
+		must(m.t)(m.accept(ctx, m.clock, m.respond()))
+	}
+	must(m.t)(nil, m.Archiver.store(ctx))
+	if m.dropReplaced(); len(m.pruneNow) > 0 {
+		<-m.pruneNow
+		must(m.t)(nil, m.prune(ctx))
+	}
+	return m.last
+}
+
+// run takes steps for some time, with a write to the default keyspace before each. It returns the last point.
+func (m *model) run(d time.Duration) (last time.Time) {
+	m.t.Helper()
+	for range d / m.interval {
+		m.keyspaces[0].revision++
+		last = m.step()
+	}
+	return last
+}
+
+func (m *model) find(u Target, keyspace string) (*found, error) {
+	return m.archive.find(m.t.Context(), NewQuery(u, keyspace, false))
+}
+
+// want expects a point at a time, and replays it.
+func (m *model) want(u Target, keyspace string, at time.Time) {
+	m.t.Helper()
+	r, err := m.archive.Replay(m.t.Context(), NewQuery(u, keyspace, false), "", changefeed.ContentsOptions{SizesOnly: true}, quiet)
+	if err != nil {
+		m.t.Fatalf("%+v of %q: %v", u, keyspace, err)
+	}
+	if must(m.t)(nil, r.Close()); !r.Time.Equal(at) || u.Revision != 0 && r.Revision != u.Revision {
+		m.t.Fatalf("%+v of %q selects %s, want %s", u, keyspace, r.Point, at)
+	}
+}
+
+// wantRefused expects a message that contains a text.
+func (m *model) wantRefused(u Target, keyspace string, reason failure.Reason, text string) {
+	m.t.Helper()
+	if got, err := m.find(u, keyspace); failure.ReasonOf(err) != reason || err == nil || !strings.Contains(err.Error(), text) {
+		m.t.Fatalf("%+v of %q: %v, %v; want %s with %q", u, keyspace, got, err, reason, text)
+	}
+}

@@ -1,0 +1,186 @@
+package pitr
+
+import (
+	"path"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"metastore.io/metastore/server/backup/destination"
+	"metastore.io/metastore/server/backup/failure"
+)
+
+func TestClockThatJumpsAheadPrunesNothing(t *testing.T) {
+	t.Parallel()
+	for _, restart := range []bool{false, true} {
+		m := newModel(t, time.Hour, 10*time.Minute)
+		first := m.run(m.interval)
+		m.run(30 * time.Minute)
+		for range 3 {
+			if m.clock = m.clock.Add(10_000 * time.Hour); restart {
+				m.restart()
+			}
+			m.run(5 * time.Minute)
+		}
+		m.want(Target{Time: first}, "", first)
+		if log := m.log.String(); !strings.Contains(log, "the clock has jumped ahead") || strings.Contains(log, "deleting") {
+			t.Errorf("the log is\n%s", log)
+		}
+
+		kept := m.run(time.Hour)
+		m.run(time.Hour)
+		m.want(Target{Time: kept}, "", kept)
+		m.wantRefused(Target{Time: first}, "", failure.TargetUnreachable, m.Status().From.Format(TimeFormat))
+		if !strings.Contains(m.log.String(), "deleting an expired base snapshot") {
+			t.Errorf("the log does not mention the deletion:\n%s", &m.log)
+		}
+	}
+}
+
+// Rounds with times in the future expire like all others once the clock is right again.
+func TestRoundsFromAWrongClockExpire(t *testing.T) {
+	t.Parallel()
+	m := newModel(t, 20*time.Minute, 10*time.Minute)
+	m.clock = longAgo.AddDate(1, 0, 0)
+	m.run(15 * time.Minute)
+	m.clock = longAgo
+	if m.run(time.Hour); len(m.store.objects("/20210")) > 0 {
+		t.Errorf("%v is left", m.store.objects("/20210"))
+	}
+}
+
+// SeaweedFS ends a listing without an error after a number of entries, which includes delete markers.
+func TestListingsThatEndEarly(t *testing.T) {
+	t.Parallel()
+	m := newModel(t, 10*time.Minute, 5*time.Minute)
+	m.packSegments, m.store.listLimit = 8, 10
+	for range 20 {
+		m.want(Target{Latest: true}, "", m.run(7*time.Minute))
+		m.restart()
+	}
+	if s := m.Status(); s.Gaps > 0 || len(m.store.objects("-full")) > 4 {
+		t.Errorf("the status is %+v, with the base snapshots %v", s, m.store.objects("-full"))
+	}
+
+	// Even a listing that lacks the current round causes no new base snapshot.
+	m.store.listLimit = 1
+	must(t)(nil, m.prune(t.Context()))
+	if m.currentRound().lost {
+		t.Error("the round counts as lost")
+	}
+}
+
+func TestLatestNeedsTheNewestRound(t *testing.T) {
+	t.Parallel()
+	m := newModel(t, time.Hour, time.Minute)
+	early := m.run(30 * time.Second)
+	m.run(time.Minute)
+	must(t)(nil, m.archive.dropRound(t.Context(), m.currentRound().dir))
+	m.wantRefused(Target{Latest: true}, "", failure.Corrupt, "newest round is missing")
+	m.want(Target{Time: early}, "", early)
+}
+
+// Whenever the archiver replaces the recent segments by a pack, a restore sees them in one form or the other.
+func TestPackIsStoredDuringARestore(t *testing.T) {
+	t.Parallel()
+	for listings := range 8 {
+		m := newModel(t, time.Hour, time.Hour)
+		last := m.run(time.Minute)
+		m.store.listed = func(string) {
+			if listings--; listings == -1 {
+				must(t)(nil, m.storePack(t.Context()))
+				m.dropReplaced()
+			}
+		}
+		m.want(Target{Latest: true}, "", last)
+	}
+}
+
+// An archiver that runs for a moment next to the regular one must not hide what that stores afterwards.
+func TestShortLivedSecondArchiver(t *testing.T) {
+	t.Parallel()
+	m := newModel(t, time.Hour, time.Hour)
+	m.run(time.Minute)
+	regular := m.Archiver
+	m.restart()
+	m.RoundBegan = time.Time{}
+	m.run(time.Minute)
+	m.Archiver = regular
+	m.want(Target{Latest: true}, "", m.run(time.Minute))
+}
+
+// The first archiver deletes the segments that the second one has resumed after, and then stops.
+func TestSecondArchiverOutlivesTheFirst(t *testing.T) {
+	t.Parallel()
+	m := newModel(t, time.Hour, time.Hour)
+	m.run(time.Minute)
+	first := m.Archiver
+	m.restart()
+	second := m.Archiver
+	m.run(time.Minute)
+	m.Archiver = first
+	m.run(time.Minute)
+	must(t)(nil, m.storePack(t.Context()))
+	m.dropReplaced()
+	m.Archiver = second
+	m.want(Target{Latest: true}, "", m.run(time.Minute))
+	must(t)(m.archive.VerifyAll(t.Context()))
+}
+
+// An archiver that is killed during the first upload of a round leaves an empty directory.
+func TestEmptyRoundIsNoGap(t *testing.T) {
+	t.Parallel()
+	m := newModel(t, time.Hour, time.Hour)
+	m.run(time.Minute)
+	m.store.set(path.Join("all", newRoundDir(m.ArchivedMillis+1, segment{first: m.clock, id: 1}).packs(), "x"+destination.PartInfix), []byte("x"))
+	m.restart()
+	must(t)(nil, m.prune(t.Context()))
+	if m.want(Target{Latest: true}, "", m.run(time.Minute)); m.Status().Gaps > 0 {
+		t.Errorf("the status is %+v", m.Status())
+	}
+}
+
+func TestArchiveOfFormat1IsContinued(t *testing.T) {
+	t.Parallel()
+	m := newModel(t, 10*time.Minute, 5*time.Minute)
+	for _, file := range goldenObjects(t, goldenChanges[flatFormat]) {
+		m.store.set("all/changes/"+filepath.Base(file), read(t, file))
+	}
+	old := longAgo.Add(3001 * time.Millisecond)
+	m.restart()
+	m.clusterID, m.keyspaces[0].revision, m.keyspaces[0].slow = m.ClusterID, 4, 2
+	during := m.run(m.interval)
+	m.want(Target{Latest: true}, "", during) // the first base snapshot of format 2 is not complete
+	m.run(5 * time.Minute)
+	if m.want(Target{Time: old}, "", old); m.Status().Gaps > 0 || m.Status().From.After(old) {
+		t.Errorf("the status is %+v", m.Status())
+	}
+
+	// The newest object that earlier versions see has a format that they refuse, and the 45 bytes that they require.
+	m.restart()
+	flat := m.store.objects("/changes/")
+	if b := m.store.dirs["all/changes"][filepath.Base(flat[len(flat)-1])]; len(flat) != 4 || len(b) < 45 || b[len(segmentMagic)] != segmentFormat {
+		t.Errorf("the directory of format 1 has %v", flat)
+	}
+	if m.run(15 * time.Minute); len(m.store.objects("/changes/")) > 0 {
+		t.Errorf("%v has not expired", m.store.objects("/changes/"))
+	}
+}
+
+// The rounds of format 1 expire one by one, so that the archive does not grow after an upgrade.
+func TestRoundsOfFormat1Expire(t *testing.T) {
+	t.Parallel()
+	m := newModel(t, 30*time.Minute, 10*time.Minute)
+	for i := range uint64(40) {
+		at := longAgo.Add(time.Duration(i-40) * time.Minute)
+		m.store.set(segment{dir: flatDir, first: at, last: at, id: i + 1, parent: i, full: i%10 == 0, whole: i%10 == 1}.in("all"), []byte("unread"))
+	}
+	m.clock = m.clock.Add(10_000 * time.Hour)
+	m.restart()
+	m.run(15 * time.Minute)
+	must(t)(nil, m.prune(t.Context()))
+	if left := m.store.objects("/changes/"); len(left) != 21 || !strings.Contains(left[0], "T134000") {
+		t.Errorf("want the last two rounds and the fence, have %v", left)
+	}
+}

@@ -1,0 +1,149 @@
+package pitr
+
+import (
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"metastore.io/metastore/server/backup/failure"
+)
+
+// observed is the state of one keyspace at a record. life changes when the keyspace is recreated or has a gap.
+type observed struct {
+	at       time.Time
+	life     int
+	revision int64
+	isPoint  bool
+}
+
+// lastPointsWith returns, for each life that has a revision, the last point that is not past it.
+func lastPointsWith(timeline []observed, revision int64) (times []time.Time) {
+	points, reached := map[int]time.Time{}, map[int]bool{}
+	for _, o := range timeline {
+		if o.isPoint && o.revision <= revision {
+			points[o.life] = o.at
+		}
+		reached[o.life] = reached[o.life] || o.revision >= revision
+	}
+	for life, at := range points {
+		if reached[life] {
+			times = append(times, at)
+		}
+	}
+	return times
+}
+
+// Searches skip most of an archive. They find what a look at every record finds.
+func TestSearchAgreesWithTheWholeTimeline(t *testing.T) {
+	t.Parallel()
+	seed := rand.Uint64()
+	t.Logf("seed %d", seed)
+	r, m := rand.New(rand.NewPCG(seed, 1)), newModel(t, 1000*time.Hour, 12*time.Minute)
+	m.packSegments = 1 + r.IntN(5)
+	timelines, lives, origin := map[string][]observed{}, map[string]int{}, uint32(1)
+	for range 200 {
+		switch r.IntN(40) {
+		case 0, 1:
+			if m.keyspaces[origin] == nil {
+				origin, lives["a"] = origin+1, lives["a"]+1
+				m.keyspaces[origin] = &modelKeyspace{name: "a", revision: 1}
+			} else {
+				delete(m.keyspaces, origin)
+			}
+		case 2:
+			m.keyspaces[0].gap, m.keyspaces[0].revision, lives["default"] = true, m.keyspaces[0].revision+3, lives["default"]+1
+		case 3, 4:
+			m.restart()
+		}
+		for _, k := range []*modelKeyspace{m.keyspaces[0], m.keyspaces[origin]} {
+			if k != nil {
+				k.revision, k.slow = k.revision+int64(r.IntN(2)*r.IntN(4)), max(k.slow, r.IntN(2)*r.IntN(8)*r.IntN(2)*r.IntN(2))
+			}
+		}
+		m.sinceCheckpointBytes += r.IntN(2) * packBytes
+		at := m.step()
+		for _, k := range m.keyspaces {
+			timelines[k.name] = append(timelines[k.name], observed{at, lives[k.name], k.revision, m.Until.Equal(at)})
+		}
+	}
+	for name, timeline := range timelines {
+		lifeAt := map[time.Time]int{}
+		for _, o := range timeline {
+			lifeAt[o.at] = o.life
+		}
+		for range 20 {
+			o := timeline[r.IntN(len(timeline))]
+			if o.isPoint {
+				m.want(Target{Time: o.at.Add(time.Second)}, name, o.at)
+				m.want(Target{Time: o.at, Revision: o.revision}, name, o.at)
+			}
+			u := Target{Revision: max(o.revision-int64(r.IntN(2)), 1)}
+			switch points := lastPointsWith(timeline, u.Revision); {
+			case len(points) == 0:
+				m.wantRefused(u, name, failure.TargetUnreachable, "cannot be restored")
+			case len(points) > 1:
+				for _, at := range points {
+					m.wantRefused(u, name, failure.TargetUnreachable, "--until="+at.Format(TimeFormat))
+				}
+			case name == "a" && slices.ContainsFunc(timeline, func(o observed) bool { return o.life > lifeAt[points[0]] }):
+				m.wantRefused(u, name, failure.TargetUnreachable, "abandoned history")
+			default:
+				m.want(u, name, points[0])
+			}
+		}
+	}
+}
+
+// A restored cluster has the revision before the archiver sees it, or after it has stopped. The user may mean either history.
+func TestRevisionThatOnlyAnAbandonedHistoryHas(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		restore   func(*model)
+		ambiguous bool
+	}{
+		"another cluster ID":  {func(m *model) { m.clusterID++ }, true},
+		"the same cluster ID": {func(m *model) { m.dataSince = m.clock.Add(time.Second) }, true},
+		"a volume snapshot":   {func(m *model) { m.keyspaces[0].gap, m.keyspaces[0].revision = true, 8 }, true},
+		"archived up to 5":    {func(m *model) { m.clusterID, m.keyspaces[0].revision = 2, 0 }, true},
+		"bumped revisions":    {func(m *model) { m.clusterID, m.keyspaces[0].revision = 2, 1_000_000_003 }, false},
+		"a compaction":        {func(m *model) { m.keyspaces[0].gap = true }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newModel(t, time.Hour, time.Hour)
+			point := m.run(5 * m.interval)
+			m.run(5 * m.interval)
+			c.restore(m)
+			m.run(5 * m.interval)
+			if m.want(Target{Revision: 6, Time: point}, "", point); c.ambiguous {
+				m.wantRefused(Target{Revision: 6}, "", failure.TargetUnreachable, "add --until="+point.Format(TimeFormat))
+			} else {
+				m.want(Target{Revision: 6}, "", point)
+			}
+		})
+	}
+}
+
+// A member that is older than the last record vouches for the positions.
+func TestFailoverContinuesTheHistory(t *testing.T) {
+	t.Parallel()
+	m := newModel(t, time.Hour, time.Hour)
+	m.dataSince = m.clock
+	m.run(time.Minute)
+	m.dataSince = m.dataSince.Add(time.Second)
+	m.restart()
+	if m.run(time.Minute); len(m.store.objects("-full")) != 1 {
+		t.Errorf("the base snapshots are %v, want one", m.store.objects("-full"))
+	}
+}
+
+// Points from a clock that was ahead are not the last ones.
+func TestRevisionAfterTheClockWasAhead(t *testing.T) {
+	t.Parallel()
+	m := newModel(t, time.Hour, time.Hour)
+	m.clock = longAgo.AddDate(1, 0, 0)
+	m.step()
+	m.clock = longAgo
+	m.step()
+	m.want(Target{Revision: 1}, "", m.step())
+}

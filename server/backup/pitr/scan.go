@@ -1,0 +1,83 @@
+package pitr
+
+import (
+	"context"
+	"time"
+
+	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/store/changefeed"
+)
+
+// starts returns the indexes of the objects at which a scan can start: the first one, and those with a
+// checkpoint.
+func (r *round) starts() []int {
+	starts := []int{0}
+	for i, s := range r.segments {
+		if i > 0 && s.checkpoint {
+			starts = append(starts, i)
+		}
+	}
+	return starts
+}
+
+// scan follows the positions in a part of a round, without keeping rows.
+type scan struct {
+	Query
+	round  *round
+	cursor changefeed.Cursor
+	// header belongs to the segment that is being read.
+	header *segmentHeader
+	// skippedPoints means that the goal may have points before the scanned part.
+	skippedPoints bool
+}
+
+// scan reads the objects from..to of a round; from is one of its starts. It calls started, unless that
+// is nil, when the cursor is at the checkpoint, and fn when the cursor has taken a response. Both may
+// return errStop.
+func (a Archive) scan(ctx context.Context, s *scan, from, to int, started func() error, fn recordFunc) error {
+	return a.eachSegment(ctx, s.round.segments[from:to], func(segment *storedSegment) error {
+		first := s.header == nil
+		if s.header = &segment.segmentHeader; first {
+			checkpoint, err := segment.readCheckpoint(a.Identities)
+			if err == nil && checkpoint != nil {
+				err = s.seek(from, checkpoint)
+			}
+			if err == nil && started != nil {
+				err = started()
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return segment.eachRecord(a.Identities, func(at time.Time, r *metastorepb.ChangesResponse) error {
+			if err := s.cursor.Add(r); err != nil {
+				return err
+			}
+			return fn(at, r)
+		})
+	})
+}
+
+// seek moves the cursor to the checkpoint of an object.
+func (s *scan) seek(object int, checkpoint *metastorepb.ChangesResponse) error {
+	afterBase := object > s.round.wholeIndex()
+	for _, k := range checkpoint.Keyspaces {
+		// For the archiver, a keyspace stays whole during a base snapshot, thanks to the previous round.
+		k.Copied = k.Copied && (afterBase || !k.GetPosition().GetCopying())
+	}
+	if err := s.cursor.Add(checkpoint); err != nil {
+		return err
+	}
+	k := s.pick(&s.cursor)
+	s.skippedPoints = afterBase || s.alone && k != nil && k.Whole
+	return nil
+}
+
+// stepBack calls try with i, and with ever smaller numbers down to 0 for as long as try asks for that.
+func stepBack(i int, try func(i int) (again bool, err error)) error {
+	for step := 1; ; i, step = max(i-step, 0), 2*step {
+		if again, err := try(i); err != nil || !again || i == 0 {
+			return err
+		}
+	}
+}

@@ -1,0 +1,111 @@
+package pitr
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"metastore.io/metastore/server/backup/codec"
+	"metastore.io/metastore/server/backup/failure"
+	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/store/changefeed"
+)
+
+// Segments are written as "ID<PARENT", with f for a full and w for a whole one. Each begins a second after the one before.
+func TestRounds(t *testing.T) {
+	for segments, want := range map[string]string{
+		"1<0fw 2<1 3<2":               "[1 2 3]",
+		"1<0f 2<1w 3<2f 4<3w 5<4":     "[1 2 3 4] [3 4 5]",
+		"1<0fw 2<1f 3<2f 4<3w":        "[1 2 3 4] [2 3 4] [3 4]", // a copy was begun again
+		"1<0fw 2<1 3<1 4<3":           "[1 3 4]",                 // the second one came late
+		"1<0fw 2<1 3<1 4<3 5<2":       "[1 2 5]",                 // two followers
+		"2<1 3<2fw 4<3":               "[3 4]",                   // the first round is being deleted
+		"1<0fw 2<1 3<0fw 4<3":         "[1 2] [3 4]",
+		"1<0fw 3<2 4<3 5<4fw 6<5 7<7": "[1] [5 6]",
+	} {
+		var all []segment
+		for i, text := range strings.Fields(segments) {
+			s := segment{first: longAgo.Add(time.Duration(i) * time.Second), full: strings.Contains(text, "f"), whole: strings.Contains(text, "w")}
+			s.id, s.parent, s.last = uint64(text[0]-'0'), uint64(text[2]-'0'), s.first
+			if again, ok := parseSegment(s.file()); !ok || again != s {
+				t.Errorf("%s is read as %+v, want %+v", s.file(), again, s)
+			}
+			all = append(all, s)
+		}
+		var got []string
+		for _, r := range roundsOf(all) {
+			var ids []uint64
+			for _, s := range r.segments {
+				ids = append(ids, s.id)
+			}
+			got = append(got, fmt.Sprint(ids))
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%s has the rounds %s, want %s", segments, got, want)
+		}
+	}
+}
+
+// FuzzSegment gives each input the right checksum, so that all decoders see it.
+func FuzzSegment(f *testing.F) {
+	for _, file := range slices.Concat(goldenObjects(f, goldenChanges[flatFormat]), goldenObjects(f, goldenChanges[segmentFormat])) {
+		b, err := os.ReadFile(file)
+		if err != nil {
+			f.Fatal(err)
+		}
+		all, err := decodeObject(b)
+		if err != nil {
+			f.Fatal(err)
+		}
+		var records []byte
+		err = all[0].decodeRecords(nil, func(at time.Time, r *metastorepb.ChangesResponse) (err error) {
+			records, err = appendRecord(records, at, r)
+			return err
+		})
+		if err == nil {
+			b, err = encodeSegment(&segmentHeader{File: all[0].File, Compression: codec.None}, records, nil)
+		}
+		if err != nil {
+			f.Fatal(err)
+		}
+		b = encodeObject(b)
+		f.Add(b[:len(b)-sha256.Size])
+	}
+	f.Fuzz(func(t *testing.T, b []byte) {
+		sum := sha256.Sum256(b)
+		all, err := decodeObject(append(b[:len(b):len(b)], sum[:]...))
+		if err != nil {
+			wantReason(t, "decode", err, failure.Corrupt, failure.NewerFormat)
+			return
+		}
+		contents := changefeed.NewContents(changefeed.ContentsOptions{SizesOnly: true})
+		for _, s := range all {
+			err = s.decodeRecords(nil, func(_ time.Time, r *metastorepb.ChangesResponse) error {
+				return failure.WithReason(failure.Corrupt, contents.Add(r))
+			})
+			if err != nil {
+				wantReason(t, "read", err, failure.Corrupt, failure.WrongKey)
+			}
+		}
+	})
+}
+
+// goldenChanges has a change archive of each format, as the first version with that format wrote it.
+var goldenChanges = map[int]string{flatFormat: "testdata/changes1", segmentFormat: "testdata/changes2"}
+
+// goldenObjects returns the paths of the objects in a change archive, oldest first.
+func goldenObjects(t testing.TB, dest string) (files []string) {
+	all, err := listSegments(t.Context(), openDir(t, dest), "all")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, s := range all {
+		files = append(files, filepath.Join(dest, s.in("all")))
+	}
+	return files
+}

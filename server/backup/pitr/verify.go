@@ -1,0 +1,80 @@
+package pitr
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"metastore.io/metastore/server/backup/failure"
+	"metastore.io/metastore/server/rpc/metastorepb"
+	"metastore.io/metastore/server/store/changefeed"
+)
+
+// Span is a time in which each moment can be restored.
+type Window struct {
+	From  time.Time `json:"from"`
+	Until time.Time `json:"until"`
+}
+
+func (s Window) String() string {
+	return s.From.Format(TimeFormat) + " to " + s.Until.Format(TimeFormat)
+}
+
+// verifyAll reads all rounds, and returns the times that can be restored. Without the key, it can only check the stored
+// bytes, and that no segment is missing.
+func (a Archive) VerifyAll(ctx context.Context) (spans []Window, err error) {
+	all, err := a.segments(ctx, time.Time{})
+	if err != nil {
+		return nil, err
+	}
+	rounds := roundsOf(all)
+	// Segments before the first copy are being deleted.
+	if err := a.checkParents(all, func(s segment) bool { return len(rounds) == 0 || s.first.After(rounds[0].segments[0].first) }); err != nil {
+		return nil, err
+	}
+	note := func(at time.Time) {
+		switch n := len(spans); {
+		case n == 0 || at.Sub(spans[n-1].Until) > MaxPointDistance:
+			spans = append(spans, Window{at, at})
+		case at.After(spans[n-1].Until):
+			spans[n-1].Until = at
+		}
+	}
+	for _, r := range rounds {
+		var cursor changefeed.Cursor
+		err := a.eachSegment(ctx, r.segments, func(s *storedSegment) error {
+			if s.Encryption != "" && len(a.Identities) == 0 {
+				if whole := r.wholeAt(); !whole.IsZero() && !s.Until.Before(whole) {
+					note(s.Until)
+				}
+				return nil
+			}
+			return s.eachRecord(a.Identities, func(at time.Time, answer *metastorepb.ChangesResponse) error {
+				err := errors.Join(changefeed.CheckRows(answer), cursor.Add(answer))
+				if !answer.More && cursor.Whole() {
+					note(at)
+				}
+				return err
+			})
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	if len(spans) == 0 {
+		return nil, failure.Errorf(failure.TargetUnreachable, "the changes %q have no complete copy yet", a.Name)
+	}
+	return spans, nil
+}
+
+// checkParents returns an error if a segment is missing between a chosen one and its base snapshot.
+func (a Archive) checkParents(all []segment, chosen func(segment) bool) error {
+	rooted := map[uint64]bool{}
+	for _, s := range all {
+		rooted[s.id] = rooted[s.id] || s.full || rooted[s.parent]
+		if !rooted[s.id] && chosen(s) {
+			return failure.Errorf(failure.Corrupt, "the change archive %q lacks a segment before %s", a.Name, s.file())
+		}
+	}
+	return nil
+}
