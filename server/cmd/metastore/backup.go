@@ -21,6 +21,8 @@ import (
 	"metastore.io/metastore/server/backup/destination"
 	"metastore.io/metastore/server/backup/failure"
 	"metastore.io/metastore/server/backup/pitr"
+	"metastore.io/metastore/server/cmd/metastore/logging"
+	"metastore.io/metastore/server/cmd/metastore/serverflags"
 	"metastore.io/metastore/server/node/exit"
 	"metastore.io/metastore/server/sys/disk"
 )
@@ -73,7 +75,7 @@ role of the pod's service account counts, on Amazon's EKS.`,
 
 func (f *backupFlags) encodeFlags(fs *pflag.FlagSet) {
 	f.codec.Compression = backup.CompressionZstd
-	fs.Var(choice{&f.codec.Compression, []string{backup.CompressionZstd, backup.CompressionNone}}, "compression", "zstd or none.")
+	fs.Var(serverflags.Enum(&f.codec.Compression, backup.CompressionZstd, backup.CompressionNone), "compression", "zstd or none.")
 	fs.StringVar(&f.codec.RecipientsFile, "age-recipients-file", "", "age recipients to encrypt the backup to, one a line.")
 }
 
@@ -176,9 +178,9 @@ func (f *backupFlags) take() *cobra.Command {
 	f.identityFlag(c.Flags())
 	f.scratchFlag(c.Flags())
 	f.clusterFlag(c.Flags())
-	c.Flags().Var(choice{&verify, []string{backup.VerifiedChecksum, backup.VerifiedRestoreTest}}, "verify", "Read the backup back: checksum, or restore-test, which starts a server on it.")
+	c.Flags().Var(serverflags.Enum(&verify, backup.VerifiedChecksum, backup.VerifiedRestoreTest), "verify", "Read the backup back: checksum, or restore-test, which starts a server on it.")
 	c.RunE = f.run(1, func(ctx context.Context, _ *cobra.Command, args []string) (*backupResult, error) {
-		logger, err := stderrLogger(f.logLevel)
+		logger, err := logging.NewStderr(f.logLevel)
 		if err != nil {
 			return nil, usage(err)
 		}
@@ -207,7 +209,7 @@ func (f *backupFlags) verify() *cobra.Command {
 	c.Flags().StringVar(&o.Keyspace, "keyspace", "", "Keyspace of --until-revision; default when not given.")
 	c.Flags().BoolVar(&o.OnlyKeyspace, "only-keyspace", false, "Check the moment for --keyspace alone, as load needs it.")
 	c.RunE = f.run(1, func(ctx context.Context, cmd *cobra.Command, args []string) (_ *backupResult, err error) {
-		if o.Logger, err = stderrLogger(f.logLevel); err != nil {
+		if o.Logger, err = logging.NewStderr(f.logLevel); err != nil {
 			return nil, usage(err)
 		}
 		o.Name, o.From, o.Codec, o.Scratch, o.ClusterID = args[0], f.location, f.codec, f.scratch, f.clusterID
@@ -248,7 +250,7 @@ func (f *backupFlags) list() *cobra.Command {
 		if f.format != "simple" && f.format != "json" {
 			return nil, usage(fmt.Errorf("--write-out=%s is not valid: simple or json is allowed", f.format))
 		}
-		logger, err := stderrLogger(f.logLevel)
+		logger, err := logging.NewStderr(f.logLevel)
 		if err != nil {
 			return nil, usage(err)
 		}

@@ -15,6 +15,7 @@ import (
 
 	"metastore.io/metastore/server/backup"
 	"metastore.io/metastore/server/backup/pitr"
+	"metastore.io/metastore/server/cmd/metastore/logging"
 )
 
 func (f *backupFlags) follow() *cobra.Command {
@@ -36,7 +37,7 @@ It also stores copies of all keys, and deletes what no kept moment needs.`,
 	fs.DurationVar(&o.FullEvery, "full-every", 24*time.Hour, "How often a copy of all keys is stored.")
 	fs.StringVar(&listen, "listen", "", "Address that serves /status, /metrics and /livez, such as 127.0.0.1:2381.")
 	c.RunE = f.run(1, func(ctx context.Context, _ *cobra.Command, args []string) (_ *backupResult, err error) {
-		if o.Logger, err = stderrLogger(f.logLevel); err != nil {
+		if o.Logger, err = logging.NewStderr(f.logLevel); err != nil {
 			return nil, usage(err)
 		}
 		o.Name, o.To, o.Members, o.Codec = args[0], f.location, f.members, f.codec

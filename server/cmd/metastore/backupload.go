@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"metastore.io/metastore/server/backup"
+	"metastore.io/metastore/server/cmd/metastore/logging"
 )
 
 func (f *backupFlags) load() *cobra.Command {
@@ -26,7 +27,7 @@ backup is verified first, and the keyspace is as it was until all new contents a
 	c.Flags().BoolVar(&o.EtcdSnapshot, "etcd-snapshot", false, "NAME is a bare snapshot file of etcd or MetaStore.")
 	untilFlags(c.Flags(), &o.Until)
 	c.RunE = f.run(1, func(ctx context.Context, cmd *cobra.Command, args []string) (_ *backupResult, err error) {
-		if o.Logger, err = stderrLogger(f.logLevel); err != nil {
+		if o.Logger, err = logging.NewStderr(f.logLevel); err != nil {
 			return nil, usage(err)
 		}
 		if err := makeWay(); err != nil {

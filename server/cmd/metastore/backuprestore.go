@@ -9,6 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"metastore.io/metastore/server/backup"
+	"metastore.io/metastore/server/cmd/metastore/logging"
+	"metastore.io/metastore/server/cmd/metastore/serverflags"
 	"metastore.io/metastore/server/node/config"
 )
 
@@ -29,7 +31,7 @@ func (f *backupFlags) restore() *cobra.Command {
 	fs := c.Flags()
 	fs.StringVar(&m.DataDir, "data-dir", "", "Data dir to make; its folder needs room for two more of it.")
 	fs.StringVar(&m.Name, "name", m.Name, "Human-readable name for this member.")
-	registerEngine(fs, &m.StorageEngine)
+	serverflags.RegisterEngine(fs, &m.StorageEngine)
 	fs.StringVar(&m.InitialCluster, "initial-cluster", "", "Members of the new cluster, as name=URL pairs; this member alone when not given.")
 	fs.StringVar(&m.InitialClusterToken, "initial-cluster-token", m.InitialClusterToken, "Token of the new cluster.")
 	fs.StringVar(&peerURLs, "initial-advertise-peer-urls", "http://localhost:2380", "This member's peer URLs.")
@@ -53,11 +55,11 @@ func (f *backupFlags) restore() *cobra.Command {
 		if m.AdvertisePeerURLs, err = config.ParseURLs("initial-advertise-peer-urls", peerURLs); err != nil {
 			return nil, usage(err)
 		}
-		if m.Logger, err = stderrLogger(f.logLevel); err != nil {
+		if m.Logger, err = logging.NewStderr(f.logLevel); err != nil {
 			return nil, usage(err)
 		}
-		warnOfMemory(m.Logger, fs)
-		m.AsEtcd = !fs.Changed(engineFlag)
+		serverflags.WarnIfMemoryFallback(m.Logger, fs)
+		m.AsEtcd = !fs.Changed(serverflags.EngineFlag)
 		o.Name, o.From, o.Codec, o.ClusterID, o.Logger = args[0], f.location, f.codec, f.clusterID, m.Logger
 		done, err := backup.Restore(ctx, o)
 		if err != nil {

@@ -12,8 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/spf13/pflag"
-
+	"metastore.io/metastore/server/cmd/metastore/serverflags"
 	"metastore.io/metastore/server/node/config"
 )
 
@@ -42,18 +41,8 @@ func ownAccess() (access, error) {
 	if err != nil || filepath.Base(args[0]) != "metastore" || len(args) > 1 && !strings.HasPrefix(args[1], "-") {
 		return a, nil // no server runs here as a container's first process
 	}
-	var given flags
-	fs := pflag.NewFlagSet("metastore", pflag.ContinueOnError)
-	given.register(fs)
-	if err := fs.Parse(twoDashes(fs, args[1:])); err != nil {
-		return a, err
-	}
-	f, _, err := given.gather(fs)
+	c, err := serverflags.Inspect(args[1:])
 	if err != nil {
-		return a, err
-	}
-	c := f.c
-	if err := f.parse(&c); err != nil {
 		return a, err
 	}
 	return accessTo(&c)

@@ -40,7 +40,7 @@ func newDashboard() *cobra.Command {
 func serveDashboard(cmd *cobra.Command, c *connection, address string, hosts []string) error {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
-		return usage(refuse("listen", address, "an address with a port, such as 127.0.0.1:2382,"))
+		return usage(fmt.Errorf("--listen=%s is not valid: an address with a port, such as 127.0.0.1:2382, is allowed", address))
 	}
 	config, err := c.config(cmd.InOrStdin())
 	if err != nil {

@@ -1,14 +1,12 @@
 package main
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/spf13/pflag"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"metastore.io/metastore/hack/test/freeport"
@@ -96,30 +94,5 @@ func TestTakeOverAfterCrashOfEtcd(t *testing.T) {
 	e.stop()
 	if errs, code := takeOver(); code != 0 {
 		t.Errorf("after a graceful shutdown: exit code %d: %s", code, errs)
-	}
-}
-
-// Without --data-dir, a member does not start empty next to etcd's default data directory. One that
-// already has data there keeps starting.
-func TestDefaultDataDirOfEtcd(t *testing.T) {
-	t.Chdir(t.TempDir())
-	configure := func() error {
-		var f flags
-		fs := pflag.NewFlagSet("metastore", pflag.ContinueOnError)
-		f.register(fs)
-		if err := fs.Parse([]string{"--name=m", "--log-level=error"}); err != nil {
-			t.Fatal(err)
-		}
-		_, err := f.config(fs)
-		return err
-	}
-	if err := errors.Join(configure(), os.MkdirAll("m.etcd/member/snap", 0o700)); err != nil {
-		t.Fatal(err)
-	}
-	if err := configure(); err == nil || !strings.Contains(err.Error(), "snapshot restore m.etcd/member/snap/db --skip-hash-check --data-dir=m.metastore") {
-		t.Errorf("next to etcd's data: %v", err)
-	}
-	if err := errors.Join(os.Mkdir("m.metastore", 0o700), os.WriteFile("m.metastore/MARKER", nil, 0o600), configure()); err != nil {
-		t.Errorf("with data of its own: %v", err)
 	}
 }

@@ -15,6 +15,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"metastore.io/metastore/server/cmd/metastore/logging"
+	"metastore.io/metastore/server/cmd/metastore/serverflags"
 	"metastore.io/metastore/server/node"
 	"metastore.io/metastore/server/node/exit"
 	"metastore.io/metastore/server/rpc"
@@ -29,12 +31,12 @@ func main() { os.Exit(run(os.Args[1:])) }
 
 func run(args []string) int {
 	crash.Handle()
-	defer syncOutputs()
+	defer logging.Sync()
 	err := execute(args)
 	if err == nil {
 		return 0
 	}
-	openOutput(os.Stderr, lostLines).WriteLast("metastore: " + disk.ExplainDenied(err).Error() + "\n")
+	logging.WriteExitMessage("metastore: " + disk.ExplainDenied(err).Error() + "\n")
 	var coded *exit.Error
 	if errors.As(err, &coded) {
 		return coded.Code
@@ -45,8 +47,8 @@ func run(args []string) int {
 func execute(args []string) error {
 	root := newRoot()
 	if len(args) > 0 && strings.HasPrefix(args[0], "-") {
-		args = twoDashes(root.Flags(), args)
-		if err := checkEarlierFlags(root.Flags(), args); err != nil {
+		args = serverflags.NormalizeDashes(root.Flags(), args)
+		if err := serverflags.CheckRemovedFlags(root.Flags(), args); err != nil {
 			return usage(err)
 		}
 	}
@@ -55,7 +57,7 @@ func execute(args []string) error {
 }
 
 func newRoot() *cobra.Command {
-	var f flags
+	var f serverflags.Flags
 	root := &cobra.Command{
 		Use:           "metastore",
 		Short:         "A replicated metadata store that speaks the etcd v3 API",
@@ -75,7 +77,7 @@ func newRoot() *cobra.Command {
 		}
 		return usage(fmt.Errorf("%q is not a valid command line argument; metastore --help lists commands and flags; metastore ctl has the commands of etcdctl", args[0]))
 	}
-	f.register(root.Flags())
+	f.Register(root.Flags())
 	root.AddCommand(newCtl(), newSnapshot(), newBackup(), newCheck(), newUpgrade(), newKeyspace(), newGroup(), newDashboard(), newGRPCProxy(), newGateway(), newBench(), &cobra.Command{
 		Use: "version", Short: "Print the versions", Args: cobra.NoArgs,
 		Run: func(cmd *cobra.Command, _ []string) { fmt.Fprint(cmd.OutOrStdout(), versionText()) },
@@ -101,8 +103,8 @@ func commit() string {
 }
 
 // serve runs a member until a signal or a failure ends it.
-func serve(cmd *cobra.Command, f *flags) (err error) {
-	c, err := f.config(cmd.Flags())
+func serve(cmd *cobra.Command, f *serverflags.Flags) (err error) {
+	c, err := f.Config(cmd.Flags())
 	if coded := new(*exit.Error); errors.As(err, coded) {
 		return err
 	} else if err != nil {
@@ -116,7 +118,7 @@ func serve(cmd *cobra.Command, f *flags) (err error) {
 	defer stop()
 	defer func() {
 		if err != nil {
-			tellFatal(c.ClientTLS.Logger, err)
+			logging.LogFatal(c.ClientTLS.Logger, err)
 		}
 	}()
 	n, err := node.Start(ctx, c)

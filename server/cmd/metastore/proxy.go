@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap/zapgrpc"
 	"google.golang.org/grpc/grpclog"
 
+	"metastore.io/metastore/server/cmd/metastore/logging"
 	"metastore.io/metastore/server/tools/proxy"
 )
 
@@ -27,7 +28,7 @@ func newGRPCProxy() *cobra.Command {
 	start := &cobra.Command{
 		Use: "start", Short: "Start the gRPC proxy", Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			level := defaultLogLevel
+			level := logging.DefaultLevel
 			if debug {
 				level = "debug"
 			}
@@ -100,7 +101,7 @@ func newGateway() *cobra.Command {
 	start := &cobra.Command{
 		Use: "start", Short: "Start the gateway", Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			return runProxy(defaultLogLevel, func(ctx context.Context, lg *zap.Logger, serving func()) error {
+			return runProxy(logging.DefaultLevel, func(ctx context.Context, lg *zap.Logger, serving func()) error {
 				g.Serving = serving
 				return g.Run(ctx, lg)
 			})
@@ -118,16 +119,16 @@ func newGateway() *cobra.Command {
 // runProxy runs until a signal or a failure ends it. The proxy calls serving when it
 // takes connections.
 func runProxy(level string, run func(ctx context.Context, lg *zap.Logger, serving func()) error) error {
-	l, err := newLogs(logOptions{level: level, format: formatJSON, outputs: outputDefault, rotation: defaultRotation})
+	l, err := logging.New(logging.Options{Level: level, Format: logging.FormatJSON, Outputs: logging.OutputDefault, Rotation: logging.DefaultRotation})
 	if err != nil {
 		return err
 	}
 	// As with etcd, a proxy also logs its connections.
-	grpclog.SetLoggerV2(zapgrpc.NewLogger(l.zap))
+	grpclog.SetLoggerV2(zapgrpc.NewLogger(l.Zap))
 	signal.Ignore(syscall.SIGPIPE) // as a member does
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	ready := make(chan struct{})
 	close(ready)
-	return run(ctx, l.zap, func() { tellSystemd(ctx, ready, l.slog) })
+	return run(ctx, l.Zap, func() { tellSystemd(ctx, ready, l.Slog) })
 }

@@ -9,6 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"metastore.io/metastore/server/cmd/metastore/logging"
+	"metastore.io/metastore/server/cmd/metastore/serverflags"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/node/exit"
 	"metastore.io/metastore/server/node/storage"
@@ -51,7 +53,7 @@ func newSnapshotRestore() *cobra.Command {
 	fs := cmd.Flags()
 	fs.StringVar(&c.Name, "name", c.Name, "Human-readable name for this member.")
 	fs.StringVar(&c.DataDir, "data-dir", "", "Path to the new data directory; ${name}.metastore when not given.")
-	registerEngine(fs, &c.StorageEngine)
+	serverflags.RegisterEngine(fs, &c.StorageEngine)
 	fs.StringVar(&c.InitialCluster, "initial-cluster", "", "Members of the new cluster, as name=URL pairs; this member alone when not given.")
 	fs.StringVar(&c.InitialClusterToken, "initial-cluster-token", c.InitialClusterToken, "Token of the new cluster.")
 	fs.StringVar(&peerURLs, "initial-advertise-peer-urls", "http://localhost:2380", "This member's peer URLs.")
@@ -63,17 +65,17 @@ func newSnapshotRestore() *cobra.Command {
 		if markCompacted != (o.BumpRevision > 0) {
 			return usage(errors.New("--mark-compacted and a --bump-revision above 0 go together: give both or none"))
 		}
-		if c.Logger, err = stderrLogger(level); err != nil {
+		if c.Logger, err = logging.NewStderr(level); err != nil {
 			return usage(err)
 		}
-		warnOfMemory(c.Logger, fs)
+		serverflags.WarnIfMemoryFallback(c.Logger, fs)
 		if c.AdvertisePeerURLs, err = config.ParseURLs("initial-advertise-peer-urls", peerURLs); err != nil {
 			return usage(err)
 		}
 		if c.DataDir == "" {
 			c.DataDir = c.Name + ".metastore"
 		}
-		o.File, c.AsEtcd = args[0], !fs.Changed(engineFlag)
+		o.File, c.AsEtcd = args[0], !fs.Changed(serverflags.EngineFlag)
 		if skipHash {
 			o.Check = etcdsnap.HashSkipped
 		}

@@ -1,4 +1,4 @@
-package main
+package serverflags
 
 import (
 	"flag"
@@ -37,7 +37,7 @@ var otherDefaults = map[string]string{
 }
 
 func TestEveryFlagOfEtcd(t *testing.T) {
-	mine := newRoot().Flags()
+	_, mine := newFlags()
 	n := 0
 	etcdFlags().VisitAll(func(f *flag.Flag) {
 		n++
@@ -75,7 +75,7 @@ func TestEveryFlagFromEverywhere(t *testing.T) {
 		}
 		for form, arg := range map[string]string{"--": "--" + f.Name + "=" + value, "-": "-" + f.Name + "=" + value} {
 			_, fs := newFlags()
-			if err := fs.Parse(twoDashes(fs, []string{arg})); err != nil || !fs.Changed(f.Name) {
+			if err := fs.Parse(NormalizeDashes(fs, []string{arg})); err != nil || !fs.Changed(f.Name) {
 				t.Errorf("%s%s: %v", form, f.Name, err)
 			}
 		}
@@ -112,10 +112,10 @@ func sample(name string) string {
 	return "x"
 }
 
-func newFlags() (*flags, *pflag.FlagSet) {
-	f := &flags{}
+func newFlags() (*Flags, *pflag.FlagSet) {
+	f := &Flags{}
 	fs := pflag.NewFlagSet("test", pflag.ContinueOnError)
-	f.register(fs)
+	f.Register(fs)
 	return f, fs
 }
 
@@ -130,7 +130,7 @@ func TestTwoDashes(t *testing.T) {
 		{[]string{"--", "-name"}, []string{"--", "-name"}},
 		{nil, []string{}},
 	} {
-		if got := twoDashes(fs, c.in); !slices.Equal(got, c.want) {
+		if got := NormalizeDashes(fs, c.in); !slices.Equal(got, c.want) {
 			t.Errorf("%q becomes %q, want %q", c.in, got, c.want)
 		}
 	}
@@ -151,7 +151,7 @@ func build(t *testing.T, args []string, file string) (config.Config, error) {
 	if err := fs.Parse(args); err != nil {
 		return config.Config{}, err
 	}
-	return f.config(fs)
+	return f.Config(fs)
 }
 
 func TestConfigFileSections(t *testing.T) {

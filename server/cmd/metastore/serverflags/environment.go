@@ -1,4 +1,4 @@
-package main
+package serverflags
 
 import (
 	"errors"
@@ -20,7 +20,7 @@ func variable(flag string) string {
 
 // readEnvironment sets the flags that were not given from the environment, and notes
 // unknown variables for the log.
-func (f *flags) readEnvironment(fs *pflag.FlagSet) error {
+func (f *Flags) readEnvironment(fs *pflag.FlagSet) error {
 	if err := f.readEnvironmentOf(fs, func(string) bool { return true }); err != nil {
 		return err
 	}
@@ -47,7 +47,7 @@ func (f *flags) readEnvironment(fs *pflag.FlagSet) error {
 
 // readEnvironmentOf sets the flags for which wanted is true. If a flag is given, too,
 // its variable is refused, even with the same value: one of the two was forgotten.
-func (f *flags) readEnvironmentOf(fs *pflag.FlagSet, wanted func(name string) bool) error {
+func (f *Flags) readEnvironmentOf(fs *pflag.FlagSet, wanted func(name string) bool) error {
 	var errs []error
 	fs.VisitAll(func(fl *pflag.Flag) {
 		if !wanted(fl.Name) || slices.Contains(notFromEnvironment, fl.Name) || slices.Contains(retired, fl.Name) {

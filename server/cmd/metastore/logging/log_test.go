@@ -1,4 +1,4 @@
-package main
+package logging
 
 import (
 	"encoding/json"
@@ -10,17 +10,14 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"metastore.io/metastore/server/node/config"
-	"metastore.io/metastore/server/test/system/member"
 )
 
 // logTo logs one line to a file and returns it.
-func logTo(t *testing.T, o logOptions, tell func(logs)) string {
+func logTo(t *testing.T, o Options, tell func(Loggers)) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "log")
-	o.outputs = file
-	l, err := newLogs(o)
+	o.Outputs = file
+	l, err := New(o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,8 +30,8 @@ func logTo(t *testing.T, o logOptions, tell func(logs)) string {
 }
 
 func TestLogLines(t *testing.T) {
-	line := logTo(t, logOptions{level: "info", format: formatJSON}, func(l logs) {
-		l.slog.With("member", "a1").Warn("something", "error", errors.New("why"), "took", 1500*time.Millisecond, "urls", []string{"x"})
+	line := logTo(t, Options{Level: "info", Format: FormatJSON}, func(l Loggers) {
+		l.Slog.With("member", "a1").Warn("something", "error", errors.New("why"), "took", 1500*time.Millisecond, "urls", []string{"x"})
 	})
 	var fields map[string]any
 	if err := json.Unmarshal([]byte(line), &fields); err != nil {
@@ -46,7 +43,7 @@ func TestLogLines(t *testing.T) {
 	if _, err := time.Parse("2006-01-02T15:04:05.999999Z0700", fmt.Sprint(fields["ts"])); err != nil {
 		t.Error(err)
 	}
-	if caller := fmt.Sprint(fields["caller"]); !regexp.MustCompile(`^metastore/log_test\.go:\d+$`).MatchString(caller) {
+	if caller := fmt.Sprint(fields["caller"]); !regexp.MustCompile(`^logging/log_test\.go:\d+$`).MatchString(caller) {
 		t.Errorf("caller %s", caller)
 	}
 	for k, want := range map[string]string{"msg": "something", "member": "a1", "error": "why", "took": "1.5s", "urls": "[x]"} {
@@ -57,18 +54,18 @@ func TestLogLines(t *testing.T) {
 }
 
 func TestLogFormatsAndLevels(t *testing.T) {
-	console := logTo(t, logOptions{level: "info", format: formatConsole}, func(l logs) { l.slog.Info("hello", "a", 1) })
-	if !regexp.MustCompile(`^\S+Z\tinfo\tmetastore/log_test\.go:\d+\thello\t{"a": 1}\n$`).MatchString(console) {
+	console := logTo(t, Options{Level: "info", Format: FormatConsole}, func(l Loggers) { l.Slog.Info("hello", "a", 1) })
+	if !regexp.MustCompile(`^\S+Z\tinfo\tlogging/log_test\.go:\d+\thello\t{"a": 1}\n$`).MatchString(console) {
 		t.Errorf("console: %q", console)
 	}
 	for level, want := range map[string]string{
 		"debug": "debug info warn error", "info": "info warn error", "warn": "warn error", "error": "error", "panic": "", "fatal": "",
 	} {
-		text := logTo(t, logOptions{level: level, format: formatJSON}, func(l logs) {
-			l.slog.Debug("x")
-			l.slog.Info("x")
-			l.slog.Warn("x")
-			l.slog.Error("x")
+		text := logTo(t, Options{Level: level, Format: FormatJSON}, func(l Loggers) {
+			l.Slog.Debug("x")
+			l.Slog.Info("x")
+			l.Slog.Warn("x")
+			l.Slog.Error("x")
 		})
 		var got []string
 		for _, m := range regexp.MustCompile(`"level":"(\w+)"`).FindAllStringSubmatch(text, -1) {
@@ -83,16 +80,16 @@ func TestLogFormatsAndLevels(t *testing.T) {
 func TestLogRotation(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "log")
-	l, err := newLogs(logOptions{
-		level: "info", outputs: file, rotate: true,
-		rotation: `{"maxsize": 1, "maxbackups": 1, "compress": false}`,
+	l, err := New(Options{
+		Level: "info", Outputs: file, Rotate: true,
+		Rotation: `{"maxsize": 1, "maxbackups": 1, "compress": false}`,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	long := strings.Repeat("x", 64<<10)
 	for range 40 { // two and a half megabytes
-		l.slog.Info(long)
+		l.Slog.Info(long)
 	}
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -109,34 +106,5 @@ func TestLogRotation(t *testing.T) {
 	}
 	if len(entries) < 2 {
 		t.Errorf("there are %d files", len(entries))
-	}
-}
-
-// Several outputs get every line.
-func TestLogOutputs(t *testing.T) {
-	t.Parallel()
-	m := member.New(t, "m", config.EngineMemory)
-	one, two := filepath.Join(t.TempDir(), "one"), filepath.Join(t.TempDir(), "two")
-	m.Flags = []string{"--log-outputs=stdout," + one + "," + two + "," + one}
-	m.Start()
-	m.WaitServing()
-	m.Terminate()
-	for _, f := range []string{one, two} {
-		b, err := os.ReadFile(f)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if n := strings.Count(string(b), "starting a member"); n != 1 {
-			t.Errorf("%s has the line %d times", f, n)
-		}
-		for _, line := range strings.Split(strings.TrimSpace(string(b)), "\n") {
-			var fields struct{ Level, TS, Caller, Msg string }
-			if err := json.Unmarshal([]byte(line), &fields); err != nil || fields.Level == "" || fields.TS == "" || fields.Caller == "" || fields.Msg == "" {
-				t.Errorf("%v in %s", err, line)
-			}
-		}
-	}
-	if !strings.Contains(m.Output.String(), "starting a member") {
-		t.Error("stdout has nothing of it")
 	}
 }

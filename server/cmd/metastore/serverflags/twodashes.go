@@ -1,4 +1,4 @@
-package main
+package serverflags
 
 import (
 	"strings"
@@ -8,7 +8,7 @@ import (
 
 // twoDashes writes flags of the form -name as --name: etcd takes both. Values, and arguments
 // after "--", stay unchanged.
-func twoDashes(fs *pflag.FlagSet, args []string) []string {
+func NormalizeDashes(fs *pflag.FlagSet, args []string) []string {
 	out := make([]string, 0, len(args))
 	for i := 0; i < len(args); i++ {
 		arg := args[i]

@@ -1,4 +1,4 @@
-package main
+package serverflags
 
 import (
 	"cmp"
@@ -35,7 +35,7 @@ var gatesOfKeys = map[string]string{
 }
 
 // readOldKey takes a key of an earlier release, and warns; ok is false for any other.
-func (f *flags) readOldKey(fs *pflag.FlagSet, key string, v *yaml.Node) (ok bool, err error) {
+func (f *Flags) readOldKey(fs *pflag.FlagSet, key string, v *yaml.Node) (ok bool, err error) {
 	if slices.Contains(retiredKeys, key) {
 		f.note(slog.LevelWarn, "key is no longer supported - ignoring", "key", key)
 		return true, nil
@@ -85,7 +85,7 @@ func successor(fs *pflag.FlagSet, name, value string) (now string, ok bool) {
 
 // checkEarlierFlags refuses the flags of earlier releases all at once, and names the
 // present ones: a command line that was written for such a release often has several.
-func checkEarlierFlags(fs *pflag.FlagSet, args []string) error {
+func CheckRemovedFlags(fs *pflag.FlagSet, args []string) error {
 	var found []string
 	for i := 0; i < len(args) && args[i] != "--"; i++ {
 		if !strings.HasPrefix(args[i], "-") {

@@ -1,4 +1,4 @@
-package main
+package serverflags
 
 import (
 	"encoding/json"
@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"metastore.io/metastore/server/cmd/metastore/logging"
 	"metastore.io/metastore/server/node/config"
 )
 
@@ -23,8 +24,8 @@ func readFile(t *testing.T, text string) (c config.Config, warned []string, err 
 	if err := fs.Parse([]string{"--config-file=" + file}); err != nil {
 		t.Fatal(err)
 	}
-	c, err = f.config(fs)
-	syncOutputs()
+	c, err = f.Config(fs)
+	logging.Sync()
 	lines, _ := os.ReadFile(log) // a file that is refused makes none
 	for l := range strings.Lines(string(lines)) {
 		var fields struct{ Level, Key, Flag string }

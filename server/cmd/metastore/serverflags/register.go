@@ -1,14 +1,15 @@
-package main
+package serverflags
 
 import (
 	"math"
 
 	"github.com/spf13/pflag"
 
+	"metastore.io/metastore/server/cmd/metastore/logging"
 	"metastore.io/metastore/server/node/config"
 )
 
-func (f *flags) register(fs *pflag.FlagSet) {
+func (f *Flags) Register(fs *pflag.FlagSet) {
 	f.c = config.Default()
 	fs.StringVar(&f.configFile, "config-file", "", "Path to the server configuration file. It replaces etcd's flags and environment variables; durations in it may also be whole nanoseconds.")
 	f.registerMember(fs)
@@ -25,11 +26,11 @@ func (f *flags) register(fs *pflag.FlagSet) {
 	takeExponents(fs)
 }
 
-func (f *flags) registerMember(fs *pflag.FlagSet) {
+func (f *Flags) registerMember(fs *pflag.FlagSet) {
 	c := &f.c
 	fs.StringVar(&c.Name, "name", c.Name, "Human-readable name for this member.")
 	fs.StringVar(&c.DataDir, "data-dir", "", "Path to the data directory; ${name}.metastore when not given.")
-	registerEngine(fs, &c.StorageEngine)
+	RegisterEngine(fs, &c.StorageEngine)
 	fs.StringVar(&f.listenClient, "listen-client-urls", "http://localhost:2379", "URLs to listen on for client traffic.")
 	fs.StringVar(&f.listenClientHTTP, "listen-client-http-urls", "", "URLs to listen on for HTTP only; the other client URLs then are for gRPC only.")
 	fs.StringVar(&f.advertiseClient, "advertise-client-urls", "http://localhost:2379", "This member's client URLs, as clients reach them.")
@@ -47,7 +48,7 @@ func (f *flags) registerMember(fs *pflag.FlagSet) {
 	fs.StringVar(&f.hostWhitelist, "host-whitelist", "*", "Host names by which HTTP requests without TLS may call this member; * or nothing allows all.")
 }
 
-func (f *flags) registerCluster(fs *pflag.FlagSet) {
+func (f *Flags) registerCluster(fs *pflag.FlagSet) {
 	c := &f.c
 	fs.StringVar(&c.InitialCluster, "initial-cluster", "", "First members, as name=URL pairs; this member alone when not given.")
 	fs.StringVar(&c.InitialClusterState, "initial-cluster-state", c.InitialClusterState, "new, or existing to join a running cluster.")
@@ -59,7 +60,7 @@ func (f *flags) registerCluster(fs *pflag.FlagSet) {
 	fs.IntVar(&c.RaftGroups, "raft-groups", c.RaftGroups, "Fewest Raft groups that the cluster has. Those that are missing are added once all members run this version; none can go back then.")
 }
 
-func (f *flags) registerDiscovery(fs *pflag.FlagSet) {
+func (f *Flags) registerDiscovery(fs *pflag.FlagSet) {
 	d := &f.c.Discovery
 	s := &d.Spec
 	fs.StringVar(&d.SRV, "discovery-srv", "", "DNS domain whose SRV records name the first members.")
@@ -79,7 +80,7 @@ func (f *flags) registerDiscovery(fs *pflag.FlagSet) {
 	fs.StringVar(&s.Auth.Password, "discovery-password", "", "Discovery: the user's password.")
 }
 
-func (f *flags) registerRaft(fs *pflag.FlagSet) {
+func (f *Flags) registerRaft(fs *pflag.FlagSet) {
 	c := &f.c
 	fs.UintVar(&c.HeartbeatMillis, "heartbeat-interval", c.HeartbeatMillis, "Milliseconds between two heartbeats of the leader.")
 	fs.UintVar(&c.ElectionMillis, "election-timeout", c.ElectionMillis, "Milliseconds without a heartbeat after which a member stands for election.")
@@ -89,13 +90,13 @@ func (f *flags) registerRaft(fs *pflag.FlagSet) {
 	fs.Uint64Var(&c.SnapshotCatchUp, "snapshot-catchup-entries", c.SnapshotCatchUp, "Log entries kept for slow followers.")
 }
 
-func (f *flags) registerLimits(fs *pflag.FlagSet) {
+func (f *Flags) registerLimits(fs *pflag.FlagSet) {
 	c := &f.c
 	fs.Int64Var(&c.QuotaBackendBytes, "quota-backend-bytes", 0, "Bytes of data at which the NOSPACE alarm stops writes; 0 is 2 GiB, a negative number no limit.")
 	fs.UintVar(&c.MaxTxnOps, "max-txn-ops", c.MaxTxnOps, "Most operations in one transaction.")
 	fs.UintVar(&c.MaxRequestBytes, "max-request-bytes", c.MaxRequestBytes, "Largest request, in bytes.")
 	fs.Uint32Var(&c.MaxConcurrentStreams, "max-concurrent-streams", math.MaxUint32, "Most streams at a time on one client connection.")
-	fs.Var(choice{&c.AutoCompactionMode, []string{"periodic", "revision"}}, "auto-compaction-mode",
+	fs.Var(Enum(&c.AutoCompactionMode, "periodic", "revision"), "auto-compaction-mode",
 		"What --auto-compaction-retention counts: periodic for time, revision for revisions.")
 	fs.StringVar(&c.AutoCompactionSetting, "auto-compaction-retention", c.AutoCompactionSetting, "History to keep: hours or a duration such as 30m (periodic), or revisions (revision); 0 keeps all.")
 	fs.DurationVar(&c.WatchProgressInterval, "watch-progress-notify-interval", c.WatchProgressInterval, "How often an idle watcher is told the current revision.")
@@ -106,14 +107,14 @@ func (f *flags) registerLimits(fs *pflag.FlagSet) {
 	fs.DurationVar(&c.WarnRequestAfter, "warning-unary-request-duration", c.WarnRequestAfter, "Log a warning when answering a request takes longer.")
 }
 
-func (f *flags) registerChecks(fs *pflag.FlagSet) {
+func (f *Flags) registerChecks(fs *pflag.FlagSet) {
 	c := &f.c
 	fs.DurationVar(&c.CorruptCheckTime, "corrupt-check-time", 0, "Time between two comparisons of the members' data; 0 is never.")
 	fs.DurationVar(&c.CompactHashCheckTime, "compact-hash-check-time", c.CompactHashCheckTime, "Time between two comparisons of compacted data, with the feature gate CompactHashCheck.")
 	fs.UintVar(&c.DefragMegabytes, "bootstrap-defrag-threshold-megabytes", 0, "Defragment at the start when that frees so many megabytes; 0 is never.")
 }
 
-func (f *flags) registerTLS(fs *pflag.FlagSet) {
+func (f *Flags) registerTLS(fs *pflag.FlagSet) {
 	c := &f.c
 	client, peer := &c.ClientTLS, &c.PeerTLS
 	fs.StringVar(&client.CertFile, "cert-file", "", "Certificate for client traffic.")
@@ -151,23 +152,23 @@ const (
 	clientSkipFlag = "client-skip-client-san-verification"
 )
 
-func (f *flags) registerAuth(fs *pflag.FlagSet) {
+func (f *Flags) registerAuth(fs *pflag.FlagSet) {
 	c := &f.c
 	fs.StringVar(&c.AuthToken, "auth-token", c.AuthToken, "Tokens of users: simple, or jwt,pub-key=FILE,priv-key=FILE,sign-method=METHOD,ttl=DURATION.")
 	fs.UintVar(&c.AuthTokenTTLSeconds, "auth-token-ttl", c.AuthTokenTTLSeconds, "Seconds after which an unused simple token ends.")
 	fs.UintVar(&c.BcryptCost, "bcrypt-cost", c.BcryptCost, "Cost of hashing a password, 4 to 31; 10 for any other.")
 }
 
-func (f *flags) registerLog(fs *pflag.FlagSet) {
+func (f *Flags) registerLog(fs *pflag.FlagSet) {
 	l := &f.log
-	fs.StringVar(&l.level, "log-level", defaultLogLevel, "debug, info, warn, error, dpanic, panic or fatal.")
-	fs.StringVar(&l.outputs, "log-outputs", outputDefault, "default or stderr, stdout, systemd/journal, or files, with commas between.")
-	fs.StringVar(&l.format, "log-format", formatJSON, "json or console.")
-	fs.BoolVar(&l.rotate, "enable-log-rotation", false, "Rotate the one file of --log-outputs.")
-	fs.StringVar(&l.rotation, "log-rotation-config-json", defaultRotation, "How to rotate: megabytes, days and files to keep; 0 is no limit.")
+	fs.StringVar(&l.Level, "log-level", logging.DefaultLevel, "debug, info, warn, error, dpanic, panic or fatal.")
+	fs.StringVar(&l.Outputs, "log-outputs", logging.OutputDefault, "default or stderr, stdout, systemd/journal, or files, with commas between.")
+	fs.StringVar(&l.Format, "log-format", logging.FormatJSON, "json or console.")
+	fs.BoolVar(&l.Rotate, "enable-log-rotation", false, "Rotate the one file of --log-outputs.")
+	fs.StringVar(&l.Rotation, "log-rotation-config-json", logging.DefaultRotation, "How to rotate: megabytes, days and files to keep; 0 is no limit.")
 }
 
-func (f *flags) registerRocksDB(fs *pflag.FlagSet) {
+func (f *Flags) registerRocksDB(fs *pflag.FlagSet) {
 	o := &f.c.RocksDB
 	fs.Int64Var(&o.BlockCacheBytes, "rocksdb-block-cache-bytes", o.BlockCacheBytes, "Size of the block cache, in bytes.")
 	fs.Int64Var(&o.WriteBufferBytes, "rocksdb-write-buffer-bytes", o.WriteBufferBytes, "Size of a write buffer, in bytes.")
@@ -175,7 +176,7 @@ func (f *flags) registerRocksDB(fs *pflag.FlagSet) {
 	fs.IntVar(&o.MaxBackgroundJobs, "rocksdb-max-background-jobs", o.MaxBackgroundJobs, "Most flushes and compactions at a time.")
 	fs.IntVar(&o.BloomBitsPerKey, "rocksdb-bloom-bits-per-key", o.BloomBitsPerKey, "Bits per key of the bloom filters; 0 is no filters.")
 	f.compression = string(o.Compression)
-	fs.Var(choice{&f.compression, []string{"none", "lz4", "zstd", "snappy"}}, "rocksdb-compression", "none, lz4, zstd or snappy.")
+	fs.Var(Enum(&f.compression, "none", "lz4", "zstd", "snappy"), "rocksdb-compression", "none, lz4, zstd or snappy.")
 	fs.IntVar(&o.MaxOpenFiles, "rocksdb-max-open-files", o.MaxOpenFiles, "Most open files; -1 is no limit.")
 	fs.IntVar(&o.Level0FileNumCompactionTrigger, "rocksdb-level0-file-num-compaction-trigger", o.Level0FileNumCompactionTrigger, "Files of level 0 that start a compaction.")
 	fs.IntVar(&o.Level0SlowdownWritesTrigger, "rocksdb-level0-slowdown-writes-trigger", o.Level0SlowdownWritesTrigger, "Files of level 0 that slow writes down.")

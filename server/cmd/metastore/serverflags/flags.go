@@ -1,4 +1,4 @@
-package main
+package serverflags
 
 import (
 	"context"
@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/types"
 	"go.etcd.io/etcd/pkg/v3/netutil"
 
+	"metastore.io/metastore/server/cmd/metastore/logging"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/node/datadir"
 	"metastore.io/metastore/server/store/engine/rocksdb"
@@ -23,9 +24,9 @@ import (
 // flags are etcd's, by etcd's names, and MetaStore's own. A flag that is not given may
 // come from the environment as ETCD_NAME_IN_CAPITALS. A config file replaces both, as
 // in etcd.
-type flags struct {
+type Flags struct {
 	configFile string
-	log        logOptions
+	log        logging.Options
 	c          config.Config
 
 	// Lists, as they are given.
@@ -49,12 +50,12 @@ type note struct {
 	attrs []any
 }
 
-func (f *flags) note(level slog.Level, text string, attrs ...any) {
+func (f *Flags) note(level slog.Level, text string, attrs ...any) {
 	f.notes = append(f.notes, note{level, text, attrs})
 }
 
 // config returns the configuration of the member.
-func (f *flags) config(fs *pflag.FlagSet) (config.Config, error) {
+func (f *Flags) Config(fs *pflag.FlagSet) (config.Config, error) {
 	f, fs, err := f.gather(fs)
 	if err != nil {
 		return config.Config{}, err
@@ -62,9 +63,27 @@ func (f *flags) config(fs *pflag.FlagSet) (config.Config, error) {
 	return f.build(fs)
 }
 
+// Inspect returns the settings that a member with this command line has, given the current environment.
+// Unlike Flags.Config, it opens no log and neither completes nor validates the configuration.
+func Inspect(args []string) (config.Config, error) {
+	var given Flags
+	fs := pflag.NewFlagSet("metastore", pflag.ContinueOnError)
+	given.Register(fs)
+	if err := fs.Parse(NormalizeDashes(fs, args)); err != nil {
+		return config.Config{}, err
+	}
+	f, _, err := given.gather(fs)
+	if err != nil {
+		return config.Config{}, err
+	}
+	c := f.c
+	err = f.parse(&c)
+	return c, err
+}
+
 // gather brings flags, environment and config file together, in the flags that it
 // returns.
-func (f *flags) gather(fs *pflag.FlagSet) (*flags, *pflag.FlagSet, error) {
+func (f *Flags) gather(fs *pflag.FlagSet) (*Flags, *pflag.FlagSet, error) {
 	file := f.configFile
 	if file == "" {
 		file = os.Getenv(variable("config-file"))
@@ -78,9 +97,9 @@ func (f *flags) gather(fs *pflag.FlagSet) (*flags, *pflag.FlagSet, error) {
 		}
 		return f, fs, nil
 	}
-	fromFile := &flags{}
+	fromFile := &Flags{}
 	all := pflag.NewFlagSet("file", pflag.ContinueOnError)
-	fromFile.register(all)
+	fromFile.Register(all)
 	if err := errors.Join(f.readEnvironmentOf(fs, own), copyOwn(fs, all)); err != nil {
 		return nil, nil, err
 	}
@@ -103,7 +122,7 @@ func own(name string) bool {
 // rocksDBSettings is how the names of RocksDB's settings begin.
 const rocksDBSettings = "rocksdb-"
 
-var ownSettings = []string{engineFlag, "admin-trusted-ca-file", "force-new-cluster-once", "keyspace-domain", "raft-groups", rocksDBSettings}
+var ownSettings = []string{EngineFlag, "admin-trusted-ca-file", "force-new-cluster-once", "keyspace-domain", "raft-groups", rocksDBSettings}
 
 // replacedByFile are the flags of the command line that a config file replaces.
 func replacedByFile(fs *pflag.FlagSet) (names []string) {
@@ -126,14 +145,14 @@ func copyOwn(from, to *pflag.FlagSet) error {
 }
 
 // build makes the configuration from the present values of the flags.
-func (f *flags) build(fs *pflag.FlagSet) (config.Config, error) {
+func (f *Flags) build(fs *pflag.FlagSet) (config.Config, error) {
 	c := f.c
-	logs, err := newLogs(f.log)
+	logs, err := logging.New(f.log)
 	if err != nil {
 		return c, err
 	}
-	c.Logger, c.ClientTLS.Logger, c.PeerTLS.Logger = logs.slog, logs.zap, logs.zap
-	c.Debug = f.log.level == "debug"
+	c.Logger, c.ClientTLS.Logger, c.PeerTLS.Logger = logs.Slog, logs.Zap, logs.Zap
+	c.Debug = f.log.Level == "debug"
 	for _, n := range f.notes {
 		c.Logger.Log(context.Background(), n.level, n.text, n.attrs...)
 	}
@@ -154,11 +173,11 @@ func (f *flags) build(fs *pflag.FlagSet) (config.Config, error) {
 	}
 	f.useDefaultHost(&c, fs)
 	tellIgnored(&c, fs)
-	warnOfMemory(c.Logger, fs)
+	WarnIfMemoryFallback(c.Logger, fs)
 	return c, c.Validate()
 }
 
-func (f *flags) parse(c *config.Config) error {
+func (f *Flags) parse(c *config.Config) error {
 	var errs []error
 	for _, l := range []struct {
 		flag, list string
@@ -225,7 +244,7 @@ func parseOrigins(list string) ([]string, error) {
 
 // useDefaultHost advertises the machine's own address if a member listens on all
 // addresses and no flag says what to advertise. etcd does the same.
-func (f *flags) useDefaultHost(c *config.Config, fs *pflag.FlagSet) {
+func (f *Flags) useDefaultHost(c *config.Config, fs *pflag.FlagSet) {
 	for _, l := range []struct {
 		flag      string
 		listen    []url.URL

@@ -1,4 +1,4 @@
-package main
+package logging
 
 import (
 	"io"
@@ -194,7 +194,7 @@ func openOutput(w io.Writer, tell func(lost int) []byte) *output {
 }
 
 // syncOutputs waits until the outputs have written all lines, except on targets that hang.
-func syncOutputs() {
+func Sync() {
 	outputs.Lock()
 	all := slices.Clone(outputs.all)
 	outputs.Unlock()

@@ -1,6 +1,7 @@
-package main
+package serverflags
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"metastore.io/metastore/server/cmd/metastore/logging"
 	"metastore.io/metastore/server/node/config"
 	"metastore.io/metastore/server/store/engine/rocksdb"
 )
@@ -32,10 +34,10 @@ func buildLog(t *testing.T, args []string, file string) string {
 	if err := fs.Parse(args); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := f.config(fs); err != nil {
+	if _, err := f.Config(fs); err != nil {
 		t.Fatal(err)
 	}
-	syncOutputs()
+	logging.Sync()
 	log, err := os.ReadFile(name)
 	if err != nil {
 		t.Fatal(err)
@@ -122,7 +124,7 @@ func TestFlagsOfEarlierReleases(t *testing.T) {
 		{"-- --enable-v2", ""},
 	} {
 		_, fs := newFlags()
-		err := checkEarlierFlags(fs, twoDashes(fs, strings.Fields(c.args)))
+		err := CheckRemovedFlags(fs, NormalizeDashes(fs, strings.Fields(c.args)))
 		if (err == nil) != (c.says == "") || err != nil && !strings.HasSuffix(err.Error(), c.says) {
 			t.Errorf("%s: %v, want %q", c.args, err, c.says)
 		}
@@ -134,5 +136,30 @@ func TestFlagsOfEarlierReleases(t *testing.T) {
 		if !strings.Contains(log, now) {
 			t.Errorf("%s is missing in %s", now, log)
 		}
+	}
+}
+
+// Without --data-dir, a member does not start empty next to etcd's default data directory. One that
+// already has data there keeps starting.
+func TestDefaultDataDirOfEtcd(t *testing.T) {
+	t.Chdir(t.TempDir())
+	configure := func() error {
+		var f Flags
+		fs := pflag.NewFlagSet("metastore", pflag.ContinueOnError)
+		f.Register(fs)
+		if err := fs.Parse([]string{"--name=m", "--log-level=error"}); err != nil {
+			t.Fatal(err)
+		}
+		_, err := f.Config(fs)
+		return err
+	}
+	if err := errors.Join(configure(), os.MkdirAll("m.etcd/member/snap", 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	if err := configure(); err == nil || !strings.Contains(err.Error(), "snapshot restore m.etcd/member/snap/db --skip-hash-check --data-dir=m.metastore") {
+		t.Errorf("next to etcd's data: %v", err)
+	}
+	if err := errors.Join(os.Mkdir("m.metastore", 0o700), os.WriteFile("m.metastore/MARKER", nil, 0o600), configure()); err != nil {
+		t.Errorf("with data of its own: %v", err)
 	}
 }

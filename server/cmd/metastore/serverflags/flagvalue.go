@@ -1,4 +1,4 @@
-package main
+package serverflags
 
 import (
 	"math"
@@ -41,6 +41,9 @@ type choice struct {
 	value *string
 	words []string
 }
+
+// Enum returns a flag value that stores one of the allowed words in value. See choice for the accepted spellings.
+func Enum(value *string, allowed ...string) pflag.Value { return choice{value, allowed} }
 
 func (c choice) String() string {
 	if c.value == nil { // pflag also calls this for a zero value

@@ -1,4 +1,4 @@
-package main
+package serverflags
 
 import (
 	"bytes"
@@ -71,7 +71,7 @@ var blank = regexp.MustCompile(`(?m)^[ \t]+\r?$`)
 
 // readConfigFile sets the flag with the name of each key. An empty value leaves the
 // default.
-func (f *flags) readConfigFile(fs *pflag.FlagSet, name string) error {
+func (f *Flags) readConfigFile(fs *pflag.FlagSet, name string) error {
 	b, err := os.ReadFile(name)
 	if err != nil {
 		return fmt.Errorf("--config-file: %w", err)
@@ -96,7 +96,7 @@ func (f *flags) readConfigFile(fs *pflag.FlagSet, name string) error {
 
 // dropRepeated keeps the last of several keys with the same name, as etcd does. It
 // makes all keys lower case, since etcd ignores their case.
-func (f *flags) dropRepeated(n *yaml.Node) {
+func (f *Flags) dropRepeated(n *yaml.Node) {
 	if n.Kind == yaml.MappingNode {
 		last := map[string]int{}
 		for i := 0; i+1 < len(n.Content); i += 2 {
@@ -143,7 +143,7 @@ func where(file []byte) string {
 	return ""
 }
 
-func (f *flags) readSection(fs *pflag.FlagSet, path string, s section, keys map[string]yaml.Node) error {
+func (f *Flags) readSection(fs *pflag.FlagSet, path string, s section, keys map[string]yaml.Node) error {
 	var errs []error
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		value := keys[key]
@@ -170,7 +170,7 @@ func (f *flags) readSection(fs *pflag.FlagSet, path string, s section, keys map[
 }
 
 // setFromFile sets a flag to a value whose type fits to it. An unknown key has no effect, as with etcd.
-func (f *flags) setFromFile(fs *pflag.FlagSet, key, flag string, v *yaml.Node) error {
+func (f *Flags) setFromFile(fs *pflag.FlagSet, key, flag string, v *yaml.Node) error {
 	fl := fs.Lookup(flag)
 	if fl == nil || fl.Hidden || slices.Contains(notFromEnvironment, flag) {
 		if begins := key[:min(len(key), 4)]; slices.ContainsFunc(ownSettings, func(s string) bool { return strings.HasPrefix(s, begins) }) {

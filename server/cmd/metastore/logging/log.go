@@ -1,4 +1,4 @@
-package main
+package logging
 
 import (
 	"encoding/json"
@@ -24,56 +24,56 @@ import (
 )
 
 const (
-	outputDefault = "default" // is stderr
-	outputStderr  = "stderr"
-	outputStdout  = "stdout"
-	outputJournal = "systemd/journal"
+	OutputDefault = "default" // is stderr
+	OutputStderr  = "stderr"
+	OutputStdout  = "stdout"
+	OutputJournal = "systemd/journal"
 
-	formatJSON      = "json"
-	formatConsole   = "console"
-	defaultLogLevel = "info"
-	defaultRotation = `{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}`
+	FormatJSON      = "json"
+	FormatConsole   = "console"
+	DefaultLevel    = "info"
+	DefaultRotation = `{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}`
 )
 
 // logOptions are the flags about logging.
-type logOptions struct {
-	level, format, outputs string
-	rotate                 bool
-	rotation               string // JSON, of lumberjack's fields
+type Options struct {
+	Level, Format, Outputs string
+	Rotate                 bool
+	Rotation               string // JSON, of lumberjack's fields
 }
 
 // logs is one log with two interfaces: the server writes to slog, etcd's libraries to
 // zap. Lines look like etcd's: level, ts, caller and msg come first.
-type logs struct {
-	slog *slog.Logger
-	zap  *zap.Logger
+type Loggers struct {
+	Slog *slog.Logger
+	Zap  *zap.Logger
 }
 
-func newLogs(o logOptions) (logs, error) {
-	level, err := zapcore.ParseLevel(o.level)
+func New(o Options) (Loggers, error) {
+	level, err := zapcore.ParseLevel(o.Level)
 	if err != nil {
-		return logs{}, refuse("log-level", o.level, "debug, info, warn, error, dpanic, panic or fatal")
+		return Loggers{}, refuse("log-level", o.Level, "debug, info, warn, error, dpanic, panic or fatal")
 	}
 	encoder := zapcore.NewJSONEncoder(logutil.DefaultZapLoggerConfig.EncoderConfig)
-	switch o.format {
-	case formatJSON, "":
-	case formatConsole:
+	switch o.Format {
+	case FormatJSON, "":
+	case FormatConsole:
 		encoder = zapcore.NewConsoleEncoder(logutil.DefaultZapLoggerConfig.EncoderConfig)
 	default:
-		return logs{}, refuse("log-format", o.format, "json or console")
+		return Loggers{}, refuse("log-format", o.Format, "json or console")
 	}
 	sink, err := o.open(lostLinesIn(encoder))
 	if err != nil {
-		return logs{}, err
+		return Loggers{}, err
 	}
 	log.SetOutput(openOutput(os.Stderr, lostLines)) // for libraries that know no other log
 	core := zapcore.NewCore(encoder, sink, level)
-	l := logs{
-		zap:  zap.New(core, zap.AddCaller(), zap.ErrorOutput(sink)),
-		slog: slog.New(zapslog.NewHandler(core, zapslog.WithCaller(true), zapslog.AddStacktraceAt(slog.Level(math.MaxInt)))),
+	l := Loggers{
+		Zap:  zap.New(core, zap.AddCaller(), zap.ErrorOutput(sink)),
+		Slog: slog.New(zapslog.NewHandler(core, zapslog.WithCaller(true), zapslog.AddStacktraceAt(slog.Level(math.MaxInt)))),
 	}
 	if level == zapcore.DebugLevel {
-		grpclog.SetLoggerV2(zapgrpc.NewLogger(l.zap))
+		grpclog.SetLoggerV2(zapgrpc.NewLogger(l.Zap))
 	} else {
 		grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, io.Discard))
 	}
@@ -100,8 +100,8 @@ func lostLinesIn(encoder zapcore.Encoder) func(lost int) []byte {
 
 // open opens the outputs. Each may hang without stopping the others. tell makes the
 // line about lost lines.
-func (o logOptions) open(tell func(lost int) []byte) (zapcore.WriteSyncer, error) {
-	names := slices.Compact(slices.Sorted(slices.Values(strings.Split(o.outputs, ","))))
+func (o Options) open(tell func(lost int) []byte) (zapcore.WriteSyncer, error) {
+	names := slices.Compact(slices.Sorted(slices.Values(strings.Split(o.Outputs, ","))))
 	alone := len(names) == 1
 	if slices.Contains(names, "/dev/null") {
 		return zapcore.AddSync(io.Discard), nil
@@ -114,23 +114,23 @@ func (o logOptions) open(tell func(lost int) []byte) (zapcore.WriteSyncer, error
 	for _, name := range names {
 		var sink io.Writer
 		switch {
-		case name == outputStderr, name == outputDefault && alone, name == "" && alone:
+		case name == OutputStderr, name == OutputDefault && alone, name == "" && alone:
 			sink = os.Stderr
-		case name == outputStdout:
+		case name == OutputStdout:
 			sink = os.Stdout
-		case name == outputJournal && alone:
+		case name == OutputJournal && alone:
 			//nolint:staticcheck // SA1019: it stays in the 3.7 line that this builds with
 			if sink, err = logutil.NewJournalWriter(os.Stderr); err != nil {
-				return nil, fmt.Errorf("--log-outputs=%s: %w", o.outputs, err)
+				return nil, fmt.Errorf("--log-outputs=%s: %w", o.Outputs, err)
 			}
-		case name == outputDefault, name == outputJournal, name == "":
-			return nil, refuse("log-outputs", o.outputs, "default or systemd/journal alone, or stdout, stderr and files with commas between,")
+		case name == OutputDefault, name == OutputJournal, name == "":
+			return nil, refuse("log-outputs", o.Outputs, "default or systemd/journal alone, or stdout, stderr and files with commas between,")
 		case file != nil:
 			file.Filename = name
 			sink = file
 		default:
 			if sink, err = openLogFile(name); err != nil {
-				return nil, fmt.Errorf("--log-outputs=%s: %w", o.outputs, err)
+				return nil, fmt.Errorf("--log-outputs=%s: %w", o.Outputs, err)
 			}
 		}
 		sinks = append(sinks, openOutput(sink, tell))
@@ -150,21 +150,21 @@ func openLogFile(name string) (io.Writer, error) {
 
 // rotated returns the settings of the rotating log file, without its name; nil: no file
 // rotates.
-func (o logOptions) rotated(names []string) (*lumberjack.Logger, error) {
-	if !o.rotate {
+func (o Options) rotated(names []string) (*lumberjack.Logger, error) {
+	if !o.Rotate {
 		return nil, nil
 	}
 	files := 0
 	for _, n := range names {
-		if n != outputDefault && n != outputStderr && n != outputStdout && n != outputJournal && n != "" {
+		if n != OutputDefault && n != OutputStderr && n != OutputStdout && n != OutputJournal && n != "" {
 			files++
 		}
 	}
 	if files != 1 {
-		return nil, refuse("log-outputs", o.outputs, "exactly one file, with --enable-log-rotation,")
+		return nil, refuse("log-outputs", o.Outputs, "exactly one file, with --enable-log-rotation,")
 	}
 	l := &lumberjack.Logger{}
-	if err := json.Unmarshal([]byte(o.rotation), l); err != nil {
+	if err := json.Unmarshal([]byte(o.Rotation), l); err != nil {
 		var syntax *json.SyntaxError
 		var wrong *json.UnmarshalTypeError
 		switch {
@@ -173,19 +173,19 @@ func (o logOptions) rotated(names []string) (*lumberjack.Logger, error) {
 		case errors.As(err, &wrong):
 			err = fmt.Errorf("invalid log rotation config: %w", err)
 		}
-		return nil, fmt.Errorf("--log-rotation-config-json=%s is not valid: %w; JSON such as %s is allowed", o.rotation, err, defaultRotation)
+		return nil, fmt.Errorf("--log-rotation-config-json=%s is not valid: %w; JSON such as %s is allowed", o.Rotation, err, DefaultRotation)
 	}
 	return l, nil
 }
 
 // stderrLogger returns the logger for the subcommands.
-func stderrLogger(level string) (*slog.Logger, error) {
-	l, err := newLogs(logOptions{level: level, outputs: outputStderr})
-	return l.slog, err
+func NewStderr(level string) (*slog.Logger, error) {
+	l, err := New(Options{Level: level, Outputs: OutputStderr})
+	return l.Slog, err
 }
 
 // tellFatal logs why the process ends. Scripts look for a line of the level fatal, as etcd writes it.
-func tellFatal(l *zap.Logger, err error) {
+func LogFatal(l *zap.Logger, err error) {
 	l.WithOptions(zap.WithFatalHook(goesOn{}), zap.WithCaller(false)).Fatal("the member ends", zap.Error(err))
 }
 
@@ -194,3 +194,10 @@ type goesOn struct{}
 
 // OnWrite implements zapcore.CheckWriteHook.
 func (goesOn) OnWrite(*zapcore.CheckedEntry, []zapcore.Field) {}
+
+func refuse(flag string, value any, allowed string) error {
+	return fmt.Errorf("--%s=%v is not valid: %s is allowed", flag, value, allowed)
+}
+
+// WriteExitMessage queues the last line of the process for standard error, even if the queue is full.
+func WriteExitMessage(text string) { openOutput(os.Stderr, lostLines).WriteLast(text) }

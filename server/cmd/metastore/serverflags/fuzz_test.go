@@ -1,4 +1,4 @@
-package main
+package serverflags
 
 import (
 	"errors"
@@ -16,14 +16,14 @@ import (
 
 // parseFlags parses arguments in the same way as the command serve.
 func parseFlags(args ...string) (config.Config, *pflag.FlagSet, error) {
-	var f flags
+	var f Flags
 	fs := pflag.NewFlagSet("metastore", pflag.ContinueOnError)
 	fs.SetOutput(&strings.Builder{})
-	f.register(fs)
+	f.Register(fs)
 	if err := fs.Parse(args); err != nil {
 		return config.Config{}, fs, err
 	}
-	c, err := f.config(fs)
+	c, err := f.Config(fs)
 	c.Logger, c.ClientTLS.Logger, c.PeerTLS.Logger = nil, nil, nil
 	return c, fs, err
 }

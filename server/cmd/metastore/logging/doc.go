@@ -1,0 +1,2 @@
+// Package logging sets up the log of the metastore command.
+package logging

@@ -1,0 +1,129 @@
+package logging
+
+import (
+	"bufio"
+	"bytes"
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// fullPipe returns a full pipe without a reader.
+func fullPipe(t *testing.T) (r, w *os.File) {
+	t.Helper()
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { r.Close(); w.Close() })
+	if err := w.SetWriteDeadline(time.Now().Add(50 * time.Millisecond)); err != nil {
+		t.Fatal(err)
+	}
+	for {
+		if _, err := w.Write([]byte("\n")); err != nil {
+			break
+		}
+	}
+	if err := w.SetWriteDeadline(time.Time{}); err != nil {
+		t.Fatal(err)
+	}
+	return r, w
+}
+
+// Lines that do not fit into a pipe without a reader are lost and counted. The others
+// arrive whole and in order.
+func TestOutputThatHangs(t *testing.T) {
+	r, w := fullPipe(t)
+	o := &output{w: w, tell: func(lost int) []byte { return fmt.Appendf(nil, "lost %d\n", lost) }}
+	const lines = 1000
+	begin := time.Now()
+	for i := range lines {
+		text := fmt.Appendf(nil, "%d %s\n", i, strings.Repeat("x", i*10))
+		if n, err := o.Write(text); n != len(text) || err != nil {
+			t.Fatalf("line %d: %d, %v", i, n, err)
+		}
+	}
+	if took := time.Since(begin); took > 10*time.Second {
+		t.Errorf("%d lines took %s", lines, took)
+	}
+	go func() {
+		_ = o.Sync()
+		fmt.Fprintln(o, "end")
+	}()
+	next, lost := 0, 0
+	for in := bufio.NewReader(r); ; {
+		text, err := in.ReadString('\n')
+		if err != nil {
+			t.Fatal(err)
+		}
+		var i int
+		switch {
+		case text == "\n":
+			continue
+		case text == "end\n":
+			if next != lines || lost == 0 {
+				t.Errorf("%d lines are accounted for, %d of them as lost", next, lost)
+			}
+			return
+		case strings.HasPrefix(text, "lost "):
+			_, err = fmt.Sscanf(text, "lost %d", &i)
+			next, lost = next+i, lost+i
+		default:
+			if _, err = fmt.Sscanf(text, "%d", &i); i != next || len(text) != len(fmt.Sprint(i))+2+10*i {
+				t.Fatalf("line %d has %d bytes and comes as number %d", i, len(text), next)
+			}
+			next++
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// refusing fails as a full disk does: in the midst of a line.
+type refusing struct {
+	mu   sync.Mutex
+	room int
+	got  bytes.Buffer
+}
+
+func (r *refusing) Write(p []byte) (int, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	n := min(len(p), r.room)
+	r.room -= n
+	r.got.Write(p[:n])
+	if n < len(p) {
+		return n, syscall.ENOSPC
+	}
+	return n, nil
+}
+
+func (r *refusing) free(n int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.room = n
+}
+
+// A line that has begun is finished once there is room; lines that found none are
+// counted.
+func TestOutputWithoutRoom(t *testing.T) {
+	r := &refusing{}
+	o := &output{w: r, tell: func(lost int) []byte { return fmt.Appendf(nil, "lost %d\n", lost) }}
+	fmt.Fprintln(o, "one")
+	fmt.Fprintln(o, "two")
+	r.free(9)
+	fmt.Fprintln(o, "three") // two letters of it fit
+	r.free(1000)
+	fmt.Fprintln(o, "four")
+	if err := o.Sync(); err != nil {
+		t.Fatal(err)
+	}
+	if got := r.got.String(); got != "lost 2\nthree\nfour\n" {
+		t.Errorf("it got %q", got)
+	}
+}

@@ -1,0 +1,2 @@
+// Package serverflags builds the configuration of a member.
+package serverflags
