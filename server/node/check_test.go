@@ -127,7 +127,7 @@ func TestCheckRefusesWhatIsNoDataDir(t *testing.T) {
 	write("file", "no folder")
 	write("nonsense/MARKER", "nonsense\n")
 	wantCode(t, dir, of("missing"), exit.Usage, "missing")
-	wantCode(t, dir, of("file"), exit.Usage, "not a folder")
+	wantCode(t, dir, of("file"), exit.Usage, "not a directory")
 	wantCode(t, dir, of("empty"), exit.Empty, "is empty")
 	wantCode(t, dir, of("etcd"), exit.Foreign, "metastore snapshot restore "+filepath.Join(dir, "etcd/member/snap/db"))
 	wantCode(t, dir, of("other"), exit.Foreign, "is not a data dir of MetaStore")
@@ -149,7 +149,7 @@ func TestCheckRefusesWhatIsNoDataDir(t *testing.T) {
 	}
 	wantCode(t, dir, of("newer"), exit.Newer, "newer version")
 	wantCode(t, dir, of("engine"), exit.Newer, `"other"`)
-	wantCode(t, dir, of("restoring"), exit.Corrupt, "run it again")
+	wantCode(t, dir, of("restoring"), exit.Corrupt, "run the restore again")
 	if r, err := check.Run(of("begun")); err != nil || r.Started || len(r.Notes) != 1 {
 		t.Errorf("a first start that was cut off: %+v, %v", r, err)
 	}

@@ -94,14 +94,14 @@ func TestDashboardInABrowser(t *testing.T) {
 		t.Errorf("a POST gets %d, and a foreign name %d; want 405 and 403", post, foreign)
 	}
 	b := openBrowser(t, "http://"+page+"/")
-	b.untilShown("h1", "No member answers")
+	b.untilShown("h1", "No member is responding")
 
 	var members []*exec.Cmd
 	for i, name := range names {
 		members = append(members, r.serve(fmt.Sprint("metastore --data-dir=", i), "", "ETCD_NAME="+name, "ETCD_ELECTION_TIMEOUT=5000", "ETCD_INITIAL_CLUSTER="+strings.Join(initial, ","),
 			"ETCD_LISTEN_CLIENT_URLS=http://"+clients[i], "ETCD_ADVERTISE_CLIENT_URLS=http://"+clients[i], "ETCD_LISTEN_PEER_URLS="+peers[i], "ETCD_INITIAL_ADVERTISE_PEER_URLS="+peers[i]))
 	}
-	b.untilShown("h1", "All members serve")
+	b.untilShown("h1", "All members are healthy")
 	b.untilShown("#members", `(?s)`+regexp.QuoteMeta(hostileName)+`.*first.*second`)
 	b.untilShown("#members", `(?s)\bleader\b.* of 2.0 GiB`)
 	b.until(`document.querySelectorAll("main img, main script").length`, `^0$`)
@@ -139,8 +139,8 @@ func TestDashboardInABrowser(t *testing.T) {
 	r.runUntilDone("metastore ctl alarm disarm")
 
 	stop(members[0]) // the only one that the dashboard was given
-	b.untilShown("h1", "2 of 3 members answer")
-	b.untilShown("#members", `(?s)first.*does not answer`)
+	b.untilShown("h1", "2 of 3 members are responding")
+	b.untilShown("#members", `(?s)first.*not responding`)
 	stop(members[2])
 	b.untilShown("h1", "The cluster has no leader")
 	stop(dashboard)

@@ -33,9 +33,9 @@ func TestDashboardWithTLSAndUsers(t *testing.T) {
 		flags []string
 		want  string
 	}{
-		{[]string{"--user=root", "--password-stdin"}, "All members serve"},
+		{[]string{"--user=root", "--password-stdin"}, "All members are healthy"},
 		{[]string{"--user=user:secret"}, "Start the dashboard as an administrator"},
-		{nil, "The members refuse the dashboard"},
+		{nil, "The members denied access to the dashboard"},
 	} {
 		startDashboard(t, append(c.flags, "--endpoints=https://"+m.ClientAddr, "--cacert="+file("ca.pem"))...)(c.want)
 	}
@@ -47,7 +47,7 @@ func TestSoakDashboardOutlivesItsMember(t *testing.T) {
 	members := member.StartCluster(t, config.EngineMemory, 3, "--bcrypt-cost=4")
 	member.EnableAuth(t, member.Connect(t, members...))
 	untilShown := startDashboard(t, "--user=root:top", "--endpoints="+members[0].ClientURL())
-	untilShown("All members serve")
+	untilShown("All members are healthy")
 	root := member.ConnectAs(t, "root", "top", members[1])
 	members[0].Terminate()
 	endTokens := func() {
@@ -57,7 +57,7 @@ func TestSoakDashboardOutlivesItsMember(t *testing.T) {
 		})
 	}
 	endTokens()
-	untilShown("2 of 3 members answer")
+	untilShown("2 of 3 members are responding")
 	endTokens()
 	members[1].Kill()
 	untilShown("The cluster has no leader")

@@ -88,14 +88,14 @@ func TestProxies(t *testing.T) {
 func TestProxyRefusals(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ args, want string }{
-		{"grpc-proxy start --resolver-prefix=x", "--resolver-ttl=0 is not valid"},
-		{"grpc-proxy start --resolver-ttl=5", "--resolver-ttl needs a --resolver-prefix"},
+		{"grpc-proxy start --resolver-prefix=x", "invalid --resolver-ttl=0"},
+		{"grpc-proxy start --resolver-ttl=5", "--resolver-ttl requires --resolver-prefix"},
 		{"grpc-proxy start --tls-min-version=TLS1.3 --tls-max-version=TLS1.2", "--tls-min-version=TLS1.3 is above --tls-max-version=TLS1.2"},
-		{"grpc-proxy start --tls-min-version=TLS9", "--tls-min-version=TLS9 is not valid: TLS1.2 or TLS1.3 is allowed"},
+		{"grpc-proxy start --tls-min-version=TLS9", "invalid --tls-min-version=TLS9: must be TLS1.2 or TLS1.3"},
 		{"grpc-proxy start --nonsense", "unknown flag: --nonsense"},
-		{"gateway start --listen-addr=127.0.0.1:23790 --endpoints=127.0.0.1:23790", "the endpoint 127.0.0.1:23790 is the gateway itself"},
+		{"gateway start --listen-addr=127.0.0.1:23790 --endpoints=127.0.0.1:23790", "endpoint 127.0.0.1:23790 is the gateway itself"},
 		{"gateway start --endpoints=nowhere", `error parsing endpoint "nowhere"`},
-		{"gateway start --listen-addr=nowhere", "--listen-addr=nowhere is not valid"},
+		{"gateway start --listen-addr=nowhere", "invalid --listen-addr=nowhere"},
 	} {
 		_, errs, code := command(t, strings.Fields(c.args)...)
 		if code == 0 || !strings.Contains(errs, c.want) {

@@ -58,7 +58,7 @@ func startMember(t *testing.T) string {
 	return addr
 }
 
-// runScenario runs a scenario with its flags as a command line has them.
+// runScenario runs a scenario with the given command-line flags.
 func runScenario(t *testing.T, name string, flags ...string) (*Report, error) {
 	t.Helper()
 	at := slices.IndexFunc(Scenarios(), func(s Scenario) bool { return s.Name == name })
@@ -77,7 +77,7 @@ func runScenario(t *testing.T, name string, flags ...string) (*Report, error) {
 	return Run(ctx, s, c)
 }
 
-// small lists short runs with the number of their operations.
+// shortRuns lists short runs with their expected number of operations.
 var small = []struct {
 	scenario   string
 	flags      string
@@ -153,7 +153,7 @@ func TestADurationEndsTheRun(t *testing.T) {
 	}
 }
 
-// Requests are sent at even intervals. If one is sent late, the delay counts.
+// Requests are sent at fixed intervals. If one is sent late, the delay is included in its latency.
 func TestRate(t *testing.T) {
 	for _, client := range []string{ClientLean, ClientGRPC} {
 		flags := []string{"--endpoints=" + startMember(t), "--client=" + client, "--count=50"}
@@ -162,7 +162,8 @@ func TestRate(t *testing.T) {
 			t.Fatalf("%s: %v, 50 puts at 100 a second took %g s", client, err, report.Seconds)
 		}
 		report, err = runScenario(t, "put", append(flags, "--rate=1000000", "--in-flight=1")...)
-		// There is one put at a time. So 25 of them can take longer than the run only if their delays count.
+		// Only one put is in flight, so 25 of them can take longer than the run only if their latencies
+		// include the delays.
 		if err != nil || 25*report.Total.P50 < 1e6*report.Seconds {
 			t.Fatalf("%s: %v, half of 50 puts took %g µs or more, the run took %g s", client, err, report.Total.P50, report.Seconds)
 		}
@@ -171,12 +172,12 @@ func TestRate(t *testing.T) {
 
 func TestBadFlagsAreNamed(t *testing.T) {
 	for flags, want := range map[string]string{
-		"--connections=0":                   "--connections=0 is not valid: 1 to 100000 is allowed",
-		"--key-size=8":                      "--key-size=8 is not valid: 11 to 65536, for --prefix=bench/ and --key-space=10000, is allowed",
-		"--client=curl":                     "--client=curl is not valid: lean or grpc is allowed",
-		"--endpoints=ftp://a:1":             "--endpoints=ftp://a:1 is not valid: host:port, http://host:port or https://host:port is allowed",
-		"--duration=0s":                     "--duration=0s is not valid: a time above 0 is allowed",
-		"--value-size=4":                    "--value-size=4 is not valid: 8 to 1073741824 is allowed",
+		"--connections=0":                   "invalid --connections=0: must be 1 to 100000",
+		"--key-size=8":                      "invalid --key-size=8: must be 11 to 65536 with --prefix=bench/ and --key-space=10000",
+		"--client=curl":                     "invalid --client=curl: must be lean or grpc",
+		"--endpoints=ftp://a:1":             "invalid --endpoints=ftp://a:1: must be host:port, http://host:port or https://host:port",
+		"--duration=0s":                     "invalid --duration=0s: must be a positive duration",
+		"--value-size=4":                    "invalid --value-size=4: must be 8 to 1073741824",
 		"--endpoints=127.0.0.1:1":           "connection refused",
 		"--cacert=/nowhere --endpoints=a:1": "read the TLS files",
 	} {
@@ -187,7 +188,7 @@ func TestBadFlagsAreNamed(t *testing.T) {
 	}
 }
 
-// A server that takes connections and says nothing does not hold the run.
+// A server that accepts connections but never responds does not hang the run.
 func TestASilentServerIsGivenUp(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -211,7 +212,7 @@ func checkXML(t *testing.T, b []byte) {
 	}
 }
 
-// TestHostName: the load goes to the keyspace that the flag names.
+// The load goes to the keyspace that --host-name selects.
 func TestHostName(t *testing.T) {
 	addr := startMember(t)
 	conn, err := grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(insecure.NewCredentials()))

@@ -13,31 +13,32 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
-// besideScenarios write alone for half of the time, and for the other half beside
-// something else.
+// interferenceScenarios returns the scenarios that measure how a background task affects write latency. They
+// write without the task for the first half of the run, and concurrently with it for the second half.
 func besideScenarios() []Scenario {
 	return []Scenario{
 		{
-			Name: "watch-lag", Short: "Compare writes alone with writes beside a watcher that again and again starts far behind",
+			Name: "watch-lag", Short: "Measure write latency with and without a watcher that repeatedly catches up from far behind",
 			flags: func(c *Config) []func(*pflag.FlagSet) { return []func(*pflag.FlagSet){c.lagFlags} },
 			make:  func(r *run) scenario { return &lag{r: r} },
 		},
 		{
-			Name: "snapshot", Short: "Compare writes alone with writes while one snapshot after the other is taken",
+			Name: "snapshot", Short: "Measure write latency with and without continuous snapshots",
 			make: func(r *run) scenario { return &snapshots{r: r} },
 		},
 	}
 }
 
-// The kinds of writes that beside tells apart.
+// The kinds of writes that measureInterference records separately.
 const (
 	kindBeside = iota
 	kindAlone
 )
 
-var besideKinds = []string{"put beside", "put alone"}
+var besideKinds = []string{"concurrent put", "baseline put"}
 
-// beside first writes alone, and then while other runs. It ends other by closing quit.
+// measureInterference first measures writes alone, and then while background runs. It stops background by
+// closing quit.
 func (r *run) beside(ctx context.Context, rec *recorder, name string, other func(quit chan struct{}) error) ([]Figure, error) {
 	half := func(kind int) error {
 		l := r.timed(besidePuts{puts{r}, kind}, rec)
@@ -57,13 +58,13 @@ func (r *run) beside(ctx context.Context, rec *recorder, name string, other func
 	rec.tick()
 	p99, longest := rec.at(kindBeside, 99), rec.at(kindBeside, 100)
 	return []Figure{
-		{"p99 beside " + name + ", to p99 alone", p99 / max(1, rec.at(kindAlone, 99)), "times"},
-		{"longest put beside " + name, longest / 1000, "ms"},
-		{"longest put alone", rec.at(kindAlone, 100) / 1000, "ms"},
+		{"p99 during " + name + ", relative to baseline", p99 / max(1, rec.at(kindAlone, 99)), "times"},
+		{"maximum write latency during " + name, longest / 1000, "ms"},
+		{"maximum write latency at baseline", rec.at(kindAlone, 100) / 1000, "ms"},
 	}, err
 }
 
-// besidePuts are puts of a kind.
+// taggedPuts is the put workload, with its latencies recorded under the given kind.
 type besidePuts struct {
 	puts
 	kind int
@@ -74,7 +75,7 @@ func (p besidePuts) next(s *slot) bool {
 	return p.puts.next(s)
 }
 
-// snapshots takes snapshots of all keys, at least one whole.
+// snapshotScenario streams snapshots continuously during the writes. It completes at least one.
 type snapshots struct {
 	r     *run
 	whole int
@@ -107,11 +108,10 @@ func (n *snapshots) measure(ctx context.Context, rec *recorder) ([]Figure, error
 	})
 	return append(shown,
 		Figure{"snapshots", float64(n.whole), ""},
-		Figure{"of them", float64(n.bytes) / 1e6 / max(took.Seconds(), 1e-6), "MB a second"}), err
+		Figure{"snapshot throughput", float64(n.bytes) / 1e6 / max(took.Seconds(), 1e-6), "MB/s"}), err
 }
 
-// take reads one snapshot to its end. Its last bytes are the SHA-256 of all bytes
-// before them.
+// readSnapshot reads one whole snapshot and verifies the SHA-256 checksum at its end.
 func (n *snapshots) take(ctx context.Context) error {
 	st, err := n.r.clients[0].open(ctx, pb.Maintenance_Snapshot_FullMethodName)
 	if err != nil {
@@ -122,7 +122,7 @@ func (n *snapshots) take(ctx context.Context) error {
 		return err
 	}
 	sum := sha256.New()
-	var last []byte // the newest bytes, as many as a sum has; they are not in sum yet
+	var last []byte // the last sha256.Size bytes received, which have not been hashed yet
 	for {
 		var part pb.SnapshotResponse
 		if err := st.Receive(&part); errors.Is(err, io.EOF) {
@@ -137,14 +137,13 @@ func (n *snapshots) take(ctx context.Context) error {
 		last = append(last[:0], last[whole:]...)
 	}
 	n.whole++
-	return sameBytes("the sum of a snapshot", last, sum.Sum(nil))
+	return sameBytes("the snapshot checksum", last, sum.Sum(nil))
 }
 
-// lag compares writes alone with writes beside a watcher that is far behind.
+// watchLagScenario measures how a watcher that is far behind affects writes.
 type lag struct {
 	r *run
-	// from is the watcher's first revision, and to the last one that was written before
-	// measuring.
+	// fromRev is the watcher's start revision, and toRev is the last revision written before the measurement.
 	from, to int64
 	rounds   int
 	events   int64
@@ -157,7 +156,7 @@ func (g *lag) close() {}
 func (g *lag) prepare(ctx context.Context, _ *recorder) error {
 	c := g.r.c
 	if c.Behind < 1 {
-		return refused("behind", c.Behind, "1 or more")
+		return refused("behind", c.Behind, "at least 1")
 	}
 	var before, after pb.RangeResponse
 	one := &pb.RangeRequest{Key: g.r.data.prefix}
@@ -167,25 +166,24 @@ func (g *lag) prepare(ctx context.Context, _ *recorder) error {
 		g.r.clients[0].Invoke(ctx, pb.KV_Range_FullMethodName, one, &after))
 	g.from, g.to = before.Header.GetRevision()+1, after.Header.GetRevision()
 	if err == nil && g.to-g.from+1 != int64(c.Behind) {
-		return wrongReply("%d writes made %d revisions; is someone else writing?", c.Behind, g.to-g.from+1)
+		return wrongReply("%d writes created %d revisions; is another client writing?", c.Behind, g.to-g.from+1)
 	}
 	return err
 }
 
 func (g *lag) measure(ctx context.Context, rec *recorder) ([]Figure, error) {
 	var took time.Duration
-	shown, err := g.r.beside(ctx, rec, "a watcher behind", func(quit chan struct{}) error {
+	shown, err := g.r.beside(ctx, rec, "watcher catch-up", func(quit chan struct{}) error {
 		began := time.Now()
 		defer func() { took = time.Since(began) }()
 		return g.replay(ctx, quit)
 	})
 	return append(shown,
-		Figure{"events replayed", float64(g.events) / max(took.Seconds(), 1e-6), "a second"},
-		Figure{"whole replays", float64(g.rounds), ""}), err
+		Figure{"events replayed", float64(g.events) / max(took.Seconds(), 1e-6), "per second"},
+		Figure{"completed replays", float64(g.rounds), ""}), err
 }
 
-// replay watches from the first revision until it has caught up with where
-// measuring began, and then again, until quit.
+// replay repeatedly watches from fromRev until the watcher reaches toRev. It stops when quit is closed.
 func (g *lag) replay(ctx context.Context, quit chan struct{}) error {
 	for {
 		w := newWatches(g.r)
@@ -212,8 +210,8 @@ func (g *lag) replay(ctx context.Context, quit chan struct{}) error {
 	}
 }
 
-// follow waits for the watcher to catch up, or for quit. In the first round, it ignores
-// quit. It reports whether to begin again.
+// waitForCatchUp waits until the watcher has caught up or quit is closed, and reports whether to start
+// another round. It ignores quit in the first round, so that at least one replay completes.
 func (g *lag) follow(w *watches, caughtUp, quit chan struct{}) bool {
 	if g.rounds == 0 {
 		quit = nil
@@ -231,7 +229,7 @@ func (g *lag) follow(w *watches, caughtUp, quit chan struct{}) bool {
 			return false
 		case <-timeout.C:
 			if w.count() == before {
-				w.fail(fmt.Errorf("a watcher that is behind got no event within %v", g.r.c.Timeout))
+				w.fail(fmt.Errorf("the lagging watcher received no event within %v", g.r.c.Timeout))
 				return false
 			}
 			before = w.count()

@@ -13,21 +13,21 @@ import (
 	"metastore.io/metastore/server/tools/bench/lean"
 )
 
-// client is one connection to a server. All methods may be called at once.
+// client is one connection to a server. It is safe for concurrent use.
 type client interface {
 	Invoke(ctx context.Context, method string, request, reply proto.Message) error
 	open(ctx context.Context, method string) (stream, error)
-	// loop makes calls of the slot until the slot's next returns false, and then calls ended.
-	// It does not wait for that.
+	// runWorker sends the worker's requests in the background until its next method returns false, and then
+	// calls ended.
 	loop(s *slot, ended func())
 	Close() error
 }
 
-// stream is used by two goroutines: one sends, the other receives. It ends with its context or
-// with Close.
+// stream is a gRPC stream. One goroutine may send while another receives. The stream terminates on Close or
+// when its context is canceled.
 type stream interface {
 	Send(m proto.Message) error
-	// Receive returns io.EOF when the server has ended the stream well.
+	// Receive returns io.EOF after the server has closed the stream without an error.
 	Receive(m proto.Message) error
 	CloseSend() error
 	Close()
@@ -46,7 +46,7 @@ func (c *Config) dial(ctx context.Context, endpoint string, tls *tls.Config) (cl
 
 type leanClient struct{ *lean.Conn }
 
-// loop sends the next request on the goroutine that has read the last reply.
+// runWorker sends each request from the goroutine that read the previous response.
 func (c leanClient) loop(s *slot, ended func()) {
 	call := &lean.Call{}
 	next := func() {
@@ -71,7 +71,7 @@ func (c leanClient) open(ctx context.Context, method string) (stream, error) {
 	return &leanStream{c.NewStream(method), ctx}, nil
 }
 
-// leanStream holds the context as grpc's streams do.
+// leanStream binds a context to a lean.Stream, as grpc-go's streams do.
 type leanStream struct {
 	*lean.Stream
 	ctx context.Context
@@ -84,8 +84,8 @@ func (s *leanStream) CloseSend() error {
 
 func (s *leanStream) Receive(m proto.Message) error { return s.Stream.Receive(s.ctx, m) }
 
-// grpcClient is clientv3 with all its interceptors; it passes messages to the connection in
-// the same way as the methods of clientv3.
+// grpcClient is a clientv3.Client with all its interceptors. It invokes RPCs on the connection in the same
+// way as clientv3's own methods.
 type grpcClient struct {
 	*clientv3.Client
 	conn *grpc.ClientConn

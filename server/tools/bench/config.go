@@ -11,29 +11,29 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 )
 
-// Clients that can send the load.
+// Values of Config.Client, which selects the gRPC client that generates the load.
 const (
 	ClientLean = "lean"
 	ClientGRPC = "grpc"
 )
 
-// Config holds the settings of a run. Flags sets the defaults, Validate checks them.
+// Config holds the settings of a run. Flags sets the defaults, and Validate checks the values.
 type Config struct {
 	Endpoints   []string
 	HostName    string
 	Client      string
 	Connections int
 	InFlight    int
-	Rate        int // requests a second; 0 is as many as possible
+	Rate        int // requests per second; 0 means unlimited
 	Count       int64
 	Duration    time.Duration
-	Timeout     time.Duration // without any reply
+	Timeout     time.Duration // abort after this long without any response
 	AllowErrors bool
 	Seed        uint64
 	ServerPIDs  []int
-	Progress    io.Writer // nil is none
+	Progress    io.Writer // nil disables progress output
 	TLS         transport.TLSInfo
-	Secure      bool // connect with TLS, also when no file is given
+	Secure      bool // use TLS even if no TLS file is set
 
 	Prefix     string
 	KeySize    int
@@ -60,60 +60,62 @@ type Config struct {
 
 // Flags adds the flags common to all scenarios.
 func (c *Config) Flags(fs *pflag.FlagSet) {
-	fs.StringSliceVar(&c.Endpoints, "endpoints", []string{"127.0.0.1:2379"}, "Members, with commas between; connections go to them in turn. https:// is with TLS.")
-	fs.StringVar(&c.HostName, "host-name", "", "Host name of a keyspace. Calls go to the endpoints, and name this host.")
-	fs.StringVar(&c.Client, "client", ClientLean, "lean, which costs little, or grpc, which is etcd's client for Go.")
-	fs.IntVar(&c.Connections, "connections", 1, "Connections to the members.")
-	fs.IntVar(&c.InFlight, "in-flight", 64, "Requests under way at a time, over all connections.")
-	fs.IntVar(&c.Rate, "rate", 0, "Requests to send each second, over all connections; 0 is as many as possible. If one is sent late because others take long, the delay counts.")
-	fs.Int64Var(&c.Count, "count", 0, "Operations to measure; 0 is as many as --duration allows.")
-	fs.DurationVar(&c.Duration, "duration", 10*time.Second, "How long to measure; with --count, at most.")
-	fs.DurationVar(&c.Timeout, "timeout", 30*time.Second, "Give the run up after so long without any reply.")
-	fs.BoolVar(&c.AllowErrors, "allow-errors", false, "Succeed in spite of errors, which are counted all the same.")
-	fs.Uint64Var(&c.Seed, "seed", 1, "Seed of the random keys, values and their order.")
-	fs.IntSliceVar(&c.ServerPIDs, "server-pid", nil, "Process IDs of members on this machine, with commas between: their CPU time, memory and writes are measured.")
-	fs.StringVar(&c.TLS.CertFile, "cert", "", "Certificate to show to the server.")
-	fs.StringVar(&c.TLS.KeyFile, "key", "", "Its key.")
-	fs.StringVar(&c.TLS.TrustedCAFile, "cacert", "", "CA that the server's certificate is checked against.")
-	fs.BoolVar(&c.TLS.InsecureSkipVerify, "insecure-skip-tls-verify", false, "Do not check the server's certificate.")
-	fs.StringVar(&c.Prefix, "prefix", "bench/", "Beginning of all keys.")
+	fs.StringSliceVar(&c.Endpoints, "endpoints", []string{"127.0.0.1:2379"}, "Comma-separated member endpoints; connections are "+
+		"distributed round-robin. https:// enables TLS.")
+	fs.StringVar(&c.HostName, "host-name", "", "Host name that selects a keyspace. Requests still go to --endpoints, with this name as their authority.")
+	fs.StringVar(&c.Client, "client", ClientLean, "Client to use: lean (low CPU overhead) or grpc (etcd's Go client).")
+	fs.IntVar(&c.Connections, "connections", 1, "Number of connections.")
+	fs.IntVar(&c.InFlight, "in-flight", 64, "Number of concurrent requests, across all connections.")
+	fs.IntVar(&c.Rate, "rate", 0, "Target requests per second, across all connections; 0 is unlimited. If slow responses delay a "+
+		"request, the delay is included in its latency.")
+	fs.Int64Var(&c.Count, "count", 0, "Number of operations to measure; 0 runs for the whole --duration.")
+	fs.DurationVar(&c.Duration, "duration", 10*time.Second, "How long to measure; with --count, the upper limit.")
+	fs.DurationVar(&c.Timeout, "timeout", 30*time.Second, "Abort the run after this long without any response.")
+	fs.BoolVar(&c.AllowErrors, "allow-errors", false, "Exit successfully even if operations fail. Errors are still counted.")
+	fs.Uint64Var(&c.Seed, "seed", 1, "Seed for the random keys, values and request order.")
+	fs.IntSliceVar(&c.ServerPIDs, "server-pid", nil, "Comma-separated process IDs of local members, to measure their CPU time, memory and disk writes.")
+	fs.StringVar(&c.TLS.CertFile, "cert", "", "Client certificate file.")
+	fs.StringVar(&c.TLS.KeyFile, "key", "", "Private key file of the client certificate.")
+	fs.StringVar(&c.TLS.TrustedCAFile, "cacert", "", "CA bundle for verifying the server's certificate.")
+	fs.BoolVar(&c.TLS.InsecureSkipVerify, "insecure-skip-tls-verify", false, "Skip verification of the server's certificate.")
+	fs.StringVar(&c.Prefix, "prefix", "bench/", "Prefix of all keys.")
 	fs.IntVar(&c.KeySize, "key-size", 32, "Size of a key, in bytes.")
 	fs.IntVar(&c.ValueSize, "value-size", 256, "Size of a value, in bytes.")
-	fs.IntVar(&c.KeySpace, "key-space", 10_000, "Number of different keys.")
+	fs.IntVar(&c.KeySpace, "key-space", 10_000, "Number of distinct keys.")
 }
 
-// These are groups of flags that some scenarios add to the common ones.
+// The following methods register flags that only some scenarios have.
 
 func (c *Config) orderFlags(fs *pflag.FlagSet) {
-	fs.BoolVar(&c.Sequential, "sequential", false, "Take keys in order, not at random.")
+	fs.BoolVar(&c.Sequential, "sequential", false, "Access keys sequentially instead of randomly.")
 }
 
 func (c *Config) readFlags(fs *pflag.FlagSet) {
-	fs.BoolVar(&c.Serializable, "serializable", false, "Let each member answer from its own data; reads may be stale.")
+	fs.BoolVar(&c.Serializable, "serializable", false, "Use serializable reads, which may be stale.")
 }
 
 func (c *Config) rangeFlags(fs *pflag.FlagSet) {
 	c.readFlags(fs)
-	fs.IntVar(&c.RangeSize, "range-size", 1000, "Keys in a range.")
-	fs.BoolVar(&c.CountOnly, "count-only", false, "Ask only how many keys there are.")
-	fs.BoolVar(&c.KeysOnly, "keys-only", false, "Ask for keys without values.")
-	fs.BoolVar(&c.WholePrefix, "whole-prefix", false, "Ask for all keys of the prefix; --range-size does not count.")
-	fs.BoolVar(&c.Stream, "stream", false, "Read by RangeStream.")
+	fs.IntVar(&c.RangeSize, "range-size", 1000, "Number of keys per range.")
+	fs.BoolVar(&c.CountOnly, "count-only", false, "Request only the number of keys.")
+	fs.BoolVar(&c.KeysOnly, "keys-only", false, "Request keys without their values.")
+	fs.BoolVar(&c.WholePrefix, "whole-prefix", false, "Request all keys under the prefix, ignoring --range-size.")
+	fs.BoolVar(&c.Stream, "stream", false, "Use the RangeStream RPC.")
 }
 
 func (c *Config) mixFlags(fs *pflag.FlagSet) {
 	c.readFlags(fs)
-	fs.IntVar(&c.ReadPercent, "read-percent", 50, "Percentage of transactions that read.")
+	fs.IntVar(&c.ReadPercent, "read-percent", 50, "Percentage of transactions that are reads.")
 }
 
 func (c *Config) watchFlags(fs *pflag.FlagSet) {
 	fs.IntVar(&c.Watchers, "watchers", 100, "Number of watchers.")
-	fs.IntVar(&c.Streams, "streams", 1, "Streams that the watchers are spread over, each with a connection of its own.")
-	fs.IntVar(&c.WatchedKeys, "watched-keys", 1, "Keys that are written; each watcher watches one.")
+	fs.IntVar(&c.Streams, "streams", 1, "Number of watch streams to spread the watchers over, each on its own connection.")
+	fs.IntVar(&c.WatchedKeys, "watched-keys", 1, "Number of keys to write; each watcher watches one of them.")
 }
 
 func (c *Config) lagFlags(fs *pflag.FlagSet) {
-	fs.IntVar(&c.Behind, "behind", 100_000, "Revisions that the watcher is behind.")
+	fs.IntVar(&c.Behind, "behind", 100_000, "Number of revisions that the watcher starts behind.")
 }
 
 func (c *Config) leaseFlags(fs *pflag.FlagSet) {
@@ -122,20 +124,19 @@ func (c *Config) leaseFlags(fs *pflag.FlagSet) {
 
 func (c *Config) ttlFlags(ttl int64) func(fs *pflag.FlagSet) {
 	return func(fs *pflag.FlagSet) {
-		fs.Int64Var(&c.TTLSeconds, "ttl", ttl, "Seconds that a lease lives.")
+		fs.Int64Var(&c.TTLSeconds, "ttl", ttl, "Lease TTL, in seconds.")
 	}
 }
 
-// refused returns the error for an invalid value of a flag.
+// invalidFlag returns the error for an invalid flag value.
 func refused(flag string, value any, allowed string) error {
-	return fmt.Errorf("--%s=%v is not valid: %s is allowed", flag, value, allowed)
+	return fmt.Errorf("invalid --%s=%v: must be %s", flag, value, allowed)
 }
 
-// Validate checks the values of all flags; those that a scenario does not have
-// are zero.
+// Validate checks all flag values. Flags that the scenario does not have are zero.
 func (c *Config) Validate() error {
 	rangeSize := c.RangeSize
-	if c.WholePrefix { // --range-size does not count
+	if c.WholePrefix { // --range-size is ignored
 		rangeSize = 0
 	}
 	for _, v := range []struct {
@@ -166,21 +167,21 @@ func (c *Config) Validate() error {
 		return refused("client", c.Client, ClientLean+" or "+ClientGRPC)
 	}
 	if c.Duration <= 0 {
-		return refused("duration", c.Duration, "a time above 0")
+		return refused("duration", c.Duration, "a positive duration")
 	}
 	if c.Timeout <= 0 {
-		return refused("timeout", c.Timeout, "a time above 0")
+		return refused("timeout", c.Timeout, "a positive duration")
 	}
 	if need := len(c.Prefix) + digits(c.KeySpace); c.KeySize < need {
-		return refused("key-size", c.KeySize, fmt.Sprintf("%d to 65536, for --prefix=%s and --key-space=%d,", need, c.Prefix, c.KeySpace))
+		return refused("key-size", c.KeySize, fmt.Sprintf("%d to 65536 with --prefix=%s and --key-space=%d", need, c.Prefix, c.KeySpace))
 	}
 	if c.Prefix == "" {
-		return refused("prefix", `""`, "a text of one byte at least")
+		return refused("prefix", `""`, "at least one byte long")
 	}
 	return c.readEndpoints()
 }
 
-// readEndpoints removes the schemes. One https endpoint turns on TLS for all.
+// parseEndpoints strips the schemes from the endpoints. A single https endpoint enables TLS for all of them.
 func (c *Config) readEndpoints() error {
 	var hosts []string
 	for _, e := range c.Endpoints {
@@ -199,13 +200,13 @@ func (c *Config) readEndpoints() error {
 		hosts = append(hosts, strings.TrimSuffix(host, "/"))
 	}
 	if len(hosts) == 0 {
-		return refused("endpoints", `""`, "one endpoint at least")
+		return refused("endpoints", `""`, "at least one endpoint")
 	}
 	c.Endpoints = hosts
 	return nil
 }
 
-// tlsConfig is nil for connections without TLS.
+// tlsConfig returns the client's TLS configuration, or nil if TLS is disabled.
 func (c *Config) tlsConfig() (*tls.Config, error) {
 	if !c.Secure && c.TLS.Empty() && c.TLS.TrustedCAFile == "" {
 		return nil, nil

@@ -1,14 +1,12 @@
-// Package bench is a load generator for servers of etcd's v3 API.
+// Package bench is a load generator for servers that implement the etcd v3 API.
 //
-// A scenario is the load of one run. Most scenarios send single requests in a closed
-// loop: each slot sends its next request once it has checked the reply to the last one.
-// Requests depend only on the seed, so that two servers get the same ones. A wrong
-// reply is an error, and so is a refused request.
+// A scenario defines the workload of a run. Most scenarios are closed loops: each worker sends its next
+// request after it has verified the previous response. Requests depend only on the seed, so two servers under
+// comparison receive the same ones. Both incorrect responses and failed requests count as errors.
 //
-// There are two clients. server/tools/bench/lean needs so little CPU time that it does not hide the
-// speed of the server. clientv3 is the client that programs use. The loader measures its own
-// CPU time, and the CPU time of servers on the same machine.
+// There are two clients. The one in server/tools/bench/lean uses so little CPU that it does not mask the
+// server's performance; clientv3 is the one that applications use. The load generator measures its own CPU
+// time and that of servers on the same machine.
 //
-// It imports no other package of this repository, and does not know which server it
-// measures.
+// The package does not depend on any MetaStore server code, so it treats etcd and MetaStore alike.
 package bench

@@ -13,7 +13,7 @@ import (
 func watchScenarios() []Scenario {
 	return []Scenario{
 		{
-			Name: "watch", Short: "Write keys that many watchers watch; measure the time from a write to the arrival of its event",
+			Name: "watch", Short: "Write keys with many watchers, and measure the latency from each write to its event",
 			flags: func(c *Config) []func(*pflag.FlagSet) { return []func(*pflag.FlagSet){c.watchFlags} },
 			make:  func(r *run) scenario { return &fanOut{r: r, watches: newWatches(r)} },
 		},
@@ -25,7 +25,7 @@ const (
 	kindPut
 )
 
-// fanOut writes keys in turn. Each key has some watchers.
+// fanOutScenario writes keys round-robin. Each key has one or more watchers.
 type fanOut struct {
 	r       *run
 	watches *watches
@@ -36,7 +36,7 @@ func (f *fanOut) kinds() ([]string, int) { return []string{"event", "put"}, 1 }
 
 func (f *fanOut) close() { f.watches.close() }
 
-// watchersOf returns the number of watchers of a key.
+// watcherCount returns the number of watchers on a key.
 func (f *fanOut) watchersOf(key int) int {
 	c := f.r.c
 	return (c.Watchers - key + c.WatchedKeys - 1) / c.WatchedKeys
@@ -76,7 +76,7 @@ func (f *fanOut) seen(w *watcher, e *mvccpb.Event) error {
 
 func (f *fanOut) measure(ctx context.Context, rec *recorder) ([]Figure, error) {
 	err := f.r.drive(ctx, f.r.timed(f, rec), f.r.c.InFlight)
-	if f.r.errors.err() != nil { // how many events there should be is not known
+	if f.r.errors.err() != nil { // after a failed write, the expected number of events is unknown
 		return nil, err
 	}
 	return nil, errors.Join(err, f.watches.wait(ctx, 0))

@@ -7,18 +7,17 @@ import (
 	"strconv"
 )
 
-// minValueSize is the size of the timestamp in a value. It tells a watcher the age of an
-// event.
+// minValueSize is the size of the timestamp in a value, from which a watcher computes an event's latency.
 const minValueSize = 8
 
-// offsets is the number of different values.
+// valueVariants is the number of distinct values.
 const offsets = 4096
 
-// data makes keys and values. It never changes, so all may use it at once.
+// dataset generates keys and values. It is immutable and safe for concurrent use.
 type data struct {
 	prefix, zeros []byte
 	valueSize     int
-	block         []byte // values are slices of it
+	block         []byte // random bytes; every value is a slice of this block
 }
 
 func newData(c *Config) *data {
@@ -34,8 +33,7 @@ func newData(c *Config) *data {
 
 func digits(n int) int { return len(strconv.Itoa(n)) }
 
-// key appends key i to b: the prefix, then i with zeros before it, so that keys
-// are in the order of their numbers.
+// key appends key i to b. A key is the prefix followed by the zero-padded index, so keys sort in index order.
 func (d *data) key(b []byte, i int) []byte {
 	b = append(append(b, d.prefix...), d.zeros...)
 	for at := len(b) - 1; i > 0; at-- {
@@ -45,20 +43,20 @@ func (d *data) key(b []byte, i int) []byte {
 	return b
 }
 
-// number returns the number of a key.
+// keyIndex parses the index from a key.
 func (d *data) number(key []byte) (int, bool) {
 	rest, ok := bytes.CutPrefix(key, d.prefix)
 	i, err := strconv.Atoi(string(rest))
 	return i, ok && err == nil && i >= 0
 }
 
-// value returns the value of the nth write to key i. The caller must not change it.
+// value returns the value of the nth write to key i. The caller must not modify it.
 func (d *data) value(i, n int) []byte {
 	at := (uint64(i)*0x9E3779B97F4A7C15 + uint64(n)*0xBF58476D1CE4E5B9) >> 52
 	return d.block[at : at+uint64(d.valueSize)]
 }
 
-// end is the first key beyond the prefix.
+// rangeEnd returns the range end that covers all keys with the prefix.
 func (d *data) end() []byte { return prefixEnd(d.prefix) }
 
 func prefixEnd(prefix []byte) []byte {
@@ -69,24 +67,24 @@ func prefixEnd(prefix []byte) []byte {
 			return end[:i+1]
 		}
 	}
-	return []byte{0} // all keys
+	return []byte{0} // no upper bound
 }
 
-// sameBytes returns an error if a reply has other bytes than were written.
+// verifyBytes returns an error if the bytes in a response differ from those that were written.
 func sameBytes(what string, got, want []byte) error {
 	if bytes.Equal(got, want) {
 		return nil
 	}
-	return wrongReply("%s is not what was written", what)
+	return wrongReply("%s does not match what was written", what)
 }
 
-// wrongError is a reply that the server should not have given.
+// badResponseError reports a response that a correct server would not have sent.
 type wrongError struct{ text string }
 
-func (e *wrongError) Error() string { return "wrong reply: " + e.text }
+func (e *wrongError) Error() string { return "incorrect response: " + e.text }
 
-// wrongReply makes a wrongError. Errors are counted by their text, so errors of the
-// same kind should have the same one.
+// badResponse creates a badResponseError. Errors are grouped by message, so errors of the same kind should
+// have identical messages.
 func wrongReply(format string, args ...any) error {
 	return &wrongError{fmt.Sprintf(format, args...)}
 }

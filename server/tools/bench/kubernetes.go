@@ -8,21 +8,21 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// kubernetesWatchers is the number of API servers. Each watches everything once.
+// kubernetesWatchers is the number of simulated API servers. Each has one watcher on the whole prefix.
 const kubernetesWatchers = 3
 
-// listLimit is the page size of Kubernetes' lists.
+// listLimit is the page size of Kubernetes list requests.
 const listLimit = 500
 
 func kubernetesScenarios() []Scenario {
 	return []Scenario{{
 		Name:  "kubernetes",
-		Short: "Do what Kubernetes' API servers do: guarded updates, creations, deletions, single reads, lists by pages, counts and watches",
+		Short: "Simulate Kubernetes API servers: conditional updates, creates, deletes, gets, paginated lists, counts and watches",
 		make:  func(r *run) scenario { return &kubernetes{r: r, watches: newWatches(r)} },
 	}}
 }
 
-// The kinds of requests, and their shares in percent.
+// The kinds of requests. The constants after them give their percentages; the remainder are updates.
 const (
 	kindUpdate = iota
 	kindCreate
@@ -39,13 +39,12 @@ const (
 	percentCount        = 2
 )
 
-// kubernetes updates and lists objects. Each slot also creates and deletes a key of its
-// own, in turn. These keys are the last ones of the key space.
+// kubernetesScenario updates and lists objects. In addition, each worker alternately creates and deletes a
+// key of its own, at the end of the key range.
 type kubernetes struct {
 	r       *run
 	objects int
-	// temporary are the revisions of the slots' own keys, 0 for a key that is
-	// not there.
+	// tempKeyRevisions holds the mod revision of each worker's own key, or 0 while that key does not exist.
 	temporary []int64
 	watches   *watches
 }
@@ -58,7 +57,7 @@ func (k *kubernetes) kinds() ([]string, int) {
 func (k *kubernetes) prepare(ctx context.Context, _ *recorder) error {
 	c := k.r.c
 	if c.KeySpace < 2*c.InFlight {
-		return refused("key-space", c.KeySpace, "twice --in-flight or more")
+		return refused("key-space", c.KeySpace, "at least twice --in-flight")
 	}
 	k.objects = c.KeySpace - c.InFlight
 	k.temporary = make([]int64, c.InFlight)
@@ -71,7 +70,7 @@ func (k *kubernetes) prepare(ctx context.Context, _ *recorder) error {
 	}
 	everything := &pb.WatchCreateRequest{
 		Key: k.r.data.prefix, RangeEnd: k.r.data.end(), PrevKv: true,
-		StartRevision: slices.Max(k.r.revisions) + 1, // the member may not know of all keys yet
+		StartRevision: slices.Max(k.r.revisions) + 1, // a lagging member may not have applied all the initial writes yet
 	}
 	for range kubernetesWatchers {
 		if err := k.watches.stream(ctx, []*watcher{{request: everything}}); err != nil {
@@ -86,7 +85,7 @@ func (k *kubernetes) close() { k.watches.close() }
 func (k *kubernetes) measure(ctx context.Context, rec *recorder) ([]Figure, error) {
 	l := k.r.timed(k, rec)
 	err := k.r.drive(ctx, l, k.r.c.InFlight)
-	if k.r.errors.err() != nil { // how many events there should be is not known
+	if k.r.errors.err() != nil { // after a failed write, the expected number of events is unknown
 		return nil, err
 	}
 	err = errors.Join(err, k.watches.wait(ctx, 0))
@@ -160,7 +159,7 @@ func (k *kubernetes) check(s *slot) error {
 func (k *kubernetes) checkTemporary(s *slot) error {
 	reply := s.reply.(*pb.TxnResponse)
 	if !reply.Succeeded {
-		return wrongReply("a key that nobody else writes was not at its last revision")
+		return wrongReply("compare-and-swap failed on a key that has no other writer")
 	}
 	k.temporary[s.id] = 0
 	if s.kind == kindCreate {

@@ -20,7 +20,7 @@ func kvScenarios() []Scenario {
 			make:  func(r *run) scenario { return &closed{r: r, load: gets{r}, names: []string{"get"}, fill: r.c.KeySpace} },
 		},
 		{
-			Name: "delete", Short: "Delete single keys, each once; ends when no key is left",
+			Name: "delete", Short: "Delete single keys until none is left",
 			make: func(r *run) scenario {
 				return &closed{r: r, load: deletes{r}, names: []string{"delete"}, fill: r.c.KeySpace, limit: int64(r.c.KeySpace)}
 			},
@@ -28,7 +28,7 @@ func kvScenarios() []Scenario {
 	}
 }
 
-// pick chooses the operation's key.
+// pickKey chooses the key for the worker's next operation.
 func (r *run) pick(s *slot) {
 	if r.c.Sequential {
 		s.key = int(s.number % int64(r.c.KeySpace))
@@ -38,13 +38,13 @@ func (r *run) pick(s *slot) {
 	s.keyBytes = r.data.key(s.keyBytes[:0], s.key)
 }
 
-// call holds the messages for a kind of call. The slot reuses them.
+// rpcMessages holds the request and response of one RPC method, which a worker reuses.
 type call[Q, A any] struct {
 	request Q
 	reply   A
 }
 
-// callOf returns the slot's messages for one method, made once.
+// workerMessages returns the worker's reusable messages, allocating them on first use.
 func callOf[Q, A any](s *slot) *call[Q, A] {
 	if c, ok := s.state.(*call[Q, A]); ok {
 		return c
@@ -84,7 +84,7 @@ func (g gets) check(s *slot) error {
 		return err
 	}
 	if reply.Count != 1 || len(reply.Kvs) != 1 {
-		return wrongReply("a key that was written is not there")
+		return wrongReply("a key that was written is missing")
 	}
 	if err := sameBytes("the key", reply.Kvs[0].Key, s.keyBytes); err != nil {
 		return err
@@ -106,26 +106,26 @@ func (d deletes) next(s *slot) bool {
 func (d deletes) check(s *slot) error {
 	reply := s.reply.(*pb.DeleteRangeResponse)
 	if reply.Deleted != 1 {
-		return wrongReply("a key that was there was not deleted")
+		return wrongReply("an existing key was not deleted")
 	}
 	return s.header(reply.Header, true)
 }
 
 const (
-	// fillBatch keeps below a server's limits on transactions: 128 operations,
-	// and bytes.
+	// preloadBatchKeys and preloadBatchBytes keep a transaction within the server's default limits of 128
+	// operations and the maximum request size.
 	fillBatch = 100
 	fillBytes = 512 << 10
 	fillSlots = 64
 )
 
-// fills writes all keys once, in transactions.
+// preloadWorkload writes every key once, in batched transactions.
 type fills struct {
 	r           *run
 	keys, batch int
 }
 
-// fill writes the first n keys.
+// preload writes the first n keys.
 func (r *run) fill(ctx context.Context, n int) error {
 	if n == 0 {
 		return nil

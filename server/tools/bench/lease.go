@@ -20,14 +20,15 @@ func leaseScenarios() []Scenario {
 			},
 		},
 		{
-			Name: "lease-keepalive", Short: "Renew leases, each slot over a stream of its own",
+			Name: "lease-keepalive", Short: "Send lease keep-alives, on one stream per concurrent request",
 			flags: func(c *Config) []func(*pflag.FlagSet) {
 				return []func(*pflag.FlagSet){c.leaseFlags, c.ttlFlags(3600)}
 			},
 			make: func(r *run) scenario { return newRenewals(r) },
 		},
 		{
-			Name: "lease-expiry", Short: "Let leases with a key each expire within the same second, while other keys are written; measure how late the keys go",
+			Name: "lease-expiry", Short: "Expire many leases, each with one key, in the same second during other writes, and measure " +
+				"how late the keys are deleted",
 			flags: func(c *Config) []func(*pflag.FlagSet) {
 				return []func(*pflag.FlagSet){c.leaseFlags, c.ttlFlags(10)}
 			},
@@ -36,7 +37,7 @@ func leaseScenarios() []Scenario {
 	}
 }
 
-// grants grants leases and calls granted, unless it is nil, for each.
+// grantWorkload grants leases, and calls onGranted for each if it is not nil.
 type grants struct {
 	r       *run
 	ttl     func() int64
@@ -56,7 +57,7 @@ func (g grants) check(s *slot) error {
 	case reply.ID == 0 || reply.Error != "":
 		return wrongReply("a lease was not granted")
 	case reply.TTL < asked:
-		return wrongReply("a lease lives shorter than asked")
+		return wrongReply("the granted TTL is shorter than requested")
 	}
 	if g.granted != nil {
 		g.granted(s, reply.ID, reply.TTL)
@@ -64,17 +65,17 @@ func (g grants) check(s *slot) error {
 	return s.header(reply.Header, false)
 }
 
-// grantAll grants as many leases as there should be.
+// grantAll grants the number of leases set by --leases.
 func (r *run) grantAll(ctx context.Context, g grants) error {
 	l := &loop{load: g, errors: &r.errors, limit: int64(r.c.Leases)}
 	return errors.Join(r.drive(ctx, l, fillSlots), r.errors.err())
 }
 
-// renewals renews leases in turn.
+// keepAliveScenario renews leases round-robin.
 type renewals struct {
 	closed
 	ids     []int64
-	streams []stream // by slot; nil until the slot has one
+	streams []stream // indexed by worker; nil until the worker opens its stream
 }
 
 func newRenewals(r *run) *renewals {
@@ -87,7 +88,7 @@ func newRenewals(r *run) *renewals {
 
 func (n *renewals) prepare(ctx context.Context, _ *recorder) error {
 	if n.r.c.Leases < 1 {
-		return refused("leases", n.r.c.Leases, "1 or more")
+		return refused("leases", n.r.c.Leases, "at least 1")
 	}
 	ttl := func() int64 { return n.r.c.TTLSeconds }
 	return n.r.grantAll(ctx, grants{r: n.r, ttl: ttl, granted: func(s *slot, id, _ int64) { n.ids[s.number] = id }})
@@ -129,30 +130,29 @@ func (n *renewals) check(s *slot) error {
 	reply := s.reply.(*pb.LeaseKeepAliveResponse)
 	switch {
 	case reply.ID != s.request.(*pb.LeaseKeepAliveRequest).ID:
-		return wrongReply("another lease was renewed")
+		return wrongReply("the keep-alive response is for a different lease")
 	case reply.TTL <= 0:
-		return wrongReply("a lease that lives was not renewed")
+		return wrongReply("an active lease was not renewed")
 	}
 	return s.header(reply.Header, false)
 }
 
-// expiry grants leases that should all expire within the same second. It gives each a
-// key, and watches the deletions of the keys.
+// expiryScenario grants leases that are all due to expire within the same second. It attaches one key to each
+// lease and watches for the keys' deletions.
 type expiry struct {
 	r       *run
 	watches *watches
-	target  time.Time // the beginning of that second
+	target  time.Time // start of the second in which the leases expire
 	ids     []int64
-	// early is when a lease may expire at the earliest, and due when it should have
-	// expired: its time to live after the grant was sent, and after the grant was
-	// answered.
+	// earliest is the earliest valid expiry time of each lease: its TTL after the grant request was sent.
+	// deadlines is when it should have expired: its TTL after the response arrived.
 	early, due  []time.Time
 	gone        []bool
 	first, last time.Time
 	shard       *shard
 }
 
-func (x *expiry) kinds() ([]string, int) { return []string{"expiry", "put beside"}, 1 }
+func (x *expiry) kinds() ([]string, int) { return []string{"expiry", "concurrent put"}, 1 }
 
 func (x *expiry) close() { x.watches.close() }
 
@@ -180,7 +180,7 @@ func (x *expiry) prepare(ctx context.Context, rec *recorder) error {
 	err := errors.Join(x.r.grantAll(ctx, grants{r: x.r, ttl: left, granted: granted}),
 		x.r.drive(ctx, attach, fillSlots), x.watches.stream(ctx, []*watcher{{request: everything}}))
 	if err == nil && time.Now().After(x.target) {
-		return refused("ttl", c.TTLSeconds, "what it takes to grant the leases, or more,")
+		return refused("ttl", c.TTLSeconds, "at least the time needed to grant the leases")
 	}
 	return err
 }
@@ -190,11 +190,11 @@ func (x *expiry) seen(_ *watcher, e *mvccpb.Event) error {
 	i, ok := x.r.data.number(e.Kv.Key)
 	switch {
 	case !ok || i >= len(x.ids) || e.Type != mvccpb.Event_DELETE:
-		return wrongReply("an event of a key without a lease")
+		return wrongReply("unexpected event for a key without a lease")
 	case x.gone[i]:
-		return wrongReply("a key went twice")
+		return wrongReply("a key was deleted twice")
 	case now.Before(x.early[i]):
-		return wrongReply("a lease ended before its time")
+		return wrongReply("a lease expired early")
 	}
 	x.gone[i] = true
 	x.shard.record(0, now.Sub(x.due[i]))
@@ -212,18 +212,18 @@ func (x *expiry) measure(ctx context.Context, rec *recorder) ([]Figure, error) {
 	err := x.watches.wait(ctx, time.Until(x.target)+time.Second)
 	writes.stopped.Store(true)
 	err = errors.Join(err, <-written)
-	x.watches.close() // until now, the reader owns first and last
+	x.watches.close() // until close returns, the reader goroutine owns firstDeletedAt and lastDeletedAt
 	took := x.last.Sub(x.first)
 	rec.tick()
 	return []Figure{
-		{"first to last key", took.Seconds(), "s"},
-		{"keys gone", float64(len(x.ids)) / max(took.Seconds(), 1e-6), "a second"},
-		{"longest put beside", rec.at(1, 100) / 1000, "ms"},
+		{"first to last deletion", took.Seconds(), "s"},
+		{"keys deleted", float64(len(x.ids)) / max(took.Seconds(), 1e-6), "per second"},
+		{"maximum write latency during expiry", rec.at(1, 100) / 1000, "ms"},
 	}, err
 }
 
-// beside writes to the keys without a lease, if there are any. It begins when the first
-// lease may expire, and goes on until the loop is stopped.
+// writeDuringExpiry writes to the keys that have no lease, if there are any. It starts when the first lease
+// can expire, and continues until the loop is stopped.
 func (x *expiry) beside(ctx context.Context, writes *loop) error {
 	if x.r.c.KeySpace == x.r.c.Leases {
 		return nil
@@ -236,7 +236,7 @@ func (x *expiry) beside(ctx context.Context, writes *loop) error {
 	}
 }
 
-// besides are puts of the keys without a lease.
+// unleasedPuts writes the keys that have no lease.
 type besides struct{ puts }
 
 func (b besides) next(s *slot) bool {
@@ -249,7 +249,7 @@ func (b besides) next(s *slot) bool {
 	return true
 }
 
-// attached puts one key for each lease.
+// leasedPuts attaches one key to each lease.
 type attached struct {
 	puts
 	ids []int64

@@ -13,17 +13,17 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// load is the work of the slots. Its methods may run concurrently for different slots, but not
-// for the same slot.
+// workload generates the workers' requests and verifies the responses. Its methods may run concurrently for
+// different workers, but not for the same worker.
 type load interface {
-	// next prepares the slot's request; false: there are no more requests.
+	// next prepares the worker's next request. It returns false if there are no more requests.
 	next(s *slot) bool
-	// check judges the slot's reply.
+	// check verifies the worker's response.
 	check(s *slot) error
 }
 
-// slot holds the state of one of several concurrent requests. Only one goroutine uses it at a
-// time.
+// worker sends one request at a time; --in-flight sets the number of workers. A worker need not have its own
+// goroutine, but only one goroutine uses it at a time.
 type slot struct {
 	ctx    context.Context
 	loop   *loop
@@ -31,39 +31,38 @@ type slot struct {
 	id     int
 	rng    *rand.Rand
 
-	// These are set by next.
+	// next sets the following fields.
 	method         string
 	request, reply proto.Message
-	kind           int // an index of the recorder's kinds
+	kind           int // index into the recorder's kinds
 	key            int
-	number         int64 // the number of the operation, in the order in which they start
+	number         int64 // sequence number of the operation, in start order
 	keyBytes       []byte
 	endBytes       []byte
-	state          any // the load's own data for the slot
+	state          any // per-worker data owned by the workload
 
-	revision int64 // the newest that a reply told
+	revision int64 // highest revision seen in a response
 	began    time.Time
 	shard    *shard
 }
 
-// loop runs slots until there are no more requests.
+// loop runs a workload on a set of workers until there are no more requests.
 type loop struct {
 	load load
-	// do makes the request if that is more than a single call, and waits for its end; nil
-	// for single calls.
+	// do, if not nil, performs an operation that is not a single unary RPC, and blocks until it finishes.
 	do       func(s *slot) error
-	recorder *recorder // nil is not recording
+	recorder *recorder // nil disables recording
 	errors   *errorCount
-	limit    int64     // operations; 0 is none
-	deadline time.Time // zero is none
-	turns    *turns    // nil: each slot sends its next request at once
+	limit    int64     // maximum number of operations; 0 means unlimited
+	deadline time.Time // zero means no deadline
+	turns    *turns    // nil means that workers send requests as fast as possible
 
 	issued, finished atomic.Int64
 	stopped          atomic.Bool
-	lost             atomic.Pointer[error] // why it cannot go on
+	lost             atomic.Pointer[error] // the error that aborted the loop
 }
 
-// next prepares the next request.
+// next prepares the next request. It returns false if the loop is over.
 func (s *slot) next() bool {
 	l := s.loop
 	if l.stopped.Load() {
@@ -79,7 +78,7 @@ func (s *slot) next() bool {
 	return (l.limit == 0 || s.number < l.limit) && l.load.next(s)
 }
 
-// done takes the outcome of the request.
+// done verifies and records the result of the request.
 func (s *slot) done(err error) {
 	if err == nil {
 		err = s.loop.load.check(s)
@@ -94,28 +93,28 @@ func (s *slot) done(err error) {
 	s.loop.finished.Add(1)
 }
 
-// lost stops the loop: its connection takes no more.
+// abort stops the loop because the worker's connection accepts no more requests.
 func (s *slot) lost(err error) {
 	s.loop.lost.CompareAndSwap(nil, &err)
 	s.loop.stopped.Store(true)
 }
 
-// header checks a reply's header: a write's revision is new to the slot, and a
-// read never goes back.
+// checkHeader verifies that the revisions that a worker sees never decrease, and that each write increases
+// the revision.
 func (s *slot) header(h *pb.ResponseHeader, wrote bool) error {
 	switch before := s.revision; {
 	case h.GetRevision() <= 0:
 		return wrongReply("no revision in the header")
 	case wrote && h.Revision <= before:
-		return wrongReply("the revision of a write did not grow")
+		return wrongReply("a write did not increase the revision")
 	case h.Revision < before:
-		return wrongReply("the revision went back")
+		return wrongReply("the revision decreased")
 	}
 	s.revision = h.Revision
 	return nil
 }
 
-// drive runs the loop on n slots and waits for its end.
+// runLoop runs the loop on n workers and waits for it to finish.
 func (r *run) drive(ctx context.Context, l *loop, n int) error {
 	var slots sync.WaitGroup
 	slots.Add(n)
@@ -148,8 +147,8 @@ func (r *run) drive(ctx context.Context, l *loop, n int) error {
 	return ctx.Err()
 }
 
-// attend stops a loop whose context ends, and closes all connections when
-// nothing comes back any more.
+// superviseLoop stops the loop when ctx is canceled. If no response arrives within the timeout, it also
+// closes all connections.
 func (r *run) attend(ctx context.Context, l *loop, all chan struct{}) {
 	stalled := time.NewTicker(r.c.Timeout)
 	defer stalled.Stop()
@@ -167,7 +166,7 @@ func (r *run) attend(ctx context.Context, l *loop, all chan struct{}) {
 				before = now
 				continue
 			}
-			err := fmt.Errorf("no reply within %v", r.c.Timeout)
+			err := fmt.Errorf("no response within %v", r.c.Timeout)
 			l.lost.CompareAndSwap(nil, &err)
 			l.stopped.Store(true)
 			r.close()
@@ -175,13 +174,13 @@ func (r *run) attend(ctx context.Context, l *loop, all chan struct{}) {
 	}
 }
 
-// errorCount counts errors by their text.
+// errorCounter counts errors by message.
 type errorCount struct {
 	mu     sync.Mutex
 	byText map[string]int64
 }
 
-// maxErrorTexts bounds the different texts that are kept.
+// maxErrorTexts limits the number of distinct messages that are kept.
 const maxErrorTexts = 100
 
 func (e *errorCount) add(err error) {
@@ -197,7 +196,7 @@ func (e *errorCount) add(err error) {
 	e.byText[text]++
 }
 
-// err is nil when there was none.
+// err summarizes the errors with the most frequent message. It returns nil if there were none.
 func (e *errorCount) err() error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -211,5 +210,5 @@ func (e *errorCount) err() error {
 	if sum == 0 {
 		return nil
 	}
-	return fmt.Errorf("%d operations failed, %d of them: %w", sum, most, errors.New(text))
+	return fmt.Errorf("%d operations failed, %d of them with: %w", sum, most, errors.New(text))
 }

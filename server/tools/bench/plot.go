@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// Sizes of the picture and of its two plots, in pixels.
+// Dimensions of the SVG image and its two plots, in pixels.
 const (
 	plotWidth, plotHeight = 560, 220
 	plotLeft, plotTop     = 80, 50
@@ -36,7 +36,7 @@ func (p *Report) Plot(out io.Writer) error {
 	return err
 }
 
-// plotPercentiles has nines on the x axis and a logarithm on the y axis.
+// plotPercentiles plots latency on a logarithmic axis against the percentile's number of nines.
 func (p *Report) plotPercentiles(b *strings.Builder, top float64) {
 	low, high := math.Inf(1), 1.0
 	for _, at := range p.Percentiles {
@@ -71,13 +71,13 @@ func (p *Report) plotPercentiles(b *strings.Builder, top float64) {
 	line(b, points, colorMain)
 }
 
-// plotSeries has throughput on the left axis and p99 on the right one.
+// plotSeries plots throughput (left axis) and p99 latency (right axis) over time.
 func (p *Report) plotSeries(b *strings.Builder, top float64) {
 	end, most, slowest := 1e-3, 1.0, 1.0
 	for _, s := range p.Series {
 		end, most, slowest = max(end, s.At), max(most, s.Throughput), max(slowest, s.P99)
 	}
-	axes(b, top, "operations a second, and p99, over time")
+	axes(b, top, "throughput and p99 latency over time")
 	for _, part := range []float64{0, 0.25, 0.5, 0.75, 1} {
 		at := top + plotHeight*(1-part)
 		gridLine(b, plotLeft, at, plotLeft+plotWidth, at)

@@ -10,23 +10,23 @@ import (
 	"time"
 )
 
-// clockTick is the unit of times in /proc, the same on all of Linux's
-// architectures that Go knows.
+// clockTick is the unit of CPU times in /proc (USER_HZ). It is the same on all Linux architectures that Go
+// supports.
 const clockTick = time.Second / 100
 
-// readProcess reads a process's usage from /proc. Without the right to read what
-// another user's process has written, that stays 0.
+// readProcess reads a process's resource usage from /proc. The number of bytes written stays 0 if reading it
+// is not permitted, as for another user's process.
 func readProcess(pid int) (p process, err error) {
 	dir := fmt.Sprintf("/proc/%d/", pid)
 	stat, err := os.ReadFile(dir + "stat")
 	if err != nil {
 		return p, fmt.Errorf("--server-pid=%d: %w", pid, err)
 	}
-	// The name, in brackets, may hold anything. utime and stime are the 14th and
-	// 15th field, state behind the name is the 3rd.
+	// The command name is in parentheses and can contain any character, so parse from the last ')'. What
+	// follows starts at field 3 (state); utime and stime are fields 14 and 15.
 	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
 	if len(fields) < 13 {
-		return p, fmt.Errorf("--server-pid=%d: %sstat has %d fields behind the name", pid, dir, len(fields))
+		return p, fmt.Errorf("--server-pid=%d: %sstat has only %d fields after the command name", pid, dir, len(fields))
 	}
 	user, err1 := strconv.ParseInt(string(fields[11]), 10, 64)
 	system, err2 := strconv.ParseInt(string(fields[12]), 10, 64)
@@ -42,7 +42,7 @@ func readProcess(pid int) (p process, err error) {
 	return p, nil
 }
 
-// readFields reads lines of "name: number" and leaves out others.
+// readFields parses the "name: number" lines of a file and skips all others.
 func readFields(name string) (map[string]int64, error) {
 	text, err := os.ReadFile(name)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 
 func rangeScenarios() []Scenario {
 	return []Scenario{{
-		Name: "range", Short: "Read many keys at a time",
+		Name: "range", Short: "Read ranges of keys",
 		flags: func(c *Config) []func(*pflag.FlagSet) { return []func(*pflag.FlagSet){c.rangeFlags} },
 		make: func(r *run) scenario {
 			load := ranges{r: r, size: r.c.RangeSize}
@@ -47,7 +47,7 @@ func (g ranges) next(s *slot) bool {
 	return true
 }
 
-// stream gathers the parts of a RangeStream into the slot's reply.
+// stream performs a RangeStream RPC and merges its chunks into the worker's response.
 func (g ranges) stream(s *slot) error {
 	st, err := s.client.open(s.ctx, pb.KV_RangeStream_FullMethodName)
 	if err != nil {
@@ -70,7 +70,7 @@ func (g ranges) stream(s *slot) error {
 	}
 }
 
-// join adds a part. It copies no keys and values, as proto.Merge would.
+// mergeChunk appends a chunk to the merged response. Unlike proto.Merge, it does not copy keys and values.
 func join(whole, part *pb.RangeResponse) {
 	whole.Kvs = append(whole.Kvs, part.GetKvs()...)
 	if part.GetHeader() != nil {
@@ -92,28 +92,27 @@ func (g ranges) check(s *slot) error {
 	return g.r.checkRows(s, reply, s.key, rows, g.size)
 }
 
-// checkRows checks the answer of a range over keys that were only filled. It should
-// have the given number of rows from key first on. Its count and more should fit to all
-// keys.
+// checkRows verifies a range response over preloaded keys. The response must contain rows keys starting at
+// index first, and its Count and More must match a range of total keys.
 func (r *run) checkRows(s *slot, reply *pb.RangeResponse, first, rows, all int) error {
 	switch {
 	case reply.Count != int64(all):
-		return wrongReply("the count is not that of the keys")
+		return wrongReply("the count does not match the number of keys in the range")
 	case len(reply.Kvs) != rows:
-		return wrongReply("there are fewer or more keys than there should be")
+		return wrongReply("the response has the wrong number of keys")
 	case reply.More != (rows > 0 && rows < all):
-		return wrongReply("more keys are announced than there are, or fewer")
+		return wrongReply("the response has the wrong value for More")
 	}
 	for i, kv := range reply.Kvs {
 		s.endBytes = r.data.key(s.endBytes[:0], first+i)
-		if err := sameBytes("a key of the range", kv.Key, s.endBytes); err != nil {
+		if err := sameBytes("a key in the range", kv.Key, s.endBytes); err != nil {
 			return err
 		}
 		want := r.data.value(first+i, 0)
 		if r.c.KeysOnly {
 			want = nil
 		}
-		if err := sameBytes("a value of the range", kv.Value, want); err != nil {
+		if err := sameBytes("a value in the range", kv.Value, want); err != nil {
 			return err
 		}
 	}

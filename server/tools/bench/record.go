@@ -8,7 +8,8 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// Resolution of latencies: half a microsecond, and three digits.
+// Range and precision of the latency histograms. The resolution is half a microsecond, or three significant
+// digits.
 const (
 	shortest = time.Microsecond
 	longest  = 100 * time.Second
@@ -24,7 +25,7 @@ type recorder struct {
 	kinds  []string
 	shards []*shard
 
-	// mu guards what tick writes.
+	// mu guards the fields below.
 	mu            sync.Mutex
 	began, ticked time.Time
 	totals        []*hdrhistogram.Histogram
@@ -32,7 +33,7 @@ type recorder struct {
 	series        []Second
 }
 
-// shard takes the latencies of some slots since the last tick.
+// shard collects the latencies of a subset of the workers since the last tick, to reduce lock contention.
 type shard struct {
 	mu     sync.Mutex
 	counts []*hdrhistogram.Histogram
@@ -47,7 +48,7 @@ func newRecorder(kinds []string) *recorder {
 	return r
 }
 
-// start begins the time.
+// start marks the start of the measurement.
 func (r *recorder) start() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -67,11 +68,11 @@ func (r *recorder) shard(i int) *shard { return r.shards[i%len(r.shards)] }
 
 func (s *shard) record(kind int, d time.Duration) {
 	s.mu.Lock()
-	_ = s.counts[kind].RecordValue(int64(min(max(d, 0), longest))) // within its limits
+	_ = s.counts[kind].RecordValue(int64(min(max(d, 0), longest))) // cannot fail: the value is clamped to the histogram's range
 	s.mu.Unlock()
 }
 
-// tick ends an interval of the series; all kinds count in it.
+// tick closes the current interval of the time series, which covers all kinds of operations.
 func (r *recorder) tick() Second {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -99,14 +100,14 @@ func (r *recorder) tick() Second {
 	return last
 }
 
-// at is a percentile of a kind until the last tick, in microseconds.
+// percentileMicros returns a latency percentile of one kind of operation, up to the last tick.
 func (r *recorder) at(kind int, percentile float64) float64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return micros(r.totals[kind].ValueAtQuantile(percentile))
 }
 
-// all returns the latencies of the kinds from..to-1, recorded until the last tick.
+// merged returns the combined latencies of the kinds in [from, to), up to the last tick.
 func (r *recorder) all(from, to int) *hdrhistogram.Histogram {
 	sum := newHistogram()
 	for _, h := range r.totals[from:to] {

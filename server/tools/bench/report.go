@@ -11,7 +11,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// Report is the result of a run, in the form of its JSON. Latencies are in microseconds.
+// Report is the result of a run, and defines the JSON output. Latencies are in microseconds.
 type Report struct {
 	Scenario    string           `json:"scenario"`
 	Client      string           `json:"client"`
@@ -26,19 +26,19 @@ type Report struct {
 	Seconds     float64          `json:"seconds"`
 	Errors      map[string]int64 `json:"errors,omitempty"`
 	Total       Kind             `json:"total"`
-	// Kinds lists the kinds of operations in Total if there are several, and also the kinds
-	// that Total leaves out.
+	// Kinds breaks Total down if it covers several kinds of operations. It also lists the kinds that Total
+	// excludes.
 	Kinds []Kind `json:"kinds,omitempty"`
-	// ClientCPU is the loader's own CPU time, per operation of Total.
+	// ClientCPU is the load generator's own CPU time per operation in Total.
 	ClientCPU float64 `json:"clientCPUMicrosPerOperation"`
 	Server    *Server `json:"server,omitempty"`
-	// Figures are results that only this scenario has.
+	// Metrics holds the scenario-specific results.
 	Figures     []Figure `json:"figures,omitempty"`
 	Percentiles []Point  `json:"percentiles"`
 	Series      []Second `json:"series"`
 }
 
-// Kind is one kind of operation.
+// OperationStats holds the throughput and latency of one kind of operation.
 type Kind struct {
 	Name       string  `json:"name"`
 	Operations int64   `json:"operations"`
@@ -51,40 +51,40 @@ type Kind struct {
 	Max        float64 `json:"maxMicros"`
 }
 
-// Server describes the resources that the server's processes used during the measurement.
+// ServerUsage describes the resources that the server processes used during the measurement.
 type Server struct {
 	CPU          float64 `json:"cpuMicrosPerOperation"`
 	CPUSeconds   float64 `json:"cpuSeconds"`
-	RSSBytes     int64   `json:"rssBytes"`     // at the end
-	RSSPeakBytes int64   `json:"rssPeakBytes"` // since the start of the process
-	// WrittenBytes counts pages of files that became dirty, as the kernel does. That may
-	// be many times what is written to the disk.
+	RSSBytes     int64   `json:"rssBytes"`     // at the end of the run
+	RSSPeakBytes int64   `json:"rssPeakBytes"` // since the process started
+	// WrittenBytes is the kernel's count of dirtied page cache bytes. It can be many times the amount that
+	// reaches the disk.
 	WrittenBytes int64 `json:"writtenBytes"`
 }
 
-// Figure is a number with its name.
+// Metric is a named, scenario-specific result.
 type Figure struct {
 	Name  string  `json:"name"`
 	Value float64 `json:"value"`
 	Unit  string  `json:"unit"`
 }
 
-// Point is a percentile, 0 to 100.
+// Point is the latency at a percentile from 0 to 100.
 type Point struct {
 	Percentile float64 `json:"percentile"`
 	Micros     float64 `json:"micros"`
 }
 
-// Second is an interval of the run, of all kinds together.
+// Interval holds the results of about one second of the run, for all kinds of operations together.
 type Second struct {
-	At         float64 `json:"at"` // seconds since the beginning
+	At         float64 `json:"at"` // seconds since the start of the run
 	Operations int64   `json:"operations"`
 	Throughput float64 `json:"perSecond"`
 	P50        float64 `json:"p50Micros"`
 	P99        float64 `json:"p99Micros"`
 }
 
-// percentiles are the points of the plot, denser where it gets rare.
+// percentiles are the points of the latency plot, which are denser in the tail.
 var percentiles = []float64{0, 5, 10, 20, 30, 40, 50, 60, 70, 75, 80, 85, 90, 92.5, 95, 97, 98, 99, 99.5, 99.9, 99.95, 99.99, 99.999, 100}
 
 func (r *run) report(name string, rec *recorder, sums int, before, after usage) *Report {
@@ -131,24 +131,24 @@ func newKind(name string, h *hdrhistogram.Histogram, seconds float64) Kind {
 // Print writes the report as a table.
 func (p *Report) Print(out io.Writer) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(w, "\toperations\tper second\tmean\tp50\tp90\tp99\tp99.9\tmax\t")
+	fmt.Fprintln(w, "\toperations\tops/s\tmean\tp50\tp90\tp99\tp99.9\tmax\t")
 	for _, k := range append([]Kind{p.Total}, p.Kinds...) {
 		fmt.Fprintf(w, "%s\t%d\t%.0f\t%s\t%s\t%s\t%s\t%s\t%s\t\n", k.Name, k.Operations, k.Throughput,
 			duration(k.Mean), duration(k.P50), duration(k.P90), duration(k.P99), duration(k.P999), duration(k.Max))
 	}
-	if err := w.Flush(); err != nil { // has all errors before
+	if err := w.Flush(); err != nil { // also reports earlier write errors
 		return err
 	}
 	fmt.Fprintln(out)
 	w = tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	line := func(name, format string, args ...any) { fmt.Fprintf(w, name+":\t"+format+"\n", args...) }
-	line("load", "%s by the %s client, %d in flight, connections %d, keys %d of %d bytes, values %d, %.1f s",
+	line("load", "%s with the %s client, %d in flight, %d connections, %d keys of %d bytes, values of %d bytes, %.1f s",
 		p.Scenario, p.Client, p.InFlight, p.Connections, p.KeySpace, p.KeySize, p.ValueSize, p.Seconds)
-	line("client CPU", "%.1f µs an operation", p.ClientCPU)
+	line("client CPU", "%.1f µs per operation", p.ClientCPU)
 	if s := p.Server; s != nil {
-		line("server CPU", "%.1f µs an operation, %.2f s", s.CPU, s.CPUSeconds)
-		line("server memory", "%s, at most %s", bytesText(s.RSSBytes), bytesText(s.RSSPeakBytes))
-		line("server dirtied", "%s of files", bytesText(s.WrittenBytes))
+		line("server CPU", "%.1f µs per operation, %.2f s in total", s.CPU, s.CPUSeconds)
+		line("server memory", "%s, peak %s", bytesText(s.RSSBytes), bytesText(s.RSSPeakBytes))
+		line("server writes", "%s of dirtied file pages", bytesText(s.WrittenBytes))
 	}
 	for _, f := range p.Figures {
 		line(f.Name, "%.6g %s", f.Value, f.Unit)
@@ -159,7 +159,7 @@ func (p *Report) Print(out io.Writer) error {
 	return w.Flush()
 }
 
-// duration prints microseconds with three digits.
+// formatMicros formats a duration in microseconds with three significant digits.
 func duration(micros float64) string {
 	switch {
 	case micros < 999.5:

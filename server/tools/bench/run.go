@@ -11,14 +11,14 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Scenario is a load by its name.
+// Scenario is a named benchmark.
 type Scenario struct {
 	Name, Short string
 	flags       func(*Config) []func(*pflag.FlagSet)
 	make        func(*run) scenario
 }
 
-// Flags adds the flags of the scenario, and the common ones, to fs.
+// Flags adds the common flags and the scenario's own flags to fs.
 func (s *Scenario) Flags(c *Config, fs *pflag.FlagSet) {
 	c.Flags(fs)
 	if s.flags != nil {
@@ -28,16 +28,16 @@ func (s *Scenario) Flags(c *Config, fs *pflag.FlagSet) {
 	}
 }
 
-// scenario is one run's load.
+// scenario is the state of a Scenario during one run.
 type scenario interface {
-	// kinds are the kinds of operations. The run measures the first sums of them, which
-	// are also added up.
+	// kinds returns the names of the kinds of operations. The first totalKinds of them make up the report's
+	// total.
 	kinds() (names []string, sums int)
 	prepare(ctx context.Context, rec *recorder) error
-	// close ends what prepare and measure left running.
+	// close stops anything that prepare and measure left running.
 	close()
-	// measure runs the load, and returns its results other than latencies. If ctx ends, it
-	// returns early with an error.
+	// measure runs the workload and returns the results other than latencies. If ctx is canceled, it returns
+	// early with an error.
 	measure(ctx context.Context, rec *recorder) ([]Figure, error)
 }
 
@@ -46,21 +46,20 @@ func Scenarios() []Scenario {
 	return slices.Concat(kvScenarios(), rangeScenarios(), txnScenarios(), watchScenarios(), besideScenarios(), leaseScenarios(), kubernetesScenarios())
 }
 
-// run is one run under way.
+// run holds the state shared by all parts of a running benchmark.
 type run struct {
 	c       *Config
 	data    *data
 	errors  errorCount
-	clients []client // that slots use
-	// revisions are the revisions at which fill wrote the keys. Only one slot uses a key's
-	// revision.
+	clients []client // the workers' connections
+	// revisions holds the mod revision of each preloaded key. Each element is accessed by only one worker.
 	revisions []int64
 
 	mu     sync.Mutex
-	opened []client // all
+	opened []client // all connections, including those of watch streams
 }
 
-// Run runs a scenario. Once measuring has begun, it returns a report even with an
+// Run runs a scenario. Once the measurement has started, it returns a report even if it also returns an
 // error.
 func Run(ctx context.Context, s Scenario, c Config) (report *Report, err error) {
 	if err := c.Validate(); err != nil {
@@ -99,7 +98,7 @@ func Run(ctx context.Context, s Scenario, c Config) (report *Report, err error) 
 	return report, err
 }
 
-// connect opens n connections, to the endpoints in turn.
+// connect opens n connections, distributed round-robin over the endpoints.
 func (r *run) connect(ctx context.Context, n int) ([]client, error) {
 	tls, err := r.c.tlsConfig()
 	if err != nil {
@@ -121,19 +120,19 @@ func (r *run) connect(ctx context.Context, n int) ([]client, error) {
 	return list, nil
 }
 
-// close closes all connections, once.
+// close closes all connections. It is idempotent.
 func (r *run) close() {
 	r.mu.Lock()
 	list := r.opened
 	r.opened = nil
 	r.mu.Unlock()
 	for _, c := range list {
-		_ = c.Close() // its calls have returned the errors
+		_ = c.Close() // its RPCs have already returned any errors
 	}
 }
 
-// watchProgress ticks once a second until the returned func is called, which
-// ends the last interval.
+// startProgress closes an interval and prints it once per second. The returned function stops the ticker and
+// closes the last interval.
 func (r *run) watchProgress(rec *recorder) (stop func()) {
 	quit := make(chan struct{})
 	var end sync.WaitGroup
@@ -159,14 +158,14 @@ func (r *run) say(s Second) {
 	}
 }
 
-// closed is a scenario of single requests in a closed loop.
+// closedLoopScenario is a scenario in which each worker sends one request after another.
 type closed struct {
 	r     *run
 	load  load
 	names []string
-	fill  int // this many keys have to exist
+	fill  int // number of keys to write before the measurement
 	limit int64
-	own   bool // each slot has keys that only it writes
+	own   bool // each worker has keys that no other worker writes
 	do    func(*slot) error
 }
 
@@ -174,7 +173,7 @@ func (s *closed) kinds() ([]string, int) { return s.names, len(s.names) }
 
 func (s *closed) prepare(ctx context.Context, _ *recorder) error {
 	if s.own && s.r.c.KeySpace < s.r.c.InFlight {
-		return refused("key-space", s.r.c.KeySpace, "as much as --in-flight or more")
+		return refused("key-space", s.r.c.KeySpace, "at least --in-flight")
 	}
 	return s.r.fill(ctx, s.fill)
 }
@@ -190,7 +189,7 @@ func (s *closed) measure(ctx context.Context, rec *recorder) ([]Figure, error) {
 	return nil, s.r.drive(ctx, l, s.r.c.InFlight)
 }
 
-// timed returns a loop that ends after the time or the number of operations in the flags.
+// newMeasuredLoop returns a loop that records latencies and stops after --duration or --count.
 func (r *run) timed(load load, rec *recorder) *loop {
 	l := &loop{load: load, recorder: rec, errors: &r.errors, limit: r.c.Count, deadline: time.Now().Add(r.c.Duration)}
 	if r.c.Rate > 0 {

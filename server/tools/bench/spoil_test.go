@@ -23,14 +23,14 @@ import (
 
 func xmlDecoder(b []byte) *xml.Decoder { return xml.NewDecoder(bytes.NewReader(b)) }
 
-// rawCodec hands messages through as bytes.
+// rawCodec passes messages through as bytes.
 type rawCodec struct{}
 
 func (rawCodec) Name() string                    { return "proto" }
 func (rawCodec) Marshal(v any) ([]byte, error)   { return *v.(*[]byte), nil }
 func (rawCodec) Unmarshal(b []byte, v any) error { *v.(*[]byte) = bytes.Clone(b); return nil }
 
-// newReply makes the message that a method answers with.
+// newReply returns an empty response message for a method.
 func newReply(method string) proto.Message {
 	switch method {
 	case pb.KV_Put_FullMethodName:
@@ -55,14 +55,14 @@ func newReply(method string) proto.Message {
 	panic("no reply is known for " + method)
 }
 
-// startSpoiler starts a proxy for the server that lets spoil change replies. If spoil returns an
-// error, that is the reply.
+// startCorruptingProxy starts a proxy for the server that lets corrupt modify responses. If corrupt returns
+// an error, the client receives that error.
 func startSpoiler(t *testing.T, server string, spoil func(proto.Message) error) string {
 	t.Helper()
 	return startProxy(t, server, func(_ string, request []byte) []byte { return request }, spoil)
 }
 
-// startProxy also changes requests.
+// startProxy is like startCorruptingProxy, but can also modify requests.
 func startProxy(t *testing.T, server string, ask func(method string, request []byte) []byte, spoil func(proto.Message) error) string {
 	t.Helper()
 	conn, err := grpc.NewClient(server, grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -114,8 +114,8 @@ func startProxy(t *testing.T, server string, ask func(method string, request []b
 	return l.Addr().String()
 }
 
-// spoiled has replies that a run must not accept. change returns whether it has changed a reply.
-// In each run, one reply is changed.
+// corruptions lists the incorrect responses that a run must detect. change reports whether it modified the
+// response. Each run modifies one response.
 var spoiled = []struct {
 	scenario, flags string
 	change          func(proto.Message) bool
@@ -127,49 +127,49 @@ var spoiled = []struct {
 			r.Header.Revision = 1
 		}
 		return ok
-	}, "the revision of a write did not grow"},
+	}, "a write did not increase the revision"},
 	{"get", "", func(m proto.Message) bool {
 		r, ok := m.(*pb.RangeResponse)
 		if ok {
 			r.Kvs[0].Value[3]++
 		}
 		return ok
-	}, "the value is not what was written"},
+	}, "the value does not match what was written"},
 	{"get", "", func(m proto.Message) bool {
 		r, ok := m.(*pb.RangeResponse)
 		if ok {
 			r.Count, r.Kvs = 0, nil
 		}
 		return ok
-	}, "a key that was written is not there"},
+	}, "a key that was written is missing"},
 	{"delete", "", func(m proto.Message) bool {
 		r, ok := m.(*pb.DeleteRangeResponse)
 		if ok {
 			r.Deleted = 0
 		}
 		return ok
-	}, "a key that was there was not deleted"},
+	}, "an existing key was not deleted"},
 	{"range", "--range-size=3", func(m proto.Message) bool {
 		r, ok := m.(*pb.RangeResponse)
 		if ok {
 			r.Kvs[1], r.Kvs[2] = r.Kvs[2], r.Kvs[1]
 		}
 		return ok
-	}, "a key of the range is not what was written"},
+	}, "a key in the range does not match what was written"},
 	{"range", "--range-size=3", func(m proto.Message) bool {
 		r, ok := m.(*pb.RangeResponse)
 		if ok {
 			r.More = true
 		}
 		return ok
-	}, "more keys are announced than there are, or fewer"},
+	}, "the response has the wrong value for More"},
 	{"range", "--range-size=3 --count-only", func(m proto.Message) bool {
 		r, ok := m.(*pb.RangeResponse)
 		if ok {
 			r.Count++
 		}
 		return ok
-	}, "the count is not that of the keys"},
+	}, "the count does not match the number of keys in the range"},
 	{"range", "--range-size=3 --stream", func(m proto.Message) bool {
 		r, ok := m.(*pb.RangeStreamResponse)
 		ok = ok && len(r.GetRangeResponse().GetKvs()) > 0
@@ -177,21 +177,21 @@ var spoiled = []struct {
 			r.RangeResponse.Kvs = r.RangeResponse.Kvs[1:]
 		}
 		return ok
-	}, "there are fewer or more keys than there should be"},
+	}, "the response has the wrong number of keys"},
 	{"txn", "", func(m proto.Message) bool {
 		r, ok := m.(*pb.TxnResponse)
 		if ok {
 			r.Succeeded = false
 		}
 		return ok
-	}, "a key that nobody else writes was not at its last revision"},
+	}, "compare-and-swap failed on a key that has no other writer"},
 	{"txn-mixed", "--read-percent=100", func(m proto.Message) bool {
 		r, ok := m.(*pb.TxnResponse)
 		if ok {
 			r.Responses[0].GetResponseRange().Kvs[0].Value = nil
 		}
 		return ok
-	}, "the value is not what was written"},
+	}, "the value does not match what was written"},
 	{"kubernetes", "", func(m proto.Message) bool {
 		r, ok := m.(*pb.RangeResponse)
 		ok = ok && len(r.Kvs) > 100
@@ -199,9 +199,9 @@ var spoiled = []struct {
 			r.Kvs = r.Kvs[:100]
 		}
 		return ok
-	}, "there are fewer or more keys than there should be"},
+	}, "the response has the wrong number of keys"},
 	{"kubernetes", "--timeout=8s", dropEvent, "1 of "},
-	{"watch", "--watchers=4 --timeout=8s", dropEvent, "1 of 1600 events did not come within"},
+	{"watch", "--watchers=4 --timeout=8s", dropEvent, "1 of 1600 events did not arrive within"},
 	{"watch", "--watchers=4", func(m proto.Message) bool {
 		r, ok := m.(*pb.WatchResponse)
 		ok = ok && len(r.Events) > 0
@@ -209,7 +209,7 @@ var spoiled = []struct {
 			r.Events = append(r.Events, r.Events[0])
 		}
 		return ok
-	}, "an event came twice or out of order"},
+	}, "an event was duplicated or out of order"},
 	{"watch", "--watchers=4", func(m proto.Message) bool {
 		r, ok := m.(*pb.WatchResponse)
 		ok = ok && len(r.Events) > 0
@@ -217,7 +217,7 @@ var spoiled = []struct {
 			r.Events[0].Kv.Value[20]++
 		}
 		return ok
-	}, "the value of an event is not what was written"},
+	}, "the value of an event does not match what was written"},
 	{"watch-lag", "--behind=300", func(m proto.Message) bool {
 		r, ok := m.(*pb.WatchResponse)
 		ok = ok && len(r.Events) > 1
@@ -233,32 +233,32 @@ var spoiled = []struct {
 			r.Blob[0]++
 		}
 		return ok
-	}, "the sum of a snapshot is not what was written"},
+	}, "the snapshot checksum does not match what was written"},
 	{"lease-grant", "", func(m proto.Message) bool {
 		r, ok := m.(*pb.LeaseGrantResponse)
 		if ok {
 			r.TTL = 1
 		}
 		return ok
-	}, "a lease lives shorter than asked"},
+	}, "the granted TTL is shorter than requested"},
 	{"lease-keepalive", "--leases=20", func(m proto.Message) bool {
 		r, ok := m.(*pb.LeaseKeepAliveResponse)
 		if ok {
 			r.TTL = 0
 		}
 		return ok
-	}, "a lease that lives was not renewed"},
-	{"lease-expiry", "--leases=200 --ttl=8 --timeout=8s", dropEvent, "1 of 200 events did not come within"},
+	}, "an active lease was not renewed"},
+	{"lease-expiry", "--leases=200 --ttl=8 --timeout=8s", dropEvent, "1 of 200 events did not arrive within"},
 	{"lease-expiry", "--leases=200 --ttl=8", func(m proto.Message) bool {
 		r, ok := m.(*pb.LeaseGrantResponse)
 		if ok {
 			r.TTL += 3600
 		}
 		return ok
-	}, "a lease ended before its time"},
+	}, "a lease expired early"},
 }
 
-// dropEvent takes the last event of a response away.
+// dropEvent removes the last event from a response.
 func dropEvent(m proto.Message) bool {
 	r, ok := m.(*pb.WatchResponse)
 	ok = ok && len(r.Events) > 0
@@ -268,8 +268,8 @@ func dropEvent(m proto.Message) bool {
 	return ok
 }
 
-// skipReplies is how many replies pass before one is spoiled: the slots have
-// seen a revision by then.
+// skipReplies is the number of responses that pass before one is corrupted, so that every worker has seen a
+// revision.
 const skipReplies = 100
 
 func TestWrongRepliesAreNoticed(t *testing.T) {
@@ -306,15 +306,15 @@ func testWrongReplies(t *testing.T, selected func(scenario string) bool) {
 			if !planted.Load() {
 				t.Fatal("nothing was changed")
 			}
-			if err == nil || !strings.Contains(err.Error(), "wrong reply: "+c.want) {
+			if err == nil || !strings.Contains(err.Error(), "incorrect response: "+c.want) {
 				t.Errorf("got %v", err)
 			}
 		})
 	}
 }
 
-// A lagging member may not know the first keys yet. It then also sends their events to a watcher
-// without a start revision.
+// A lagging member may not have applied the initial writes yet. It then also sends their events to a watcher
+// that has no start revision.
 func TestWatchersOfALaggingMember(t *testing.T) {
 	proxy := startProxy(t, startMember(t), func(method string, request []byte) []byte {
 		var r pb.WatchRequest

@@ -2,13 +2,13 @@ package bench
 
 import "time"
 
-// turns let requests begin at even intervals, whichever slot makes them.
+// pacer implements --rate: it starts requests at fixed intervals, on whichever worker is idle.
 type turns struct {
 	interval time.Duration
 	waiting  chan turn
 }
 
-// turn is a slot without a request, and what makes its next one.
+// idleWorker is a worker that is waiting for the pacer, with the function that sends its next request.
 type turn struct {
 	slot *slot
 	next func()
@@ -18,7 +18,7 @@ func newTurns(perSecond, slots int) *turns {
 	return &turns{interval: time.Second / time.Duration(perSecond), waiting: make(chan turn, slots)}
 }
 
-// inTurn calls next when the slot's next request is due, maybe at once.
+// whenScheduled calls next when the worker's next request is due, or immediately if there is no rate limit.
 func (s *slot) inTurn(next func()) {
 	if s.loop.turns == nil {
 		next()
@@ -27,7 +27,7 @@ func (s *slot) inTurn(next func()) {
 	s.loop.turns.waiting <- turn{s, next}
 }
 
-// nextInTurn waits until the next request is due, and prepares it.
+// nextScheduled waits until the next request is due, and prepares it.
 func (s *slot) nextInTurn() bool {
 	if s.loop.turns != nil {
 		due := make(chan struct{})
@@ -37,11 +37,12 @@ func (s *slot) nextInTurn() bool {
 	return s.next()
 }
 
-// giveTurns runs until all slots have ended. If all slots are busy when a request is due, its
-// time still begins then. Otherwise a slow server could hide how long its clients wait.
+// runPacer schedules requests until all workers have finished. If all workers are busy when a request is due,
+// its latency is still measured from the scheduled time. This avoids coordinated omission, in which a slow
+// server hides how long its clients wait.
 func (l *loop) giveTurns(all chan struct{}) {
 	for due := time.Now(); ; due = due.Add(l.turns.interval) {
-		late := len(l.turns.waiting) == 0 // unless a slot becomes free in time
+		late := len(l.turns.waiting) == 0 // unless a worker becomes idle before the request is due
 		select {
 		case t := <-l.turns.waiting:
 			if due.Before(l.deadline) && !l.stopped.Load() {

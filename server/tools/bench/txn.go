@@ -8,13 +8,13 @@ import (
 func txnScenarios() []Scenario {
 	return []Scenario{
 		{
-			Name: "txn", Short: "Compare and swap: write a key if it is still at the revision of its last write",
+			Name: "txn", Short: "Compare and swap: write a key if its mod revision is unchanged",
 			make: func(r *run) scenario {
 				return &closed{r: r, load: swaps{r}, names: []string{"swap"}, fill: r.c.KeySpace, own: true}
 			},
 		},
 		{
-			Name: "txn-mixed", Short: "Transactions that read or write one key",
+			Name: "txn-mixed", Short: "Run transactions that read or write one key",
 			flags: func(c *Config) []func(*pflag.FlagSet) { return []func(*pflag.FlagSet){c.orderFlags, c.mixFlags} },
 			make: func(r *run) scenario {
 				return &closed{r: r, load: mixed{r}, names: []string{"read", "write"}, fill: r.c.KeySpace}
@@ -23,16 +23,17 @@ func txnScenarios() []Scenario {
 	}
 }
 
-// pickOwn chooses one of the first n keys that only this slot writes; n is at
-// least the number of slots.
+// pickExclusiveKey chooses one of the first n keys that only this worker writes. n must be at least the
+// number of workers.
 func (r *run) pickOwn(s *slot, n int) {
 	slots := r.c.InFlight
-	own := (n - s.id + slots - 1) / slots // those with key % slots == id
+	own := (n - s.id + slots - 1) / slots // number of keys with key % workers == id
 	s.key = s.id + slots*s.rng.IntN(own)
 	s.keyBytes = r.data.key(s.keyBytes[:0], s.key)
 }
 
-// swaps compares and swaps keys that nobody else writes. So each swap has to succeed.
+// casWorkload runs compare-and-swap transactions on keys that have no other writer, so every transaction must
+// succeed.
 type swaps struct{ r *run }
 
 func (w swaps) next(s *slot) bool {
@@ -41,15 +42,15 @@ func (w swaps) next(s *slot) bool {
 	return true
 }
 
-// swap is also how Kubernetes updates an object.
+// swap prepares a compare-and-swap, which is also how Kubernetes updates an object.
 func (w swaps) swap(s *slot) {
 	s.guard(w.r.revisions[s.key], &pb.RequestOp{Request: &pb.RequestOp_RequestPut{
 		RequestPut: &pb.PutRequest{Key: s.keyBytes, Value: w.r.data.value(s.key, 0)},
 	}})
 }
 
-// guard prepares a transaction: op if the slot's key was last written at revision, and
-// otherwise a read.
+// prepareConditionalTxn prepares a transaction that runs op if the mod revision of the worker's key equals
+// revision, and otherwise reads the key.
 func (s *slot) guard(revision int64, op *pb.RequestOp) {
 	s.method, s.reply = pb.KV_Txn_FullMethodName, &pb.TxnResponse{}
 	s.request = &pb.TxnRequest{
@@ -65,7 +66,7 @@ func (s *slot) guard(revision int64, op *pb.RequestOp) {
 func (w swaps) check(s *slot) error {
 	reply := s.reply.(*pb.TxnResponse)
 	if !reply.Succeeded || len(reply.Responses) != 1 || reply.Responses[0].GetResponsePut() == nil {
-		return wrongReply("a key that nobody else writes was not at its last revision")
+		return wrongReply("compare-and-swap failed on a key that has no other writer")
 	}
 	w.r.revisions[s.key] = reply.Header.GetRevision()
 	return s.header(reply.Header, true)
@@ -96,14 +97,14 @@ func (m mixed) check(s *slot) error {
 		return err
 	}
 	if !reply.Succeeded || len(reply.Responses) != 1 {
-		return wrongReply("a transaction without conditions did not succeed")
+		return wrongReply("an unconditional transaction did not succeed")
 	}
 	if s.kind == kindWrite {
 		return nil
 	}
 	rows := reply.Responses[0].GetResponseRange()
 	if rows.GetCount() != 1 || len(rows.Kvs) != 1 {
-		return wrongReply("a key that was written is not there")
+		return wrongReply("a key that was written is missing")
 	}
 	return sameBytes("the value", rows.Kvs[0].Value, m.r.data.value(s.key, 0))
 }

@@ -6,14 +6,14 @@ import "time"
 type usage struct {
 	at     time.Time
 	client time.Duration // CPU time of this process
-	server process       // the sum of all server processes
+	server process       // sum over all server processes
 }
 
-// process holds the resources that a server has used.
+// processUsage holds the resources that a server process has used.
 type process struct {
 	cpu          time.Duration
 	rss, rssPeak int64 // bytes
-	written      int64 // bytes to disks
+	written      int64 // bytes written to storage
 }
 
 func readUsage(pids []int) (u usage, err error) {

@@ -4,5 +4,5 @@ package bench
 
 import "time"
 
-// ownCPU is not known here.
+// selfCPUTime returns 0, because the CPU time is unavailable on this platform.
 func ownCPU() time.Duration { return 0 }

@@ -11,11 +11,11 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
-// watches are streams of watchers. Each event is checked: every watcher has to get its
-// events in order, each once, and in the end all of them.
+// watchSet manages a set of watch streams. It verifies that every watcher receives all its events, in order
+// and exactly once.
 type watches struct {
 	r *run
-	// seen, where there is one, also judges an event.
+	// onEvent, if not nil, performs additional checks on each event.
 	seen func(w *watcher, e *mvccpb.Event) error
 
 	clients []client
@@ -24,8 +24,8 @@ type watches struct {
 
 	mu        sync.Mutex
 	got, want int64
-	changed   chan struct{} // has one element when got has grown
-	failed    chan struct{} // closed with failure
+	changed   chan struct{} // signaled when got increases
+	failed    chan struct{} // closed when failure is set
 	failure   error
 }
 
@@ -34,8 +34,9 @@ type watcher struct {
 	request *pb.WatchCreateRequest
 	key     int
 	shard   *shard
-	last    int64 // revision of the newest event
-	// consecutive: it watches all keys that are written, and each revision has one key.
+	last    int64 // revision of the most recent event
+	// consecutive is set if the watcher must see every revision: it covers all written keys, and each
+	// revision changes one key.
 	consecutive bool
 }
 
@@ -43,14 +44,14 @@ func newWatches(r *run) *watches {
 	return &watches{r: r, changed: make(chan struct{}, 1), failed: make(chan struct{})}
 }
 
-// count is how many events came.
+// count returns the number of events received.
 func (w *watches) count() int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.got
 }
 
-// stream opens a stream on a connection of its own, with its watchers.
+// openStream opens a watch stream on a new connection and creates the given watchers on it.
 func (w *watches) stream(ctx context.Context, list []*watcher) error {
 	clients, err := w.r.connect(ctx, 1)
 	if err != nil {
@@ -98,18 +99,18 @@ func (w *watches) stream(ctx context.Context, list []*watcher) error {
 	return nil
 }
 
-// take checks one response.
+// handleResponse verifies and counts the events in one response.
 func (w *watches) take(reply *pb.WatchResponse, list []*watcher) error {
 	if reply.Canceled {
-		return fmt.Errorf("a watcher was cancelled: %s", reply.CancelReason)
+		return fmt.Errorf("a watcher was canceled: %s", reply.CancelReason)
 	}
 	if reply.WatchId < 0 || reply.WatchId >= int64(len(list)) {
-		return wrongReply("events of a watcher that there is not")
+		return wrongReply("received events for an unknown watcher")
 	}
 	one := list[reply.WatchId]
 	for _, e := range reply.Events {
 		if e.Kv.ModRevision <= one.last {
-			return wrongReply("an event came twice or out of order")
+			return wrongReply("an event was duplicated or out of order")
 		}
 		if one.consecutive && e.Kv.ModRevision != one.last+1 {
 			return wrongReply("an event is missing")
@@ -153,8 +154,8 @@ func (w *watches) expect(n int) {
 	w.mu.Unlock()
 }
 
-// wait returns when all expected events have arrived, or when no more arrive. The first one
-// may take as long as patience.
+// wait blocks until all expected events have arrived, or until none arrives within the timeout. The first
+// event may take initialDelay longer.
 func (w *watches) wait(ctx context.Context, patience time.Duration) error {
 	timeout := time.NewTimer(patience + w.r.c.Timeout)
 	defer timeout.Stop()
@@ -164,9 +165,9 @@ func (w *watches) wait(ctx context.Context, patience time.Duration) error {
 		w.mu.Unlock()
 		switch {
 		case failure != nil:
-			return nil // counted
+			return nil // fail has already counted the error
 		case got > want:
-			return wrongReply("there were %d events of %d", got, want)
+			return wrongReply("received %d events, expected %d", got, want)
 		case got == want:
 			return nil
 		}
@@ -175,36 +176,36 @@ func (w *watches) wait(ctx context.Context, patience time.Duration) error {
 			timeout.Reset(w.r.c.Timeout)
 		case <-w.failed:
 		case <-timeout.C:
-			return wrongReply("%d of %d events did not come within %v", want-got, want, w.r.c.Timeout)
+			return wrongReply("%d of %d events did not arrive within %v", want-got, want, w.r.c.Timeout)
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
 }
 
-// close ends all streams and waits for their readers.
+// close cancels all streams and waits for their reader goroutines.
 func (w *watches) close() {
 	for _, cancel := range w.cancel {
 		cancel()
 	}
 	w.readers.Wait()
 	for _, c := range w.clients {
-		_ = c.Close() // its stream has returned the errors
+		_ = c.Close() // its stream has already returned any errors
 	}
 }
 
-// stamp returns a value that says when it was made.
+// timestampedValue returns a value for key i that starts with a timestamp. It reuses b.
 func (d *data) stamp(b []byte, i int, age time.Duration) []byte {
 	b = append(b[:0], d.value(i, 0)...)
 	binary.BigEndian.PutUint64(b, uint64(age))
 	return b
 }
 
-// stamped checks such a value and returns its time.
+// parseTimestamp verifies a value from timestampedValue and returns its timestamp.
 func (d *data) stamped(b []byte, i int) (time.Duration, error) {
 	want := d.value(i, 0)
 	if len(b) != len(want) {
-		return 0, wrongReply("the value of an event is not what was written")
+		return 0, wrongReply("the value of an event does not match what was written")
 	}
 	return time.Duration(binary.BigEndian.Uint64(b)), sameBytes("the value of an event", b[minValueSize:], want[minValueSize:])
 }

@@ -1,5 +1,6 @@
-// Package check verifies the data dir of a member that does not run, for metastore check. It opens
-// the same storage as a start, and changes nothing.
+// Package check implements `metastore check`, which verifies the data directory of a stopped member. It opens
+// the storage with the same code as member startup, but through an overlay, so the directory is never
+// modified.
 package check
 
 import (
@@ -25,38 +26,39 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// Options say what Run looks at.
+// Options configures Run.
 type Options struct {
 	DataDir string
-	// Revision is the revision to hash; 0 is the newest. To compare members, hash the same revision
-	// at the same compact revision.
+	// Revision is the revision to hash; 0 means the latest. Hashes of two members are comparable only for the
+	// same revision and the same compact revision.
 	Revision int64
-	// Read may read more of the state of the first group when everything else is sound; nil: nothing.
+	// Read, if not nil, is called with the first group's state machine after all checks have passed.
 	Read func(*state.Machine) error
 }
 
-// Report describes a data dir without damage. IDs are hexadecimal.
+// Report describes a data directory that passed the check. IDs are hexadecimal.
 type Report struct {
 	DataDir      string `json:"dataDir"`
 	Engine       string `json:"engine"`
 	ClusterID    string `json:"clusterID"`
 	MemberID     string `json:"memberID"`
 	Incarnations uint64 `json:"incarnations"`
-	// Started is false if there is no first state yet. Then nothing below is set.
+	// Started is false if the member never finished bootstrapping. The following fields are then unset,
+	// except Notes.
 	Started bool `json:"started"`
 	Members int  `json:"members"`
 
 	Log
-	// Segments are the files of the log, which all groups share.
+	// Segments is the number of WAL segment files, which all groups share.
 	Segments int `json:"segments"`
 
 	Content
-	// Keyspaces has all keyspaces except the default one, by ID.
+	// Keyspaces lists all keyspaces except the default one, sorted by ID.
 	Keyspaces []Keyspace `json:"keyspaces,omitempty"`
-	// Groups has all groups except the first one, whose log is above.
+	// Groups lists all Raft groups except the first, which the embedded Log describes.
 	Groups []Group `json:"groups,omitempty"`
 
-	// Notes tell what is unusual but harmless.
+	// Notes lists findings that are unusual but harmless.
 	Notes []string `json:"notes,omitempty"`
 }
 
@@ -64,9 +66,9 @@ func (r *Report) note(format string, args ...any) {
 	r.Notes = append(r.Notes, fmt.Sprintf(format, args...))
 }
 
-// Run verifies the data dir of a member that does not run. It runs the code of a start, and also
-// reads all other blocks and rows. It changes nothing. Its errors have the exit codes that a start
-// would end with.
+// Run verifies the data directory of a stopped member without modifying it. It runs the startup recovery
+// code, and then reads all remaining blocks and rows. Its errors carry the exit code with which startup would
+// fail.
 func Run(o Options) (*Report, error) {
 	k, err := newChecker(o.DataDir)
 	if err != nil {
@@ -78,11 +80,11 @@ func Run(o Options) (*Report, error) {
 	return k.report, nil
 }
 
-// checker opens a data dir as a member does, but over an overlay. So recovery's repairs and the
-// applied entries stay in memory or in scratch.
+// checker opens a data directory as a member does, but through an overlay file system. Repairs made by
+// recovery and the effects of replayed entries stay in memory or in the scratch directory.
 type checker struct {
 	c       *config.Config
-	storage *storage.Storage // nil until the data dir is open
+	storage *storage.Storage // nil until the data directory is open
 	scratch string
 	report  *Report
 }
@@ -97,9 +99,9 @@ func newChecker(dataDir string) (*checker, error) {
 	return &checker{c: &c, scratch: scratch, report: &Report{DataDir: c.DataDir}}, nil
 }
 
-// makeScratch makes a folder for temporary files in the first of dirs that allows it. An image with
-// nothing but the binary has no /tmp, but every container has shared memory. The folder gets the
-// data of applied entries, and small files of RocksDB.
+// makeScratch creates a scratch directory in the first of dirs that is writable. A container image with only
+// the binary has no /tmp, but every container has /dev/shm. The directory receives the data of replayed
+// entries and RocksDB's small files.
 func makeScratch(dirs ...string) (scratch string, err error) {
 	var failed error
 	for _, dir := range dirs {
@@ -108,10 +110,11 @@ func makeScratch(dirs ...string) (scratch string, err error) {
 		}
 		failed = errors.Join(failed, err)
 	}
-	return "", fmt.Errorf("the check needs a folder for temporary files, set TMPDIR: %w", failed)
+	return "", fmt.Errorf("cannot create a temporary directory for the check; set TMPDIR: %w", failed)
 }
 
-// close ends a check. It returns the error of the check with its exit code.
+// close releases the checker's resources. It returns err, the result of the check, with an exit code
+// attached.
 func (k *checker) close(err error) error {
 	var closing error
 	if k.storage != nil {
@@ -141,13 +144,13 @@ func (k *checker) run(o Options) (err error) {
 	return o.Read(k.storage.Home())
 }
 
-// open opens everything and compares the parts.
+// open opens the WAL and the storage engine, and verifies that they are consistent with each other.
 func (k *checker) open() (err error) {
 	c := k.c
 	if info, err := os.Stat(c.DataDir); err != nil {
 		return &exit.Error{Code: exit.Usage, Err: err}
 	} else if !info.IsDir() {
-		return exit.Errorf(exit.Usage, "%s is not a folder", c.DataDir)
+		return exit.Errorf(exit.Usage, "%s is not a directory", c.DataDir)
 	}
 	dir, err := datadir.Open(disk.Overlay(), c.DataDir)
 	if err != nil {
@@ -161,11 +164,11 @@ func (k *checker) open() (err error) {
 	r.Engine, r.ClusterID, r.MemberID, r.Incarnations = m.Engine, m.ClusterID, m.MemberID, m.Starts
 	switch {
 	case m.Engine != config.EngineMemory && m.Engine != config.EngineRocksDB:
-		return exit.Errorf(exit.Newer, "the data dir %s was written by the engine %q, which this version does not have; run a newer version", c.DataDir, m.Engine)
+		return exit.Errorf(exit.Newer, "data directory %s was written by engine %q, which this version does not support; run a newer version", c.DataDir, m.Engine)
 	case m.Restoring:
-		return exit.Errorf(exit.Corrupt, "a restore into the data dir %s was cut off; run it again", c.DataDir)
+		return exit.Errorf(exit.Corrupt, "a restore into data directory %s was interrupted; run the restore again", c.DataDir)
 	case !m.Ready:
-		r.note("the member's first start was cut off; the next one begins anew")
+		r.note("the member's first start was interrupted; the next start will bootstrap it again")
 		return nil
 	}
 	r.Started = true
@@ -174,12 +177,12 @@ func (k *checker) open() (err error) {
 		return errors.Join(err, k.tryEngine())
 	}
 	if torn := k.storage.Log.TornTail(); torn.File != "" {
-		r.note("%s: offset %d: the last append was not finished; nobody was told that it was, and a start cuts it", torn.File, torn.Offset)
+		r.note("%s: offset %d: the last WAL append is incomplete; it was never acknowledged, and the next start will truncate it", torn.File, torn.Offset)
 	}
 	return k.storage.MatchUp()
 }
 
-// tryEngine opens the engine if the log is damaged, so that damage to either is reported at once.
+// tryEngine opens the engine after the WAL has failed to open, so that one run reports corruption in both.
 func (k *checker) tryEngine() error {
 	if k.storage.Log != nil {
 		return nil
@@ -192,30 +195,30 @@ func (k *checker) tryEngine() error {
 	return err
 }
 
-// openState opens the state from its rows, and compares them with the image that a start may use
-// instead.
+// openState builds the state machine from the engine's rows, and verifies it against the index checkpoint
+// that startup could use instead.
 func (k *checker) openState(engines *replica.Engines, o state.Options) (*state.Machine, error) {
 	m, err := state.Open(o)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("open the state: %w", err), o.Engine.Close())
+		return nil, errors.Join(fmt.Errorf("open the state machine: %w", err), o.Engine.Close())
 	}
 	image, err := engines.OpenImage()
 	if err != nil || image == nil {
 		return m, err
 	}
-	defer func() { _ = image.Close() }() // only read from
+	defer func() { _ = image.Close() }() // opened read-only
 	dir := k.storage.Dir.EnginePath(o.Group)
 	switch err := m.CheckImage(image); {
 	case errors.Is(err, mvcc.ErrNoImage):
 	case errors.Is(err, mvcc.ErrImageDamaged):
-		k.report.note("%s: the image of the index is damaged; the next start builds the index from all rows: %v", dir, err)
+		k.report.note("%s: the index checkpoint is corrupt; the next start will rebuild the index from all rows: %v", dir, err)
 	case err != nil:
 		return m, fmt.Errorf("%s: %w", dir, err)
 	}
 	return m, nil
 }
 
-// opener opens engines without changing their files.
+// opener returns an engine.Opener that does not modify the engine's files.
 func (k *checker) opener(id state.GroupID, _ engine.Opener) engine.Opener {
 	if k.c.StorageEngine == config.EngineRocksDB {
 		return rocksdb.Inspector{Opener: rocksdb.Opener{Options: k.c.RocksDB, Logger: k.c.Logger}, Scratch: path.Join(k.scratch, datadir.EngineDir(id))}
@@ -223,9 +226,8 @@ func (k *checker) opener(id state.GroupID, _ engine.Opener) engine.Opener {
 	return memory.Opener{FS: k.storage.Dir.FS()}
 }
 
-// Log describes the log of a group, with the entries from FirstIndex to LastIndex. The
-// engine on disk has everything up to FlushedIndex. The check has applied the log up to
-// AppliedIndex.
+// Log describes a group's Raft log, which holds the entries from FirstIndex to LastIndex. The engine has
+// persisted all entries up to FlushedIndex, and the check has replayed the log up to AppliedIndex.
 type Log struct {
 	FirstIndex   uint64 `json:"firstIndex"`
 	LastIndex    uint64 `json:"lastIndex"`
@@ -235,8 +237,8 @@ type Log struct {
 	AppliedTerm  uint64 `json:"appliedTerm"`
 }
 
-// replay applies what a start would apply without asking other members: all entries that are known
-// to be committed, or the whole log if the member is the only voter.
+// replay applies the entries that startup would apply without contacting other members: those known to be
+// committed, or the whole log if the member is the only voter.
 func (k *checker) replay(m *state.Machine) (r Log, err error) {
 	log := replica.LogOf(k.storage.Log, m.Group())
 	if err := replica.CheckLog(log); err != nil {
@@ -253,7 +255,7 @@ func (k *checker) replay(m *state.Machine) (r Log, err error) {
 	return r, err
 }
 
-// readState reads every row that a client can ask for.
+// readState reads every row of the first group that a client could request.
 func (k *checker) readState(rev int64) (err error) {
 	m, r := k.storage.Home(), k.report
 	r.Members = len(m.Members())
@@ -262,7 +264,7 @@ func (k *checker) readState(rev int64) (err error) {
 		return err
 	}
 	if _, ok := m.Member(self); !ok && r.AppliedIndex > 0 {
-		r.note("the cluster does not have this member any more, as far as it knows")
+		r.note("according to its own data, this member has been removed from the cluster")
 	}
 	if r.Content, err = ReadContent(m.Keyspace, rev); err != nil {
 		return err
@@ -271,8 +273,8 @@ func (k *checker) readState(rev int64) (err error) {
 	return err
 }
 
-// withPlaces makes errors name the damaged files in the data dir. RocksDB names the links to its
-// files in scratch.
+// withDataDirPaths rewrites the paths in err so that they refer to the data directory. RocksDB reports the
+// paths of the links in the scratch directory.
 func (k *checker) withPlaces(err error) error {
 	var coded *exit.Error
 	text := strings.ReplaceAll(err.Error(), k.scratch, k.c.DataDir)

@@ -12,7 +12,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Content is what a keyspace holds.
+// Content summarizes the data in a keyspace.
 type Content struct {
 	Revision        int64 `json:"revision"`
 	CompactRevision int64 `json:"compactRevision"`
@@ -22,28 +22,28 @@ type Content struct {
 	Users           int   `json:"users"`
 	Roles           int   `json:"roles"`
 
-	// Hash is HashKV at HashRevision.
+	// Hash is the result of HashKV at HashRevision.
 	Hash         uint32 `json:"hash"`
 	HashRevision int64  `json:"hashRevision"`
 }
 
-// Keyspace is any keyspace except the default one.
+// Keyspace describes a keyspace other than the default one.
 type Keyspace struct {
 	Name string `json:"name"`
 	ID   uint32 `json:"id"`
-	// Group is the group that has the keyspace; 0 for the first group.
+	// Group is the Raft group that stores the keyspace, or 0 for the first group.
 	Group uint32 `json:"group,omitempty"`
-	// Importing: the keyspace was not imported completely, and nothing below is known.
+	// Importing is set if the keyspace's import has not finished. Content is then unset.
 	Importing bool `json:"importing"`
 	Content
 }
 
-// checkKeyspaces reads the rows of all keyspaces in m's group, except the default one. home is the
-// first group.
+// checkKeyspaces reads the rows of all keyspaces in m's group, except the default one. firstGroup is the
+// state machine of the first group.
 func checkKeyspaces(home, m *state.Machine) (all []Keyspace, err error) {
 	for _, k := range m.Keyspaces() {
 		if i := k.Info(); i.Group != 0 || i.From != 0 || home.Deleted(i.ID) || home.FindRetired(i.ID) != nil {
-			continue // the rows are in another group, or a move has left them behind
+			continue // the rows are in another group, or are left over from a keyspace move
 		}
 		c := Keyspace{Name: k.Info().Name, ID: uint32(k.ID()), Importing: !k.Ready()}
 		if m.Group() != state.FirstGroup {
@@ -56,7 +56,7 @@ func checkKeyspaces(home, m *state.Machine) (all []Keyspace, err error) {
 		}
 		all = append(all, c)
 	}
-	for _, k := range m.Retired() { // the report leaves them out, but their data may be needed again
+	for _, k := range m.Retired() { // soft-deleted keyspaces are not reported, but they can still be undeleted
 		if !k.HasKeys() {
 			continue
 		}
@@ -67,8 +67,8 @@ func checkKeyspaces(home, m *state.Machine) (all []Keyspace, err error) {
 	return all, nil
 }
 
-// ReadContent reads every row that clients of a keyspace can ask for. rev is the revision to hash;
-// 0 is the newest.
+// ReadContent reads every row that a client of the keyspace could request. rev is the revision to hash; 0
+// means the latest.
 func ReadContent(k *state.Keyspace, rev int64) (c Content, err error) {
 	kv, users := k.KV(), k.Auth()
 	c.Revision, c.CompactRevision, c.Leases = kv.Rev(), kv.CompactRev(), k.Leases().Len()
@@ -85,18 +85,18 @@ func ReadContent(k *state.Keyspace, rev int64) (c Content, err error) {
 	}
 	c.Hash, _, _, err = kv.HashKV(rev)
 	if errors.Is(err, mvcc.ErrCompacted) || errors.Is(err, mvcc.ErrFutureRev) {
-		return c, exit.Errorf(exit.Usage, "revision %d cannot be hashed, this member has %d to %d", rev, max(c.CompactRevision, 1), c.Revision)
+		return c, exit.Errorf(exit.Usage, "cannot hash revision %d: this member has revisions %d to %d", rev, max(c.CompactRevision, 1), c.Revision)
 	}
 	return c, err
 }
 
-// checkPairs and checkBytes bound what is read at once.
+// maxBatchKeys and maxBatchBytes limit the size of a single read.
 const (
 	checkPairs = 1000
 	checkBytes = 4 << 20
 )
 
-// readPairs reads all pairs of the newest revision and counts them.
+// readPairs reads all key-value pairs at the latest revision and returns their number.
 func readPairs(kv *mvcc.Store) (n int64, err error) {
 	for from := []byte{0}; ; {
 		found, err := kv.Range(from, []byte{0}, mvcc.RangeOptions{Limit: checkPairs})
@@ -112,7 +112,7 @@ func readPairs(kv *mvcc.Store) (n int64, err error) {
 	}
 }
 
-// readHistory reads all revisions that are not compacted.
+// readHistory reads all revisions that have not been compacted.
 func readHistory(kv *mvcc.Store) (err error) {
 	for from := max(kv.CompactRev(), 1); from <= kv.Rev(); {
 		from, err = kv.History(from, kv.Rev(), checkBytes, mvcc.AnySize, mvcc.Wanted{Prev: mvcc.EveryKey}, func(int64, []*mvccpb.Event) error { return nil })

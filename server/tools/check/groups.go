@@ -9,13 +9,13 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Group is any group except the first one.
+// Group describes a Raft group other than the first.
 type Group struct {
 	ID uint32 `json:"id"`
 	Log
 }
 
-// checkGroups checks all groups except the first one. It goes on after a damaged one.
+// checkGroups checks all groups except the first. It continues after a corrupt group and joins the errors.
 func (k *checker) checkGroups() error {
 	var errs []error
 	for _, i := range k.storage.Home().Groups() {
@@ -44,11 +44,11 @@ func (k *checker) checkGroup(i state.GroupInfo) error {
 	}
 	k.report.Keyspaces = append(k.report.Keyspaces, keyspaces...)
 	if r.AppliedIndex == 0 {
-		k.report.note("this member has nothing of group %d yet; the group's leader will send it", i.ID)
+		k.report.note("this member has no data for group %d yet; the group's leader will send it", i.ID)
 	}
 	for _, s := range k.storage.Home().Keyspaces() {
 		if s.Info().Group == i.ID && m.FindID(s.ID()) == nil {
-			k.report.note("the keyspace %s is not in group %d yet, as far as this member knows", s.Info().Name, i.ID)
+			k.report.note("according to this member's data, keyspace %s has not been created in group %d yet", s.Info().Name, i.ID)
 		}
 	}
 	return nil

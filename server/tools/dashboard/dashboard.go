@@ -17,7 +17,8 @@ import (
 	"google.golang.org/grpc"
 )
 
-// minPause is the shortest time between two surveys, however many people look.
+// minRefreshInterval is the minimum time between two polls of the cluster, regardless of the number of
+// viewers.
 const minPause = time.Second
 
 //go:embed page.html page.css page.js
@@ -25,31 +26,33 @@ var files embed.FS
 
 var page = template.Must(template.ParseFS(files, "page.html"))
 
-// Options say how a dashboard reaches its cluster, and how browsers reach the dashboard.
+// Options configures how a dashboard connects to its cluster, and which host names it serves.
 type Options struct {
-	// Client stays open until Close has returned. TLS is its configuration; nil without TLS.
+	// Client must stay open until Close returns. TLS is the client's TLS configuration, or nil without TLS.
 	Client *clientv3.Client
 	TLS    *tls.Config
-	// Hosts are the names under which browsers may ask for the page, besides localhost and IP addresses.
+	// Hosts lists the values of the Host header that are accepted in addition to localhost and IP addresses.
 	Hosts []string
 }
 
-// Dashboard is the handler of the page.
+// Dashboard is the http.Handler that serves the page.
 type Dashboard struct {
 	hosts  []string
 	routes *http.ServeMux
 
-	// turn has a value while a request uses the fields below. Unlike with a lock, a request can give up waiting.
+	// sem guards the fields below. It is a channel rather than a mutex so that a canceled request can stop
+	// waiting.
 	turn     chan struct{}
 	surveyor surveyor
-	// last is the newest survey, and text the page that shows it. The page is used until freshUntil.
+	// lastPoll is the most recent poll result, and cachedPage is its rendered page, which is served until
+	// freshUntil.
 	last       *survey
 	text       []byte
 	freshUntil time.Time
 	closing    sync.Once
 }
 
-// New makes a dashboard. It asks nobody yet.
+// New creates a dashboard. It does not contact the cluster until the first request.
 func New(o Options) *Dashboard {
 	d := &Dashboard{hosts: o.Hosts, routes: http.NewServeMux(), turn: make(chan struct{}, 1), surveyor: surveyor{
 		client: o.Client, given: o.Client.Endpoints(), scheme: "http", conns: map[string]*grpc.ClientConn{},
@@ -67,7 +70,7 @@ func New(o Options) *Dashboard {
 	return d
 }
 
-// Close waits for a running survey, and closes the connections to members. No page is served after that.
+// Close waits for a running poll and closes the connections to the members. No page is served afterwards.
 func (d *Dashboard) Close() {
 	d.closing.Do(func() {
 		d.turn <- struct{}{}
@@ -83,7 +86,7 @@ func (d *Dashboard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Cache-Control", "no-store")
 	if host := hostOf(r); !d.allows(host) {
-		http.Error(w, "The dashboard does not answer to the name "+host+". Use localhost or an IP address, or start it with --allow-host="+host+".", http.StatusForbidden)
+		http.Error(w, "The dashboard does not accept the host name "+host+". Use localhost or an IP address, or start it with --allow-host="+host+".", http.StatusForbidden)
 		return
 	}
 	d.routes.ServeHTTP(w, r)
@@ -96,7 +99,7 @@ func hostOf(r *http.Request) string {
 	return strings.Trim(r.Host, "[]")
 }
 
-// allows refuses unknown names. Otherwise any web site could read the page, by leading its own name to this address.
+// isAllowedHost rejects unknown host names. Otherwise any website could read the page through DNS rebinding.
 func (d *Dashboard) allows(host string) bool {
 	return net.ParseIP(host) != nil || slices.ContainsFunc(append([]string{"localhost"}, d.hosts...), func(name string) bool { return strings.EqualFold(name, host) })
 }
@@ -108,7 +111,7 @@ func (d *Dashboard) servePage(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
-	_, _ = w.Write(text) // the browser may have gone
+	_, _ = w.Write(text) // the browser may have disconnected
 }
 
 func (d *Dashboard) currentPage(ctx context.Context) ([]byte, error) {
@@ -121,7 +124,7 @@ func (d *Dashboard) currentPage(ctx context.Context) ([]byte, error) {
 	if time.Now().Before(d.freshUntil) {
 		return d.text, nil
 	}
-	now := d.surveyor.take(context.WithoutCancel(ctx)) // others get the same page, even if this browser goes
+	now := d.surveyor.take(context.WithoutCancel(ctx)) // the result is shared, so finish even if this browser disconnects
 	var text bytes.Buffer
 	if err := page.Execute(&text, viewOf(now, d.last)); err != nil {
 		return nil, err

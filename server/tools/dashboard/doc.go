@@ -1,8 +1,9 @@
-// Package dashboard serves a read-only page about a cluster: members, leaders, keyspaces, sizes, rates and alarms.
+// Package dashboard serves a read-only web page about a cluster: members, leaders, keyspaces, sizes, rates
+// and alarms.
 //
-// It asks the members as any client does, and only while somebody looks at the page. It reads no keys and no
-// values. Whatever members tell, such as names and errors, is shown as text: html/template escapes it, and the
-// page may run no script but its own.
+// It polls the members through the client API, and only while the page is being viewed. It reads no keys or
+// values. Data from members, such as names and errors, is untrusted: html/template escapes it, and the
+// Content-Security-Policy allows only the page's own script.
 //
 // Only `metastore dashboard` uses this package.
 package dashboard

@@ -9,14 +9,14 @@ import (
 	"github.com/prometheus/common/model"
 )
 
-// metrics is what a member tells without a login.
+// metrics holds the values read from a member's /metrics endpoint, which requires no authentication.
 type metrics struct {
-	// reads and writes count the calls for keys since the member's start.
+	// reads and writes count the KV RPCs since the member started.
 	reads, writes float64
 	hasLeader     bool
 }
 
-// readMetrics reads the metrics of a member. It returns nil if they are not there.
+// readMetrics fetches a member's metrics. It returns nil if they are unavailable.
 func (s *surveyor) readMetrics(ctx context.Context, url string) *metrics {
 	if !strings.Contains(url, "://") {
 		url = s.scheme + "://" + url

@@ -1,4 +1,4 @@
-// Keeps the page current. The server has escaped all text, so this only puts its elements in place.
+// Refreshes the page periodically. The server has already escaped all text, so this script only swaps in the new elements.
 "use strict";
 
 const pauseMillis = 2000;
@@ -15,7 +15,7 @@ async function refresh() {
 }
 
 async function run() {
-  // Nobody sees a hidden tab, and new elements would end a selection.
+  // Skip hidden tabs, and do not refresh while text is selected, which would clear the selection.
   if (!document.hidden && getSelection().isCollapsed) {
     const stale = document.getElementById("stale");
     await refresh().then(() => (stale.hidden = true), () => (stale.hidden = false));

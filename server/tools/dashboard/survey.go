@@ -21,53 +21,55 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// callTimeout is how long a member may take for one answer.
+// requestTimeout limits each request to a member.
 const callTimeout = 2 * time.Second
 
-// survey is what the members have told at one time.
+// pollResult is the state of the cluster as its members reported it in one poll.
 type survey struct {
 	at time.Time
-	// members is the membership. It is the last known one if nobody answers.
+	// members is the member list. If no member responds, it is the last known list.
 	members []*pb.Member
-	// answers has the members that have answered, by ID. failures has the errors of the others, by URL.
+	// statuses holds the members that responded, by member ID. failures holds the errors of the others, by
+	// URL.
 	answers  map[uint64]*answer
 	failures map[string]error
-	// source is the member that has told the rest; nil if nobody answers.
+	// source is the member that provided the groups and keyspaces. It is nil if no member responded.
 	source    *answer
 	groups    []*metastorepb.Group
 	keyspaces []*metastorepb.Keyspace
-	// problems say what is missing, and why.
+	// problems describes the data that could not be read, and why.
 	problems []string
 }
 
-// answer is what one member has told about itself.
+// memberStatus is one member's response to the Status RPC, with its metrics.
 type answer struct {
 	*pb.StatusResponse
 	url  string
 	conn *grpc.ClientConn
-	// metrics is nil if the member has none at its client URL.
+	// metrics is nil if the member does not serve metrics on its client URL.
 	metrics *metrics
 }
 
-// errNoLeader is the failure of a member that runs, but does not tell its status.
-var errNoLeader = errors.New("it runs but has no leader, so nobody can log in")
+// errNoLeader is the error for a member that is running but cannot serve the Status RPC, because
+// authentication requires a leader.
+var errNoLeader = errors.New("the member is running but has no leader, so authentication is unavailable")
 
-// surveyor asks the members. One goroutine uses it at a time.
+// poller polls the members. It is not safe for concurrent use.
 type surveyor struct {
-	// client logs in, if there is a user. given are the endpoints that it had at first.
+	// client authenticates if a user is configured. seedEndpoints are the endpoints that it was created with.
 	client *clientv3.Client
 	given  []string
 	web    *http.Client
-	// scheme is https if the client has TLS, else http.
+	// scheme is "https" if the client uses TLS, and otherwise "http".
 	scheme string
-	// conns has the connections of the last survey, by URL.
+	// conns holds the connections of the last poll, by URL.
 	conns   map[string]*grpc.ClientConn
 	members []*pb.Member
-	// clusterID is the cluster that the given endpoints have last led to.
+	// clusterID is the cluster ID that the seed endpoints last reported.
 	clusterID uint64
 }
 
-// take asks the given endpoints, and then the other members at the URLs that they advertise.
+// poll queries the seed endpoints, and then the remaining members at their advertised client URLs.
 func (s *surveyor) take(ctx context.Context) *survey {
 	v := &survey{at: time.Now(), answers: map[uint64]*answer{}, failures: map[string]error{}}
 	asked := slices.Clone(s.given)
@@ -83,7 +85,7 @@ func (s *surveyor) take(ctx context.Context) *survey {
 		}
 	}
 	for _, a := range s.askAll(ctx, others, v.failures) {
-		if a.Header.ClusterId == s.clusterID { // a URL such as localhost may lead to another cluster here
+		if a.Header.ClusterId == s.clusterID { // an advertised URL such as localhost may reach a different cluster from this machine
 			v.answers[a.Header.MemberId] = a
 		}
 	}
@@ -97,7 +99,8 @@ func (s *surveyor) take(ctx context.Context) *survey {
 	return v
 }
 
-// logInAnywhere lets the client renew its token at every member that has answered, since the given ones may stop.
+// updateClientEndpoints adds every member that responded to the client's endpoints, so that the client can
+// renew its token even if the seed endpoints go down.
 func (s *surveyor) logInAnywhere(v *survey) {
 	known := s.client.Endpoints()
 	urls := slices.Clone(s.given)
@@ -113,13 +116,13 @@ func (s *surveyor) logInAnywhere(v *survey) {
 	}
 }
 
-// askAll asks at all URLs at the same time. It adds the errors to failures.
+// queryAll queries all URLs concurrently and records the errors in failures.
 func (s *surveyor) askAll(ctx context.Context, urls []string, failures map[string]error) []*answer {
 	answers, errs := make([]*answer, len(urls)), make([]error, len(urls))
 	var asking sync.WaitGroup
 	for i, url := range urls {
-		if s.scheme == "https" && strings.HasPrefix(url, "http://") { // the token of a user would travel in the clear
-			errs[i] = errors.New("it has no TLS at " + url)
+		if s.scheme == "https" && strings.HasPrefix(url, "http://") { // the user's token would be sent in plaintext
+			errs[i] = errors.New("the endpoint does not use TLS: " + url)
 			continue
 		}
 		if s.conns[url] == nil {
@@ -136,7 +139,7 @@ func (s *surveyor) askAll(ctx context.Context, urls []string, failures map[strin
 	for i, err := range errs {
 		if err != nil {
 			failures[urls[i]] = err
-			s.hangUp(urls[i]) // the connection may be dead without knowing it
+			s.hangUp(urls[i]) // the connection may be half-open
 		}
 	}
 	return slices.DeleteFunc(answers, func(a *answer) bool { return a == nil })
@@ -156,12 +159,13 @@ func (s *surveyor) ask(ctx context.Context, url string, conn *grpc.ClientConn) (
 	case err != nil:
 		return nil, err
 	case r.Header == nil:
-		return nil, errors.New("its answer has no header")
+		return nil, errors.New("the response has no header")
 	}
 	return &answer{StatusResponse: r, url: url, conn: conn, metrics: m}, nil
 }
 
-// listMembers asks the best member that has answered. That needs no quorum.
+// listMembers reads the member list from the most up-to-date member, which requires no quorum. It returns
+// false if no member has responded.
 func (s *surveyor) listMembers(ctx context.Context, v *survey) (listed bool) {
 	source := best(v.answers)
 	if source == nil {
@@ -171,7 +175,7 @@ func (s *surveyor) listMembers(ctx context.Context, v *survey) (listed bool) {
 	defer cancel()
 	r, err := pb.NewClusterClient(source.conn).MemberList(ctx, &pb.MemberListRequest{})
 	if err != nil {
-		v.note("The members", err)
+		v.note("members", err)
 		return true
 	}
 	s.members = r.Members
@@ -185,13 +189,13 @@ func (s *surveyor) listKeyspaces(ctx context.Context, v *survey) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	groups, err := metastorepb.NewGroupsClient(v.source.conn).List(ctx, &metastorepb.GroupListRequest{})
-	v.note("The Raft groups", err)
+	v.note("Raft groups", err)
 	keyspaces, err := metastorepb.NewKeyspacesClient(v.source.conn).List(ctx, &metastorepb.KeyspaceListRequest{Serializable: true, OmitClientCa: true})
-	v.note("The keyspaces", err)
+	v.note("keyspaces", err)
 	v.groups, v.keyspaces = groups.GetGroups(), keyspaces.GetKeyspaces()
 }
 
-// best returns the member that has applied the most; nil if there is none.
+// mostUpToDate returns the member with the highest applied index, or nil if there is none.
 func best(answers map[uint64]*answer) *answer {
 	if len(answers) == 0 {
 		return nil
@@ -201,14 +205,15 @@ func best(answers map[uint64]*answer) *answer {
 	})
 }
 
-// note adds a problem. etcd and older versions have neither groups nor keyspaces, which is none.
+// addProblem records a failed list request. It ignores Unimplemented, because etcd and older versions have
+// neither groups nor keyspaces.
 func (v *survey) note(what string, err error) {
 	if err != nil && status.Code(err) != codes.Unimplemented {
-		v.problems = append(v.problems, fmt.Sprintf("%s cannot be listed: %s", what, explain(err)))
+		v.problems = append(v.problems, fmt.Sprintf("Cannot list the %s: %s", what, explain(err)))
 	}
 }
 
-// explain returns the text of an error, with advice if rights are missing.
+// describeError returns the message of err, with advice if it is an authentication or permission error.
 func explain(err error) string {
 	text := status.Convert(err).Message()
 	if isRefusal(err) {
@@ -222,7 +227,7 @@ func isRefusal(err error) bool {
 	return code == codes.PermissionDenied || code == codes.Unauthenticated || strings.Contains(err.Error(), "user name is empty")
 }
 
-// closeAllBut closes the connections that are not needed any more.
+// closeAllExcept closes the connections to all URLs other than the given ones.
 func (s *surveyor) closeAllBut(urls []string) {
 	for url := range s.conns {
 		if !slices.Contains(urls, url) {
@@ -233,7 +238,7 @@ func (s *surveyor) closeAllBut(urls []string) {
 
 func (s *surveyor) hangUp(url string) {
 	if conn := s.conns[url]; conn != nil {
-		_ = conn.Close() // its error would change nothing
+		_ = conn.Close() // a close error is not actionable
 		delete(s.conns, url)
 	}
 }

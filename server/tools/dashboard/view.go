@@ -14,15 +14,15 @@ import (
 )
 
 const (
-	// unknown stands for a figure that is not known.
+	// unknown is displayed in place of an unavailable value.
 	unknown = "–"
-	// maxRateAge is how old the earlier survey of a rate may be.
+	// maxRateAge is the maximum age of the previous poll for computing a rate.
 	maxRateAge = time.Minute
-	// nearlyFull is the share of a quota, in percent, from which the page warns.
+	// quotaWarningPercent is the quota usage at which the page shows a warning.
 	nearlyFull = 80
 )
 
-// health is how well something is. It is the name of a class in the style sheet.
+// health is the severity of the summary. Its values are CSS class names.
 type health string
 
 const (
@@ -31,7 +31,7 @@ const (
 	bad     health = "bad"
 )
 
-// view is all that the page shows.
+// view is the data for the page template.
 type view struct {
 	Time, ClusterID, Summary string
 	Health                   health
@@ -43,9 +43,9 @@ type view struct {
 
 type memberRow struct {
 	Name, ID, URL, Role string
-	// Complaints are what the member itself says is wrong, but for alarms.
+	// Complaints holds the errors in the member's own status, excluding alarms.
 	Complaints []string
-	// Failure says why the member does not answer. The fields after it are empty then.
+	// Failure explains why the member did not respond. If it is set, the following fields are empty.
 	Failure            string
 	Lag, Reads, Writes string
 	Use                use
@@ -58,10 +58,10 @@ type keyspaceRow struct {
 	Use                                                use
 }
 
-// use is how much of a quota is used.
+// quotaUsage is a size relative to its quota.
 type use struct {
 	Text string
-	// Percent is negative without a quota.
+	// Percent is negative if there is no quota.
 	Percent int64
 }
 
@@ -74,7 +74,7 @@ func useOf(sizeBytes, quotaBytes int64) use {
 
 func size(bytes int64) string { return humanize.IBytes(uint64(max(bytes, 0))) }
 
-// viewer makes a view. Rates come from the difference between two surveys.
+// viewBuilder builds a view. It computes rates from the difference between two polls.
 type viewer struct{ now, before *survey }
 
 func viewOf(now, before *survey) view {
@@ -107,27 +107,28 @@ func (w viewer) summary(v *view) (health, string) {
 	failures := slices.Collect(maps.Values(w.now.failures))
 	switch {
 	case w.now.source == nil && slices.ContainsFunc(failures, isRefusal):
-		return bad, "The members refuse the dashboard"
+		return bad, "The members denied access to the dashboard"
 	case w.now.source == nil && !slices.Contains(failures, errNoLeader):
-		return bad, "No member answers"
+		return bad, "No member is responding"
 	case !slices.ContainsFunc(slices.Collect(maps.Values(w.now.answers)), func(a *answer) bool { return a.Leader != 0 }):
 		return bad, "The cluster has no leader"
 	case len(v.Alarms) > 0:
-		return bad, "The cluster has an alarm"
+		return bad, "The cluster has an active alarm"
 	case silent > 0:
-		return warning, fmt.Sprintf("%d of %d members answer", len(v.Members)-silent, len(v.Members))
+		return warning, fmt.Sprintf("%d of %d members are responding", len(v.Members)-silent, len(v.Members))
 	case slices.ContainsFunc(v.Members, func(m memberRow) bool { return len(m.Complaints) > 0 }):
-		return warning, "A member lacks a leader"
+		return warning, "A member has no leader"
 	case len(v.Problems) > 0:
-		return warning, "Some facts are missing"
+		return warning, "Some data is unavailable"
 	case slices.ContainsFunc(v.Members, func(m memberRow) bool { return m.Use.Percent >= nearlyFull }),
 		slices.ContainsFunc(v.Keyspaces, func(k keyspaceRow) bool { return k.Use.Percent >= nearlyFull }):
 		return warning, "A quota is nearly reached"
 	}
-	return good, "All members serve"
+	return good, "All members are healthy"
 }
 
-// rate is how fast a counter has grown. Counters begin anew when a member starts.
+// rate formats a counter's increase per second. A decrease means that the member restarted, so the rate is
+// unknown.
 func (w viewer) rate(now, before float64) string {
 	if now < before {
 		return unknown
@@ -139,7 +140,7 @@ func (w viewer) rate(now, before float64) string {
 	return humanize.Comma(int64(perSecond + 0.5))
 }
 
-// nameOf returns the name of a member, or its ID if it has none.
+// memberName returns a member's name, or its ID if it has no name.
 func (w viewer) nameOf(id uint64) string {
 	for _, m := range w.now.members {
 		if m.ID == id && m.Name != "" {
@@ -149,7 +150,7 @@ func (w viewer) nameOf(id uint64) string {
 	return fmt.Sprintf("%x", id)
 }
 
-// alarmOf reads one of the errors in a status. It returns nil if that is no alarm.
+// parseAlarm parses an entry of StatusResponse.Errors. It returns nil if the entry is not an alarm.
 func alarmOf(text string) *pb.AlarmMember {
 	a := &pb.AlarmMember{}
 	if prototext.Unmarshal([]byte(text), a) != nil {
@@ -158,7 +159,7 @@ func alarmOf(text string) *pb.AlarmMember {
 	return a
 }
 
-// alarms has the alarms of the cluster and of its keyspaces.
+// alarms describes the active alarms of the cluster and its keyspaces.
 func (w viewer) alarms() (all []string) {
 	if w.now.source == nil {
 		return nil
@@ -184,8 +185,8 @@ func (w viewer) alarms() (all []string) {
 
 func describeAlarm(alarm, where string) string {
 	meaning := map[string]string{
-		pb.AlarmType_NOSPACE.String(): ": the quota was reached, and puts are refused",
-		pb.AlarmType_CORRUPT.String(): ": the members' data differ, and reads and writes are refused",
+		pb.AlarmType_NOSPACE.String(): ": the quota is exceeded, and puts are rejected",
+		pb.AlarmType_CORRUPT.String(): ": the members' data is inconsistent, and reads and writes are rejected",
 	}
 	return alarm + " in " + where + meaning[alarm]
 }
@@ -224,10 +225,10 @@ func (w viewer) failureOf(m *pb.Member) string {
 	}
 	for _, url := range m.ClientURLs {
 		if err := w.now.failures[url]; err != nil {
-			return "does not answer: " + explain(err)
+			return "not responding: " + explain(err)
 		}
 	}
-	return "does not answer: its address leads to another member"
+	return "not responding: its URL reaches a different member"
 }
 
 func (w viewer) groups() (rows []groupRow) {
@@ -237,7 +238,7 @@ func (w viewer) groups() (rows []groupRow) {
 	}
 	for _, g := range w.now.groups {
 		row := groupRow{ID: fmt.Sprint(g.Id), Leader: "none", Keyspaces: humanize.Comma(g.Keyspaces), Size: size(g.SizeBytes), Entries: unknown}
-		if g.Id == 1 { // the count leaves out default
+		if g.Id == 1 { // the count excludes the default keyspace
 			row.Keyspaces = humanize.Comma(g.Keyspaces + 1)
 		}
 		if g.Leader != 0 {
@@ -276,7 +277,8 @@ func (w viewer) keyspaces() (rows []keyspaceRow) {
 	return append([]keyspaceRow{w.defaultKeyspace()}, rows...)
 }
 
-// defaultKeyspace has what a status tells. To count its keys, the dashboard would need the right to read them.
+// defaultKeyspace returns the default keyspace's row, from the Status response. It omits the key count, which
+// would require permission to read the keys.
 func (w viewer) defaultKeyspace() keyspaceRow {
 	now := w.now.source.Header
 	row := keyspaceRow{Name: "default", Group: "1", Keys: unknown, Revision: humanize.Comma(now.Revision), Writes: unknown, Leases: unknown, Use: use{unknown, -1}}

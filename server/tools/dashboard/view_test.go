@@ -9,7 +9,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
-// twoMembers is a survey of a healthy cluster, so many seconds after the first one.
+// twoMembers returns a poll result of a healthy cluster, taken the given number of seconds after the first
+// poll.
 func twoMembers(seconds int64) *survey {
 	v := &survey{at: time.Unix(seconds, 0), answers: map[uint64]*answer{}, failures: map[string]error{}}
 	for _, id := range []uint64{1, 2} {
@@ -28,18 +29,18 @@ func TestSummary(t *testing.T) {
 		return func(v *survey) { v.source, v.answers, v.failures["url"] = nil, nil, failure }
 	}
 	for want, change := range map[string]func(*survey){
-		"All members serve":                func(*survey) {},
-		"A member lacks a leader":          func(v *survey) { v.answers[2].Leader, v.answers[2].Errors = 0, []string{rpctypes.ErrNoLeader.Error()} },
-		"A quota is nearly reached":        func(v *survey) { v.answers[2].DbSizeInUse = 80 },
-		"1 of 2 members answer":            func(v *survey) { delete(v.answers, 2) },
-		"The cluster has an alarm":         func(v *survey) { v.source.Errors = []string{(&pb.AlarmMember{Alarm: pb.AlarmType_CORRUPT}).String()} },
-		"The cluster has no leader":        nobody(errNoLeader),
-		"The members refuse the dashboard": nobody(rpctypes.ErrGRPCUserEmpty),
-		"No member answers":                nobody(errors.New("connection refused")),
+		"All members are healthy":                    func(*survey) {},
+		"A member has no leader":                     func(v *survey) { v.answers[2].Leader, v.answers[2].Errors = 0, []string{rpctypes.ErrNoLeader.Error()} },
+		"A quota is nearly reached":                  func(v *survey) { v.answers[2].DbSizeInUse = 80 },
+		"1 of 2 members are responding":              func(v *survey) { delete(v.answers, 2) },
+		"The cluster has an active alarm":            func(v *survey) { v.source.Errors = []string{(&pb.AlarmMember{Alarm: pb.AlarmType_CORRUPT}).String()} },
+		"The cluster has no leader":                  nobody(errNoLeader),
+		"The members denied access to the dashboard": nobody(rpctypes.ErrGRPCUserEmpty),
+		"No member is responding":                    nobody(errors.New("connection refused")),
 	} {
 		v := twoMembers(0)
 		change(v)
-		if got := viewOf(v, nil); got.Summary != want || (got.Health == good) != (want == "All members serve") {
+		if got := viewOf(v, nil); got.Summary != want || (got.Health == good) != (want == "All members are healthy") {
 			t.Errorf("got %q, which is %s; want %q", got.Summary, got.Health, want)
 		}
 	}

@@ -17,7 +17,7 @@ import (
 
 const dialTimeout = 5 * time.Second
 
-// newClient connects to the members; tokens of users pass through it.
+// newClient creates the client for the members. It forwards each caller's authentication token.
 func (p *GRPC) newClient(lg *zap.Logger) (*clientv3.Client, error) {
 	endpoints, _, err := p.Discovery.find(lg)
 	if err != nil {
@@ -42,8 +42,8 @@ func (p *GRPC) newClient(lg *zap.Logger) (*clientv3.Client, error) {
 	return clientv3.New(c)
 }
 
-// memberTLS is nil without TLS. The proxy's own certificate must not name a user, or all
-// forwarded requests would run as this user.
+// memberTLS returns the TLS configuration for connections to members, or nil if TLS is not configured. The
+// proxy's certificate must have an empty common name, or all forwarded requests would run as that user.
 func (p *GRPC) memberTLS(lg *zap.Logger) (*tls.Config, error) {
 	if p.Cert == "" && p.Key == "" && p.CACert == "" && !p.InsecureSkipTLSVerify {
 		return nil, nil
@@ -51,7 +51,7 @@ func (p *GRPC) memberTLS(lg *zap.Logger) (*tls.Config, error) {
 	info := transport.TLSInfo{TrustedCAFile: p.CACert, CertFile: p.Cert, KeyFile: p.Key, EmptyCN: p.Cert != ""}
 	c, err := info.ClientConfig()
 	if err != nil {
-		return nil, fmt.Errorf("TLS towards the members: %w", err)
+		return nil, fmt.Errorf("configure TLS for connections to members: %w", err)
 	}
 	if c.InsecureSkipVerify = p.InsecureSkipTLSVerify; c.InsecureSkipVerify {
 		lg.Warn("--insecure-skip-tls-verify was given, this grpc proxy process skips authentication of etcd server TLS certificates. This option should be enabled only for testing purposes.")
@@ -59,8 +59,8 @@ func (p *GRPC) memberTLS(lg *zap.Logger) (*tls.Config, error) {
 	return c, nil
 }
 
-// newSelfClient connects to the proxy itself, to check its health; nil where it
-// does not know its address.
+// newSelfClient creates a client that connects to the proxy itself, for health checks. It returns nil if
+// AdvertiseClientURL is not set.
 func (p *GRPC) newSelfClient(lg *zap.Logger, listenTLS *transport.TLSInfo) (*clientv3.Client, error) {
 	if p.AdvertiseClientURL == "" {
 		return nil, nil
@@ -69,13 +69,13 @@ func (p *GRPC) newSelfClient(lg *zap.Logger, listenTLS *transport.TLSInfo) (*cli
 	if listenTLS != nil {
 		var err error
 		if c.TLS, err = listenTLS.ClientConfig(); err != nil {
-			return nil, fmt.Errorf("TLS towards the proxy itself: %w", err)
+			return nil, fmt.Errorf("configure TLS for the proxy's health check: %w", err)
 		}
 	}
 	return clientv3.New(c)
 }
 
-// httpClient asks the members for their metrics.
+// httpClient creates the client that fetches the members' metrics.
 func (p *GRPC) httpClient() (*http.Client, error) {
 	t := &http.Transport{}
 	switch {

@@ -11,7 +11,7 @@ import (
 // transport package, which completes the handshake before Accept returns.
 type crlListener struct {
 	net.Listener
-	// verify is nil without a CRL.
+	// verify is nil if no CRL is configured.
 	verify func(tls.ConnectionState) error
 	lg     *zap.Logger
 }
@@ -27,6 +27,6 @@ func (l crlListener) Accept() (net.Conn, error) {
 			return conn, nil
 		}
 		l.lg.Warn("rejected connection", zap.Stringer("remote-addr", conn.RemoteAddr()), zap.Error(err))
-		_ = conn.Close() // nothing was written
+		_ = conn.Close() // nothing has been written to the connection
 	}
 }

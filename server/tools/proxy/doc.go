@@ -1,5 +1,5 @@
-// Package proxy owns the two programs that stand between clients and members: GRPC speaks
-// etcd's API on both sides and lets many clients share streams and answers, Gateway carries
-// bytes without looking at them. Both hold no state of their own that a restart would lose,
-// and run until their context ends. The gRPC proxy itself comes from etcd.
+// Package proxy implements etcd's two proxies. GRPC is an L7 proxy for the etcd API that coalesces watch and
+// lease streams and caches responses; it is built on etcd's grpcproxy package. Gateway is an L4 proxy that
+// forwards TCP connections without inspecting them. Both are stateless and run until their context is
+// canceled.
 package proxy

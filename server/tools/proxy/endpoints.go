@@ -11,20 +11,19 @@ import (
 	"go.uber.org/zap"
 )
 
-// srvService is the name under which SRV records list client URLs.
+// srvService is the service name of the DNS SRV records that list client URLs.
 const srvService = "etcd-client"
 
-// Discovery finds endpoints by the SRV records of a domain; without a domain
-// there are none.
+// Discovery finds endpoints through DNS SRV records. It is disabled if Domain is empty.
 type Discovery struct {
 	Domain, ServiceName string
-	// Insecure accepts all records. Otherwise, an endpoint has to show a certificate for
-	// the domain that TrustedCAFile has signed.
+	// Insecure accepts all records. Otherwise each endpoint must present a certificate for Domain that is
+	// signed by a CA in TrustedCAFile.
 	Insecure      bool
 	TrustedCAFile string
 }
 
-// find returns the endpoints, and the SRV record of each.
+// discover returns the discovered endpoints and the SRV record of each.
 func (d Discovery) find(lg *zap.Logger) (endpoints []string, records []*net.SRV, err error) {
 	if d.Domain == "" {
 		return nil, nil, nil
@@ -52,8 +51,7 @@ func (d Discovery) find(lg *zap.Logger) (endpoints []string, records []*net.SRV,
 	return endpoints, records, nil
 }
 
-// recordOf is the SRV record that an endpoint, with or without a scheme, stands
-// for.
+// endpointToSRV converts an endpoint, with or without a scheme, to an SRV record.
 func recordOf(endpoint string) (*net.SRV, error) {
 	address := endpoint
 	if u, err := url.Parse(endpoint); err == nil && u.Host != "" {

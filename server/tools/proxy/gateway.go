@@ -13,19 +13,19 @@ import (
 	"go.uber.org/zap"
 )
 
-// Gateway forwards TCP connections to members that answer.
+// Gateway forwards TCP connections to reachable members.
 type Gateway struct {
 	ListenAddr string
 	Discovery  Discovery
 	// Endpoints are used if discovery finds none.
 	Endpoints []string
-	// RetryDelay is how long a member is left alone after it did not answer.
+	// RetryDelay is how long to wait before retrying a member that was unreachable.
 	RetryDelay time.Duration
-	// Serving is called once connections are accepted; it may be nil.
+	// OnServing, if not nil, is called once the listener accepts connections.
 	Serving func()
 }
 
-// Run forwards until the context ends.
+// Run forwards connections until ctx is canceled.
 func (g Gateway) Run(ctx context.Context, lg *zap.Logger) error {
 	records, err := g.records(lg)
 	if err != nil {
@@ -48,8 +48,8 @@ func (g Gateway) Run(ctx context.Context, lg *zap.Logger) error {
 	case err := <-ended:
 		return fmt.Errorf("gateway: %w", err)
 	case <-ctx.Done():
-		p.Stop() // connections end with the process
-		lg.Debug("gateway ended", zap.Error(<-ended))
+		p.Stop() // open connections close when the process exits
+		lg.Debug("gateway stopped", zap.Error(<-ended))
 		return nil
 	}
 }
@@ -67,16 +67,16 @@ func (g Gateway) records(lg *zap.Logger) ([]*net.SRV, error) {
 		records = append(records, r)
 	}
 	if len(records) == 0 {
-		return nil, errors.New("there are no endpoints: name members with --endpoints or --discovery-srv")
+		return nil, errors.New("no endpoints found; specify members with --endpoints or --discovery-srv")
 	}
 	return records, nil
 }
 
-// checkLoop refuses to forward to the address that is listened on.
+// checkLoop returns an error if an endpoint resolves to the gateway's own listen address.
 func checkLoop(listen string, records []*net.SRV) error {
 	host, port, err := net.SplitHostPort(listen)
 	if err != nil {
-		return fmt.Errorf("--listen-addr=%s is not valid: %w", listen, err)
+		return fmt.Errorf("invalid --listen-addr=%s: %w", listen, err)
 	}
 	own, err := net.LookupHost(host)
 	if err != nil {
@@ -85,14 +85,14 @@ func checkLoop(listen string, records []*net.SRV) error {
 	for _, r := range records {
 		addrs, err := net.LookupHost(r.Target)
 		if err != nil {
-			return fmt.Errorf("the endpoint %s: %w", r.Target, err)
+			return fmt.Errorf("resolve endpoint %s: %w", r.Target, err)
 		}
 		if strconv.Itoa(int(r.Port)) != port {
 			continue
 		}
 		for _, a := range addrs {
 			if slices.Contains(own, a) {
-				return fmt.Errorf("the endpoint %s:%d is the gateway itself, which listens on %s", r.Target, r.Port, listen)
+				return fmt.Errorf("endpoint %s:%d is the gateway itself, which listens on %s", r.Target, r.Port, listen)
 			}
 		}
 	}

@@ -24,23 +24,23 @@ import (
 	"metastore.io/metastore/server/sys/crl"
 )
 
-// GRPC is a proxy that speaks etcd's API on both sides.
+// GRPC is a proxy that serves the etcd API and forwards requests to members.
 type GRPC struct {
 	ListenAddr  string
-	MetricsAddr string // a URL; empty for none
-	// Serving is called once connections are accepted; it may be nil.
+	MetricsAddr string // a URL; empty disables the metrics listener
+	// OnServing, if not nil, is called once the listener accepts connections.
 	Serving   func()
 	Discovery Discovery
 	// Endpoints are used if discovery finds none.
 	Endpoints        []string
-	AutoSyncInterval time.Duration // 0 is never
-	// Towards the members.
+	AutoSyncInterval time.Duration // 0 disables endpoint synchronization
+	// Settings for connections to the members.
 	DialKeepAliveTime, DialKeepAliveTimeout time.Duration
 	PermitWithoutStream                     bool
 	MaxSendBytes, MaxRecvBytes              int
 	Cert, Key, CACert                       string
 	InsecureSkipTLSVerify                   bool
-	// Towards the clients.
+	// Settings for connections from clients.
 	KeepAliveMinTime, KeepAliveInterval, KeepAliveTimeout time.Duration
 	MaxConcurrentStreams                                  uint32
 	ListenTLS                                             transport.TLSInfo
@@ -48,19 +48,20 @@ type GRPC struct {
 	ListenTLSMin, ListenTLSMax                            string
 	AutoTLS                                               bool
 	SelfSignedCertYears                                   uint
-	DataDir                                               string // the folder for the certificate that AutoTLS makes
-	// AdvertiseClientURL is the URL of this proxy. Proxies register their URLs below the key
-	// ResolverPrefix, for ResolverTTL seconds.
+	DataDir                                               string // directory for the certificate that AutoTLS generates
+	// AdvertiseClientURL is the URL of this proxy. Each proxy registers its URL under the key prefix
+	// ResolverPrefix, with a lease of ResolverTTL seconds.
 	AdvertiseClientURL, ResolverPrefix string
 	ResolverTTL                        int
 
-	// Namespace is put before every key. The proxy can lease keys, and then answers reads of
-	// them by itself. It records the leased keys below LeasingPrefix.
+	// Namespace is prepended to every key. LeasingPrefix enables etcd's leasing layer, in which the proxy
+	// acquires ownership of keys and serves reads of them from its cache. Ownership is recorded under this
+	// prefix.
 	Namespace, LeasingPrefix          string
 	SerializableOrdering, LogRequests bool
 	EnablePprof                       bool
 
-	// checkCRL is set by listenTLS; nil without a CRL.
+	// checkCRL is set by listenTLS. It is nil if no CRL is configured.
 	checkCRL func(tls.ConnectionState) error
 }
 
@@ -68,27 +69,27 @@ type GRPC struct {
 func (p *GRPC) Validate() error {
 	switch {
 	case p.ResolverPrefix != "" && p.ResolverTTL < 1:
-		return fmt.Errorf("--resolver-ttl=%d is not valid: with --resolver-prefix, 1 or more is allowed", p.ResolverTTL)
+		return fmt.Errorf("invalid --resolver-ttl=%d: must be at least 1 with --resolver-prefix", p.ResolverTTL)
 	case p.ResolverPrefix == "" && p.ResolverTTL > 0:
-		return errors.New("--resolver-ttl needs a --resolver-prefix")
+		return errors.New("--resolver-ttl requires --resolver-prefix")
 	case p.ResolverPrefix != "" && p.ResolverTTL > 0 && p.AdvertiseClientURL == "":
-		return errors.New("--resolver-prefix needs an --advertise-client-url")
+		return errors.New("--resolver-prefix requires --advertise-client-url")
 	case p.AutoTLS && p.SelfSignedCertYears == 0:
-		return errors.New("--self-signed-cert-validity=0 is not valid: with --auto-tls, 1 year or more is allowed")
+		return errors.New("invalid --self-signed-cert-validity=0: must be at least 1 year with --auto-tls")
 	}
 	lowest, err := tlsutil.GetTLSVersion(p.ListenTLSMin)
 	if err != nil {
-		return fmt.Errorf("--tls-min-version=%s is not valid: TLS1.2 or TLS1.3 is allowed", p.ListenTLSMin)
+		return fmt.Errorf("invalid --tls-min-version=%s: must be TLS1.2 or TLS1.3", p.ListenTLSMin)
 	}
 	highest, err := tlsutil.GetTLSVersion(p.ListenTLSMax)
 	if err != nil {
-		return fmt.Errorf("--tls-max-version=%s is not valid: TLS1.2 or TLS1.3 is allowed", p.ListenTLSMax)
+		return fmt.Errorf("invalid --tls-max-version=%s: must be TLS1.2 or TLS1.3", p.ListenTLSMax)
 	}
 	if highest != 0 && lowest > highest {
 		return fmt.Errorf("--tls-min-version=%s is above --tls-max-version=%s", p.ListenTLSMin, p.ListenTLSMax)
 	}
 	if v, _ := tlsutil.GetTLSVersion(string(tlsutil.TLSVersion13)); lowest == v && len(p.ListenCipherSuites) > 0 {
-		return errors.New("--listen-cipher-suites does not go with --tls-min-version=TLS1.3, whose suites are fixed")
+		return errors.New("--listen-cipher-suites cannot be used with --tls-min-version=TLS1.3, whose cipher suites are not configurable")
 	}
 	p.ListenTLS.MinVersion, p.ListenTLS.MaxVersion = lowest, highest
 	if p.ListenTLS.CipherSuites, err = tlsutil.GetCipherSuites(p.ListenCipherSuites); err != nil {
@@ -97,7 +98,7 @@ func (p *GRPC) Validate() error {
 	return nil
 }
 
-// Run answers clients until the context ends.
+// Run serves clients until ctx is canceled.
 func (p *GRPC) Run(ctx context.Context, lg *zap.Logger) error {
 	if err := p.Validate(); err != nil {
 		return err
@@ -111,13 +112,13 @@ func (p *GRPC) Run(ctx context.Context, lg *zap.Logger) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = l.Close() }() // the server on it closes it, too
+	defer func() { _ = l.Close() }() // the server may already have closed it
 	client, err := p.newClient(lg)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = client.Close() }() // nothing of it is kept
-	// etcd's proxy has its own metrics there, too.
+	defer func() { _ = client.Close() }() // a close error does not matter during shutdown
+	// etcd's grpcproxy package also registers its metrics in the default registry.
 	metrics := grpcprom.NewServerMetrics()
 	if err := prometheus.DefaultRegisterer.Register(metrics); err != nil {
 		return fmt.Errorf("register metrics: %w", err)
@@ -130,12 +131,12 @@ func (p *GRPC) Run(ctx context.Context, lg *zap.Logger) error {
 	return p.serve(ctx, lg, l, listenTLS, client, server)
 }
 
-// serve starts gRPC first, since the client for the proxy's own health check connects to
-// it.
+// serve runs the gRPC and HTTP servers until ctx is canceled. It starts gRPC first, because the health check
+// client connects to it.
 func (p *GRPC) serve(ctx context.Context, lg *zap.Logger, l net.Listener, listenTLS *transport.TLSInfo, client *clientv3.Client, server *grpc.Server) error {
 	failed := make(chan error, 4)
 	m := cmux.New(l)
-	m.SetReadTimeout(firstByteTimeout) // stopping waits for clients that have sent nothing yet
+	m.SetReadTimeout(firstByteTimeout) // shutdown waits for clients that have not sent anything yet
 	onGRPC := m.Match(cmux.HTTP2())
 	onHTTP := m.Match(cmux.Any())
 	var running sync.WaitGroup
@@ -151,7 +152,7 @@ func (p *GRPC) serve(ctx context.Context, lg *zap.Logger, l net.Listener, listen
 		return err
 	}
 	if self != nil {
-		defer func() { _ = self.Close() }() // nothing of it is kept
+		defer func() { _ = self.Close() }() // a close error does not matter during shutdown
 	}
 	members, err := p.httpClient()
 	if err != nil {
@@ -159,7 +160,7 @@ func (p *GRPC) serve(ctx context.Context, lg *zap.Logger, l net.Listener, listen
 	}
 	h := &handlers{lg: lg, client: client, self: self, members: members}
 	web := &http.Server{Handler: h.all(p.EnablePprof), ReadHeaderTimeout: readHeaderTimeout}
-	defer func() { _ = web.Close() }() // ends what is under way
+	defer func() { _ = web.Close() }() // aborts in-flight requests
 	run(func() error { return web.Serve(onHTTP) })
 	if p.MetricsAddr != "" {
 		ml, err := p.listenMetrics(listenTLS)
@@ -168,7 +169,7 @@ func (p *GRPC) serve(ctx context.Context, lg *zap.Logger, l net.Listener, listen
 		}
 		lg.Info("gRPC proxy listening for metrics", zap.String("address", p.MetricsAddr))
 		metrics := &http.Server{Handler: h.checks(), ReadHeaderTimeout: readHeaderTimeout}
-		defer func() { _ = metrics.Close() }() // likewise
+		defer func() { _ = metrics.Close() }() // aborts in-flight requests
 		run(func() error { return metrics.Serve(crlListener{ml, p.checkCRL, lg}) })
 	}
 	lg.Info("started gRPC proxy", zap.String("address", p.ListenAddr))
@@ -186,12 +187,11 @@ func (p *GRPC) serve(ctx context.Context, lg *zap.Logger, l net.Listener, listen
 
 const (
 	readHeaderTimeout = 5 * time.Minute
-	// firstByteTimeout is how long a client may take to send its first bytes, which show the
-	// protocol.
+	// firstByteTimeout is how long a client may take to send the first bytes, which identify its protocol.
 	firstByteTimeout = 10 * time.Second
 )
 
-// listenTLS returns the TLS settings for clients; nil without TLS.
+// listenTLS returns the TLS settings of the client listener, or nil if TLS is not configured.
 func (p *GRPC) listenTLS(lg *zap.Logger) (*transport.TLSInfo, error) {
 	t := p.ListenTLS
 	if t.CertFile == "" && t.KeyFile == "" && t.TrustedCAFile == "" {
@@ -200,7 +200,7 @@ func (p *GRPC) listenTLS(lg *zap.Logger) (*transport.TLSInfo, error) {
 		}
 		made, err := transport.SelfCert(lg, filepath.Join(p.DataDir, "fixtures", "proxy"), []string{"https://" + p.ListenAddr}, p.SelfSignedCertYears)
 		if err != nil {
-			return nil, fmt.Errorf("make a certificate: %w", err)
+			return nil, fmt.Errorf("generate a self-signed certificate: %w", err)
 		}
 		made.CipherSuites, made.MinVersion, made.MaxVersion, made.CRLFile = t.CipherSuites, t.MinVersion, t.MaxVersion, t.CRLFile
 		t = made
@@ -210,7 +210,7 @@ func (p *GRPC) listenTLS(lg *zap.Logger) (*transport.TLSInfo, error) {
 	if p.checkCRL, err = crl.Verifier(t.CRLFile); err != nil {
 		return nil, fmt.Errorf("--client-crl-file=%s: %w", t.CRLFile, err)
 	}
-	t.CRLFile = "" // crlListener checks it instead
+	t.CRLFile = "" // crlListener checks the CRL instead
 	return &t, nil
 }
 

@@ -9,7 +9,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// handlers answer HTTP: the members' health and metrics, and the proxy's own.
+// handlers serves the HTTP health and metrics endpoints of the members and of the proxy itself.
 type handlers struct {
 	lg           *zap.Logger
 	client, self *clientv3.Client

@@ -17,7 +17,7 @@ import (
 	"metastore.io/metastore/server/node/config"
 )
 
-// TestMain also looks for goroutines that nobody ends.
+// TestMain also checks for leaked goroutines.
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // startMember starts a member and returns its client URL.
@@ -42,8 +42,8 @@ func startMember(t *testing.T) string {
 	return clients[0].Host
 }
 
-// Both proxies pass on what clients do until their context ends, and leave
-// nothing running then, whatever their clients were doing.
+// Both proxies forward requests until their context is canceled, and then leave nothing running, regardless
+// of what their clients were doing.
 func TestRunEnds(t *testing.T) {
 	member := startMember(t)
 	for name, run := range map[string]func(ctx context.Context, listen string) error{

@@ -20,14 +20,13 @@ import (
 	"google.golang.org/grpc/keepalive"
 )
 
-// newServer serves etcd's proxy of every service, on top of the client.
+// newServer creates a gRPC server with etcd's proxy for each service, backed by the client c.
 func (p *GRPC) newServer(ctx context.Context, lg *zap.Logger, metrics *grpcprom.ServerMetrics, c *clientv3.Client) (*grpc.Server, error) {
 	if err := p.wrap(ctx, lg, c); err != nil {
 		return nil, err
 	}
 	g := grpc.NewServer(p.serverOptions(lg, metrics)...)
-	// The channels beside the services close when their work ends, which is with
-	// the client.
+	// The ignored channels are closed when the proxies stop, which happens when the client is closed.
 	kv, _ := grpcproxy.NewKvProxy(c)
 	watch, _ := grpcproxy.NewWatchProxy(c.Ctx(), lg, c)
 	if p.ResolverPrefix != "" {
@@ -46,11 +45,10 @@ func (p *GRPC) newServer(ctx context.Context, lg *zap.Logger, metrics *grpcprom.
 	return g, nil
 }
 
-// orderingRetry is the pause between two tries to get a first answer.
+// orderingRetryInterval is the delay between attempts at the initial linearizable read.
 const orderingRetry = time.Second
 
-// wrap adds to the client what the flags ask for: ordered reads, a prefix for all keys,
-// and leases on keys.
+// wrapClient adds the layers that the flags enable to the client: read ordering, key namespacing and leasing.
 func (p *GRPC) wrap(ctx context.Context, lg *zap.Logger, c *clientv3.Client) error {
 	if p.SerializableOrdering {
 		c.KV = ordering.NewKV(c.KV, ordering.NewOrderViolationSwitchEndpointClosure(c))
@@ -76,7 +74,7 @@ func (p *GRPC) wrap(ctx context.Context, lg *zap.Logger, c *clientv3.Client) err
 	if p.LeasingPrefix != "" {
 		kv, _, err := leasing.NewKV(c, p.LeasingPrefix)
 		if err != nil {
-			return fmt.Errorf("lease keys: %w", err)
+			return fmt.Errorf("set up the leasing layer: %w", err)
 		}
 		c.KV = kv
 	}

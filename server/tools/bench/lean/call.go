@@ -9,12 +9,12 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Call is a unary call. When it is over it may be started again.
+// Call is a unary RPC. It can be reused after it has finished.
 type Call struct {
 	Method         string // "/package.Service/Method"
 	Request, Reply proto.Message
-	// Done runs once, on the goroutine that reads the connection: it may start
-	// calls and must not block.
+	// Done is called once, on the connection's reader goroutine. It may start other calls, and must not
+	// block.
 	Done func(error)
 
 	c        *Conn
@@ -22,8 +22,7 @@ type Call struct {
 	body     []byte
 }
 
-// Start sends the call. With an error nothing was started, and Done will not
-// run.
+// Start sends the call's request. If it returns an error, nothing was started and Done will not be called.
 func (c *Conn) Start(call *Call) error {
 	call.c, call.body = c, call.body[:0]
 	call.exchange.method, call.exchange.owner = call.Method, call
@@ -32,7 +31,7 @@ func (c *Conn) Start(call *Call) error {
 
 func (call *Call) deliver(b []byte) {
 	x := &call.exchange
-	if len(call.body)+len(b) <= maxExchangeBytes { // else it will not decode
+	if len(call.body)+len(b) <= maxExchangeBytes { // an oversized response is truncated and fails to decode
 		call.body = append(call.body, b...)
 	}
 	if x.uncredit += len(b); x.uncredit >= call.c.opt.StreamWindow/2 {
@@ -56,34 +55,34 @@ func (call *Call) decode() error {
 		return err
 	}
 	if n < 0 || n != len(call.body)-messagePrefix {
-		return status.Errorf(codes.Internal, "the response's %d bytes are not one message", len(call.body))
+		return status.Errorf(codes.Internal, "the response's %d bytes are not exactly one message", len(call.body))
 	}
 	return decode(call.body[messagePrefix:], call.Reply)
 }
 
 func decode(b []byte, m proto.Message) error {
 	if err := proto.Unmarshal(b, m); err != nil {
-		return status.Errorf(codes.Internal, "decode the reply: %v", err)
+		return status.Errorf(codes.Internal, "decode the response: %v", err)
 	}
 	return nil
 }
 
-// messageLength reads a message's prefix; -1: it is not complete yet.
+// messageLength returns the length from a gRPC message prefix, or -1 if the prefix is incomplete.
 func messageLength(b []byte) (int, error) {
 	if len(b) < messagePrefix {
 		return -1, nil
 	}
 	if b[0] != 0 {
-		return 0, status.Error(codes.Internal, "the reply is compressed")
+		return 0, status.Error(codes.Internal, "compressed responses are not supported")
 	}
 	n := binary.BigEndian.Uint32(b[1:])
 	if n > maxExchangeBytes-messagePrefix {
-		return 0, status.Errorf(codes.ResourceExhausted, "a message of %d bytes", n)
+		return 0, status.Errorf(codes.ResourceExhausted, "message too large: %d bytes", n)
 	}
 	return int(n), nil
 }
 
-// Invoke makes one call and waits for its end, or for the end of ctx.
+// Invoke performs a unary RPC and waits until it finishes or ctx is canceled.
 func (c *Conn) Invoke(ctx context.Context, method string, request, reply proto.Message) error {
 	done := make(chan error, 1)
 	call := &Call{Method: method, Request: request, Reply: reply, Done: func(err error) { done <- err }}

@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// HTTP/2's defaults, until a peer's settings change them.
+// HTTP/2 defaults, which apply until the peer's SETTINGS frame overrides them.
 const (
 	initialWindow    = 65_535
 	initialMaxFrame  = 16_384
@@ -27,48 +27,48 @@ const (
 
 const (
 	readBufferBytes = 64 << 10
-	// keptBufferBytes is the size of the largest write buffer that is used again.
+	// maxReusedBufferBytes is the size of the largest buffer that is kept for reuse.
 	keptBufferBytes = 1 << 20
-	// maxHeaderBytes bounds one block of headers from the server.
+	// maxHeaderBytes limits the size of a header block from the server.
 	maxHeaderBytes = 1 << 20
 	maxStreamID    = 1<<31 - 1
 )
 
-// Options say how to connect. The zero value is HTTP/2 without TLS, with windows that
-// are large enough not to slow a server down.
+// Options configures a connection. The zero value uses HTTP/2 without TLS, with flow control windows that are
+// large enough not to throttle the server.
 type Options struct {
-	TLS *tls.Config // nil: without TLS
-	// Authority is the host that calls name; empty is the address.
+	TLS *tls.Config // nil disables TLS
+	// Authority is the :authority header of all requests. It defaults to the dialed address.
 	Authority string
-	// StreamWindow and ConnWindow are how many bytes a server may send ahead.
+	// StreamWindow and ConnWindow are the flow control windows for receiving, in bytes.
 	StreamWindow, ConnWindow int
 }
 
-// Conn is one connection. All methods may be called at the same time.
+// Conn is an HTTP/2 connection to a gRPC server. It is safe for concurrent use.
 type Conn struct {
 	nc   net.Conn
 	opt  Options
-	wake chan struct{} // has one element when out may have bytes
+	wake chan struct{} // signaled when out may have data
 	stop chan struct{} // closed when err is set
-	// greeted is closed when the server's settings are known.
+	// settingsReceived is closed when the server's first SETTINGS frame arrives.
 	greeted chan struct{}
 	end     sync.WaitGroup
 
 	mu sync.Mutex
-	// out are the frames that the writer has not taken yet. holding: the reader will wake
-	// the writer, and nobody else has to.
+	// out holds the frames that the writer has not picked up yet. While flushDeferred is set, the reader will
+	// wake the writer, so no other goroutine needs to.
 	out     []byte
 	holding bool
-	// err is why the connection takes no more calls; set once.
+	// err is the reason that the connection accepts no more calls. It is set only once.
 	err     error
 	headers headerCache
 	nextID  uint32
-	// live are the exchanges that have begun and not ended.
+	// active holds the open exchanges by stream ID.
 	live map[uint32]*exchange
-	// queued exchanges wait until the server allows another stream, parked ones until it
-	// takes more bytes. Each list has an exchange at most once.
+	// queued holds the exchanges that are waiting for the server's limit on concurrent streams, and blocked
+	// those that are waiting for flow control. An exchange is in each list at most once.
 	queued, parked []*exchange
-	window         int64 // the data that the server still accepts on the connection
+	window         int64 // the connection's send window
 	peer           peerSettings
 }
 
@@ -111,7 +111,7 @@ func Dial(ctx context.Context, addr string, opt Options) (*Conn, error) {
 	c.end.Go(r.run)
 	c.signal()
 	select {
-	case <-c.greeted: // calls before it might be more than the server takes
+	case <-c.greeted: // earlier calls could exceed the server's limit on concurrent streams
 		return c, nil
 	case <-c.stop:
 		err = c.err
@@ -134,12 +134,12 @@ func dial(ctx context.Context, addr string, config *tls.Config) (net.Conn, error
 	}
 	if p := nc.(*tls.Conn).ConnectionState().NegotiatedProtocol; p != http2.NextProtoTLS {
 		_ = nc.Close()
-		return nil, fmt.Errorf("connect to %s: the server speaks %q and not HTTP/2", addr, p)
+		return nil, fmt.Errorf("connect to %s: the server negotiated %q instead of HTTP/2", addr, p)
 	}
 	return nc, nil
 }
 
-// greet puts the preface and the first frames into out.
+// writePreface appends the connection preface and the initial frames to out.
 func (c *Conn) greet() {
 	c.out = append(c.out, http2.ClientPreface...)
 	c.frame(func(fr *http2.Framer) error {
@@ -152,23 +152,24 @@ func (c *Conn) greet() {
 	}
 }
 
-// frame appends a frame that is not on the hot path. The caller holds mu.
+// writeFrame appends a frame to out using http2.Framer, which is too slow for the hot path. The caller must
+// hold mu.
 func (c *Conn) frame(write func(*http2.Framer) error) {
 	b := bytes.NewBuffer(c.out)
 	if err := write(http2.NewFramer(b, nil)); err != nil {
-		panic(err) // the frame itself is wrong
+		panic(err) // writing to a buffer fails only if the frame is invalid
 	}
 	c.out = b.Bytes()
 }
 
-// Close ends all calls with an error and waits for the goroutines.
+// Close fails all pending calls and waits for the reader and writer goroutines to exit.
 func (c *Conn) Close() error {
 	c.fail(status.Error(codes.Canceled, "the connection was closed"))
 	c.end.Wait()
 	return nil
 }
 
-// fail ends the connection and whatever is under way on it.
+// fail closes the connection and fails all its exchanges with err.
 func (c *Conn) fail(err error) {
 	c.mu.Lock()
 	if c.isStopped() {
@@ -200,7 +201,7 @@ func (c *Conn) isStopped() bool {
 	}
 }
 
-// signal wakes the writer.
+// wakeWriter wakes the writer goroutine.
 func (c *Conn) signal() {
 	select {
 	case c.wake <- struct{}{}:
@@ -208,7 +209,7 @@ func (c *Conn) signal() {
 	}
 }
 
-// write is the goroutine that sends.
+// writeLoop is the writer goroutine.
 func (c *Conn) write() {
 	var spare []byte
 	for {
@@ -217,7 +218,7 @@ func (c *Conn) write() {
 		case <-c.stop:
 			return
 		}
-		runtime.Gosched() // other streams may have more to send
+		runtime.Gosched() // let other goroutines add their frames to this write
 		c.mu.Lock()
 		b := c.out
 		c.out = spare[:0]
@@ -232,10 +233,10 @@ func (c *Conn) write() {
 	}
 }
 
-// broken is the error of all calls on a connection that failed.
+// transportError returns the error for all calls on a failed connection.
 func broken(what string, err error) error {
 	if s := new(net.OpError); errors.As(err, &s) {
-		err = s.Err // with addresses, each error would have another text
+		err = s.Err // drop the addresses, so that equal errors have equal messages
 	}
 	return status.Errorf(codes.Unavailable, "%s: %v", what, err)
 }

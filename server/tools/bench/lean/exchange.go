@@ -12,48 +12,48 @@ import (
 
 const (
 	frameHeader = 9
-	// messagePrefix is a byte that says whether the message is compressed, and
-	// four of its length.
+	// messagePrefixBytes is the size of the gRPC message prefix: a one-byte compression flag and a four-byte
+	// length.
 	messagePrefix = 5
-	// maxExchangeBytes is the largest size of a reply.
+	// maxResponseBytes limits the size of a response.
 	maxExchangeBytes = math.MaxInt32
 )
 
-// owner is the call or the stream that an exchange belongs to. Its methods are called
-// on the reader's goroutine.
+// responseHandler is the Call or Stream that receives an exchange's response. Its methods are called on the
+// reader goroutine.
 type owner interface {
-	// deliver takes bytes of the response's body; the caller holds Conn.mu.
+	// deliver receives bytes of the response body. The caller holds Conn.mu.
 	deliver(b []byte)
-	// finish is told the outcome, once; the caller holds no lock.
+	// finish is called once with the result. The caller holds no lock.
 	finish(err error)
 }
 
-// exchange is one HTTP/2 stream: a request and its response. Conn.mu guards all fields
-// except the first two, which never change during the exchange.
+// exchange is one HTTP/2 stream: a request and its response. Conn.mu guards all fields except the first two,
+// which are immutable during the exchange.
 type exchange struct {
 	method string
 	owner  owner
 
-	id       uint32 // 0 until it has begun
-	window   int64  // the data that the server still accepts on this stream
-	unsent   []byte // body that waits for larger windows; if there is any, the exchange is parked
-	bodyEnds bool   // nothing follows unsent
+	id       uint32 // stream ID; 0 until the stream is opened
+	window   int64  // the stream's send window
+	unsent   []byte // request bytes not sent yet; if an open exchange has any, it is in Conn.blocked
+	bodyEnds bool   // no more request data follows unsent
 	sentEnd  bool
-	uncredit int // received bytes for which the server has no new credit yet
+	uncredit int // received bytes not yet returned in a WINDOW_UPDATE
 	answer   answer
 }
 
-var errNoMoreIDs = status.Error(codes.Unavailable, "the connection has used all its stream IDs")
+var errNoMoreIDs = status.Error(codes.Unavailable, "the connection has run out of stream IDs")
 
-// answer holds the header and trailer fields of a reply.
+// responseStatus holds the status fields from a response's headers and trailers.
 type answer struct {
 	http    string // :status
 	code    string // grpc-status
 	message string // grpc-message
 }
 
-// begin opens the exchange with its first message. only says that no other message
-// follows. An error means that nothing was sent and finish will not be called.
+// begin opens the exchange and sends its first message. last indicates that no other message follows. If
+// begin returns an error, nothing was sent and finish will not be called.
 func (c *Conn) begin(x *exchange, m proto.Message, only bool) error {
 	c.mu.Lock()
 	if c.err != nil {
@@ -82,7 +82,7 @@ func (c *Conn) begin(x *exchange, m proto.Message, only bool) error {
 	return err
 }
 
-// unlockAndSignal gives up mu and lets the writer have what is in out.
+// unlockAndFlush releases mu and wakes the writer if there are frames to send.
 func (c *Conn) unlockAndSignal() {
 	wake := !c.holding && len(c.out) > 0
 	c.mu.Unlock()
@@ -91,7 +91,7 @@ func (c *Conn) unlockAndSignal() {
 	}
 }
 
-// open sends the headers. The caller holds mu.
+// open assigns a stream ID and sends the request headers. The caller must hold mu.
 func (c *Conn) open(x *exchange) error {
 	if c.nextID > maxStreamID {
 		return errNoMoreIDs
@@ -105,8 +105,8 @@ func (c *Conn) open(x *exchange) error {
 	return nil
 }
 
-// sendMessage sends m on an open exchange. If the windows are too small, it parks the exchange
-// with the rest. The caller holds mu.
+// sendMessage sends m on an open exchange. If the flow control windows are too small, it buffers the
+// remainder and adds the exchange to the blocked list. The caller must hold mu.
 func (c *Conn) sendMessage(x *exchange, m proto.Message) error {
 	start := len(c.out)
 	if len(x.unsent) > 0 {
@@ -140,8 +140,8 @@ func (c *Conn) sendMessage(x *exchange, m proto.Message) error {
 	return nil
 }
 
-// pump sends as much of the unsent body as the windows take, and reports whether some
-// is left. The caller holds mu.
+// sendBuffered sends as much of the unsent body as flow control allows, and reports whether any is left. The
+// caller must hold mu.
 func (c *Conn) pump(x *exchange) bool {
 	for !x.sentEnd {
 		n := int(min(int64(len(x.unsent)), int64(c.peer.maxFrame), max(0, min(c.window, x.window))))
@@ -164,9 +164,9 @@ func (c *Conn) pump(x *exchange) bool {
 	return false
 }
 
-// pumpAll sends what larger windows or a free stream allow. It returns the exchanges
-// that can never begin. The caller holds mu, and has to give it up before it tells
-// their owners.
+// resumeWaiting continues the blocked and queued exchanges after a window has grown or a stream has closed.
+// It returns the exchanges that can never be opened. The caller must hold mu, and must release it before
+// notifying their handlers.
 func (c *Conn) pumpAll() (refused []*exchange) {
 	still := c.parked[:0]
 	for _, x := range c.parked {
@@ -188,13 +188,13 @@ func (c *Conn) pumpAll() (refused []*exchange) {
 	return refused
 }
 
-// abort cancels the exchange on the server. The caller holds mu.
+// abort cancels the exchange with RST_STREAM. The caller must hold mu.
 func (c *Conn) abort(x *exchange) {
 	c.forget(x)
 	c.frame(func(fr *http2.Framer) error { return fr.WriteRSTStream(x.id, http2.ErrCodeCancel) })
 }
 
-// forget takes the exchange off all lists. The caller holds mu.
+// remove removes the exchange from all lists. The caller must hold mu.
 func (c *Conn) forget(x *exchange) {
 	delete(c.live, x.id)
 	if len(x.unsent) > 0 {
@@ -213,7 +213,7 @@ func without(list []*exchange, x *exchange) []*exchange {
 	return list
 }
 
-// appendFrame appends the header of a frame of n bytes.
+// appendFrameHeader appends the header of a frame with a payload of n bytes.
 func appendFrame(b []byte, n int, t http2.FrameType, flags http2.Flags, id uint32) []byte {
 	b = append(b, byte(n>>16), byte(n>>8), byte(n), byte(t), byte(flags))
 	return binary.BigEndian.AppendUint32(b, id)
@@ -221,7 +221,7 @@ func appendFrame(b []byte, n int, t http2.FrameType, flags http2.Flags, id uint3
 
 func putLength(frame []byte, n int) { frame[0], frame[1], frame[2] = byte(n>>16), byte(n>>8), byte(n) }
 
-// appendMessage appends m as gRPC frames it.
+// appendMessage appends m with its gRPC message prefix.
 func appendMessage(b []byte, m proto.Message) ([]byte, error) {
 	start := len(b)
 	b = append(b, 0, 0, 0, 0, 0)

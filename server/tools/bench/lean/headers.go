@@ -6,10 +6,9 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// headerCache holds each method's block of request headers. Encoding a method for the
-// first time changes the table that all later blocks refer to. Once the table has all
-// methods, the blocks stay the same. A block is valid only at its place in the order of
-// frames, so the caller holds Conn.mu.
+// headerCache caches the HPACK-encoded request headers of each method. Encoding a new method changes the
+// dynamic table, which invalidates all cached blocks. Once the table contains all methods, the blocks are
+// stable. A block is valid only at its position in the frame sequence, so callers must hold Conn.mu.
 type headerCache struct {
 	encoder *hpack.Encoder
 	buffer  bytes.Buffer
@@ -34,28 +33,28 @@ func (h *headerCache) init(authority string, secure bool) {
 
 func (h *headerCache) forget() { h.seen, h.blocks = map[string]bool{}, map[string][]byte{} }
 
-// resize obeys the server's limit on the table.
+// resize applies the server's limit on the size of the dynamic table.
 func (h *headerCache) resize(limit uint32) {
 	h.encoder.SetMaxDynamicTableSizeLimit(limit)
 	h.forget()
 }
 
-// block returns the headers of a request to method; valid until the next call.
+// block returns the header block for a request to method. The result is valid until the next call.
 func (h *headerCache) block(method string) []byte {
 	if b := h.blocks[method]; b != nil {
 		return b
 	}
 	h.buffer.Reset()
 	for i, f := range h.common {
-		if i == 1 { // pseudo headers come first
-			_ = h.encoder.WriteField(hpack.HeaderField{Name: ":path", Value: method}) // a buffer never fails
+		if i == 1 { // pseudo-headers must precede regular headers
+			_ = h.encoder.WriteField(hpack.HeaderField{Name: ":path", Value: method}) // writing to a bytes.Buffer cannot fail
 		}
 		_ = h.encoder.WriteField(f)
 	}
 	b := h.buffer.Bytes()
 	switch {
 	case h.encoder.MaxDynamicTableSize() < initialTableSize:
-		// Entries may push each other out of the table, so no block can be kept.
+		// Entries may be evicted from a table this small, so blocks cannot be cached.
 	case h.seen[method]:
 		h.blocks[method] = bytes.Clone(b)
 	default:

@@ -24,11 +24,11 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const waitLimit = 30 * time.Second
 
-// echo answers with what it was asked.
+// echo is a server that echoes each request in its response.
 type echo struct {
 	pb.UnimplementedKVServer
 	pb.UnimplementedWatchServer
-	entered chan struct{} // Compact tells that it waits
+	entered chan struct{} // signaled when Compact starts to block
 }
 
 func (echo) Put(_ context.Context, r *pb.PutRequest) (*pb.PutResponse, error) {
@@ -45,7 +45,7 @@ func (e echo) Compact(ctx context.Context, _ *pb.CompactionRequest) (*pb.Compact
 	return nil, ctx.Err()
 }
 
-// Watch answers each request with one as large, and ends with the client.
+// Watch responds to each request with a message of the same size, until the client closes the stream.
 func (echo) Watch(s pb.Watch_WatchServer) error {
 	for {
 		r, err := s.Recv()
@@ -89,7 +89,7 @@ func connect(t *testing.T, addr string, opt Options) (*Conn, context.Context) {
 	return c, ctx
 }
 
-// smallWindows make both sides wait for each other's credit.
+// smallWindows makes both sides block on flow control.
 var smallWindows = []grpc.ServerOption{
 	grpc.StaticStreamWindowSize(65_535), grpc.StaticConnWindowSize(65_535),
 	grpc.MaxRecvMsgSize(64 << 20), grpc.MaxConcurrentStreams(5),
@@ -117,7 +117,7 @@ func TestCallsInParallelThroughSmallWindows(t *testing.T) {
 	}
 }
 
-// A call started from Done is the loop that a load generator runs.
+// Starting a call from Done is how the load generator runs its closed loop.
 func TestCallsStartedByReplies(t *testing.T) {
 	_, _, addr := serve(t, grpc.MaxConcurrentStreams(7))
 	c, _ := connect(t, addr, Options{})
@@ -236,10 +236,10 @@ func TestGoAwayLetsCallsEnd(t *testing.T) {
 	stopped := make(chan struct{})
 	go func() { s.GracefulStop(); close(stopped) }()
 	var err error
-	for err == nil { // until the server's GOAWAY is here
+	for err == nil { // until the server's GOAWAY arrives
 		err = c.Invoke(ctx, pb.KV_Put_FullMethodName, &pb.PutRequest{}, &pb.PutResponse{})
 	}
-	if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "goes away") {
+	if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "sent GOAWAY") {
 		t.Errorf("a new call: got %v", err)
 	}
 	select {

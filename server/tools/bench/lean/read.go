@@ -13,24 +13,24 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// reader is the state of the reading goroutine, which alone uses it.
+// reader holds the state that belongs to the reader goroutine.
 type reader struct {
 	c        *Conn
 	buffered *bufio.Reader
 	frames   *http2.Framer
 	fields   *hpack.Decoder
-	// answer takes the fields of the block that is being decoded.
+	// status collects the fields of the header block that is being decoded.
 	answer      answer
 	headerBytes int
-	blockEnds   bool // the block ends the response
-	uncredit    int  // received bytes that the connection has no credit for again
-	settled     bool // the first settings came
-	// ended has the exchanges that the present frame has ended. Their owners are told
-	// without mu.
+	blockEnds   bool // the current header block has END_STREAM set
+	uncredit    int  // received bytes not yet returned in a connection-level WINDOW_UPDATE
+	settled     bool // the first SETTINGS frame has arrived
+	// finished holds the exchanges that the current frame has completed. Their handlers are notified after mu
+	// is released.
 	ended []ended
 }
 
-// ended is an exchange with its outcome.
+// finishedExchange is a completed exchange with its result.
 type ended struct {
 	x   *exchange
 	err error
@@ -54,13 +54,13 @@ func (r *reader) run() {
 		clear(r.ended)
 		r.ended = r.ended[:0]
 		if err != nil {
-			r.c.fail(status.Errorf(codes.Internal, "protocol: %v", err))
+			r.c.fail(status.Errorf(codes.Internal, "HTTP/2 protocol error: %v", err))
 			return
 		}
 	}
 }
 
-// release wakes the writer before a read that may block.
+// flushIfIdle wakes the writer unless a complete frame is buffered, because the next read may block.
 func (r *reader) release() {
 	if n := r.buffered.Buffered(); n >= frameHeader {
 		b, _ := r.buffered.Peek(3)
@@ -77,7 +77,7 @@ func (r *reader) release() {
 	}
 }
 
-// handle takes one frame. The caller holds mu, here and below.
+// handle processes one frame. The caller must hold mu, as for all the methods below.
 func (r *reader) handle(f http2.Frame) error {
 	c := r.c
 	switch f := f.(type) {
@@ -104,12 +104,12 @@ func (r *reader) handle(f http2.Frame) error {
 	case *http2.GoAwayFrame:
 		r.goAway(f)
 	case *http2.PushPromiseFrame:
-		return fmt.Errorf("a push that was switched off")
+		return fmt.Errorf("received PUSH_PROMISE although push is disabled")
 	}
 	return nil
 }
 
-// end notes the outcome, and lets others use the free stream.
+// finish records an exchange's result, and lets a queued exchange use the freed stream.
 func (r *reader) end(x *exchange, err error) {
 	r.ended = append(r.ended, ended{x, err})
 	r.pump()
@@ -141,7 +141,7 @@ func (r *reader) data(f *http2.DataFrame) error {
 	return nil
 }
 
-// credit lets the server send n more bytes, and sets n to 0. The caller holds mu.
+// sendWindowUpdate grants the server *n more bytes and resets *n to 0. The caller must hold mu.
 func (c *Conn) credit(id uint32, n *int) {
 	c.out = appendFrame(c.out, 4, http2.FrameWindowUpdate, 0, id)
 	c.out = binary.BigEndian.AppendUint32(c.out, uint32(*n))
@@ -150,7 +150,7 @@ func (c *Conn) credit(id uint32, n *int) {
 
 func (r *reader) block(id uint32, fragment []byte, last bool) error {
 	if r.headerBytes += len(fragment); r.headerBytes > maxHeaderBytes {
-		return fmt.Errorf("more than %d bytes of headers", maxHeaderBytes)
+		return fmt.Errorf("header block exceeds %d bytes", maxHeaderBytes)
 	}
 	if _, err := r.fields.Write(fragment); err != nil {
 		return err
@@ -177,7 +177,7 @@ func (r *reader) block(id uint32, fragment []byte, last bool) error {
 	return nil
 }
 
-// field takes one header.
+// onHeaderField is the HPACK decoder's callback for each header field.
 func (r *reader) field(f hpack.HeaderField) {
 	switch f.Name {
 	case ":status":
@@ -189,7 +189,7 @@ func (r *reader) field(f hpack.HeaderField) {
 	}
 }
 
-// over ends an exchange whose response has ended.
+// handleEndStream finishes an exchange whose response is complete.
 func (r *reader) over(x *exchange) {
 	if x.sentEnd {
 		r.c.forget(x)
@@ -199,7 +199,7 @@ func (r *reader) over(x *exchange) {
 	r.end(x, x.answer.err())
 }
 
-// err returns the outcome as a gRPC status.
+// err converts the status fields to a gRPC status error, or nil on success.
 func (a *answer) err() error {
 	switch {
 	case a.code == "0":
@@ -207,11 +207,11 @@ func (a *answer) err() error {
 	case a.code == "" && a.http != "200":
 		return status.Errorf(codes.Unavailable, "HTTP status %q", a.http)
 	case a.code == "":
-		return status.Error(codes.Internal, "the response has no status")
+		return status.Error(codes.Internal, "the response has no grpc-status")
 	}
 	code, err := strconv.ParseUint(a.code, 10, 32)
 	if err != nil {
-		return status.Errorf(codes.Internal, "grpc-status is %q", a.code)
+		return status.Errorf(codes.Internal, "invalid grpc-status %q", a.code)
 	}
 	message, err := url.PathUnescape(a.message)
 	if err != nil {
@@ -264,16 +264,16 @@ func (r *reader) windowUpdate(f *http2.WindowUpdateFrame) error {
 		window = &x.window
 	}
 	if *window += int64(f.Increment); *window > maxWindow {
-		return fmt.Errorf("a window of %d bytes", *window)
+		return fmt.Errorf("flow control window overflow: %d bytes", *window)
 	}
 	r.pump()
 	return nil
 }
 
-// goAway ends all exchanges that the server will not answer any more.
+// handleGoAway fails the exchanges that the server will not process.
 func (r *reader) goAway(f *http2.GoAwayFrame) {
 	c := r.c
-	gone := status.Errorf(codes.Unavailable, "the server goes away: %s %s", f.ErrCode, f.DebugData())
+	gone := status.Errorf(codes.Unavailable, "the server sent GOAWAY: %s %s", f.ErrCode, f.DebugData())
 	if c.err == nil {
 		c.err = gone
 	}

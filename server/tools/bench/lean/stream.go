@@ -11,31 +11,30 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Stream is a call with any number of messages either way. One goroutine may send while
-// another one receives. If nobody receives, the server has to wait once the stream's
-// window is full, but other streams go on.
+// Stream is a bidirectional streaming RPC. One goroutine may send while another receives. If nobody calls
+// Receive, the server blocks once the stream's window is full, but other streams continue.
 type Stream struct {
 	c        *Conn
 	exchange exchange
-	begun    bool // the first message was sent; only Send uses this
+	begun    bool // the first message was sent; accessed only by Send
 
-	more chan struct{} // has one element when something below is new
+	more chan struct{} // signaled when the fields below change
 	// Guarded by Conn.mu:
 	in       []byte
-	from     int // bytes of in that Receive has taken
-	credited int // for bytes of in up to here, the server has credit again
+	from     int // number of bytes of in that Receive has consumed
+	credited int // number of bytes of in that have been counted toward a WINDOW_UPDATE
 	ended    bool
-	err      error // io.EOF when it ended well
+	err      error // io.EOF if the stream finished successfully
 }
 
-// NewStream begins a stream with its first Send.
+// NewStream creates a stream, which the first Send opens.
 func (c *Conn) NewStream(method string) *Stream {
 	s := &Stream{c: c, more: make(chan struct{}, 1)}
 	s.exchange.method, s.exchange.owner = method, s
 	return s
 }
 
-// Send sends a message, or keeps it until the server takes it.
+// Send sends a message, or buffers it until flow control allows. It does not block.
 func (s *Stream) Send(m proto.Message) error {
 	if !s.begun {
 		s.begun = true
@@ -49,7 +48,7 @@ func (s *Stream) Send(m proto.Message) error {
 	return s.c.sendMessage(&s.exchange, m)
 }
 
-// CloseSend says that no message follows.
+// CloseSend tells the server that no more messages follow.
 func (s *Stream) CloseSend() {
 	s.c.mu.Lock()
 	defer s.c.unlockAndSignal()
@@ -59,7 +58,7 @@ func (s *Stream) CloseSend() {
 	}
 }
 
-// Close ends the stream on both sides. Receive then returns an error.
+// Close cancels the stream in both directions. Receive then returns an error.
 func (s *Stream) Close() {
 	s.c.mu.Lock()
 	x := &s.exchange
@@ -72,8 +71,8 @@ func (s *Stream) Close() {
 	s.finish(status.Error(codes.Canceled, "the stream was closed"))
 }
 
-// Receive waits for a message, for the end of the stream, which is io.EOF when it ended
-// well, or for the end of ctx.
+// Receive blocks until a message arrives, the stream finishes or ctx is canceled. It returns io.EOF if the
+// stream finished successfully.
 func (s *Stream) Receive(ctx context.Context, m proto.Message) error {
 	for {
 		ok, err := s.take(m)
@@ -88,7 +87,7 @@ func (s *Stream) Receive(ctx context.Context, m proto.Message) error {
 	}
 }
 
-// take decodes the first message, if it is whole.
+// tryReceive decodes the next message if it has arrived completely.
 func (s *Stream) take(m proto.Message) (bool, error) {
 	s.c.mu.Lock()
 	defer s.c.unlockAndSignal()
@@ -106,18 +105,18 @@ func (s *Stream) take(m proto.Message) (bool, error) {
 		}
 		return true, err
 	}
-	s.grant(len(s.in)) // otherwise a message that is larger than the window would never be complete
+	s.grant(len(s.in)) // otherwise a message larger than the window could never arrive completely
 	switch {
 	case !s.ended:
 		return false, nil
 	case len(rest) > 0 && errors.Is(s.err, io.EOF):
-		return false, status.Error(codes.Internal, "the stream ended within a message")
+		return false, status.Error(codes.Internal, "the stream ended in the middle of a message")
 	default:
 		return false, s.err
 	}
 }
 
-// grant gives the server credit for in up to n. The caller holds mu.
+// releaseWindow returns flow control credit for the first n bytes of in. The caller must hold mu.
 func (s *Stream) grant(n int) {
 	x := &s.exchange
 	if n > s.credited {
@@ -131,9 +130,9 @@ func (s *Stream) grant(n int) {
 
 func (s *Stream) deliver(b []byte) {
 	if len(s.in)+len(b) > math.MaxInt32 {
-		return // beyond any window that was granted
+		return // exceeds any window that was granted
 	}
-	if s.from > len(s.in)/2 { // moving costs no more than what was received
+	if s.from > len(s.in)/2 { // compact only when at least half is consumed, to amortize the copy
 		s.in = append(s.in[:0], s.in[s.from:]...)
 		s.credited -= s.from
 		s.from = 0

@@ -21,7 +21,7 @@ import (
 )
 
 func TestTLS(t *testing.T) {
-	lender := httptest.NewTLSServer(nil) // it has a certificate for 127.0.0.1
+	lender := httptest.NewTLSServer(nil) // used only for its certificate for 127.0.0.1
 	defer lender.Close()
 	_, _, addr := serve(t, grpc.Creds(credentials.NewServerTLSFromCert(&lender.TLS.Certificates[0])))
 	roots := x509.NewCertPool()
@@ -36,8 +36,8 @@ func TestTLS(t *testing.T) {
 	}
 }
 
-// oneAnswer is a server that writes single frames. It greets, waits for a request, and
-// lets answer write the response.
+// serveRawResponse starts a server that writes raw frames. It sends its settings, waits for a request, and
+// calls respond to write the response.
 func oneAnswer(t *testing.T, answer func(fr *http2.Framer, stream uint32) error) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -66,7 +66,7 @@ func oneAnswer(t *testing.T, answer func(fr *http2.Framer, stream uint32) error)
 				}
 				if h, ok := f.(*http2.HeadersFrame); ok {
 					err := answer(fr, h.StreamID)
-					_, _ = io.Copy(io.Discard, nc) // until the client goes, since it may lose the answer otherwise
+					_, _ = io.Copy(io.Discard, nc) // wait for the client to disconnect; closing first could discard the response
 					return err
 				}
 			}
@@ -81,7 +81,7 @@ func oneAnswer(t *testing.T, answer func(fr *http2.Framer, stream uint32) error)
 	return l.Addr().String()
 }
 
-// awaitPing reads until the ping was answered.
+// awaitPing reads frames until the ping is acknowledged.
 func awaitPing(fr *http2.Framer) error {
 	for {
 		f, err := fr.ReadFrame()
@@ -94,8 +94,8 @@ func awaitPing(fr *http2.Framer) error {
 	}
 }
 
-// A server may send what grpc-go never sends: padding, headers in parts, a message cut
-// anywhere.
+// A server may send frames that grpc-go never does: padding, CONTINUATION frames, and messages split at any
+// offset.
 func TestFramesOfAnotherServer(t *testing.T) {
 	addr := oneAnswer(t, func(fr *http2.Framer, stream uint32) error {
 		body, err := proto.Marshal(&pb.PutResponse{Header: &pb.ResponseHeader{Revision: 5}})
@@ -137,7 +137,7 @@ func TestFramesOfAnotherServer(t *testing.T) {
 	}
 }
 
-// Invalid answers end the call with an error, and do not crash the program.
+// Malformed responses fail the call and do not crash the process.
 func TestBrokenAnswers(t *testing.T) {
 	trailers := func(fr *http2.Framer, stream uint32, fields ...hpack.HeaderField) error {
 		var block bytes.Buffer
