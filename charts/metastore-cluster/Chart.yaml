@@ -1,6 +1,6 @@
 apiVersion: v2
 name: metastore-cluster
-description: One MetaStoreCluster; the operator comes with the chart metastore
+description: A MetaStoreCluster. Requires the operator, which the metastore chart installs
 type: application
 version: 0.2.0
 appVersion: "0.2.0"

@@ -1,9 +1,9 @@
-# The cluster's name; empty is the release's.
+# Name of the cluster. Defaults to the release name.
 name: ""
 labels: {}
 annotations: {}
 
-# The cluster's spec, as in docs/reference.md; the API server checks it.
+# The MetaStoreCluster spec (see docs/reference.md). The API server validates it.
 spec:
   replicas: 3
   engine: RocksDB

@@ -1,49 +1,49 @@
-# The operator's image: REGISTRY/REPOSITORY:TAG, or @DIGEST where one is given.
+# Operator image: REGISTRY/REPOSITORY:TAG, with @DIGEST if a digest is set.
 image:
   registry: metastore.io
   repository: metastore-operator
-  # Empty is the chart's appVersion.
+  # Defaults to the chart's appVersion.
   tag: ""
-  # sha256:..., beside or instead of the tag.
+  # sha256:..., in addition to or instead of the tag.
   digest: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# The image of members whose MetaStoreCluster names none. A cluster keeps the one
-# that it began with: another value here is for new clusters.
+# Default server image, for MetaStoreClusters that do not set one. A cluster keeps
+# the image that it was created with, so a change here affects only new clusters.
 serverImage:
   registry: metastore.io
   repository: metastore
   tag: ""
   digest: ""
 
-# The architectures for which both images exist: amd64, arm64. Pods run only on such
-# nodes, members as well as operators. Empty lets the operator run anywhere, and the
-# members of new clusters on nodes of its own architecture.
+# CPU architectures that both images support (amd64, arm64). Operator and member pods
+# are scheduled only on matching nodes. If empty, the operator can run on any node, and
+# the members of new clusters run on nodes with the operator's own architecture.
 architectures: []
 
-# One operator acts at a time, by its lease; a second one takes over within
-# seconds. With more than one there is a PodDisruptionBudget, too.
+# Number of operator replicas. Leader election keeps one active, and a standby takes
+# over within seconds. More than one replica also creates a PodDisruptionBudget.
 replicas: 2
 
-# The namespace to look after; empty is all of them. With a namespace, the
-# operator's rights are a Role in it.
+# Namespace to watch; empty watches all namespaces. If set, the operator gets its
+# permissions from a Role in that namespace.
 watchNamespace: ""
 
-# With watchNamespace: may the operator read nodes, volumes and storage classes,
-# which have no namespace? Without, it does not know of lost nodes and volumes.
+# With watchNamespace: also let the operator read nodes, PersistentVolumes and
+# StorageClasses, which are cluster-scoped. If false, it cannot detect lost nodes or volumes.
 clusterReads: true
 
-# The DNS domain of the Kubernetes cluster, for the names in members' certificates;
-# empty is the one that the operator's pod has.
+# DNS domain of the Kubernetes cluster, used in the members' certificates.
+# If empty, it is detected from the operator's pod.
 clusterDomain: ""
 
-# Lets those who may view or edit a namespace do so with its clusters.
+# Extend the built-in view and edit roles to MetaStore's custom resources.
 userRoles: true
 
 crds:
-  # Custom resource definitions come and are upgraded with the chart; helm
-  # uninstall leaves them. Turn it off where somebody else installs them.
+  # Install and upgrade the CRDs with the chart; helm uninstall keeps them.
+  # Set to false if the CRDs are managed separately.
   install: true
 
 resources:
@@ -55,29 +55,29 @@ resources:
 
 nodeSelector: {}
 tolerations: []
-# Empty has operators prefer different nodes, with an architecture of the list above.
+# If empty, operator pods prefer separate nodes, restricted to the architectures above.
 affinity: {}
 priorityClassName: ""
 
-# Further flags of the operator.
+# Additional command-line flags for the operator.
 extraArgs: []
 
-# These need the kinds of the Prometheus operator (monitoring.coreos.com/v1).
+# These options require the Prometheus Operator's CRDs (monitoring.coreos.com/v1).
 monitoring:
-  # A ServiceMonitor of the operator and a PodMonitor of the members.
+  # Create a ServiceMonitor for the operator and a PodMonitor for the members.
   monitors: false
-  # Alerts (PrometheusRule).
+  # Create a PrometheusRule with the alerts.
   rules: false
-  # Labels that your Prometheus selects monitors and rules by.
+  # Labels that your Prometheus uses to select monitors and rules.
   labels: {}
-  # The namespaces of your clusters, where Prometheus looks at one namespace at a time, as
-  # OpenShift's does: each one gets a PodMonitor and alerts. Empty is one for all.
+  # If Prometheus restricts monitors and rules to their own namespace, as on OpenShift, list the
+  # namespaces of your clusters: each gets a PodMonitor and alerts. If empty, one set covers all.
   namespaces: []
-  # A ConfigMap for Grafana's sidecar.
+  # Create a dashboard ConfigMap for Grafana's sidecar.
   dashboard: false
 
-# Who may reach the operator, and whom it may reach. Clusters have none of it.
+# NetworkPolicy for the operator's ingress and egress. It does not apply to clusters.
 networkPolicy:
   enabled: false
-  # Who may read metrics (NetworkPolicyPeers); empty is everybody.
+  # NetworkPolicyPeers that may scrape the metrics; empty allows all.
   metricsFrom: []

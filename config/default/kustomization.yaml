@@ -1,4 +1,4 @@
-# The whole operator, in the namespace metastore-system:
+# Installs the operator in the metastore-system namespace:
 #   kubectl apply --server-side -k config/default
 resources:
 - ../crd

@@ -7,7 +7,7 @@ metadata:
     app.kubernetes.io/name: metastore-operator
     app.kubernetes.io/instance: metastore
 spec:
-  # One acts at a time, by its lease; the second one takes over within seconds.
+  # Leader election keeps one replica active; the standby takes over within seconds.
   replicas: 2
   selector:
     matchLabels:
@@ -22,7 +22,7 @@ spec:
       serviceAccountName: metastore-operator
       terminationGracePeriodSeconds: 15
       securityContext:
-        # The image says as whom. OpenShift takes a user of the namespace's own.
+        # No runAsUser: the image sets the user, and OpenShift assigns a UID from the namespace's range.
         runAsNonRoot: true
         seccompProfile:
           type: RuntimeDefault

@@ -1,5 +1,5 @@
-# What watches the operator and the members; it needs the kinds of the
-# Prometheus operator, and for the dashboard Grafana's sidecar:
+# Monitoring for the operator and the members. Requires the Prometheus Operator's
+# CRDs, and Grafana's sidecar for the dashboard:
 #   kubectl apply --server-side -k config/monitoring
 namespace: metastore-system
 resources:

@@ -12,6 +12,6 @@ spec:
       app.kubernetes.io/name: metastore-operator
       app.kubernetes.io/instance: metastore
   endpoints:
-  # namespace and cluster are those of the MetaStoreCluster, not the operator's.
+  # The namespace and cluster labels must identify the MetaStoreCluster, not the operator.
   - port: metrics
     honorLabels: true

@@ -1,3 +1,3 @@
-# Who may reach the operator, and whom it may reach.
+# Restricts the operator's ingress and egress traffic.
 resources:
 - network_policy.yaml

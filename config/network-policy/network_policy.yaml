@@ -18,17 +18,17 @@ spec:
   - ports:
     - port: health
   egress:
-  # Names. OpenShift's DNS pods listen on port 5353, and policies judge the port of the pod.
+  # DNS. OpenShift's DNS pods listen on port 5353, and NetworkPolicies match the pod's port.
   - ports:
     - {port: 53, protocol: UDP}
     - {port: 53, protocol: TCP}
     - {port: 5353, protocol: UDP}
     - {port: 5353, protocol: TCP}
-  # The API server, whose pods or addresses no selector can name.
+  # The API server, which cannot be matched by a selector.
   - ports:
     - port: 443
     - port: 6443
-  # The pods that store changes, which tell how far they are.
+  # Archiver pods, which report their progress.
   - ports:
     - port: 2381
     to:

@@ -1,4 +1,4 @@
-# The lease by which one of several operators acts, in the operator's own namespace.
+# Permissions for leader election, in the operator's own namespace.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:

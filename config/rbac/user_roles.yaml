@@ -1,4 +1,4 @@
-# What the people who may view or edit a namespace may do with its clusters.
+# Extends the built-in view and edit roles to MetaStore's custom resources.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -1,5 +1,5 @@
-# One backup of the cluster "three", to a volume that the operator creates. It is taken
-# from a follower, and is complete once the stored data have been read and checked.
+# A one-time backup of the cluster "three" to a PVC that the operator creates. It is taken
+# from a follower, and is complete once the artifact has been read back and verified.
 apiVersion: metastore.io/v1alpha1
 kind: MetaStoreBackup
 metadata:

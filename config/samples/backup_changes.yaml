@@ -1,5 +1,5 @@
-# A backup each night, and every change of the last seven days, so that a restore can go back to
-# any moment of them.
+# Nightly backups plus a change archive, for point-in-time recovery (PITR) within the last
+# seven days.
 apiVersion: metastore.io/v1alpha1
 kind: MetaStoreBackupSchedule
 metadata:

@@ -1,4 +1,4 @@
-# A backup of the keyspace "blue" alone. Its owner needs no right in the cluster that has it.
+# A backup of only the keyspace "blue". Its owner needs no permissions on the hosting cluster.
 apiVersion: metastore.io/v1alpha1
 kind: MetaStoreBackup
 metadata:

@@ -1,5 +1,5 @@
-# A cluster for tenants, and a store of its own for the tenant "blue". Clients find the
-# address and their certificate in the Secret blue-keyspace, which opens nothing else.
+# A multi-tenant cluster with a keyspace for the tenant "blue". The Secret blue-keyspace holds
+# the endpoint and a client certificate that is valid only for this keyspace.
 apiVersion: metastore.io/v1alpha1
 kind: MetaStoreCluster
 metadata:
@@ -20,12 +20,12 @@ spec:
       mode: Required
       source:
         selfSigned: {}
-      clientCertificates: Required   # so that tenants do not administer the cluster
+      clientCertificates: Required   # so that tenants cannot administer the cluster
     peer:
       mode: Required
       source:
         selfSigned: {}
-  keyspaces: {}   # for this namespace; allowedNamespaces admits others
+  keyspaces: {}   # this namespace only; use allowedNamespaces to allow others
 ---
 apiVersion: metastore.io/v1alpha1
 kind: MetaStoreKeyspace

@@ -1,7 +1,7 @@
-# A control plane whose store is the keyspace "blue" of keyspace.yaml: one kube-apiserver, without
+# A control plane backed by the keyspace "blue" from keyspace.yaml: one kube-apiserver, without
 # nodes. For another tenant, replace blue everywhere.
 #
-# Replace change-me by a long random token, another one for each tenant: whoever shows it administers
+# Replace change-me with a long random token, unique to each tenant: it grants admin access to
 # the control plane. Also create the key that signs its service account tokens:
 #
 #   openssl genrsa 2048 | kubectl create secret generic blue-service-account --from-file=sa.key=/dev/stdin

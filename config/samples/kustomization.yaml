@@ -1,6 +1,6 @@
-# restore_in_place.yaml is left out: it replaces the data of a cluster that runs. So are
-# restore_keyspace.yaml, whose mode can do that to a keyspace, and keyspace_apiserver.yaml and
-# the folder hosts, which need programs of others.
+# Not included: restore_in_place.yaml and restore_keyspace.yaml, which can replace the data of a
+# running cluster or keyspace; and keyspace_apiserver.yaml and the hosts directory, which require
+# third-party software.
 resources:
 - metastore_one.yaml
 - metastore_three.yaml

@@ -1,5 +1,5 @@
-# Three members that keep the data in memory. The volume holds the log and the
-# dumps, so that nothing acknowledged is lost when all of them stop.
+# Three members that keep the data in memory. Each volume holds the WAL and the
+# memory-engine snapshots, so no acknowledged write is lost even if all members stop.
 apiVersion: metastore.io/v1alpha1
 kind: MetaStoreCluster
 metadata:

@@ -1,4 +1,4 @@
-# One member: for development. It has no other member to fail over to.
+# A single member, for development. There is no failover.
 apiVersion: metastore.io/v1alpha1
 kind: MetaStoreCluster
 metadata:

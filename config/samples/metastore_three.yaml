@@ -1,4 +1,4 @@
-# Three members on RocksDB: any one of them may fail.
+# Three members with the RocksDB engine. The cluster tolerates the failure of one member.
 apiVersion: metastore.io/v1alpha1
 kind: MetaStoreCluster
 metadata:

@@ -1,5 +1,5 @@
-# Replaces the data of the cluster "three" by what it had when the backup "three-once"
-# was made. Apply it alone.
+# Restores the cluster "three" in place from the backup "three-once", replacing its
+# current data. Apply this file on its own.
 apiVersion: metastore.io/v1alpha1
 kind: MetaStoreRestore
 metadata:

@@ -1,5 +1,5 @@
-# A tenant's store that begins with what etcdctl snapshot save has written to the volume
-# etcd-snapshots. Clients get the Secret green-keyspace once that is restored.
+# A keyspace that is bootstrapped from an etcd snapshot (etcdctl snapshot save) in the PVC
+# etcd-snapshots. The Secret green-keyspace is created once the restore is complete.
 apiVersion: metastore.io/v1alpha1
 kind: MetaStoreRestore
 metadata:

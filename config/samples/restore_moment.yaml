@@ -1,5 +1,5 @@
-# A new cluster with the data that the cluster three had at a certain time. The schedule is that of
-# backup_changes.yaml.
+# Point-in-time recovery (PITR) of the cluster "three" into a new cluster, using the schedule
+# from backup_changes.yaml.
 apiVersion: metastore.io/v1alpha1
 kind: MetaStoreRestore
 metadata:

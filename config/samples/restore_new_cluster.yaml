@@ -1,4 +1,4 @@
-# A cluster that begins with what etcdctl snapshot save has written to the volume
+# A new cluster that is bootstrapped from an etcd snapshot (etcdctl snapshot save) in the PVC
 # etcd-snapshots.
 apiVersion: metastore.io/v1alpha1
 kind: MetaStoreRestore

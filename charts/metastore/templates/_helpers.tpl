@@ -6,7 +6,7 @@
 {{- end -}}
 {{- end -}}
 
-{{- /* The name of what has no namespace: releases of one namespace each may have the same name. */ -}}
+{{- /* Name for cluster-scoped objects. Single-namespace releases may share a release name, so it includes the namespace. */ -}}
 {{- define "metastore.clusterWideName" -}}
 {{- if .Values.watchNamespace -}}
 {{- printf "%s-%s" (include "metastore.name" .) .Release.Namespace -}}
@@ -15,7 +15,7 @@
 {{- end -}}
 {{- end -}}
 
-{{- /* The lease of an operator of one namespace: another release beside it has another one. */ -}}
+{{- /* Leader election Lease of a single-namespace operator. Each watched namespace has its own. */ -}}
 {{- define "metastore.lease" -}}
 {{- printf "metastore-operator.%s.metastore.io" .Values.watchNamespace -}}
 {{- end -}}
@@ -32,7 +32,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- end -}}
 
-{{- /* A reference to an image; takes the image's values and the chart's appVersion. */ -}}
+{{- /* Image reference. Takes a dict with the image's values and the chart's appVersion. */ -}}
 {{- define "metastore.image" -}}
 {{- with .image.registry -}}{{ . }}/{{- end -}}
 {{- .image.repository -}}
@@ -40,8 +40,8 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- with .image.digest -}}@{{ . }}{{- end -}}
 {{- end -}}
 
-{{- /* The operator's rules, generated from its code, as YAML with the key rules.
-     Takes root and only: namespaced, clusterWide, or all. */ -}}
+{{- /* The operator's generated RBAC rules, as YAML under the key "rules".
+     Takes a dict with "root" and "only" (namespaced, clusterWide or all). */ -}}
 {{- define "metastore.rules" -}}
 {{- $clusterWide := list "nodes" "persistentvolumes" "storageclasses" -}}
 {{- $only := .only -}}

@@ -1,5 +1,5 @@
-{{- /* As templates, since helm upgrade changes nothing in crds/; and kept, since
-     with a definition every object of its kind would go, and its pods with it. */ -}}
+{{- /* The CRDs are templates because helm upgrade ignores crds/. They are kept on uninstall
+     because deleting a CRD deletes all its custom resources, and their pods with them. */ -}}
 {{- if .Values.crds.install -}}
 {{- range $path, $_ := .Files.Glob "files/crds/*.yaml" }}
 {{ $.Files.Get $path | replace "\nmetadata:\n  annotations:\n" "\nmetadata:\n  annotations:\n    helm.sh/resource-policy: keep\n" }}

@@ -18,7 +18,7 @@ spec:
       serviceAccountName: {{ include "metastore.name" . }}
       terminationGracePeriodSeconds: 15
       securityContext:
-        # The image says as whom. OpenShift takes a user of the namespace's own.
+        # No runAsUser: the image sets the user, and OpenShift assigns a UID from the namespace's range.
         runAsNonRoot: true
         seccompProfile:
           type: RuntimeDefault

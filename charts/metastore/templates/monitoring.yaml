@@ -14,7 +14,7 @@ spec:
     matchLabels:
       {{- include "metastore.selectorLabels" . | nindent 6 }}
   endpoints:
-  # namespace and cluster are those of the MetaStoreCluster, not the operator's.
+  # The namespace and cluster labels must identify the MetaStoreCluster, not the operator.
   - port: metrics
     honorLabels: true
 {{- range .Values.monitoring.namespaces | default (list .Release.Namespace) }}

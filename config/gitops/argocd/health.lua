@@ -1,9 +1,9 @@
--- The health of every kind of metastore.io, for Argo CD: they share their
--- conditions. Ready, Reconciling and Stalled are as kstatus has them; Complete
--- and Failed end what is done once.
+-- Argo CD health check for all metastore.io custom resources, which share their
+-- condition types. Ready, Reconciling and Stalled follow kstatus. Complete and
+-- Failed are the terminal conditions of backups and restores.
 local status = obj.status
 if status == nil or status.conditions == nil or status.observedGeneration ~= obj.metadata.generation then
-  return {status = "Progressing", message = "the operator has not seen this yet"}
+  return {status = "Progressing", message = "Waiting for the operator to observe the latest spec"}
 end
 
 local is = {}

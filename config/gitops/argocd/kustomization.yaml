@@ -1,5 +1,5 @@
-# Teaches Argo CD the health of our kinds: use this folder as a component of the
-# kustomization that has your argocd-cm.
+# Adds Argo CD health checks for MetaStore's custom resources. Use this directory as
+# a component of the kustomization that contains your argocd-cm.
 #   components: [https://.../config/gitops/argocd]
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component

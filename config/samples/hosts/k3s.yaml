@@ -1,5 +1,5 @@
-# A store for a cluster of k3s, whose control plane has k3s_config.yaml.
-# Needs the cluster "tenants" of keyspace.yaml in the namespace default, and nodes.yaml.
+# A keyspace for a k3s cluster. Configure its control plane with k3s_config.yaml.
+# Requires the cluster "tenants" from keyspace.yaml in the default namespace, and nodes.yaml.
 apiVersion: metastore.io/v1alpha1
 kind: MetaStoreKeyspace
 metadata:

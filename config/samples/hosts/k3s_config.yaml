@@ -1,6 +1,6 @@
-# /etc/rancher/k3s/config.yaml of a k3s server in the store of k3s.yaml.
-# Needs the files below on the machine. They are keys of the Secret k3s-keyspace.
-datastore-endpoint: https://default-k3s-tzxq4mv7exfmoo27.stores.example.org:2379   # the one of status.endpoints that has your domain
+# /etc/rancher/k3s/config.yaml for a k3s server that uses the keyspace from k3s.yaml.
+# The files below must exist on the machine. Copy them from the Secret k3s-keyspace.
+datastore-endpoint: https://default-k3s-tzxq4mv7exfmoo27.stores.example.org:2379   # the entry of status.endpoints with your domain
 datastore-cafile: /etc/rancher/k3s/store/ca.crt
 datastore-certfile: /etc/rancher/k3s/store/tls.crt
 datastore-keyfile: /etc/rancher/k3s/store/tls.key

@@ -1,5 +1,5 @@
-# A store for Kamaji, whose DataStore is in kamaji_datastore.yaml.
-# Needs the cluster "tenants" of keyspace.yaml in the namespace default.
+# A keyspace for Kamaji. The matching DataStore is in kamaji_datastore.yaml.
+# Requires the cluster "tenants" from keyspace.yaml in the default namespace.
 apiVersion: metastore.io/v1alpha1
 kind: MetaStoreKeyspace
 metadata:

@@ -1,8 +1,8 @@
-# The store of kamaji.yaml for Kamaji. A TenantControlPlane uses it with spec.dataStore: kamaji.
-# Needs Kamaji, and that store has to be ready.
+# A Kamaji DataStore for the keyspace from kamaji.yaml. A TenantControlPlane selects it with spec.dataStore: kamaji.
+# Requires Kamaji, and the keyspace must be Ready.
 #
-# TenantControlPlanes with the same DataStore can read each other's data. So make a store and a
-# DataStore for each tenant, with names of their own. DataStores have no namespace.
+# TenantControlPlanes that share a DataStore can read each other's data, so create a keyspace and
+# a DataStore for each tenant. DataStores are cluster-scoped, so their names must be unique.
 apiVersion: kamaji.clastix.io/v1alpha1
 kind: DataStore
 metadata:

@@ -1,5 +1,5 @@
-# A store for a cluster of kubeadm, whose control plane has kubeadm_config.yaml.
-# Needs the cluster "tenants" of keyspace.yaml in the namespace default, and nodes.yaml.
+# A keyspace for a kubeadm cluster. Configure its control plane with kubeadm_config.yaml.
+# Requires the cluster "tenants" from keyspace.yaml in the default namespace, and nodes.yaml.
 apiVersion: metastore.io/v1alpha1
 kind: MetaStoreKeyspace
 metadata:

@@ -1,7 +1,7 @@
-# An address for control planes that run on machines of their own, such as those of kubeadm and k3s.
-# Needs the cluster "tenants" of keyspace.yaml with the domain stores.example.org in
-# spec.keyspaces.domains, and a Kubernetes that gives addresses to such Services.
-# Let your DNS lead *.stores.example.org to the address that this Service gets.
+# Exposes the cluster to control planes that run on separate machines, such as kubeadm and k3s.
+# Requires the cluster "tenants" from keyspace.yaml with the domain stores.example.org in
+# spec.keyspaces.domains, and a Kubernetes cluster that supports LoadBalancer Services.
+# Point a DNS record for *.stores.example.org at this Service's external address.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,7 +1,7 @@
-# A store for a vcluster, which vcluster_values.yaml installs, in a namespace for both.
-# Needs the cluster "tenants" of keyspace.yaml, which has to allow this namespace.
+# A namespace and a keyspace for a vcluster. Install the vcluster with vcluster_values.yaml.
+# Requires the cluster "tenants" from keyspace.yaml, which must allow this namespace.
 #
-# A vcluster can read all Secrets of its namespace. So make a namespace for each.
+# A vcluster can read all Secrets in its namespace, so create a separate namespace for each.
 apiVersion: v1
 kind: Namespace
 metadata:

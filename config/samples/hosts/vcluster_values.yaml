@@ -1,5 +1,5 @@
-# Values for the chart vcluster: a virtual cluster in the store of vcluster.yaml.
-# Needs that store, and has to be installed in its namespace, vcluster.
+# Values for the vcluster chart: a virtual cluster that uses the keyspace from vcluster.yaml.
+# Create that keyspace first, and install the chart in its namespace, vcluster.
 controlPlane:
   backingStore:
     etcd:

@@ -24,7 +24,7 @@ tests:
     eval_time: 15m
     alertname: MetaStoreBackupFailed
     exp_alerts: [{exp_labels: {severity: warning, namespace: n, cluster: c}, exp_annotations: {
-      summary: A backup of n/c has failed., description: The condition Failed of the MetaStoreBackup says why.,
+      summary: A backup of n/c has failed., description: See the Failed condition of the MetaStoreBackup for the cause.,
       runbook_url: 'https://metastore.io/docs/monitoring.md#metastorebackupfailed'}}]
   - {eval_time: 100m, alertname: MetaStoreBackupFailed, exp_alerts: []}
 - name: one more failure
@@ -59,8 +59,8 @@ tests:
   - eval_time: 15m
     alertname: MetaStoreKeyspaceFull
     exp_alerts: [{exp_labels: {severity: warning, namespace: n, cluster: c, keyspace: a}, exp_annotations: {
-      summary: The keyspace a of n/c uses 95% of its quota.,
-      description: 'Puts are refused when the quota is reached. Raise the quota with metastore keyspace set, or have old values compacted. On Kubernetes, raise spec.quota of the MetaStoreKeyspace.',
+      summary: Keyspace a of n/c uses 95% of its quota.,
+      description: 'Puts are rejected once the quota is reached. Raise the quota with metastore keyspace set, or compact its history. On Kubernetes, raise spec.quota of the MetaStoreKeyspace.',
       runbook_url: 'https://metastore.io/docs/monitoring.md#metastorekeyspacefull'}}]
 - name: a keyspace that two members refuse for half an hour, and one that is seldom refused
   interval: 1m
@@ -73,8 +73,8 @@ tests:
   - eval_time: 25m
     alertname: MetaStoreKeyspaceRefused
     exp_alerts: [{exp_labels: {severity: warning, namespace: n, cluster: c, keyspace: a}, exp_annotations: {
-      summary: The keyspace a of n/c was refused 160 requests in ten minutes.,
-      description: 'Its clients ask for more than its limits allow. Look for a client that repeats itself, or raise the limits with metastore keyspace set. On Kubernetes, raise them in the MetaStoreKeyspace.',
+      summary: Keyspace a of n/c had 160 requests rejected in 10 minutes.,
+      description: 'Its clients exceed its limits. Check for a client in a retry loop, or raise the limits with metastore keyspace set. On Kubernetes, raise them in the MetaStoreKeyspace.',
       runbook_url: 'https://metastore.io/docs/monitoring.md#metastorekeyspacerefused'}}]
   - {eval_time: 45m, alertname: MetaStoreKeyspaceRefused, exp_alerts: []}
 - name: changes that are behind for a minute, and then for long
@@ -86,8 +86,8 @@ tests:
   - eval_time: 26m
     alertname: MetaStoreChangesBehind
     exp_alerts: [{exp_labels: {severity: warning, namespace: n, schedule: s}, exp_annotations: {
-      summary: The changes of schedule n/s have been behind for five minutes.,
-      description: The condition ChangesCurrent of the MetaStoreBackupSchedule says why.,
+      summary: The change archive of schedule n/s has been lagging for 5 minutes.,
+      description: See the ChangesCurrent condition of the MetaStoreBackupSchedule for the cause.,
       runbook_url: 'https://metastore.io/docs/monitoring.md#metastorechangesbehind'}}]
 - name: a gap in the changes
   interval: 1m
@@ -97,8 +97,8 @@ tests:
   - eval_time: 11m
     alertname: MetaStoreChangesGap
     exp_alerts: [{exp_labels: {severity: warning, namespace: n, schedule: s}, exp_annotations: {
-      summary: The changes of schedule n/s have a gap.,
-      description: The moments in the gap cannot be restored. Check that the backup after it is complete.,
+      summary: The change archive of schedule n/s has a gap.,
+      description: Point-in-time recovery is not possible within the gap. Check that the first backup after the gap is complete.,
       runbook_url: 'https://metastore.io/docs/monitoring.md#metastorechangesgap'}}]
   - {eval_time: 71m, alertname: MetaStoreChangesGap, exp_alerts: []}
 - name: keyspaces that are not ready, one of them for a moment
@@ -112,8 +112,8 @@ tests:
   - eval_time: 30m
     alertname: MetaStoreKeyspaceNotReady
     exp_alerts: [{exp_labels: {severity: warning, namespace: n}, exp_annotations: {
-      summary: 2 MetaStoreKeyspaces of n have not been Ready for a quarter of an hour.,
-      description: kubectl -n n get metastorekeyspaces says why.,
+      summary: 2 MetaStoreKeyspaces in namespace n have not been Ready for 15 minutes.,
+      description: 'For the cause, run kubectl -n n get metastorekeyspaces',
       runbook_url: 'https://metastore.io/docs/monitoring.md#metastorekeyspacenotready'}}]
 - name: all members are Pending from minute 10 to 20, so that there are no targets
   interval: 1m
@@ -126,8 +126,8 @@ tests:
     eval_time: 13m
     alertname: MetaStoreQuorumLost
     exp_alerts: [{exp_labels: {severity: critical, namespace: n, cluster: c}, exp_annotations: {
-      summary: Too few members of n/c answer for a quorum.,
-      description: Bring their pods or nodes back. No acknowledged write is lost meanwhile.,
+      summary: n/c has lost quorum because too few members are reachable.,
+      description: Bring the pods or nodes of the unreachable members back. No acknowledged write is lost in the meantime.,
       runbook_url: 'https://metastore.io/docs/monitoring.md#metastorequorumlost'}}]
   - {eval_time: 21m, alertname: MetaStoreQuorumLost, exp_alerts: []}
 - name: a cluster wakes at minute 10, and its pods stay Pending

@@ -16,5 +16,5 @@ spec:
     namespace: metastore-system
   syncPolicy:
     automated: {selfHeal: true}
-    # Server-side: a definition does not fit into client-side apply's annotation.
+    # Server-side apply, because the CRDs are too large for client-side apply's annotation.
     syncOptions: [ServerSideApply=true, CreateNamespace=true]

@@ -4,7 +4,7 @@ metadata:
   name: store
   namespace: store
   annotations:
-    # A mistake in the repository is not to delete a store.
+    # Prevent a mistake in the Git repository from deleting the cluster.
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
     kustomize.toolkit.fluxcd.io/prune: disabled
 spec:

@@ -12,6 +12,6 @@ spec:
     name: platform
   path: ./clusters
   prune: true
-  # Flux judges our kinds by their conditions Ready, Reconciling and Stalled.
+  # Flux assesses health from the Ready, Reconciling and Stalled conditions.
   wait: true
   timeout: 15m

@@ -10,5 +10,5 @@ spec:
     name: platform
   path: ./operator
   prune: true
-  wait: true # definitions established, operator available
+  wait: true # CRDs established, operator available
   timeout: 5m

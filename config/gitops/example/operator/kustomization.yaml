@@ -1,9 +1,9 @@
-# The operator and its definitions. Pin a version: replace ../../../default by
-# the manifest of a release.
+# The operator and its CRDs. To pin a version, replace ../../../default with
+# a release manifest.
 resources:
 - ../../../default
 patches:
-# With a definition every object of its kind would go: nobody prunes them.
+# Never prune the CRDs: deleting one deletes all its custom resources.
 - target: {kind: CustomResourceDefinition}
   patch: |-
     apiVersion: apiextensions.k8s.io/v1
