@@ -11,19 +11,18 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// admission keeps a newcomer from taking part in its group until Admit. Until then the host
-// works as if no other member could be reached: it answers that there is no leader. It sends
-// nothing to the other members either. So they can tell a newcomer from a member that has
-// taken part.
+// admissionGate keeps a member that started with an empty data directory out of Raft until Admit is called.
+// Until then the driver behaves as if no peer were reachable: it reports that there is no leader, and it
+// sends nothing. This lets the other members distinguish a new member from one that has participated before.
 type admissionGate struct {
-	// waiting and lastTerm belong to the raft goroutine. Votes in terms up to lastTerm are
-	// refused.
+	// pending and noVoteTerm are owned by the raft goroutine. Vote requests for terms up to and including
+	// noVoteTerm are ignored.
 	waiting  bool
 	lastTerm uint64
 }
 
-// Admit lets a newcomer take part from now on. It does not vote in terms up to the
-// given one, which the caller keeps for later starts. See Newcomer.
+// Admit lets a member that started with an empty data directory participate in Raft. The member never votes
+// in terms up to and including term, which the caller must persist for later starts. See package admission.
 func (h *Host) Admit(term uint64) {
 	h.contacts.mu.Lock()
 	h.contacts.silent = false
@@ -38,28 +37,28 @@ func (h *Host) Admit(term uint64) {
 	})
 }
 
-// ignores tells whether a message of a peer must have no effect.
+// ignores reports whether a message from a peer must be dropped.
 func (a *admissionGate) ignores(m *raftpb.Message) bool {
 	return a.waiting || m.GetType() == raftpb.MsgVote && m.GetTerm() <= a.lastTerm
 }
 
 const (
-	// answerBarrier is how long AnswerNewcomer waits for the newest membership.
+	// followerBarrierTimeout limits how long AdmissionResponse waits for the latest membership on a follower.
 	answerBarrier = 200 * time.Millisecond
-	// leaderBarrier is the same on the leader, whose answer a newcomer needs: the other members
-	// may be far away. It is shorter than the newcomer waits for an answer (see
-	// peer.FetchCluster).
+	// leaderBarrierTimeout is the same limit on the leader. It is longer because the new member depends on
+	// the leader's response and the quorum may be far away, but shorter than the new member's own timeout
+	// (see peer.FetchCluster).
 	leaderBarrier = 2 * time.Second
 )
 
-// AnswerNewcomer tells a newcomer whether this member leads or is empty, and its term. If
-// there may be a leader, this member gets the newest membership first, so that the caller
-// can fill in the rest.
+// AdmissionResponse returns this member's term, whether it is the leader, and whether its Raft log is empty,
+// for a peer that awaits admission. If there may be a leader, it first performs a linearizable read, so that
+// the caller can fill in the remaining fields from the latest membership.
 func (h *Host) AnswerNewcomer(ctx context.Context) admission.Response {
 	before := h.Status()
 	a := admission.Response{Term: before.Term, Empty: h.log.LastIndex() == state.First.Index}
 	if a.Empty && before.Leader == 0 {
-		return a // a new cluster, in which the others wait for this answer
+		return a // the cluster is bootstrapping, and the other members are waiting for this response
 	}
 	limit := answerBarrier
 	if before.IsLeader() {
@@ -68,9 +67,9 @@ func (h *Host) AnswerNewcomer(ctx context.Context) admission.Response {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	if err := h.ReadBarrier(ctx); err != nil {
-		// Even without a leader, this member knows who has started before. A joining member that
-		// it does not know asks again.
-		h.c.Logger.Debug("members told without a leader", "error", err)
+		// Even without a leader, this member knows which members have started before. A joining member that
+		// it does not know yet will retry.
+		h.c.Logger.Debug("listing the members without a linearizable read", "error", err)
 		return a
 	}
 	after := h.Status()

@@ -2,33 +2,35 @@ package driver
 
 import "sync/atomic"
 
-// freshness tells whether clients may see this member's state. After a start the state
-// may lack writes that this member had acknowledged before: the engine holds an older
-// state, and it is not known which of the last log entries are committed. The state is
-// current once a linearizable read has succeeded, and stays so until the member stops.
+// catchUpState tracks whether this member may serve its state to clients. After a restart the state may lack
+// writes that this member acknowledged earlier, because the engine holds an older state and it is unknown
+// which of the last WAL entries are committed. The member is caught up once a linearizable read has
+// succeeded, and stays so until it stops.
 type freshness struct {
-	// read is that first read; nil: not begun. It belongs to the raft goroutine.
+	// read is the result of that first linearizable read, or nil before it starts. It is owned by the raft
+	// goroutine.
 	read      <-chan error
 	isCurrent atomic.Bool
-	// reached is closed when isCurrent is set.
+	// done is closed when caughtUp is set.
 	reached chan struct{}
 }
 
-// Current tells whether clients may see the state.
+// IsCaughtUp reports whether this member has caught up with the cluster since it started, and so may serve
+// its state to clients.
 func (h *Host) Current() bool { return h.current.isCurrent.Load() }
 
-// BecomesCurrent returns a channel that is closed once Current returns true.
+// CaughtUp returns a channel that is closed once IsCaughtUp returns true.
 func (h *Host) BecomesCurrent() <-chan struct{} { return h.current.reached }
 
-// Replayed tells whether the state has all that this member knew to be committed when it started.
-// Without a leader, that is the best that it can say about the other members.
+// HasReplayedWAL reports whether this member has applied every entry that it knew to be committed when it
+// started. Without a leader, its view of the membership cannot get any more recent.
 func (h *Host) Replayed() bool {
 	applied, _ := h.machine.Load().Applied()
 	return applied >= h.committed
 }
 
-// noteCurrent begins the first read, and notes its success. It is called at the end of
-// each turn of raft.
+// checkCaughtUp starts the first linearizable read and polls its result. It is called at the end of every
+// raft step.
 func (h *Host) noteCurrent() {
 	c := &h.current
 	if c.isCurrent.Load() {
@@ -37,7 +39,7 @@ func (h *Host) noteCurrent() {
 	if c.read == nil {
 		read, err := h.replica.Reads.Add()
 		if err != nil {
-			return // the host stops
+			return // the driver is stopping
 		}
 		c.read = read
 		signal(h.inbox.wake)
@@ -48,6 +50,6 @@ func (h *Host) noteCurrent() {
 			c.isCurrent.Store(true)
 			close(c.reached)
 		}
-	default: // not yet
+	default: // still pending
 	}
 }

@@ -1,20 +1,35 @@
-// Package driver runs a member's replica. It owns the goroutines and the clock, and
-// moves work between the replica, the log, the state machine and the other members.
-// node creates a Host, rpc sends it requests, and peer hands it messages.
+// Package driver runs the Raft groups of a member. Package replica contains the Raft logic but no goroutines
+// or clocks; a Driver supplies both for one group, and moves work between the replica, the WAL, the state
+// machine and the peer transport. Package node creates the drivers, package rpc sends them requests, and
+// package peer delivers Raft messages to them.
 //
-// It promises that
-//   - a message or a reply leaves only after everything it depends on is durable;
-//   - nothing that it starts outlives Close;
-//   - the member stops for good when the log or the engine fails, and Err says why.
+// A Driver guarantees that
+//   - a message or a response is sent only after everything it depends on is durable;
+//   - no goroutine that it starts outlives Close;
+//   - the member stops permanently when the WAL or the engine fails, and Err returns the cause.
 //
-// Five goroutines share the work:
+// # Goroutines
 //
-//	raft    takes ticks, messages and proposals; gives out messages, appends to the
-//	        log and committed entries; writes a short append itself if nobody else writes
-//	log     makes all waiting appends durable with one write and one sync
-//	apply   applies committed entries, publishes their events, answers requests
-//	upkeep  flushes the engine and shortens the log
-//	read    reads what has to be read before apply removes old rows
+// Each Driver has five goroutines. Their loops are in goroutines.go. One iteration of a loop is a step; the
+// steps are in event_loop.go, and the simulator calls them directly (see Manual).
+//
+//	raft   handles ticks, messages and proposals; dispatches messages, WAL appends and
+//	       committed entries; performs a small append itself if the WAL is idle
+//	WAL    makes all queued appends durable with one write and one fsync
+//	apply  applies committed entries, publishes their events, and completes proposals
+//	flush  flushes the engine and truncates the Raft log
+//	scan   reads ahead for compactions, so that the apply goroutine need not wait for the disk
+//
+// # Groups and keyspaces
+//
+// Groups holds all drivers of a member, which share one WAL and one transport. The first group owns the
+// membership and the keyspace catalog, and the leaders of the other groups reconcile their groups with it
+// (group_sync.go). The keyspace_*.go files create, import, move, restore, delete and purge keyspaces. A
+// Keyspace is a handle that routes requests to the group that currently stores the keyspace.
+//
+// Decisions that need no event loop are in subpackages: admission (whether a member with an empty data
+// directory may participate), membership (which membership changes are safe), and retention (when to flush,
+// and which log entries to keep).
 package driver
 
 import (
@@ -37,129 +52,129 @@ import (
 	"metastore.io/metastore/server/sys/pace"
 )
 
-// Peers is the transport to the other members. All methods may run concurrently.
-// Only SendSnapshot, Call and Members block.
+// Peers is the transport to the other members. All methods are safe for concurrent use. Only SendSnapshot,
+// Call and Members block.
 type Peers interface {
 	SetPeers(urls map[uint64][]string)
 	Send(messages []*raftpb.Message)
 	// SendSnapshot returns when the peer has made the snapshot durable.
 	SendSnapshot(ctx context.Context, m *raftpb.Message, write func(io.Writer) error) error
 	Call(ctx context.Context, to uint64, kind string, body []byte) ([]byte, error)
-	// Connected is the zero time for a member that is not reachable.
+	// Connected returns when the connection to a member was established, or the zero time if the member is
+	// unreachable.
 	Connected(id uint64) time.Time
-	// Members asks all peers for the cluster's members, and returns the members' URLs
-	// by ID.
+	// Members asks all peers for the member list, and returns the peer URLs by member ID.
 	Members(ctx context.Context) (map[uint64][]string, error)
 }
 
-// Log is the write-ahead log that a member's groups share: a wal.Log.
+// Log is the WAL that all groups of a member share. *wal.Log implements it.
 type Log interface {
 	Append(writes []wal.Write) error
-	// TryAppend does nothing, and says so, while another append is under way.
+	// TryAppend does nothing and returns false while another append is in progress.
 	TryAppend(writes []wal.Write) (done bool, err error)
 	Compact(id wal.GroupID, index uint64) error
 	Group(id wal.GroupID) *wal.Group
 }
 
-// Applier brings committed entries into the state machine: a replica.Applier.
+// Applier applies committed entries to the state machine. *replica.Applier implements it.
 type Applier interface {
 	Apply(entries *replica.Apply) (replica.Applied, error)
 	Installed(index uint64)
 }
 
-// Events receives what happens to the keys: a watch.Hub.
+// Events receives the watch events of the default keyspace. *watch.Hub implements it.
 type Events interface {
 	Publish(revisions []state.RevisionEvents)
-	// WantsPrevs tells whether the next events need previous values.
+	// WantsPrevs reports whether upcoming events must include the previous key-value pair.
 	WantsPrevs() bool
-	// Reset says that a snapshot has replaced the keys.
+	// Reset is called after a snapshot has replaced the keys.
 	Reset(keys watch.Source)
 }
 
 // LogLimits bounds the size of a group's Raft log, in bytes.
 type LogLimits = retention.Limits
 
-// Config configures a host. The caller keeps what it passes in, and closes the log and
-// the engine after Close.
+// Config configures a Driver. The caller owns everything that it passes in, and closes the WAL and the engine
+// after Close.
 type Config struct {
 	ID, ClusterID uint64
 	Group         state.GroupID
-	// Groups has all hosts of this member, and New adds this one; nil: there is no other.
+	// Groups holds all drivers of this member, and New adds the new driver to it. If it is nil, this is the
+	// only group.
 	Groups      *Groups
 	Incarnation uint64
-	// Newcomer: the member has an empty disk, and takes part in the group only after Admit.
+	// NeedsAdmission is set if the member has an empty data directory. It then participates in Raft only
+	// after Admit.
 	Newcomer bool
-	// NoVoteTerm is the term that a newcomer was admitted with, see Admit; 0: it was no
-	// newcomer.
+	// NoVoteTerm is the term that was passed to Admit in an earlier run, or 0 if the member needed no
+	// admission.
 	NoVoteTerm uint64
 	Log        Log
 	Engines    *replica.Engines
 	Machine    *state.Machine
 	Hub        *watch.Hub
 	Logger     *slog.Logger
-	Observer   Observer // nil: none
-	Runtime    Runtime  // nil: time and goroutines of the system
-	// Events receives the events instead of Hub; nil: Hub. The simulator sets it.
+	Observer   Observer // optional
+	Runtime    Runtime  // defaults to the system clock and real goroutines
+	// Events, if set, receives the events instead of Hub. The simulator sets it.
 	Events Events
-	// CompactRows is how many rows a compaction removes between two applies; 0: the
+	// CompactionBatchRows is the number of rows that a compaction removes between two applies. 0 selects the
 	// default.
 	CompactRows int
-	// MinImageKeys is the least number of keys for which a running member writes images of its
-	// index; 0: the default.
+	// MinCheckpointKeys is the number of keys from which a running member writes index checkpoints. 0 selects
+	// the default.
 	MinImageKeys int
-	// CheckRoom fails if the volume has no room for that many more bytes of a received
-	// snapshot; nil: never.
+	// CheckFreeSpace returns an error if the volume lacks the free space for that many more bytes of a
+	// received snapshot. If it is nil, free space is unlimited.
 	CheckRoom func(bytes int64) error
-	// QuotaBytes returns the member's quota, which copies of keyspaces stay below; nil or
-	// negative: there is none.
+	// QuotaBytes returns the member's quota, which copies of keyspaces must stay below. If it is nil or
+	// returns a negative value, there is no quota.
 	QuotaBytes func() int64
-	// LogRoom is how many more bytes the log may take for members that catch up after a
-	// snapshot; negative: it takes too many. nil: there is no limit.
+	// WALHeadroomBytes returns how much the WAL may still grow for members that are catching up after a
+	// snapshot. A negative value means that the WAL is over its limit. If it is nil, there is no limit.
 	LogRoom func() int64
-	// WrapApplier wraps the applier, so that the simulator sees what is applied; nil: no
-	// wrapper.
+	// WrapApplier, if set, wraps the applier. The simulator uses it to observe applied entries.
 	WrapApplier func(Applier) Applier
-	// WrapEvents wraps what receives the events of all keyspaces, for the simulator, too.
+	// WrapEvents, if set, wraps the receiver of all keyspaces' events. The simulator uses it to observe them.
 	WrapEvents func(replica.Events) replica.Events
 
-	// TickInterval is the time between two heartbeats.
+	// TickInterval is the heartbeat interval.
 	TickInterval               time.Duration
 	ElectionTicks              int
 	PreVote                    bool
 	InitialElectionTickAdvance bool
-	// After SnapshotEntries the engine is flushed and the log shortened. The last
-	// CatchUpEntries stay in the log for slow followers.
+	// After SnapshotEntries applied entries, the engine is flushed and the Raft log is truncated. The last
+	// CatchUpEntries entries are kept for slow followers.
 	SnapshotEntries, CatchUpEntries uint64
-	// LogLimits are the same limits in bytes.
+	// LogLimits holds the corresponding limits in bytes.
 	LogLimits           LogLimits
 	StrictReconfigCheck bool
-	// MaxLearners is how many learners the cluster may have, see state.MemberChange.
+	// MaxLearners is the maximum number of learners in the cluster; see state.MemberChange.
 	MaxLearners int32
-	// WarnApplyAfter is how long one apply may take before it is logged; 0: never log.
+	// SlowApplyThreshold is the duration above which an apply is logged as slow. 0 disables the warning.
 	WarnApplyAfter time.Duration
-	// MaxPendingBytes bounds the proposals without a result; 0 is the default.
+	// MaxPendingBytes limits the total size of pending proposals. 0 selects the default.
 	MaxPendingBytes int
-	// RequestTimeout bounds how long a request waits for the group.
+	// RequestTimeout limits how long a request waits for Raft.
 	RequestTimeout time.Duration
-	// Version is this member's version of MetaStore, for those who ask which versions a cluster
-	// runs.
+	// Version is this member's MetaStore version, which it reports to its peers.
 	Version string
-	// PrepareLevel prevents versions that do not know a level from starting on this member's
-	// data.
+	// PrepareLevel marks the data directory so that versions that do not support the feature level refuse to
+	// start on it.
 	PrepareLevel func(state.Level) error
 	// InitialLevel is datadir.Marker.InitialLevel, which this member reports to its peers.
 	InitialLevel state.Level
-	// OnGroups is called when the cluster has more groups than before. It must not block.
+	// OnGroupAdded is called after a group was added to the cluster. It must not block.
 	OnGroups func()
-	// OnRemoved is called once, after peers said that this member was removed.
+	// OnRemoved is called once, when a peer reports that this member was removed from the cluster.
 	OnRemoved func()
 }
 
-// Host runs a group on this member.
+// Driver runs one Raft group on this member.
 type Host struct {
 	c     Config
 	peers Peers
-	// log is the part of Config.Log that belongs to the group.
+	// log is this group's part of Config.Log.
 	log     *wal.Group
 	replica *replica.Replica
 	applier Applier
@@ -171,59 +186,60 @@ type Host struct {
 
 	ctx    context.Context
 	cancel context.CancelCauseFunc
-	// workers are the goroutines that Close waits for.
+	// workers tracks the goroutines that Close waits for.
 	workers sync.WaitGroup
 	removed sync.Once
 
 	retention retention.Tracker
 	images    images
 	bigWrites bigWrites
-	// adopting is held from before the engine in use changes until machine is its state.
+	// engineSwapMu is held from before the current engine is replaced until machine refers to the new engine.
 	adopting sync.Mutex
-	// committed is the commit index that the log had at the start.
+	// startupCommitIndex is the commit index that the WAL had when the driver was created.
 	committed uint64
 	counters  counters
 	leader    leaderWatch
 	contacts  contacts
-	// admission belongs to the raft goroutine.
+	// admission is owned by the raft goroutine.
 	admission admissionGate
 	current   freshness
 	load      load
 	overdue   overdue
-	// following, ticks and ticksWithoutLeader belong to the raft goroutine. groups belongs to the
-	// apply goroutine: it is how many groups there were when OnGroups was last called.
+	// groupSync, ticks and ticksWithoutLeader are owned by the raft goroutine. groupCount is owned by the
+	// apply goroutine, and is the number of groups at the last call of OnGroupAdded.
 	following following
 	ticks     uint64
-	// heard has, in a group beside the first one, the tick at which each member was last heard
-	// from.
+	// lastHeardTick is the tick of the last message from each member. It is not maintained in the first
+	// group.
 	heard              map[uint64]uint64
 	ticksWithoutLeader int
 	groups             int
 	leaderless         atomic.Bool
-	// lastTurn is when the last turn of the raft goroutine began, and spreadFrom the commit
-	// index at its last look at who leads. Both belong to that goroutine.
+	// lastStep is when the last raft step began. balanceCommitIndex is the commit index at the last leader
+	// balancing check. Both are owned by the raft goroutine.
 	lastTurn   time.Time
 	spreadFrom uint64
-	// heartbeats belongs to the raft goroutine, sweeps to the apply goroutine.
+	// heartbeats is owned by the raft goroutine, and compactions by the apply goroutine.
 	heartbeats heartbeatClock
 	sweeps     sweepClock
 	leaseClock leaseClock
-	// readPacer belongs to the read goroutine.
+	// scanPacer is owned by the scan goroutine.
 	readPacer *pace.Pacer
-	// receiving is held while a snapshot is received: one at a time.
+	// receiveMu is held while a snapshot is being received, so that only one is received at a time.
 	receiving sync.Mutex
-	// offered is the received snapshot that raft is deciding about; nil: none. It
-	// belongs to the raft goroutine.
+	// offeredSnapshot is the received snapshot that Raft has yet to accept or ignore, or nil. It is owned by
+	// the raft goroutine.
 	offered *imported
-	// accepted are the received snapshots that wait to be installed, by index.
+	// acceptedSnapshots holds the received snapshots that are waiting to be installed, by index.
 	accepted sync.Map
-	// hashing is full while the keys are hashed: one hash at a time.
+	// hashSem is a semaphore that allows one hash computation at a time.
 	hashing chan struct{}
-	// changing is held while a membership change is checked and proposed: one at a time.
+	// memberChangeMu serializes checking and proposing membership changes.
 	changing sync.Mutex
 }
 
-// New starts the replica from the log and the state machine. Nothing runs before Start.
+// New creates a driver and restores its replica from the WAL and the state machine. Nothing runs until Start
+// is called.
 func New(c Config) (*Host, error) {
 	if c.Observer == nil {
 		c.Observer = Unobserved{}
@@ -281,8 +297,8 @@ func New(c Config) (*Host, error) {
 	return h, nil
 }
 
-// Start begins to work with the given transport. A member that joins, and so has no
-// state yet, finds the others by contacts: their peer URLs by ID.
+// Start starts the driver's goroutines with the given transport. A joining member has no state yet, so it
+// reaches the other members through peerURLs, which is keyed by member ID.
 func (h *Host) Start(p Peers, contacts map[uint64][]string) {
 	h.begin(p, contacts)
 	for _, run := range []func(){h.runRaft, h.runLog, h.runApply, h.runUpkeep, h.runRead} {
@@ -301,10 +317,10 @@ func (h *Host) begin(p Peers, contacts map[uint64][]string) {
 	h.setPeers()
 }
 
-// Done is closed when the host has stopped or failed; Err says why.
+// Done returns a channel that is closed when the driver has stopped or failed. Err returns the cause.
 func (h *Host) Done() <-chan struct{} { return h.ctx.Done() }
 
-// Err is the failure that stopped the host; nil while it runs and after Close.
+// Err returns the failure that stopped the driver. It is nil while the driver runs and after Close.
 func (h *Host) Err() error {
 	if err := context.Cause(h.ctx); !errors.Is(err, replica.ErrStopped) {
 		return err
@@ -312,20 +328,19 @@ func (h *Host) Err() error {
 	return nil
 }
 
-// Close stops every goroutine and fails the waiting requests. The caller closes
-// Machine.
+// Close stops all goroutines and fails all pending requests. The caller is responsible for closing Machine.
 func (h *Host) Close() {
 	h.c.Groups.hubs.close()
 	h.cancel(replica.ErrStopped)
 	h.workers.Wait()
-	// Wait for a snapshot that is being received. It ends by itself, since raft no
-	// longer answers. An accepted snapshot that was not installed stays on disk until
-	// the next start removes it.
+	// Wait for a snapshot that is being received. The receive returns on its own now that the raft goroutine
+	// has stopped. An accepted snapshot that was not installed stays on disk until the next startup removes
+	// it.
 	h.receiving.Lock()
 	defer h.receiving.Unlock()
 	h.accepted.Range(func(_, v any) bool {
 		if err := v.(*imported).Engine.Close(); err != nil {
-			h.c.Logger.Warn("could not close a received snapshot; the next start removes it", "error", err)
+			h.c.Logger.Warn("failed to close a received snapshot; it will be removed at the next startup", "error", err)
 		}
 		return true
 	})
@@ -334,15 +349,15 @@ func (h *Host) Close() {
 	h.overdue.stop()
 }
 
-// Fail stops the member for an error that was found outside of this package.
+// Fail stops the member because of a fatal error that was detected outside this package.
 func (h *Host) Fail(err error) { h.fail(err) }
 
-// fail stops the member because the log or the engine failed, or an invariant broke.
+// fail stops the member because the WAL or the engine failed, or an invariant was violated.
 func (h *Host) fail(err error) {
 	if h.ctx.Err() != nil {
-		return // it is stopping already
+		return // already stopping
 	}
-	h.c.Logger.Error("member stops", "member", fmt.Sprintf("%x", h.c.ID), "error", err)
+	h.c.Logger.Error("stopping the member after a fatal error", "member", fmt.Sprintf("%x", h.c.ID), "error", err)
 	h.cancel(err)
 	h.replica.Proposals.Stop()
 	h.replica.Reads.Stop()

@@ -14,31 +14,30 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// A turn is the work that one of the five goroutines does each time it wakes up. The loops in
-// run.go call the turns. The simulator calls them itself, in an order of its own, and
-// interrupts them at each operation on the disk.
+// A step is the work that one of the five goroutines does each time it wakes up. The loops in goroutines.go
+// call the steps. The simulator calls them directly, in an order that it chooses, and can interrupt them at
+// every disk operation.
 
-// applyJob is work for the apply goroutine: committed entries, or a snapshot to install.
+// applyJob is a unit of work for the apply goroutine: either committed entries or a snapshot to install.
 type applyJob struct {
 	entries *replica.Apply
 	install *installation
 }
 
-// installation is a received snapshot that the log goroutine passes to the apply
-// goroutine.
+// snapshotInstall is the WAL goroutine's request to the apply goroutine to install a received snapshot.
 type installation struct {
 	*replica.Append
-	// done is closed once the snapshot is installed, or err is set.
+	// done is closed once the snapshot is installed or err is set.
 	done chan struct{}
 	err  error
 }
 
-// raftTurn gives raft what waits in the inbox, and hands out the work that results.
-// ticked: a heartbeat interval has passed since the last turn with ticked.
+// stepRaft passes the contents of the inbox to Raft and dispatches the resulting work. ticked is set if a
+// heartbeat interval has passed since the last tick.
 func (h *Host) raftTurn(ticked bool) error {
 	paused := h.notePause()
 	if ticked {
-		if !h.admission.waiting { // otherwise it would campaign
+		if !h.admission.waiting { // a member that is not admitted must not campaign
 			h.replica.Tick()
 		}
 		h.noteHeartbeat()
@@ -66,8 +65,8 @@ func (h *Host) raftTurn(ticked bool) error {
 	return nil
 }
 
-// firstTurn comes before all others. It first removes from the log what the engine has
-// already made durable, since the volume may have no room for another entry.
+// initialStep runs before all other steps. It first truncates the entries that are already durable in the
+// engine, because the volume may have no space for another entry.
 func (h *Host) firstTurn() error {
 	durable, _ := h.machine.Load().Applied()
 	if err := h.shortenLog(durable); err != nil {
@@ -79,11 +78,11 @@ func (h *Host) firstTurn() error {
 	return h.startElection()
 }
 
-// startElection shortens the wait for the first election. The only voter of a group
-// campaigns at once. Others advance raft's clock, so that one tick is left before they may
-// campaign.
+// startElection shortens the wait for the first election. The only voter of a group campaigns immediately.
+// With InitialElectionTickAdvance, other members fast-forward Raft's clock to just before the election
+// timeout.
 func (h *Host) startElection() error {
-	signal(h.inbox.wake) // the next turn comes at once
+	signal(h.inbox.wake) // run the next step immediately
 	conf := h.machine.Load().ConfState()
 	if len(conf.Voters) == 1 && conf.Voters[0] == h.c.ID {
 		return h.replica.Campaign()
@@ -106,24 +105,24 @@ func (h *Host) noteHeartbeat() {
 	}
 }
 
-// pausedElections is how many election timeouts without a turn count as a pause.
+// pauseElectionTimeouts is the number of election timeouts without a raft step that counts as a pause.
 const pausedElections = 3
 
-// notePause tells whether the raft goroutine did nothing for long: the process was stopped, or
-// a read of the log took so long. The members then have another leader.
+// detectPause reports whether the raft goroutine has not run for a long time, because the process was
+// suspended or a WAL read stalled. The other members will have elected a new leader by then.
 func (h *Host) notePause() bool {
 	now := h.c.Runtime.Now()
 	paused := !h.lastTurn.IsZero() && now.Sub(h.lastTurn) > pausedElections*time.Duration(h.c.ElectionTicks)*h.c.TickInterval
 	h.lastTurn = now
 	if paused {
-		h.c.Logger.Warn("this member did nothing for some time; requests from before are dropped if nobody waits for them")
+		h.c.Logger.Warn("this member was paused or stalled; dropping earlier requests that no client is waiting for")
 		h.replica.Paused()
 	}
 	return paused
 }
 
-// takeInbox gives raft what waits in the inbox. After a pause, it drops proposals of other
-// members: their clients may have given up long ago, and have written something else since.
+// drainInbox passes the contents of the inbox to Raft. After a pause it drops proposals forwarded by other
+// members, whose clients may have timed out long ago and written newer values since.
 func (h *Host) takeInbox(paused bool) error {
 	messages, calls, ended := h.inbox.take()
 	for _, f := range calls {
@@ -159,8 +158,8 @@ func (h *Host) takeInbox(paused bool) error {
 	return nil
 }
 
-// takeReady hands out the work that raft has ready. After an append of its own it
-// returns, so that ticks and messages are not held up.
+// processReady dispatches the work that Raft has ready. It returns after an inline append, so that ticks and
+// messages are not delayed.
 func (h *Host) takeReady() error {
 	for {
 		w, ok := h.replica.Ready()
@@ -181,8 +180,8 @@ func (h *Host) takeReady() error {
 	}
 }
 
-// appendInline does an append on the raft goroutine, unless it would have to wait for an append
-// of another group: a disk that hangs then would stop the heartbeats of this group.
+// appendInline performs an append on the raft goroutine, unless it would have to wait for another group's
+// append. Waiting on a stalled disk would stop this group's heartbeats.
 func (h *Host) appendInline(a *replica.Append) (done bool, err error) {
 	if !a.Empty() {
 		if done, err = h.c.Log.TryAppend([]wal.Write{a.Write}); !done {
@@ -195,9 +194,9 @@ func (h *Host) appendInline(a *replica.Append) (done bool, err error) {
 	return true, h.appended(h.replica, []*replica.Append{a})
 }
 
-func appendError(err error) error { return fmt.Errorf("append to the log: %w", err) }
+func appendError(err error) error { return fmt.Errorf("append to the WAL: %w", err) }
 
-// dispatch hands out all work except the append.
+// dispatch dispatches all work except the append.
 func (h *Host) dispatch(w replica.Work) {
 	if w.Append != nil && w.Append.Snapshot != nil {
 		h.decide(w.Append)
@@ -208,7 +207,7 @@ func (h *Host) dispatch(w replica.Work) {
 	h.send(w.Messages)
 }
 
-// send gives messages to the transport. Snapshots are sent by goroutines of their own.
+// send passes messages to the transport. Each snapshot is sent by its own goroutine.
 func (h *Host) send(messages []*raftpb.Message) {
 	rest := messages[:0:0]
 	for _, m := range messages {
@@ -221,7 +220,7 @@ func (h *Host) send(messages []*raftpb.Message) {
 	h.peers.Send(rest)
 }
 
-// logTurn makes all waiting appends durable, with one write and one sync.
+// stepWAL makes all queued appends durable with one write and one fsync.
 func (h *Host) logTurn() error {
 	appends := h.appends.take()
 	begin := 0
@@ -229,9 +228,9 @@ func (h *Host) logTurn() error {
 		if a.Snapshot == nil {
 			continue
 		}
-		// Write earlier appends first, since an apply that comes before the
-		// installation may wait for them. Install the state before the log is reset:
-		// a log that begins behind the state could not be recovered.
+		// Write the earlier appends first, because an apply that is queued before the installation may be
+		// waiting for them. Install the snapshot before resetting the log, because a log that starts after
+		// the applied index cannot be recovered.
 		if err := h.write(appends[begin:i]); err != nil {
 			return err
 		}
@@ -252,8 +251,7 @@ func (h *Host) logTurn() error {
 	return nil
 }
 
-// appended tells raft that appends are durable, and sends the messages that waited for
-// them.
+// completeAppends notifies Raft that appends are durable, and sends the messages that were waiting for them.
 func (h *Host) appended(r *replica.Replica, appends []*replica.Append) error {
 	for _, a := range appends {
 		messages, err := r.AppendDone(a)
@@ -265,7 +263,7 @@ func (h *Host) appended(r *replica.Replica, appends []*replica.Append) error {
 	return nil
 }
 
-// write makes appends durable. Only the log goroutine calls it.
+// writeAppends makes appends durable. Only the WAL goroutine calls it.
 func (h *Host) write(appends []*replica.Append) error {
 	writes := make([]wal.Write, 0, len(appends))
 	for _, a := range appends {
@@ -284,8 +282,7 @@ func (h *Host) write(appends []*replica.Append) error {
 	return nil
 }
 
-// install makes the apply goroutine replace the state with the received snapshot, and
-// waits for that.
+// requestInstall has the apply goroutine install a received snapshot, and waits for the result.
 func (h *Host) install(a *replica.Append) error {
 	i := &installation{Append: a, done: make(chan struct{})}
 	h.applies.put(applyJob{install: i})
@@ -295,8 +292,8 @@ func (h *Host) install(a *replica.Append) error {
 	return i.err
 }
 
-// applyTurn applies committed entries, and does one step of a compaction or a large delete if there
-// is one. more: there are further steps.
+// stepApply applies the queued entries, and then performs one step of a pending compaction or large range
+// delete. more reports whether further steps remain.
 func (h *Host) applyTurn() (more bool, err error) {
 	for _, job := range h.applies.take() {
 		if err := h.apply(job); err != nil {
@@ -356,7 +353,7 @@ func (h *Host) membersChanged(changes []state.MemberChange) {
 	}
 }
 
-// readTurn does a step of each reading, and makes way for others after it.
+// stepScan advances each queued scan by one batch, pausing after each to limit its CPU usage.
 func (h *Host) readTurn() error {
 	for _, r := range h.reads.take() {
 		if h.ctx.Err() != nil {
@@ -365,10 +362,10 @@ func (h *Host) readTurn() error {
 		began := h.c.Runtime.Now()
 		done, err := r.Step(h.c.CompactRows)
 		if errors.Is(err, engine.ErrClosed) {
-			continue // a snapshot has replaced the state
+			continue // a snapshot has replaced the state machine
 		}
 		if err != nil {
-			return fmt.Errorf("read before a compaction: %w", err)
+			return fmt.Errorf("scan rows for a compaction: %w", err)
 		}
 		if !done {
 			h.reads.put(r)
@@ -382,9 +379,9 @@ func (h *Host) readTurn() error {
 	return nil
 }
 
-// upkeepTurn flushes the engine and shortens the log when that is due. If the log is longer
-// because of transfers, each turn tries to shorten it, but not before the log has freed what
-// the last turn gave up.
+// stepFlush flushes the engine and truncates the Raft log if a flush is due. While entries are retained for
+// snapshot transfers, every step also tries to truncate the log, but only after the WAL has reclaimed the
+// space of the previous truncation.
 func (h *Host) upkeepTurn() error {
 	if h.flushIsDue() {
 		return h.flush()

@@ -13,15 +13,15 @@ import (
 )
 
 const (
-	// callLevel asks a member which level it knows, or tells it to prepare for one.
-	// Members of the first release answer without a level.
+	// callLevel requests the highest feature level that a member supports, and optionally makes it prepare
+	// for a level. Members of the first release respond without a level.
 	callLevel = "level"
-	// levelTimeout is how long a member may take to answer.
+	// levelTimeout limits how long a member may take to respond to callLevel.
 	levelTimeout = 3 * time.Second
 )
 
 type levelRequest struct {
-	// Prepare is the level to prepare for; 0 for none.
+	// Prepare is the feature level to prepare for, or 0 for none.
 	Prepare state.Level `json:"prepare,omitempty"`
 }
 
@@ -33,10 +33,10 @@ type levelAnswer struct {
 	Error   string      `json:"error,omitempty"`
 }
 
-// Level is the level that the cluster uses.
+// Level returns the cluster's feature level.
 func (h *Host) Level() state.Level { return h.machine.Load().Level() }
 
-// MemberLevels asks every member which level it knows.
+// MemberLevels asks every member for the highest feature level that it supports.
 func (h *Host) MemberLevels(ctx context.Context) []state.MemberLevel {
 	return h.askLevels(ctx, levelRequest{})
 }
@@ -75,7 +75,7 @@ func (h *Host) askLevel(ctx context.Context, id uint64, r levelRequest) (levelAn
 		}
 	}
 	if a.Level == 0 {
-		return levelAnswer{Level: state.FirstLevel}, nil // its error is that it does not know the question
+		return levelAnswer{Level: state.FirstLevel}, nil // the member is too old to know the request
 	}
 	if a.Error != "" {
 		return levelAnswer{}, errors.New(a.Error)
@@ -83,16 +83,16 @@ func (h *Host) askLevel(ctx context.Context, id uint64, r levelRequest) (levelAn
 	return a, nil
 }
 
-// answerLevel prepares for the level before it answers, because the cluster may switch to the
-// level at any time after the answer.
+// serveLevel serves callLevel. It prepares for the feature level before it responds, because the cluster may
+// switch to that level at any time afterwards.
 func (h *Host) answerLevel(body []byte) levelAnswer {
 	a := levelAnswer{Level: state.NewestLevel, Version: h.c.Version, Initial: h.c.InitialLevel}
 	var r levelRequest
 	err := json.Unmarshal(body, &r)
 	switch {
 	case err != nil:
-	case r.Prepare > state.NewestLevel: // this version could not start on its own data then
-		err = fmt.Errorf("level %d is not known here, %d is the newest", r.Prepare, state.NewestLevel)
+	case r.Prepare > state.NewestLevel: // after preparing, this version could not start on its own data
+		err = fmt.Errorf("feature level %d is not supported by this member, whose highest level is %d", r.Prepare, state.NewestLevel)
 	case r.Prepare > 0:
 		err = h.c.PrepareLevel(r.Prepare)
 	}
@@ -102,15 +102,15 @@ func (h *Host) answerLevel(body []byte) levelAnswer {
 	return a
 }
 
-// FinishUpgrade brings the cluster to the newest level that this version knows, and returns
-// it. All members have to answer that they know it, and prepare for it.
+// FinishUpgrade raises the cluster to the highest feature level that this version supports, and returns it.
+// All members must confirm that they support the level, and prepare for it.
 func (h *Host) FinishUpgrade(ctx context.Context) (state.Level, error) {
 	return h.raiseLevel(ctx, func([]state.MemberLevel) state.Level { return state.NewestLevel })
 }
 
-// RaiseToInitialLevel brings the cluster to the lowest Config.InitialLevel of its members, and
-// returns the feature level in use. It fails unless all members respond. The levels that they
-// support now do not count: a member that was upgraded since must be able to roll back.
+// RaiseToInitialLevel raises the cluster to the lowest Config.InitialLevel of its members, and returns the
+// resulting feature level. It fails unless all members respond. The levels that they support now are ignored,
+// because a member that has since been upgraded must be able to roll back.
 func (h *Host) RaiseToInitialLevel(ctx context.Context) (state.Level, error) {
 	return h.raiseLevel(ctx, func(members []state.MemberLevel) state.Level {
 		lowest := state.NewestLevel
@@ -121,8 +121,8 @@ func (h *Host) RaiseToInitialLevel(ctx context.Context) (state.Level, error) {
 	})
 }
 
-// raiseLevel brings the cluster to the feature level that choose derives from the members'
-// responses, unless it is there already, and returns the level in use.
+// raiseLevel raises the cluster to the feature level that choose derives from the members' responses, unless
+// it is already there, and returns the resulting level.
 func (h *Host) raiseLevel(ctx context.Context, choose func([]state.MemberLevel) state.Level) (state.Level, error) {
 	for {
 		if err := h.ReadBarrier(ctx); err != nil {
@@ -131,8 +131,8 @@ func (h *Host) raiseLevel(ctx context.Context, choose func([]state.MemberLevel) 
 		if used := h.Level(); used >= state.NewestLevel {
 			return used, nil
 		}
-		// Nobody prepares before all have said that they can: a member that has prepared
-		// cannot go back to an older version.
+		// No member prepares until all have confirmed support, because a member that has prepared cannot be
+		// downgraded.
 		levels := h.MemberLevels(ctx)
 		to := choose(levels)
 		if err := notUpgraded(levels, to); err != nil {
@@ -166,7 +166,7 @@ func notUpgraded(levels []state.MemberLevel, wanted state.Level) error {
 		}
 		switch {
 		case l.Err != nil:
-			missing = append(missing, fmt.Sprintf("%s does not answer (%v)", name, l.Err))
+			missing = append(missing, fmt.Sprintf("%s does not respond (%v)", name, l.Err))
 		case l.Level < wanted:
 			missing = append(missing, name+" runs an older version")
 		}

@@ -13,46 +13,45 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// These requests are forwarded to the leader, since only the leader can answer them. A
-// member that gets one and does not lead refuses it, and the sender tries again once it
-// knows the new leader.
+// These requests are forwarded to the leader, because only the leader can serve them. Any other member
+// rejects them, and the sender retries once it knows the new leader.
 const (
 	callRenew     = "lease/renew"
 	callRemaining = "lease/remaining"
 	callChange    = "members/change"
-	// callReady asks whether a learner, which is the body, has the group's log.
+	// callLearnerReady asks whether a learner has caught up. The body is the learner's ID.
 	callReady = "members/ready"
-	// The calls for a lease in a keyspace have a leaseRequest as their body.
+	// The requests for a lease outside the default keyspace have a leaseRequest as their body.
 	callRenewIn     = "keyspace/lease/renew"
 	callRemainingIn = "keyspace/lease/remaining"
 )
 
-// repeatable has the requests that do no harm if two leaders answer them.
+// idempotentCalls is the set of requests that two leaders can safely both serve.
 var repeatable = map[string]bool{callRenew: true, callRemaining: true, callReady: true, callRenewIn: true, callRemainingIn: true, callClock: true}
 
-// callAnswer is the leader's answer to any forwarded request.
+// callResponse is the response to a forwarded request.
 type callAnswer struct {
-	// Error is the text of an error; empty: no error. Errors in forwardable keep their
-	// identity.
+	// Error is the text of an error, or empty on success. The errors in wireErrors keep their identity.
 	Error string `json:"error,omitempty"`
-	// NotLeader: this member does not lead, and did nothing.
+	// NotLeader is set if the member is not the leader and did nothing.
 	NotLeader bool `json:"not_leader,omitempty"`
-	// Hash answers callHash.
+	// Hash is the result of callHash.
 	Hash *KeysHash `json:"hash,omitempty"`
-	// TTLMillis answers callRenew and callRemaining.
+	// TTLMillis is the result of callLeaseRenew and callLeaseTTL.
 	TTLMillis int64 `json:"ttl_millis,omitempty"`
-	// UnixMillis answers callClock: milliseconds since 1970.
+	// UnixMillis is the result of callClock.
 	UnixMillis int64          `json:"unix_millis,omitempty"`
 	Members    []state.Member `json:"members,omitempty"`
 	// Index is the index of the entry that changed Members.
 	Index uint64 `json:"index,omitempty"`
-	// Repeated: the request was sent again after a leader had not answered. That leader may
-	// have carried it out.
+	// Retried is set if the request was resent after a leader failed to respond. That leader may have
+	// executed it.
 	Repeated bool `json:"-"`
 }
 
-// forwardable lists the errors that the forwarding member restores, so that errors.Is
-// recognizes them there.
+// wireErrors lists the errors that the forwarding member reconstructs from their text, so that errors.Is
+// works across the peer protocol. Members of different versions run together, so these texts must never
+// change.
 var forwardable = []error{
 	lease.ErrNotFound, state.ErrKeyspaceNotFound, state.ErrKeyspaceMoving, state.ErrGroupNotFound, state.ErrIDExists, state.ErrIDRemoved, state.ErrMemberNotFound,
 	state.ErrPeerURLExists, state.ErrNotLearner, state.ErrTooManyLearners, state.ErrLastVoter, state.ErrNoCopySpace,
@@ -60,11 +59,11 @@ var forwardable = []error{
 	replica.ErrTimeout, replica.ErrNoLeader, replica.ErrTooManyRequests, replica.ErrStopped,
 }
 
-// errForwarded wraps errors of the leader that are not in forwardable.
-var errForwarded = errors.New("host: the leader refused")
+// errRejectedByPeer wraps a remote error that is not in wireErrors.
+var errForwarded = errors.New("driver: the leader rejected the request")
 
-// onLeader answers a request here if this member leads, and forwards it to the leader
-// otherwise. If there is no leader, it waits for one until the context ends.
+// callLeader serves a request locally if this member is the leader, and forwards it to the leader otherwise.
+// If there is no leader, it waits for one until the request times out.
 func (h *Host) onLeader(ctx context.Context, kind string, body []byte) (callAnswer, error) {
 	ctx, cancel := h.limit(ctx)
 	defer cancel()
@@ -88,8 +87,8 @@ func (h *Host) onLeader(ctx context.Context, kind string, body []byte) (callAnsw
 	}
 }
 
-// tryLeader makes one attempt. A request that may be repeated is given up when the leader
-// changes: the old one may never answer.
+// tryLeader makes one attempt of callLeader. An idempotent request is canceled when the leader changes,
+// because the old leader may never respond.
 func (h *Host) tryLeader(ctx context.Context, kind string, body []byte, changed <-chan struct{}) (callAnswer, error) {
 	s := h.replica.Status()
 	switch s.Leader {
@@ -116,12 +115,12 @@ func (h *Host) tryLeader(ctx context.Context, kind string, body []byte, changed 
 	}
 	var a callAnswer
 	if err := json.Unmarshal(b, &a); err != nil {
-		return callAnswer{}, fmt.Errorf("decode the leader's answer: %w", err)
+		return callAnswer{}, fmt.Errorf("decode the leader's response: %w", err)
 	}
 	return a, nil
 }
 
-// Call answers a request of another member.
+// Call serves a request from another member.
 func (h *Host) Call(ctx context.Context, kind string, body []byte) ([]byte, error) {
 	switch kind {
 	case callHash, callHashIn:

@@ -6,17 +6,18 @@ import (
 )
 
 const (
-	// compactRows is how many rows a compaction removes between two applies.
+	// defaultCompactionBatchRows is the number of rows that a compaction removes between two applies.
 	compactRows = 512
-	// compactPause is the pause between two steps of a compaction, so that they do not
-	// take all of the apply goroutine's time.
+	// compactionPause is the pause between compaction steps, which keeps them from monopolizing the apply
+	// goroutine.
 	compactPause = time.Millisecond
-	// readShare is how much of one core the read goroutine takes while others are served.
+	// scanCPUShare is the fraction of one CPU that the scan goroutine may use while entries are being
+	// applied.
 	readShare = 0.2
 )
 
-// runRaft owns the replica. Raft panics when it cannot read the log; this stops the
-// member like any other error. Any other panic is a defect and goes on.
+// runRaft is the raft goroutine, which owns the replica. Raft panics when it cannot read the WAL; such a
+// panic stops the member like any other storage error. Any other panic is a bug and is propagated.
 func (h *Host) runRaft() {
 	defer func() {
 		p := recover()
@@ -52,16 +53,16 @@ func (h *Host) runRaft() {
 	}
 }
 
-// gather lets other goroutines run first, since they may be about to add requests. More
-// requests then share an entry, a sync and a message, without waiting for a timer. A
-// single request need not wait for others.
+// yieldForBatching yields to other goroutines, which may be about to add requests. More requests then share
+// an entry, an fsync and a message, without a batching timer. It does not yield if exactly one proposal is
+// pending.
 func (h *Host) gather() {
 	if pending, _ := h.replica.Proposals.Counts(); pending != 1 {
 		runtime.Gosched()
 	}
 }
 
-// runLog owns the log while appends wait for it.
+// runWAL is the WAL goroutine, which performs the queued appends.
 func (h *Host) runLog() {
 	for {
 		select {
@@ -77,9 +78,9 @@ func (h *Host) runLog() {
 	}
 }
 
-// runApply is the only goroutine that writes to the state machine.
+// runApply is the apply goroutine, the only one that writes to the state machine.
 func (h *Host) runApply() {
-	more := true // the last run may have left a compaction unfinished
+	more := true // the previous process may have left a compaction unfinished
 	pause := time.NewTimer(0)
 	defer pause.Stop()
 	for {
@@ -103,7 +104,7 @@ func (h *Host) runApply() {
 	}
 }
 
-// runUpkeep flushes the engine when enough has been applied since the last time.
+// runFlush is the flush goroutine. It flushes the engine when enough has been applied since the last flush.
 func (h *Host) runUpkeep() {
 	for {
 		select {
@@ -118,7 +119,8 @@ func (h *Host) runUpkeep() {
 	}
 }
 
-// runRead reads for runApply, which others wait for.
+// runScan is the scan goroutine. It performs the reads of a compaction, so that they do not block the apply
+// goroutine.
 func (h *Host) runRead() {
 	for {
 		select {

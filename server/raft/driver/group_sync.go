@@ -9,52 +9,57 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// following is how the leader of a group makes the group follow the first one. It looks for
-// a change at each tick, and makes one at a time. It belongs to the raft goroutine.
+// groupSync is the state with which a group's leader reconciles the group with the first group, which owns
+// the membership and the keyspace catalog. The leader checks for a difference on every tick and proposes one
+// change at a time. groupSync is owned by the raft goroutine.
 //
-// Every step can be the last one before a crash. The next leader finds what is missing:
+// A leader may crash after any step, so the next leader derives the remaining steps from the state:
 //
-//	a member is added in the first group      the others add it as a learner
-//	a learner is promoted in the first group, the others promote it once it has their log
-//	  after it had caught up in all groups
-//	a member is said to leave                 the others remove it, and then the first group does
-//	a keyspace is created in another group    that group makes it
-//	a keyspace is deleted                     its group deletes it, or retires it if it can come back
-//	a deleted keyspace comes back             its group takes it up again
-//	a keyspace is about to be deleted         its group lets clients go on if nothing follows
-//	a keyspace is being moved                 the next leader gives up the move, and ends the
-//	                                            freeze
-//	a keyspace has moved                      the group that it has left deletes it after a while
+//	in the first group                      in the other groups
+//	a member is added                       add it as a learner
+//	a learner is promoted (it has caught    promote it once it has caught up
+//	  up in all groups)
+//	a member is marked as leaving           remove it; the first group removes it last
+//	a keyspace is created for a group       create the keyspace
+//	a keyspace is deleted or soft-deleted   do the same
+//	a keyspace is undeleted                 serve it again
+//	a deletion was prepared, but not made   unfreeze the keyspace
+//	a new leader aborts an unfinished move  unfreeze the source
+//	a move is complete                      delete the source after a delay
 type following struct {
-	// waiter waits for the change that is under way; nil: none. ticks is how long that has taken.
+	// waiter waits for the change in flight, and is nil if there is none. ticks counts the ticks since it was
+	// proposed.
 	waiter *replica.Waiter
 	ticks  int
-	// settled holds both catalogues as they were when nothing was left to do. A leader that lags behind the
-	// group's DisplacedAt does not know that yet: it may have to place a keyspace once it has caught up.
+	// synced holds the versions of both catalogs at the last check that found nothing to do. It is not
+	// updated while the leader's copy of the first group is behind the group's DisplacedAt, because the
+	// leader may still have to create a keyspace once it has caught up.
 	settled catalogs
-	// reads are linearizable reads from the other groups. When they have succeeded, this member
-	// knows those groups as of a time after the command that the member readFor is to leave.
+	// reads are pending linearizable reads in the other groups. Once they succeed, this member's view of
+	// those groups is more recent than the command that marked member readsForMember as leaving.
 	reads   []<-chan error
 	readFor uint64
-	// moved maps each keyspace that has moved away to the time at which the leader noticed
-	// this. They stay for a while, so that all members can hear of the move before the rows go.
+	// movedAt records when the leader noticed that a keyspace had moved away. The source is kept for a while,
+	// so that all members learn of the move before its rows are removed.
 	moved map[state.KeyspaceID]time.Time
-	// passes counts how often this member has tried to give the leadership away, and nextPass is
-	// the tick of the next try.
+	// transferAttempts counts this member's attempts to transfer leadership, and nextTransferTick is the tick
+	// of the next attempt.
 	passes   int
 	nextPass uint64
 }
 
-// movedTime is how long a keyspace stays in the group that it has left.
+// movedKeyspaceRetention is how long the source group keeps a keyspace after a move.
 const movedTime = 10 * time.Second
 
-// catalogs are the states of two catalogues.
+// catalogVersions identifies a version of the first group's keyspace catalog and of one group's local
+// catalog.
 type catalogs struct {
 	home, own               *state.Machine
 	homeChanges, ownChanges uint64
 }
 
-// follow is called at each tick.
+// syncWithFirstGroup proposes the next change that this group needs, if this member is its leader. It is
+// called on every tick.
 func (h *Host) follow() {
 	f := &h.following
 	if !h.replica.Status().IsLeader() {
@@ -82,11 +87,11 @@ func (h *Host) follow() {
 		err = h.followCatalog()
 	}
 	if err != nil {
-		h.c.Logger.Debug("the group could not follow the first one yet", "group", h.c.Group, "error", err)
+		h.c.Logger.Debug("failed to sync the group with the first group; will retry", "group", h.c.Group, "error", err)
 	}
 }
 
-// removeLeaving removes a member from the first group once it is in no other.
+// removeLeaving removes a leaving member from the first group once all other groups have removed it.
 func (h *Host) removeLeaving() error {
 	leaving := h.machine.Load().Leaving()
 	if slices.Contains(leaving, h.c.ID) {
@@ -103,8 +108,9 @@ func (h *Host) removeLeaving() error {
 	return err
 }
 
-// goneFromOthers tells whether a member is in no other group. This member may not have opened
-// them yet, or know an old state of them; so it first reads from each.
+// isRemovedFromOtherGroups reports whether all groups except the first have removed a member. This member may
+// not have opened those groups yet or may lag behind in them, so it first performs a linearizable read in
+// each.
 func (h *Host) goneFromOthers(id uint64) (bool, error) {
 	f, others := &h.following, h.c.Groups.others()
 	if len(others) < len(h.machine.Load().Groups()) {
@@ -126,7 +132,7 @@ func (h *Host) goneFromOthers(id uint64) (bool, error) {
 		select {
 		case err := <-f.reads[0]:
 			if err != nil {
-				f.readFor = 0 // the next tick reads again
+				f.readFor = 0 // retry on the next tick
 				return false, err
 			}
 			f.reads = f.reads[1:]
@@ -138,9 +144,9 @@ func (h *Host) goneFromOthers(id uint64) (bool, error) {
 	return !slices.ContainsFunc(others, func(o *Host) bool { return membership.Contains(o.machine.Load().ConfState(), id) }), nil
 }
 
-// passOn gives the leadership to another voter that stays and is connected. If that fails, for
-// example because its disk hangs, the next try asks another one. Between two tries the group takes
-// writes.
+// yieldLeadership transfers leadership to a connected voter that is not leaving. If the transfer fails, for
+// example because that voter's disk is stalled, the next attempt picks another voter. The group accepts
+// writes between attempts.
 func (h *Host) passOn() {
 	f := &h.following
 	if h.ticks < f.nextPass {
@@ -155,7 +161,8 @@ func (h *Host) passOn() {
 	f.nextPass = h.ticks + 2*uint64(h.c.ElectionTicks)
 }
 
-// followMembers proposes the next change that the group needs to have the members of the first one.
+// syncMembers proposes the next membership change that brings this group closer to the membership of the
+// first group.
 func (h *Host) followMembers() (err error) {
 	home, own, s := h.home(), h.machine.Load(), h.replica.Status()
 	n := membership.Syncer{
@@ -177,12 +184,12 @@ func (h *Host) followMembers() (err error) {
 	return err
 }
 
-// An old voter waits until the newcomer that may replace it has the group's log. After
-// silentElections election timeouts without a word from the newcomer, it may leave anyway.
+// A leaving voter is not removed until the learner that may replace it has caught up, unless that learner has
+// sent no message for unresponsiveElectionTimeouts election timeouts.
 const silentElections = 30
 
-// followCatalog compares the group's keyspaces with the first group's catalogue, and proposes the
-// next missing change.
+// syncKeyspaces compares the group's keyspaces with the first group's catalog, and proposes the next missing
+// change.
 func (h *Host) followCatalog() (err error) {
 	home, own := h.home(), h.machine.Load()
 	seen, _ := home.Applied()
@@ -202,13 +209,14 @@ func (h *Host) followCatalog() (err error) {
 	return err
 }
 
-// nextMoveStep returns the next command with which the leader cleans up after a move.
+// nextCleanupCommand returns the next command that cleans up after a keyspace move, or after a deletion that
+// was prepared but not committed.
 func (h *Host) nextMoveStep(home, own *state.Machine) (c state.Command, any bool) {
 	waits := map[state.KeyspaceID]time.Time{}
 	for _, k := range own.Keyspaces() {
 		i := k.Info()
-		gone := i.From == i.ID                                 // it has moved away from the first group
-		spared := i.Frozen == i.ID && home.FindID(i.ID) != nil // it was about to be deleted
+		gone := i.From == i.ID                                 // it has moved out of the first group
+		spared := i.Frozen == i.ID && home.FindID(i.ID) != nil // its deletion was prepared, but not committed
 		switch {
 		case gone || spared || i.Frozen != 0 && home.Deleted(i.ID):
 			seen, known := h.following.moved[i.ID]
@@ -227,9 +235,11 @@ func (h *Host) nextMoveStep(home, own *state.Machine) (c state.Command, any bool
 			}
 			return state.DisplaceKeyspace(home.CatalogAt(), i.ID), true
 		case h.isFirst() && i.From != 0 && !h.c.Groups.moves.isActive(i.From) && !home.ReplacesByRestore(k):
-			return state.AbandonKeyspace(i.ID), true // its mover has stopped
+			return state.AbandonKeyspace(i.ID), true // the member that ran the move has stopped
 		case i.Frozen != 0 && (home.Deleted(i.Frozen) || i.Frozen != i.ID && home.FindRetired(i.Frozen) != nil):
-			// A retired target: see state.Machine.GoOnWith. A keyspace that is being deleted is frozen for itself.
+			// The target is deleted, or soft-deleted after forcing a new cluster (see
+			// state.Machine.GoOnWith). A keyspace that is being deleted has its own ID in Frozen, and stays
+			// frozen.
 			return state.FreezeKeyspace(i.ID, i.Frozen, false), true
 		}
 	}
@@ -238,7 +248,7 @@ func (h *Host) nextMoveStep(home, own *state.Machine) (c state.Command, any bool
 }
 
 func nextPlacement(home, own *state.Machine) (c state.Command, any bool) {
-	seen, _ := home.Applied() // before the catalogue is read, which may be newer
+	seen, _ := home.Applied() // read first, so that the catalog is at least this recent
 	for _, k := range home.Keyspaces() {
 		at := max(seen, k.BackAt())
 		if i := k.Info(); i.Group == own.Group() && own.FindID(i.ID) == nil && at >= own.DisplacedAt() {

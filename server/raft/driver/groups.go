@@ -14,28 +14,27 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Groups holds a member's hosts, one for each group. The first group also decides about the
-// members, the other groups, and the group of each keyspace.
+// Groups holds a member's drivers, one per Raft group. The first group is the source of truth for the
+// membership, the list of groups, and the catalog that assigns each keyspace to a group.
 //
-// The other groups copy what the first one decides about members and keyspaces; following has
-// the steps. A decision about a member is never taken back: it is added, promoted, marked as
-// leaving, and then removed for ever. So a leader may safely follow an old decision.
+// The other groups replicate the first group's decisions about members and keyspaces; groupSync lists the
+// steps. A decision about a member is never reverted: a member is added, promoted, marked as leaving, and
+// then removed permanently. A leader can therefore safely act on an old decision.
 type Groups struct {
-	// open makes the host of a group that this member does not have yet, and starts it.
+	// open creates and starts the driver of a group that this member does not have yet.
 	open func(state.GroupInfo) (*Host, error)
-	// all is replaced when a host is added. The first group comes first.
+	// all is sorted by group ID, and is copied on write when a driver is added.
 	all     atomic.Pointer[[]*Host]
 	opening sync.Mutex
 	hubs    hubs
 	inUse   inUse
 	moves   moves
 	imports imports
-	// sightings is for EndRetired.
+	// deletions is used by PurgeSoftDeleted.
 	sightings sightings
 }
 
-// NewGroups returns the groups of a member that has no host yet. The first host that New
-// makes with them belongs to the first group.
+// NewGroups returns an empty Groups. The first driver that New adds to it must be that of the first group.
 func NewGroups(open func(state.GroupInfo) (*Host, error)) *Groups {
 	g := &Groups{open: open, inUse: inUse{all: map[state.KeyspaceID]*Keyspace{}}}
 	g.all.Store(&[]*Host{})
@@ -48,16 +47,16 @@ func NewGroups(open func(state.GroupInfo) (*Host, error)) *Groups {
 // KeyspacesChanged returns a channel that is closed soon after keyspaces or their settings change.
 func (g *Groups) KeyspacesChanged() <-chan struct{} { return *g.hubs.noted.Load() }
 
-// All are the hosts, by group.
+// All returns the drivers, sorted by group ID.
 func (g *Groups) All() []*Host { return *g.all.Load() }
 
-// First is the host of the first group.
+// First returns the driver of the first group.
 func (g *Groups) First() *Host { return (*g.all.Load())[0] }
 
-// others are the hosts of all groups but the first one.
+// others returns the drivers of all groups except the first.
 func (g *Groups) others() []*Host { return (*g.all.Load())[1:] }
 
-// Get returns the host of a group; nil: this member does not have it yet.
+// Get returns the driver of a group, or nil if this member has not opened the group yet.
 func (g *Groups) Get(id state.GroupID) *Host {
 	for _, h := range g.All() {
 		if h.c.Group == id {
@@ -78,8 +77,8 @@ func (g *Groups) add(h *Host) {
 	g.all.Store(&all)
 }
 
-// OpenMissing opens the groups that were added to the cluster, and that this member does not
-// have yet. One call runs at a time.
+// OpenMissing opens the groups that were added to the cluster but are not open on this member yet. It must
+// not be called concurrently.
 func (g *Groups) OpenMissing() error {
 	for _, i := range g.First().machine.Load().Groups() {
 		if g.Get(i.ID) != nil {
@@ -92,18 +91,18 @@ func (g *Groups) OpenMissing() error {
 	return nil
 }
 
-// keyspacesIn counts the keyspaces of each group, without the default one.
+// keyspaceCounts returns the number of keyspaces in each group, excluding the default keyspace.
 func (g *Groups) keyspacesIn() map[state.GroupID]int {
 	count := map[state.GroupID]int{}
 	for _, k := range g.Machine().Keyspaces() {
-		if k.Info().From == 0 { // not the target or the remains of a move
+		if k.Info().From == 0 { // skip the target and the leftover source of a move
 			count[max(k.Info().Group, state.FirstGroup)]++
 		}
 	}
 	return count
 }
 
-// GroupStatus tells about each group.
+// GroupStatus returns the status of every group.
 func (g *Groups) GroupStatus() (all []replica.GroupStatus) {
 	count := g.keyspacesIn()
 	for _, h := range g.All() {
@@ -117,7 +116,7 @@ func (g *Groups) GroupStatus() (all []replica.GroupStatus) {
 	return all
 }
 
-// AddGroup adds a group, and returns once it has a leader.
+// AddGroup adds a Raft group to the cluster, and returns once the group has a leader.
 func (g *Groups) AddGroup(ctx context.Context, by auth.Identity) (replica.GroupStatus, error) {
 	first := g.First()
 	for {
@@ -129,7 +128,7 @@ func (g *Groups) AddGroup(ctx context.Context, by auth.Identity) (replica.GroupS
 		c.By = by
 		err := first.do(ctx, c)
 		if errors.Is(err, state.ErrGroupExists) {
-			continue // somebody else has just added one
+			continue // a concurrent request has taken this ID
 		}
 		if err != nil {
 			return replica.GroupStatus{}, err
@@ -151,22 +150,22 @@ func (g *Groups) awaitLeader(ctx context.Context, id state.GroupID) (replica.Gro
 	}
 }
 
-// Unreachable notes that messages of any group to a peer may be lost.
+// Unreachable notifies all groups that messages to a peer may have been lost.
 func (g *Groups) Unreachable(id uint64) {
 	for _, h := range g.All() {
 		h.Unreachable(id)
 	}
 }
 
-// Disconnected notes that the connection to a peer has ended, so that messages may be lost.
+// Disconnected handles the loss of the connection to a peer. Messages in flight may be lost.
 func (g *Groups) Disconnected(id uint64) {
 	for _, h := range g.All() {
 		h.Disconnected(id)
 	}
 }
 
-// Arriving notes that a part of a large message of a peer has arrived. If the peer cannot be
-// reached, the part may come from a proxy that outlives it.
+// MessageInProgress notifies all groups that part of a large message from a peer has arrived. It is ignored
+// if the peer is unreachable, because the data may then come from a proxy that has outlived the peer.
 func (g *Groups) Arriving(id uint64) {
 	for _, h := range g.All() {
 		h.inbox.do(func(r *replica.Replica) error {
@@ -178,20 +177,20 @@ func (g *Groups) Arriving(id uint64) {
 	}
 }
 
-// ProcessEnded notes that a peer's process has ended.
+// ProcessExited handles the exit of a peer's process.
 func (g *Groups) ProcessEnded(id uint64) {
 	for _, h := range g.All() {
 		h.ProcessEnded(id)
 	}
 }
 
-// isFirst tells whether this is the host of the first group.
+// isFirst reports whether this driver runs the first group.
 func (h *Host) isFirst() bool { return h.c.Groups.First() == h }
 
-// home is the state of the first group.
+// firstGroupState returns the state machine of the first group.
 func (h *Host) home() *state.Machine { return h.c.Groups.First().machine.Load() }
 
-// groupsChanged makes this member open groups that were added. It is called on the apply
+// notifyNewGroups calls Config.OnGroupAdded if the number of groups has changed. It runs on the apply
 // goroutine.
 func (h *Host) groupsChanged() {
 	if n := len(h.machine.Load().Groups()); n != h.groups && h.c.OnGroups != nil {
@@ -200,8 +199,8 @@ func (h *Host) groupsChanged() {
 	}
 }
 
-// noteLeaderless is called at each tick. It reports once that the group has had no leader for
-// longer than elections take, and once that it has one again.
+// checkLeaderless is called on every tick. It logs once when the group has had no leader for longer than an
+// election normally takes, and once when the group has a leader again.
 func (h *Host) noteLeaderless() {
 	if h.replica.Status().Leader != 0 {
 		h.ticksWithoutLeader = 0
@@ -213,10 +212,10 @@ func (h *Host) noteLeaderless() {
 	h.ticksWithoutLeader++
 	if h.ticksWithoutLeader == leaderlessElections*h.c.ElectionTicks {
 		h.leaderless.Store(true)
-		h.c.Logger.Warn("the group has no leader: too many of its members are out of reach", "group", h.c.Group)
+		h.c.Logger.Warn("the group has no leader because too many of its members are unreachable", "group", h.c.Group)
 	}
 }
 
-// leaderlessElections is for how many election timeouts a group may be without a leader
-// before that is reported.
+// leaderlessElectionTimeouts is the number of election timeouts after which a group without a leader is
+// reported.
 const leaderlessElections = 3

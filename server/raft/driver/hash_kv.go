@@ -13,14 +13,13 @@ import (
 	"metastore.io/metastore/server/sys/pace"
 )
 
-// callHash asks a member for the hash of its keys. Any member answers it, not only the
-// leader.
+// callHash requests the hash of a member's keys. Every member serves it, not only the leader.
 const callHash = "hash"
 
-// hashShare is how much of one core a hash takes while entries are applied.
+// hashCPUShare is the fraction of one CPU that hashing may use while entries are being applied.
 const hashShare = 0.4
 
-// callHashIn is callHash for another keyspace than the default one. Its body is a hashRequest.
+// callKeyspaceHash is callHash for a keyspace other than the default one. Its body is a hashRequest.
 const callHashIn = "keyspace/hash"
 
 type hashRequest struct {
@@ -28,33 +27,33 @@ type hashRequest struct {
 	Revision int64            `json:"revision"`
 }
 
-// KeysHash is the hash of a member's keys. Members with the same Hashed and
+// KeysHash is the hash of a member's keys, as in etcd's HashKV. Members with the same HashRevision and
 // CompactRevision must have the same Hash.
 type KeysHash struct {
-	// Revision is the member's newest revision. Hash covers the revisions up to Hashed,
-	// as far as the compaction at CompactRevision has kept them.
+	// Revision is the member's current revision. Hash covers the revisions up to HashRevision that survive
+	// the compaction at CompactRevision.
 	Revision        int64  `json:"revision"`
 	Hashed          int64  `json:"hashed"`
 	CompactRevision int64  `json:"compact_revision"`
 	Hash            uint32 `json:"hash"`
 }
 
-// PeerHash is another member's answer, or why there is none.
+// PeerHash is the hash that a peer has returned, or the error of the request.
 type PeerHash struct {
 	ID uint64
 	KeysHash
 	Err error
-	// Silent: the peer answers no questions at all. Otherwise it may only take long for its hash.
+	// Unresponsive is set if the peer responds to no request at all, as opposed to being slow at hashing.
 	Silent bool
 }
 
-// KeysHash hashes this member's keys up to a revision; 0 is the newest. One hash
-// is made at a time; reads and writes go on meanwhile.
+// KeysHash hashes this member's default keyspace up to rev, or up to the current revision if rev is 0. Only
+// one hash is computed at a time, and it blocks neither reads nor writes.
 func (h *Host) KeysHash(ctx context.Context, rev int64) (KeysHash, error) {
 	return h.keysHash(ctx, h.Keyspace(), rev)
 }
 
-// KeysHash is Host.KeysHash for the keyspace.
+// KeysHash is Driver.KeysHash for this keyspace.
 func (k *Keyspace) KeysHash(ctx context.Context, rev int64) (KeysHash, error) {
 	at := k.currentSite()
 	return at.keysHash(ctx, at.state(), rev)
@@ -74,7 +73,7 @@ func (h *Host) keysHash(ctx context.Context, k *state.Keyspace, rev int64) (Keys
 		hash, compact, current, err = k.KV().HashKVInSteps(rev, func() error { return pacer.Pause(ctx) })
 		return err
 	})
-	if k.Gone() { // its rows may have been removed meanwhile, which also explains an error
+	if k.Gone() { // its rows may have been removed during the scan, which would also explain an error
 		return KeysHash{}, state.ErrKeyspaceNotFound
 	}
 	if err != nil {
@@ -86,14 +85,14 @@ func (h *Host) keysHash(ctx context.Context, k *state.Keyspace, rev int64) (Keys
 	return KeysHash{Revision: current, Hashed: rev, CompactRevision: compact, Hash: hash}, nil
 }
 
-// PeerHashes asks all other members that have ever started, at the same time. For a member in
-// silent, it returns the error there instead. The transport of the first group is passed in,
-// because a member also asks before Start.
+// PeerHashes concurrently requests the hash from all other members that have ever started. Members listed in
+// unresponsive are skipped, and get the error from that map. The caller passes the first group's transport,
+// because a member also compares hashes before Start.
 func (h *Host) PeerHashes(ctx context.Context, p Peers, rev int64, silent map[uint64]error) []PeerHash {
 	return h.peerHashes(ctx, p, hashRequest{Revision: rev}, silent)
 }
 
-// PeerHashes is Host.PeerHashes for the keyspace.
+// PeerHashes is Driver.PeerHashes for this keyspace.
 func (k *Keyspace) PeerHashes(ctx context.Context, p Peers, rev int64, silent map[uint64]error) []PeerHash {
 	at := k.currentSite()
 	return at.peerHashes(ctx, p, hashRequest{at.id, rev}, silent)
@@ -124,14 +123,14 @@ func (h *Host) peerHashes(ctx context.Context, p Peers, r hashRequest, silent ma
 	return answers
 }
 
-// errSilent: the peer answers no question any more.
-var errSilent = errors.New("the peer does not answer")
+// errUnresponsive means that a peer has stopped responding to any request.
+var errSilent = errors.New("the peer does not respond")
 
-// maxUnanswered is how many simple questions in a row a peer may leave unanswered.
+// maxFailedPings is the number of consecutive failed pings after which a peer counts as unresponsive.
 const maxUnanswered = 3
 
-// whileAnswering returns a context for a question that may take long. It ends once the peer does
-// not answer simple ones any more.
+// withLivenessCheck returns a context for a long-running request to a peer. The context is canceled when the
+// peer stops responding to pings.
 func (h *Host) whileAnswering(ctx context.Context, p Peers, id uint64) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	go func() {
@@ -148,7 +147,7 @@ func (h *Host) whileAnswering(ctx context.Context, p Peers, id uint64) (context.
 	return ctx, func() { cancel(nil) }
 }
 
-// answers tells whether a peer answers a simple question soon.
+// ping reports whether a peer responds to a cheap request within an election timeout.
 func (h *Host) answers(ctx context.Context, p Peers, id uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(h.c.ElectionTicks)*h.c.TickInterval)
 	defer cancel()
@@ -176,10 +175,10 @@ func (h *Host) peerHash(ctx context.Context, p Peers, id uint64, r hashRequest) 
 	}
 	var a callAnswer
 	if err := json.Unmarshal(answer, &a); err != nil {
-		return KeysHash{}, fmt.Errorf("decode a peer's answer: %w", err)
+		return KeysHash{}, fmt.Errorf("decode the peer's response: %w", err)
 	}
 	if a.Hash == nil && a.Error == "" {
-		a.Error = "the answer has no hash"
+		a.Error = "the response contains no hash"
 	}
 	if err := a.err(); err != nil {
 		return KeysHash{}, err

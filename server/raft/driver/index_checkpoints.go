@@ -11,34 +11,35 @@ import (
 )
 
 const (
-	// A running member writes images of its index if it has at least minImageKeys keys. With
-	// fewer, a start takes no time.
+	// defaultMinCheckpointKeys is the number of keys from which a running member writes index checkpoints. A
+	// smaller index is rebuilt almost instantly.
 	minImageKeys = 64 << 10
-	// An image is written once the new rows are 1/imageShare as many as the keys, or once a
-	// compaction has made the last image useless. For a quiet member, 1/retention.IdleFlushDivisor of these rows
-	// is enough.
+	// A checkpoint is due once the number of changed rows reaches 1/checkpointChangeDivisor of the number of
+	// keys, or once a compaction has invalidated the last checkpoint. An idle member needs only
+	// 1/retention.IdleFlushDivisor of those rows.
 	imageShare = 4
-	// After an image, a member writes none for imageRest times as long as that one took.
+	// After a checkpoint, a member waits checkpointCooldownFactor times as long as it took before writing the
+	// next one.
 	imageRest = 20
 )
 
-// images decides when images of the index are written. They make the start after a crash
-// quicker. It belongs to the upkeep goroutine.
+// checkpointSchedule decides when to write index checkpoints, which speed up the restart after a crash. It is
+// owned by the flush goroutine.
 type images struct {
-	// machine is the state of which the last image was written; nil: another image is due. changed
-	// and compactRev are the state's change counter and its compaction at that time. next is the
-	// earliest time for another image.
+	// machine is the state machine of the last checkpoint, or nil if a new checkpoint is due. changed and
+	// compactRev are its change counter and compaction revision at that time. notBefore is the earliest time
+	// for the next checkpoint.
 	machine             *state.Machine
 	changed, compactRev int64
 	next                time.Time
-	// lacksRoom: at the last flush, the volume had no room for images.
+	// noSpace is set if the volume had no space for checkpoints at the last flush.
 	lacksRoom bool
-	// isGone: the last image was removed for a snapshot that is no longer beside the data in use.
-	// Any goroutine may set it.
+	// removed is set if the last checkpoint was removed to make space for a snapshot, and that snapshot has
+	// since been installed or discarded. Any goroutine may set it.
 	isGone atomic.Bool
 }
 
-// init notes what is known of the image that the last process has left.
+// init records what is known about the checkpoint that the previous process left behind.
 func (i *images) init(m *state.Machine) {
 	if m.Imaged() > 0 {
 		i.compactRev = m.KV().CompactRev()
@@ -55,10 +56,10 @@ func (i *images) isDue(m *state.Machine, minKeys int, now time.Time, quiet bool)
 		(m != i.machine || kv.CompactRev() != i.compactRev || changed >= int64(keys/imageShare))
 }
 
-// writeImage writes an image of a state if one is due, and if no request waits for the flush that
-// follows. A start can use the image only if the engine has all that had been applied at its end.
-// So the caller calls use after the flush. If the volume has no room for images, the last one is
-// removed before the flush.
+// writeCheckpoint writes an index checkpoint if one is due and no request is waiting for the upcoming flush.
+// A checkpoint is usable only if the engine has flushed everything that was applied when the checkpoint was
+// completed, so the caller must call commit after the flush. If the volume has no space for checkpoints, the
+// previous one is removed before the flush.
 func (h *Host) writeImage(m *state.Machine) (use func(flushed bool)) {
 	begin := h.c.Runtime.Now()
 	if h.images.isGone.Swap(false) {
@@ -69,13 +70,13 @@ func (h *Host) writeImage(m *state.Machine) (use func(flushed bool)) {
 		h.noteNoImage(noRoom)
 	}
 	if h.images.lacksRoom = noRoom != nil; h.images.lacksRoom {
-		h.images.machine = nil // another image is due once there is room
+		h.images.machine = nil // a new checkpoint is due as soon as there is space
 		return func(bool) {}
 	}
 	if h.retention.HasFlushWaiter() || !h.images.isDue(m, h.c.MinImageKeys, begin, h.retention.IsIdle()) {
 		return func(bool) {}
 	}
-	if !h.adopting.TryLock() { // the state is being replaced
+	if !h.adopting.TryLock() { // a snapshot is being installed
 		return func(bool) {}
 	}
 	image, current := h.c.Engines.NewImage(), h.machine.Load()
@@ -85,7 +86,7 @@ func (h *Host) writeImage(m *state.Machine) (use func(flushed bool)) {
 	}
 	changed, compactRev := m.KV().Changed(), m.KV().CompactRev()
 	var err error
-	if compactRev != h.images.compactRev { // the last image is useless, and may take the room of this one
+	if compactRev != h.images.compactRev { // the previous checkpoint is invalid, and the new one may need its space
 		err = image.RemoveLast()
 	}
 	if err == nil {
@@ -96,7 +97,7 @@ func (h *Host) writeImage(m *state.Machine) (use func(flushed bool)) {
 	h.images.next = end.Add(imageRest * end.Sub(begin))
 	return func(flushed bool) {
 		switch {
-		case errors.Is(err, state.ErrLongKey): // only a compaction helps
+		case errors.Is(err, state.ErrLongKey): // retrying is pointless until a compaction removes the key
 			h.images.machine, h.images.changed, h.images.compactRev = m, changed, compactRev
 		case err != nil:
 		case flushed:
@@ -112,5 +113,5 @@ func (h *Host) writeImage(m *state.Machine) (use func(flushed bool)) {
 }
 
 func (h *Host) noteNoImage(reason error) {
-	h.c.Logger.Info("a start after a crash would take longer", "reason", reason)
+	h.c.Logger.Info("failed to update the index checkpoint; a restart after a crash will take longer", "reason", reason)
 }

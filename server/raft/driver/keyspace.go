@@ -14,33 +14,34 @@ import (
 	"metastore.io/metastore/server/store/watch"
 )
 
-// Keyspace serves the clients of one keyspace. Host itself serves the clients of the default one.
-// A Keyspace stays the same when its keyspace moves to another group.
+// Keyspace is a handle that serves the requests for one keyspace; the default keyspace is served by the
+// Driver itself. A handle stays valid when its keyspace moves to another group.
 type Keyspace struct {
 	groups *Groups
-	// origin is the ID by which clients know the keyspace: its first one.
+	// origin is the ID that the keyspace was created with. Clients keep seeing it after a move has assigned a
+	// new ID.
 	origin state.KeyspaceID
 	at     atomic.Pointer[site]
 }
 
-// site is the group in which a keyspace is stored.
+// location is the group that stores a keyspace, and the keyspace's ID there.
 type site struct {
 	*Host
 	id state.KeyspaceID
 	// termBase is state.KeyspaceInfo.TermBase.
 	termBase uint64
-	// last is the newest state that was seen. It answers calls after the keyspace was deleted
-	// here. Once the keyspace is deleted everywhere, only state.Keyspace.Remains is left of it.
+	// lastState is the most recent state that was seen. It serves requests after the keyspace was deleted
+	// from this group. Once the keyspace is deleted from all groups, it is reduced to state.Keyspace.Remains.
 	last atomic.Pointer[state.Keyspace]
 }
 
-// movePause is between two looks whether a keyspace has moved.
+// movePollInterval is the time between checks whether a move has finished.
 const movePause = 2 * time.Millisecond
 
-// InKeyspace is Groups.In.
+// KeyspaceHandle calls Groups.Handle.
 func (h *Host) InKeyspace(k *state.Keyspace) *Keyspace { return h.c.Groups.In(k) }
 
-// Origin is the ID by which clients know a keyspace.
+// Origin returns the ID that a keyspace was created with, which is the ID that clients see.
 func (g *Groups) Origin(id state.KeyspaceID) state.KeyspaceID { return g.Machine().OriginOf(id) }
 
 func (g *Groups) siteOf(k *state.Keyspace) *site {
@@ -52,7 +53,7 @@ func (g *Groups) siteOf(k *state.Keyspace) *site {
 	return s
 }
 
-// state is the current state at this site.
+// state returns the keyspace's current state in this group.
 func (s *site) state() *state.Keyspace {
 	if now := s.machine.Load().FindID(s.id); now != nil && now.HasKeys() {
 		if was := s.last.Load(); was != now && !was.Gone() {
@@ -63,7 +64,8 @@ func (s *site) state() *state.Keyspace {
 	return s.last.Load()
 }
 
-// renew lets go of an outdated state, also of what giveUp has left if the keyspace is back.
+// refresh replaces an outdated lastState, including what releaseKeys left if the keyspace has since been
+// undeleted.
 func (s *site) renew() {
 	was := s.last.Load()
 	if now := s.machine.Load().FindID(s.id); now != nil && now.HasKeys() && now != was {
@@ -71,13 +73,13 @@ func (s *site) renew() {
 	}
 }
 
-// left tells whether the keyspace was deleted here, or is moving away.
+// isStale reports whether the keyspace was deleted from this group or is moving away.
 func (s *site) left() bool {
-	now := s.machine.Load().FindID(s.id) // nil also after a snapshot without it
+	now := s.machine.Load().FindID(s.id) // also nil after installing a snapshot that lacks the keyspace
 	return now == nil || !now.HasKeys() || now.Info().Frozen != 0 || now.Info().From != 0
 }
 
-// currentSite returns the present site of the keyspace, as far as this member knows.
+// currentLocation returns the keyspace's location, as far as this member knows.
 func (k *Keyspace) currentSite() *site {
 	s := k.at.Load()
 	if !s.left() {
@@ -95,8 +97,8 @@ func (k *Keyspace) currentSite() *site {
 	return s
 }
 
-// awaitMove waits until a keyspace that has left a site can be used again, at another site or
-// at the old one. If the keyspace was deleted, the error is state.ErrKeyspaceNotFound.
+// awaitMove waits until a keyspace whose location is stale is usable again, either in another group or in the
+// same one. It returns state.ErrKeyspaceNotFound if the keyspace was deleted.
 func (k *Keyspace) awaitMove(ctx context.Context, from *site) error {
 	first := k.groups.First()
 	ctx, cancel := first.limit(ctx)
@@ -130,15 +132,16 @@ func (k *Keyspace) moveError(ctx context.Context, err error) error {
 	return err
 }
 
-// refused tells whether a command was refused because the keyspace was not there any more.
+// isMisrouted reports whether a command was rejected because the keyspace is moving or no longer in the
+// group.
 func refused(r state.Result) bool {
 	return errors.Is(r.Err, state.ErrKeyspaceMoving) || errors.Is(r.Err, state.ErrKeyspaceNotFound)
 }
 
-// Keyspace is the current state of the keyspace.
+// Keyspace returns the current state of the keyspace.
 func (k *Keyspace) Keyspace() *state.Keyspace { return k.currentSite().state() }
 
-// Info returns the keyspace's entry in the catalogue.
+// Info returns the keyspace's catalog entry.
 func (k *Keyspace) Info() *state.KeyspaceInfo {
 	if c := k.groups.Machine().Current(k.origin); c != nil {
 		return c.Info()
@@ -146,8 +149,8 @@ func (k *Keyspace) Info() *state.KeyspaceInfo {
 	return k.Keyspace().Info()
 }
 
-// Status is like Host.Status. To its clients, the keyspace is a cluster of its own, with an ID of
-// its own.
+// Status is like Driver.Status. To its clients, a keyspace looks like a separate cluster with its own cluster
+// ID.
 func (k *Keyspace) Status() replica.Status {
 	at := k.currentSite()
 	s := at.Host.Status()
@@ -158,14 +161,14 @@ func (k *Keyspace) Status() replica.Status {
 
 func clusterIDOf(cluster uint64, id state.KeyspaceID) uint64 {
 	sum := fnv.New64a()
-	_, _ = sum.Write(binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(nil, cluster), uint32(id))) // a hash does not fail
+	_, _ = sum.Write(binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(nil, cluster), uint32(id))) // writing to a hash never fails
 	return sum.Sum64()
 }
 
-// Hub is the watch hub of the keyspace.
+// Hub returns the watch hub of the keyspace.
 func (k *Keyspace) Hub() *watch.Hub { return k.groups.hubs.hubFor(k.Keyspace, k.origin) }
 
-// Propose is Host.Propose for a command in the keyspace.
+// Propose is Driver.Propose for a command in this keyspace. It retries if the keyspace has moved.
 func (k *Keyspace) Propose(ctx context.Context, c state.Command) (state.Result, uint64, error) {
 	for {
 		at := k.currentSite()
@@ -180,7 +183,7 @@ func (k *Keyspace) Propose(ctx context.Context, c state.Command) (state.Result, 
 	}
 }
 
-// failed returns the outcome of a command for a keyspace that could not be reached.
+// unavailableResult converts an error of awaitMove to the results of Propose.
 func (k *Keyspace) failed(err error) (state.Result, uint64, error) {
 	if errors.Is(err, state.ErrKeyspaceNotFound) {
 		return state.Result{Err: err}, 0, nil
@@ -188,15 +191,15 @@ func (k *Keyspace) failed(err error) (state.Result, uint64, error) {
 	return state.Result{}, 0, err
 }
 
-// ProposeThen is Host.ProposeThen for a command in the keyspace.
+// ProposeAsync is Driver.ProposeAsync for a command in this keyspace.
 func (k *Keyspace) ProposeThen(w *replica.Waiter, c state.Command, receiver replica.Receiver) error {
 	at := k.currentSite()
 	c.Keyspace = at.id
 	return at.ProposeThen(w, c, &keyspaceReceiver{Receiver: receiver, waiter: w, k: k, at: at, command: c})
 }
 
-// keyspaceReceiver proposes a command again if its keyspace has moved, unless its client has given
-// up: newer commands may have come in between.
+// retryingReceiver proposes a command again if its keyspace has moved. It does not retry once the client has
+// given up, because the command could then overtake newer ones.
 type keyspaceReceiver struct {
 	replica.Receiver
 	waiter  *replica.Waiter
@@ -214,7 +217,7 @@ func (r *keyspaceReceiver) Receive(reply replica.Reply) {
 	ctx, cancel := context.WithCancel(r.at.ctx)
 	r.waiter.OnEnd(cancel)
 	r.at.workers.Add(1)
-	go func() { // the goroutine that applies must not wait
+	go func() { // the apply goroutine must not block
 		defer r.at.workers.Done()
 		defer cancel()
 		ctx := ctx
@@ -228,7 +231,8 @@ func (r *keyspaceReceiver) Receive(reply replica.Reply) {
 	}()
 }
 
-// ReadBarrier is Host.ReadBarrier. A keyspace that is moving can be read once it has arrived.
+// ReadBarrier is Driver.ReadBarrier for this keyspace. If the keyspace is frozen for a move, it waits for the
+// move to finish.
 func (k *Keyspace) ReadBarrier(ctx context.Context) error {
 	for {
 		at := k.currentSite()
@@ -237,31 +241,31 @@ func (k *Keyspace) ReadBarrier(ctx context.Context) error {
 		}
 		if err := k.awaitMove(ctx, at); err != nil {
 			if errors.Is(err, state.ErrKeyspaceNotFound) {
-				return nil // the caller learns it from Keyspace
+				return nil // the caller sees the deletion in the result of Keyspace
 			}
 			return err
 		}
 	}
 }
 
-// CanReadNow is Host.CanReadNow, but false while the keyspace moves.
+// CanReadNow is like Driver.CanReadNow, but returns false while the keyspace is frozen for a move.
 func (k *Keyspace) CanReadNow() bool {
 	at := k.currentSite()
 	return at.Host.CanReadNow() && !at.left()
 }
 
-// RenewLease is Host.RenewLease for a lease of the keyspace.
+// RenewLease is Driver.RenewLease for a lease in this keyspace.
 func (k *Keyspace) RenewLease(ctx context.Context, id lease.ID) (ttlSeconds int64, err error) {
 	return onSite(ctx, k, func(at *site) (int64, error) { return at.renewLease(ctx, at.id, id) })
 }
 
-// LeaseRemaining is Host.LeaseRemaining for a lease of the keyspace.
+// LeaseRemaining is Driver.LeaseRemaining for a lease in this keyspace.
 func (k *Keyspace) LeaseRemaining(ctx context.Context, id lease.ID) (time.Duration, error) {
 	return onSite(ctx, k, func(at *site) (time.Duration, error) { return at.leaseRemaining(ctx, at.id, id) })
 }
 
-// onSite calls do with the present site of the keyspace. If the keyspace has moved meanwhile,
-// onSite calls do again with the new site.
+// retryAfterMove calls do with the keyspace's current location, and again with the new location if the
+// keyspace has moved in the meantime.
 func onSite[T any](ctx context.Context, k *Keyspace, do func(*site) (T, error)) (T, error) {
 	for {
 		at := k.currentSite()
@@ -275,7 +279,7 @@ func onSite[T any](ctx context.Context, k *Keyspace, do func(*site) (T, error)) 
 	}
 }
 
-// RenewLeaseAtOnce is Host.RenewLeaseAtOnce for a lease of the keyspace.
+// TryRenewLease is Driver.TryRenewLease for a lease in this keyspace.
 func (k *Keyspace) RenewLeaseAtOnce(id lease.ID) (ttlSeconds int64, ok bool) {
 	at := k.currentSite()
 	if at.left() {
@@ -284,48 +288,48 @@ func (k *Keyspace) RenewLeaseAtOnce(id lease.ID) (ttlSeconds int64, ok bool) {
 	return at.renewLeaseAtOnce(at.state().Leases(), id)
 }
 
-// Defragment does nothing: the rows that a keyspace has given up go by themselves, and their
-// space belongs to all keyspaces.
+// Defragment does nothing. The space of a keyspace's removed rows is reclaimed in the background, and is
+// shared by all keyspaces.
 func (k *Keyspace) Defragment() error { return nil }
 
-// Current is Host.Current.
+// IsCaughtUp calls Driver.IsCaughtUp on the keyspace's group.
 func (k *Keyspace) Current() bool { return k.currentSite().Host.Current() }
 
-// BecomesCurrent is Host.BecomesCurrent.
+// CaughtUp calls Driver.CaughtUp on the keyspace's group.
 func (k *Keyspace) BecomesCurrent() <-chan struct{} { return k.currentSite().Host.BecomesCurrent() }
 
-// LogEnd is Host.LogEnd.
+// LastLogPosition calls Driver.LastLogPosition on the keyspace's group.
 func (k *Keyspace) LogEnd() (index, term uint64) { return k.currentSite().Host.LogEnd() }
 
-// LeaderChanged is Host.LeaderChanged.
+// LeaderChanged calls Driver.LeaderChanged on the keyspace's group.
 func (k *Keyspace) LeaderChanged() <-chan struct{} { return k.currentSite().Host.LeaderChanged() }
 
-// ChangeMembers is Host.ChangeMembers of the first group. Like the next three methods, it is about
-// the whole cluster.
+// ChangeMembers calls Driver.ChangeMembers on the first group. Like the next three methods, it affects the
+// whole cluster.
 func (k *Keyspace) ChangeMembers(ctx context.Context, c state.MemberChange) ([]state.Member, error) {
 	return k.groups.First().ChangeMembers(ctx, c)
 }
 
-// MoveLeader is Host.MoveLeader of the first group.
+// MoveLeader calls Driver.MoveLeader on the first group.
 func (k *Keyspace) MoveLeader(ctx context.Context, target uint64) error {
 	return k.groups.First().MoveLeader(ctx, target)
 }
 
-// MemberLevels is Host.MemberLevels of the first group.
+// MemberLevels calls Driver.MemberLevels on the first group.
 func (k *Keyspace) MemberLevels(ctx context.Context) []state.MemberLevel {
 	return k.groups.First().MemberLevels(ctx)
 }
 
-// FinishUpgrade is Host.FinishUpgrade of the first group.
+// FinishUpgrade calls Driver.FinishUpgrade on the first group.
 func (k *Keyspace) FinishUpgrade(ctx context.Context) (state.Level, error) {
 	return k.groups.First().FinishUpgrade(ctx)
 }
 
-// Keyspace is the current state of the default keyspace. Installing a snapshot replaces it.
+// Keyspace returns the current state of the default keyspace. Installing a snapshot replaces it.
 func (h *Host) Keyspace() *state.Keyspace { return h.machine.Load().Keyspace }
 
-// Info is empty for the default keyspace.
+// Info returns the default keyspace's catalog entry, which is empty.
 func (h *Host) Info() *state.KeyspaceInfo { return h.Keyspace().Info() }
 
-// Defragment gives unused space back to the operating system.
+// Defragment returns the engine's unused space to the operating system.
 func (h *Host) Defragment() error { return h.machine.Load().Defragment() }

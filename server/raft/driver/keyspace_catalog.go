@@ -13,25 +13,26 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Machine is the state of the first group, which has the catalogue.
+// Machine returns the state machine of the first group, which holds the keyspace catalog.
 func (g *Groups) Machine() *state.Machine { return g.First().Machine() }
 
-// Find returns the keyspace with a name; nil: this member does not know it. It is not Ready
-// while it is being imported, or while its group lags behind the first one.
+// Find returns the keyspace with the given name, or nil if this member does not know it. The keyspace is not
+// Ready while it is being imported, or while its group lags behind the first group.
 func (g *Groups) Find(name string) *state.Keyspace { return g.withKeys(g.Machine().Find(name)) }
 
-// Keyspaces lists all keyspaces but the default one, as Find returns them.
+// Keyspaces lists all keyspaces except the default one, in the form that Find returns.
 func (g *Groups) Keyspaces() []*state.Keyspace {
 	var all []*state.Keyspace
 	for _, k := range g.Machine().Keyspaces() {
-		if k.Info().From == 0 { // not one of a move
+		if k.Info().From == 0 { // skip the target and the leftover source of a move
 			all = append(all, g.withKeys(k))
 		}
 	}
 	return all
 }
 
-// withKeys returns a keyspace as its own group has it.
+// resolve maps a catalog entry to the keyspace in the group that stores its keys. It returns k itself if that
+// keyspace is not available yet.
 func (g *Groups) withKeys(k *state.Keyspace) *state.Keyspace {
 	if k == nil || k.Info().Group == 0 || k.Info().Filling {
 		return k
@@ -44,7 +45,7 @@ func (g *Groups) withKeys(k *state.Keyspace) *state.Keyspace {
 	return k
 }
 
-// InfoOf returns a keyspace's entry in the catalogue.
+// InfoOf returns a keyspace's catalog entry.
 func (g *Groups) InfoOf(k *state.Keyspace) *state.KeyspaceInfo {
 	if c := g.Machine().FindID(k.ID()); c != nil {
 		return c.Info()
@@ -52,7 +53,7 @@ func (g *Groups) InfoOf(k *state.Keyspace) *state.KeyspaceInfo {
 	return k.Info()
 }
 
-// hostOf returns the host of the group that has a keyspace; nil: this member does not have the
+// driverOf returns the driver of the group that stores a keyspace, or nil if this member has not opened that
 // group yet.
 func (g *Groups) hostOf(k *state.Keyspace) *Host {
 	if in := k.Info().Group; in != 0 {
@@ -61,8 +62,8 @@ func (g *Groups) hostOf(k *state.Keyspace) *Host {
 	return g.Get(k.Group())
 }
 
-// Await returns once this member's state holds what was done to a keyspace before the call. The
-// keyspace may have been created through another member.
+// AwaitKeyspace returns once this member has applied all catalog changes to the named keyspace that completed
+// before the call, such as its creation through another member.
 func (g *Groups) Await(ctx context.Context, name string) error {
 	if err := g.First().ReadBarrier(ctx); err != nil {
 		return err
@@ -75,19 +76,19 @@ func (g *Groups) Await(ctx context.Context, name string) error {
 	return err
 }
 
-// Create makes a keyspace, in the group with the least load. i.ID and i.Group are ignored. If it
-// returns an error and a keyspace, the keyspace's group has not made it yet.
+// Create creates a keyspace in the least loaded group. i.ID and i.Group are ignored. If Create returns both a
+// keyspace and an error, the keyspace is in the catalog but its group has not created it yet.
 func (g *Groups) Create(ctx context.Context, by auth.Identity, i state.KeyspaceInfo) (*state.Keyspace, error) {
 	if i.Filling || g.lostRev(i.Name) == 0 {
-		// This member may not know yet that a keyspace with the name was deleted.
+		// This member may not know yet that a keyspace with this name was deleted.
 		if k, err := g.create(ctx, by, i); i.Filling || !errors.Is(err, state.ErrFormerName) {
 			return k, err
 		}
 	}
-	// The new keyspace has to go on after the revisions of the earlier one.
+	// The new keyspace's revisions have to continue after those of its predecessor.
 	defer g.BeginImport(i.Name)()
 	i.Filling = true
-	// If the client gives up now, its next try has to find the keyspace complete, or not at all.
+	// If the client cancels now, its retry must find the keyspace either complete or absent.
 	ctx = context.WithoutCancel(ctx)
 	k, err := g.create(ctx, by, i)
 	if err == nil {
@@ -102,7 +103,8 @@ func (g *Groups) Create(ctx context.Context, by auth.Identity, i state.KeyspaceI
 	return nil, err
 }
 
-// formerRev is state.Machine.FormerRev. Below state.HostingLevel it is 0, because no keyspace can go on after it.
+// formerRev returns the last revision of a deleted keyspace with the given name. It returns 0 at feature
+// levels at which a new keyspace cannot continue after that revision.
 func (g *Groups) formerRev(name string) int64 {
 	if g.Machine().Level() < state.HostingLevel {
 		return 0
@@ -110,8 +112,8 @@ func (g *Groups) formerRev(name string) int64 {
 	return g.Machine().FormerRev(name)
 }
 
-// lostRev is the newest revision that clients may know if an empty keyspace replaces a lost one. After a restore
-// of the cluster, nobody can tell whether it had a keyspace with this name.
+// revisionFloor returns the highest revision that clients may have seen under a name for which an empty
+// keyspace is created. After a cluster restore, it is unknown whether a keyspace with this name existed.
 func (g *Groups) lostRev(name string) int64 {
 	if g.Machine().Level() < state.HostingLevel {
 		return 0
@@ -126,9 +128,9 @@ func (g *Groups) create(ctx context.Context, by auth.Identity, i state.KeyspaceI
 	if err = cmp.Or(err, r.Err); err != nil {
 		return nil, err
 	}
-	k := g.Machine().FindID(state.CreatedID(r)) // a newer keyspace may have the name
+	k := g.Machine().FindID(state.CreatedID(r)) // not by name, which a newer keyspace may have taken
 	if k == nil {
-		return nil, state.ErrKeyspaceNotFound // it was deleted at once
+		return nil, state.ErrKeyspaceNotFound // it has already been deleted
 	}
 	if k.Info().Group == 0 {
 		return k, nil
@@ -140,8 +142,8 @@ func (g *Groups) create(ctx context.Context, by auth.Identity, i state.KeyspaceI
 	return there, nil
 }
 
-// settle makes a keyspace in its group, if the group's leader has not done so yet. The
-// keyspace may move meanwhile.
+// ensureInGroup creates a keyspace in its group, unless the group's leader has already done so, and returns
+// it. The keyspace may move concurrently.
 func (g *Groups) settle(ctx context.Context, k *state.Keyspace) (*state.Keyspace, error) {
 	first, origin := g.First(), cmp.Or(k.Info().Origin, k.ID())
 	for {
@@ -157,7 +159,7 @@ func (g *Groups) settle(ctx context.Context, k *state.Keyspace) (*state.Keyspace
 			var err error
 			if there == nil {
 				err = h.do(ctx, state.PlaceKeyspace(max(seen, k.BackAt()), k.Info()))
-			} else { // it has moved there, and this member has not heard of its last rows
+			} else { // the keyspace has moved there, but this member has not applied its last rows yet
 				err = h.ReadBarrier(ctx)
 			}
 			if err != nil && !errors.Is(err, state.ErrOldPlacement) {
@@ -167,7 +169,7 @@ func (g *Groups) settle(ctx context.Context, k *state.Keyspace) (*state.Keyspace
 				continue
 			}
 		}
-		// Either this member is about to open the group, or it lags behind in the first one.
+		// This member either has not opened the group yet, or lags behind in the first group.
 		if err := first.pause(ctx, first.c.TickInterval); err != nil {
 			return nil, err
 		}
@@ -177,9 +179,9 @@ func (g *Groups) settle(ctx context.Context, k *state.Keyspace) (*state.Keyspace
 	}
 }
 
-// ProposeFor applies a command that fills or opens a keyspace. If its name belonged to a deleted
-// keyspace, it opens after the revisions of that one. Else it keeps those that it was filled with, also in a
-// restored cluster: most imports are new there.
+// ProposeImport proposes a command that fills or opens an imported keyspace. If the name belonged to a
+// deleted keyspace, revisions continue after that keyspace's last one. Otherwise the imported revisions are
+// kept, even in a restored cluster, where most imports are new keyspaces.
 func (g *Groups) ProposeFor(ctx context.Context, by auth.Identity, k *state.Keyspace, c state.Command) error {
 	if c.Kind == state.KindKeyspaceOpen {
 		return g.openFilled(ctx, by, k, g.formerRev(k.Info().Name))
@@ -195,7 +197,8 @@ func (g *Groups) ProposeFor(ctx context.Context, by auth.Identity, k *state.Keys
 	return h.do(ctx, c)
 }
 
-// openFilled opens a filled keyspace. If rev is not 0, it opens after this revision.
+// openImported opens a fully imported keyspace for clients. If rev is not 0, its revisions continue after
+// rev.
 func (g *Groups) openFilled(ctx context.Context, by auth.Identity, k *state.Keyspace, rev int64) error {
 	h := g.hostOf(k)
 	if h == nil {
@@ -206,10 +209,10 @@ func (g *Groups) openFilled(ctx context.Context, by auth.Identity, k *state.Keys
 	}
 	c := state.OpenKeyspace(k.ID())
 	c.By = by
-	return g.First().do(ctx, c) // only now can it be used
+	return g.First().do(ctx, c) // this makes the keyspace usable
 }
 
-// load is how much a group has written lately.
+// writeLoad is an exponentially decaying sum of the bytes that a group has written.
 type load struct {
 	mu    sync.Mutex
 	bytes float64
@@ -217,9 +220,9 @@ type load struct {
 }
 
 const (
-	// After loadMemory, written bytes count for about a third (1/e).
+	// loadDecayTime is the time after which written bytes have decayed to 1/e.
 	loadMemory = time.Minute
-	// loadStep is the difference in bytes that makes a group count as busier.
+	// loadGranularityBytes is the granularity at which the loads of groups are compared.
 	loadStep = 4 << 20
 )
 
@@ -231,8 +234,8 @@ func (l *load) add(bytes int64, now time.Time) (recent float64) {
 	return l.bytes
 }
 
-// leastLoaded returns the group for a new keyspace: the one that has written least lately. If
-// several are equal, it is the one with the fewest keyspaces. 0: the first group.
+// leastLoaded returns the group for a new keyspace: the one with the lowest recent write load or, among
+// equals, the fewest keyspaces. It returns 0 for the first group.
 func (g *Groups) leastLoaded() state.GroupID {
 	count := g.keyspacesIn()
 	best, least, fewest := state.GroupID(0), math.Inf(1), 0

@@ -9,25 +9,25 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// A move, an import and a restore each write a copy of a keyspace. A copy that does not fit is
-// aborted before it raises NOSPACE for all tenants.
+// A keyspace move, import or restore writes a copy of a keyspace. A copy that does not fit is aborted before
+// it raises the NOSPACE alarm for all tenants.
 //
-// A move or an import is also aborted before it causes recoverable keyspaces to be purged. A restore
-// is not: it is urgent, and a tenant cannot purge the keyspaces of others. Members defer the purge
-// until the replaced contents are gone, see Copying.
+// A move or an import is also aborted before it causes soft-deleted keyspaces to be purged. A restore is not:
+// it is urgent, and a tenant cannot purge other tenants' keyspaces. Members defer the purge until the
+// replaced contents are gone; see Groups.Copying.
 //
-// The size of a copy is not predicted, because the quota counts compressed bytes and keyspaces
-// compress differently. Instead, the member that writes the copy checks its own size before each
-// part. All members also check periodically, since their quotas and volumes can differ.
+// The size of a copy is not predicted, because the quota counts compressed bytes and keyspaces compress
+// differently. Instead, the member that writes the copy checks its own size before each chunk. All members
+// also check periodically, since their quotas and volumes can differ.
 
 const (
-	// PurgePercent is the share of the quota from which a member purges deleted keyspaces early.
+	// PurgePercent is the quota usage, in percent, at which a member purges soft-deleted keyspaces early.
 	PurgePercent = 90
-	// writerMarginPercent is the share of the quota that the writer of a copy keeps free below the
-	// next limit. The periodic check has a smaller margin, so that normally the writer notices first
-	// and can tell its client.
+	// writerMarginPercent is the percentage of the quota that the member writing a copy keeps free below the
+	// next limit. The periodic check has a smaller margin, so that the writer normally notices first and can
+	// return the error to its client.
 	writerMarginPercent, periodicMarginPercent = 5, 3
-	// maxVolumeMarginBytes limits the margin on the volume, which may be smaller than the quota.
+	// maxVolumeMarginBytes caps the margin on the volume, which may be smaller than the quota.
 	maxVolumeMarginBytes = 64 << 20
 )
 
@@ -78,8 +78,8 @@ func (g *Groups) Copying() bool {
 	return slices.ContainsFunc(g.Machine().Keyspaces(), func(k *state.Keyspace) bool { return k.Info().Filling || k.Info().From != 0 })
 }
 
-// isCopy reports whether a keyspace of the first group's catalog is an unfinished copy. A replaced
-// keyspace has its own ID in From, and stays for movedTime.
+// isCopy reports whether a keyspace in the catalog is an unfinished copy. A keyspace that was replaced by a
+// copy has its own ID in From, and stays for movedKeyspaceRetention.
 func isCopy(k *state.Keyspace) bool {
 	i := k.Info()
 	return i.Filling || i.From != 0 && i.From != i.ID

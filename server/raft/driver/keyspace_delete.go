@@ -11,22 +11,23 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// KeptTime is how long a deleted keyspace can come back.
+// SoftDeleteRetention is how long a soft-deleted keyspace can be undeleted.
 const KeptTime = 24 * time.Hour
 
-// callClock asks the leader of the first group for its time. All deletions are dated by it.
+// callClock requests the current time from the leader of the first group, whose clock timestamps all soft
+// deletions.
 const callClock = "keyspace/clock"
 
-// Delete deletes a keyspace for good, also if it moves meanwhile.
+// Delete permanently deletes a keyspace, even if the keyspace is moved concurrently.
 func (g *Groups) Delete(ctx context.Context, by auth.Identity, id state.KeyspaceID) error {
 	_, err := g.delete(ctx, by, id, time.Time{})
 	return err
 }
 
-// Retire deletes a keyspace that can come back until the returned time. While the cluster is below
-// state.RetiringLevel, the keyspace is deleted for good, and the time is zero.
+// SoftDelete deletes a keyspace so that it can be undeleted until the returned time. If the cluster's feature
+// level does not support soft deletion, the keyspace is deleted permanently and the time is zero.
 func (g *Groups) Retire(ctx context.Context, by auth.Identity, id state.KeyspaceID) (until time.Time, err error) {
-	if err := g.First().ReadBarrier(ctx); err != nil { // an old state may be at a lower level
+	if err := g.First().ReadBarrier(ctx); err != nil { // a stale state may have a lower feature level
 		return until, err
 	}
 	if g.Machine().Level() < state.RetiringLevel {
@@ -43,10 +44,10 @@ func (g *Groups) Retire(ctx context.Context, by auth.Identity, id state.Keyspace
 	return now.Add(KeptTime), nil
 }
 
-// delete deletes a keyspace. If now is set, it is kept, so that it can come back, unless its import has not
-// ended.
+// delete deletes a keyspace. The deletion is soft if now is not zero and the keyspace is not being imported,
+// and permanent otherwise.
 func (g *Groups) delete(ctx context.Context, by auth.Identity, id state.KeyspaceID, now time.Time) (kept bool, err error) {
-	if err := g.First().ReadBarrier(ctx); err != nil { // an old state may lack the keys, or have few of them
+	if err := g.First().ReadBarrier(ctx); err != nil { // a stale state may lack some or all of the keys
 		return false, err
 	}
 	for origin := g.Origin(id); ; {
@@ -55,8 +56,8 @@ func (g *Groups) delete(ctx context.Context, by auth.Identity, id state.Keyspace
 			return false, state.ErrKeyspaceNotFound
 		}
 		h := g.hostOf(k)
-		// This member may be about to open the group, or the group may not have heard yet that the keyspace
-		// has come back.
+		// This member may not have opened the keyspace's group yet, or that group may not have applied an
+		// undelete yet.
 		if h == nil || !now.IsZero() && !k.Info().Filling && !g.withKeys(k).HasKeys() {
 			if _, err := g.settle(ctx, k); err != nil {
 				return false, err
@@ -68,19 +69,19 @@ func (g *Groups) delete(ctx context.Context, by auth.Identity, id state.Keyspace
 		case err == nil:
 		case !g.withKeys(k).HasKeys():
 			return false, err
-		default: // go on with what this member knows
-			h.c.Logger.Warn("the newest revision of a keyspace is not known while it is deleted", "keyspace", k.Info().Name, "error", err)
+		default: // proceed with the revision that this member knows
+			h.c.Logger.Warn("deleting a keyspace without confirming its latest revision", "keyspace", k.Info().Name, "error", err)
 		}
 		c := g.deletion(k, now)
 		c.By = by
 		abandons := c.Kind == state.KindKeyspaceAbandon
-		if err := g.Machine().Auth().CheckAdmin(by); abandons && err != nil { // this command checks nobody's rights
+		if err := g.Machine().Auth().CheckAdmin(by); abandons && err != nil { // this command does not check permissions when it is applied
 			return false, err
 		}
 		err = g.First().do(ctx, c)
 		if errors.Is(err, state.ErrKeyspaceNotFound) {
-			// Go on if its import has ended, or if the keyspace has moved: it has a new ID then. Otherwise
-			// somebody else has deleted it and brought it back.
+			// Retry if the import has finished, or if the keyspace has moved and so has a new ID. Otherwise
+			// another client has deleted and undeleted it.
 			if now := g.Machine().Current(origin); now != nil && (abandons || now.ID() != k.ID()) {
 				continue
 			}
@@ -89,9 +90,10 @@ func (g *Groups) delete(ctx context.Context, by auth.Identity, id state.Keyspace
 		if err != nil || k.Info().Group == 0 {
 			return kept, err
 		}
-		// Until the keyspace's group has committed the deletion, a member that lags in the first group can still
-		// serve the keyspace. So a failure here leaves the outcome unknown, although the group's leader completes
-		// the deletion later. ErrKeyspaceNotFound means that the keyspace was undeleted meanwhile.
+		// Until the keyspace's group has committed the deletion, a member that lags in the first group can
+		// still serve the keyspace. A failure here therefore leaves the outcome unknown, although the group's
+		// leader completes the deletion later. ErrKeyspaceNotFound means that the keyspace was undeleted in
+		// the meantime.
 		if err := g.passOnDeletion(ctx, h, k.ID()); err != nil && !errors.Is(err, state.ErrKeyspaceNotFound) {
 			return kept, fmt.Errorf("commit the deletion in group %d: %w", h.c.Group, err)
 		}
@@ -99,8 +101,8 @@ func (g *Groups) delete(ctx context.Context, by auth.Identity, id state.Keyspace
 	}
 }
 
-// passOnDeletion tells the keyspace's own group that the keyspace was deleted. Somebody may have brought it back
-// since: so its data go only if the catalogue has given it up for good.
+// propagateDeletion commits a deletion in the group that stores the keyspace. The keyspace may have been
+// undeleted since, so its data is removed only if the catalog lists it as permanently deleted.
 func (g *Groups) passOnDeletion(ctx context.Context, h *Host, id state.KeyspaceID) error {
 	err := g.shelve(ctx, h, id)
 	if errors.Is(err, state.ErrKeyspaceNotFound) && g.Machine().Deleted(id) {
@@ -109,9 +111,9 @@ func (g *Groups) passOnDeletion(ctx context.Context, h *Host, id state.KeyspaceI
 	return err
 }
 
-// prepareDeletion brings this member up to date with a keyspace in another group than the first one. If the
-// keyspace can come back, it refuses commands from then on: its clients cannot renew their leases any
-// more, and so no lease may expire. If the deletion fails, the group's leader ends that.
+// prepareDeletion brings this member up to date with a keyspace that is stored outside the first group. For a
+// soft deletion it also freezes the keyspace, so that no lease expires while clients cannot renew it. If the
+// deletion then fails, the group's leader unfreezes the keyspace.
 func (h *Host) prepareDeletion(ctx context.Context, k *state.Keyspace, comesBack bool) error {
 	if h.isFirst() {
 		return nil
@@ -125,7 +127,7 @@ func (h *Host) prepareDeletion(ctx context.Context, k *state.Keyspace, comesBack
 	return h.ReadBarrier(ctx)
 }
 
-// deletion returns the command of the first group that deletes a keyspace.
+// deleteCommand returns the command that deletes a keyspace in the first group.
 func (g *Groups) deletion(k *state.Keyspace, now time.Time) state.Command {
 	rev, there := int64(0), g.withKeys(k)
 	if there.HasKeys() {
@@ -133,7 +135,8 @@ func (g *Groups) deletion(k *state.Keyspace, now time.Time) state.Command {
 	}
 	switch {
 	case k.Info().Filling && g.Machine().Level() >= state.HostingLevel:
-		// This fails if the import ends first. Clients may know its revisions then, which have to be noted.
+		// This command fails if the import finishes first. Clients may then have seen the keyspace's
+		// revisions, which the deletion has to record.
 		return state.AbandonKeyspace(k.ID())
 	case !now.IsZero() && !k.Info().Filling:
 		return state.RetireKeyspace(k.ID(), rev, now)
@@ -143,14 +146,14 @@ func (g *Groups) deletion(k *state.Keyspace, now time.Time) state.Command {
 	return state.DeleteKeyspace(k.ID())
 }
 
-// Retired lists the deleted keyspaces that can come back, the first deleted one first.
+// SoftDeleted lists the soft-deleted keyspaces in the order of their deletion.
 func (g *Groups) Retired() (all []replica.RetiredKeyspace) {
 	for _, k := range g.Machine().Retired() {
 		r := replica.RetiredKeyspace{KeyspaceInfo: *k.Info(), Until: time.UnixMilli(k.Info().DeletedAt).Add(KeptTime)}
 		if h := g.hostOf(k); h != nil {
 			m := h.machine.Load()
 			there := m.FindRetired(k.ID())
-			if there == nil { // this member has not heard of the deletion there
+			if there == nil { // this member has not applied the deletion in that group yet
 				there = m.FindID(k.ID())
 			}
 			if there != nil && there.HasKeys() {
@@ -162,10 +165,11 @@ func (g *Groups) Retired() (all []replica.RetiredKeyspace) {
 	return all
 }
 
-// LastDeletion is state.Machine.LastDeletion.
+// LastDeletion calls state.Machine.LastDeletion on the first group.
 func (g *Groups) LastDeletion() uint64 { return g.Machine().LastDeletion() }
 
-// shelve retires a deleted keyspace in its own group, if that has not happened yet.
+// softDeleteInGroup commits a soft deletion in the group that stores the keyspace, unless that has already
+// happened.
 func (g *Groups) shelve(ctx context.Context, h *Host, id state.KeyspaceID) error {
 	for {
 		seen, _ := g.Machine().Applied()
@@ -183,13 +187,13 @@ func (g *Groups) shelve(ctx context.Context, h *Host, id state.KeyspaceID) error
 	}
 }
 
-// Revive brings back a deleted keyspace under a name.
+// Undelete restores a soft-deleted keyspace under the given name.
 func (g *Groups) Revive(ctx context.Context, by auth.Identity, id state.KeyspaceID, name string) (*state.Keyspace, error) {
 	deleted := g.Machine().FindRetired(id)
 	if deleted == nil {
 		return nil, state.ErrKeyspaceNotFound
 	}
-	if deleted.Info().Group != 0 { // its group has to know of the deletion, or would not take up the name
+	if deleted.Info().Group != 0 { // the group must apply the deletion first, or it would keep the old name
 		h := g.hostOf(deleted)
 		if h == nil {
 			return nil, errNoGroup
@@ -205,7 +209,7 @@ func (g *Groups) Revive(ctx context.Context, by auth.Identity, id state.Keyspace
 	}
 	k := g.Machine().FindID(id)
 	if k == nil {
-		return nil, state.ErrKeyspaceNotFound // it was deleted again at once
+		return nil, state.ErrKeyspaceNotFound // it has already been deleted again
 	}
 	if k.Info().Group == 0 {
 		return k, nil
@@ -213,7 +217,7 @@ func (g *Groups) Revive(ctx context.Context, by auth.Identity, id state.Keyspace
 	return g.settle(ctx, k)
 }
 
-// Purge deletes the data of a deleted keyspace, which could still come back.
+// Purge permanently deletes a soft-deleted keyspace.
 func (g *Groups) Purge(ctx context.Context, id state.KeyspaceID) error {
 	k := g.Machine().FindRetired(id)
 	if k == nil {

@@ -7,17 +7,17 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// inUse has the Keyspace of each keyspace that somebody has asked for. Callers may keep a Keyspace
-// for ever, so it has to let go of the keys when they are deleted or have moved.
+// keyspaceHandles caches the Keyspace handles that were handed out. Callers may keep a handle indefinitely,
+// so a handle must release its reference to the keys once they are deleted or moved.
 type inUse struct {
-	// stale: some keyspaces may hold an outdated state.
+	// stale is set if some handles may refer to an outdated state.
 	stale atomic.Bool
 	mu    sync.Mutex
-	// all has them by Keyspace.origin, until they are deleted and cannot come back.
+	// byOrigin holds the handles by Keyspace.origin, until their keyspaces are deleted permanently.
 	all map[state.KeyspaceID]*Keyspace
 }
 
-// In returns the host for a keyspace that is Ready.
+// Handle returns the handle of a keyspace, which must be Ready.
 func (g *Groups) In(k *state.Keyspace) *Keyspace {
 	origin := g.Origin(k.ID())
 	g.inUse.mu.Lock()
@@ -39,8 +39,8 @@ func (g *Groups) In(k *state.Keyspace) *Keyspace {
 	return in
 }
 
-// settle makes each Keyspace let go of keys that were deleted, have moved or were replaced by a
-// snapshot. It is called at each tick of the first group.
+// refresh makes every handle release keys that were deleted, moved, or replaced by a snapshot. It is called
+// on every tick of the first group.
 func (u *inUse) settle(home *state.Machine) {
 	if !u.stale.Swap(false) {
 		return
@@ -57,13 +57,13 @@ func (u *inUse) settle(home *state.Machine) {
 		}
 		at := k.currentSite()
 		at.renew()
-		if at.left() { // this member hears of its new place soon
+		if at.left() { // this member does not know the new location yet; retry
 			u.stale.Store(true)
 		}
 	}
 }
 
-// giveUp is called while the keyspace is deleted.
+// releaseKeys drops the handle's reference to the keys of a deleted keyspace.
 func (k *Keyspace) giveUp() {
 	last := &k.at.Load().last
 	for was := last.Load(); !last.CompareAndSwap(was, was.Remains()); was = last.Load() {

@@ -13,34 +13,34 @@ import (
 )
 
 const (
-	// callImports asks a member for the names of the keyspaces that it imports. Any member answers
-	// with a list, not only the leader. Older versions answer with something else.
+	// callImports requests the names of the keyspaces that a member is importing. Every member responds with
+	// a list, not only the leader. Older versions respond with something that is not a list.
 	callImports = "keyspace/imports"
-	// importsTimeout is how long a member may take to answer.
+	// importsTimeout limits how long a member may take to respond to callImports.
 	importsTimeout = 3 * time.Second
-	// importPatience is for how long a member may be silent that may be importing a keyspace. If it is
-	// cut off, its commands time out sooner, and it gives up the import by itself.
+	// importGracePeriod is how long an import is kept while a member that may be running it is unresponsive.
+	// If that member is partitioned, its proposals time out sooner and it aborts the import itself.
 	importPatience = 5 * time.Minute
 )
 
-// imports has the imports of this member, and what the leader of the first group knows about the
-// imports of all members. The member that imports a keyspace also deletes it if the import fails.
-// But it may have stopped, or have given up before the command that creates the keyspace took
-// effect. Then nobody knows of the keyspace, and the leader deletes it.
+// importTracker tracks this member's imports and, on the leader of the first group, those of all members. The
+// importing member deletes the keyspace if the import fails. However, it may have stopped, or have given up
+// before the command that creates the keyspace was applied. The keyspace is then orphaned, and the leader
+// deletes it.
 type imports struct {
 	mu sync.Mutex
-	// here counts this member's imports by the keyspace's name.
+	// local counts this member's running imports by keyspace name.
 	here map[string]int
 
-	// The rest belongs to the caller of AbandonImports. claimed has the keyspaces whose import has
-	// not ended, with the last time at which a member may have been working on it. none is the
-	// state of the catalogue when there were no such keyspaces.
+	// The remaining fields are owned by the caller of AbortOrphanedImports. lastActive holds, for each
+	// unfinished import, the last time at which a member may have been running it. cleanVersion is the last
+	// catalog version that had no unfinished imports.
 	claimed map[state.KeyspaceID]time.Time
 	none    catalogs
 }
 
-// BeginImport notes that this member is about to create a keyspace with a name and to fill it. If it
-// is not complete when end is called, it is deleted.
+// BeginImport registers that this member is about to create and import the named keyspace. If the import is
+// incomplete when end is called, the keyspace is deleted.
 func (g *Groups) BeginImport(name string) (end func()) {
 	i := &g.imports
 	i.mu.Lock()
@@ -58,15 +58,16 @@ func (g *Groups) BeginImport(name string) (end func()) {
 	}
 }
 
-// names are the keyspaces that this member imports.
+// names returns the names of the keyspaces that this member is importing.
 func (i *imports) names() []string {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	return slices.AppendSeq([]string{}, maps.Keys(i.here)) // never null in JSON
 }
 
-// AbandonImports deletes the keyspaces that nobody imports any more, if this member leads the first
-// group. It is called from time to time, and one call runs at a time.
+// AbortOrphanedImports deletes the keyspaces of unfinished imports and restores that no member is running any
+// more. It acts only on the leader of the first group. It is called periodically, and must not be called
+// concurrently.
 func (g *Groups) AbandonImports(ctx context.Context) error {
 	unfinished := g.unfinishedImports()
 	if len(unfinished) == 0 {
@@ -85,12 +86,12 @@ func (g *Groups) AbandonImports(ctx context.Context) error {
 		if answers.has(k.Info().Name) || answers.silent && now.Sub(last) < importPatience && !g.isFrozenFor(k) {
 			continue
 		}
-		err := g.First().do(ctx, state.AbandonKeyspace(k.ID())) // the leader of its group sees that
+		err := g.First().do(ctx, state.AbandonKeyspace(k.ID())) // the leader of the keyspace's group propagates this
 		if err == nil && k.Info().From != 0 {
-			g.First().c.Logger.Warn("gave up the restore of a keyspace, which is as it was", "keyspace", k.Info().Name)
+			g.First().c.Logger.Warn("aborted the unfinished restore of a keyspace; the keyspace is unchanged", "keyspace", k.Info().Name)
 		} else if err == nil {
-			g.First().c.Logger.Warn("deleted a keyspace whose import did not end", "keyspace", k.Info().Name)
-		} else if !errors.Is(err, state.ErrKeyspaceNotFound) { // else it is complete or deleted
+			g.First().c.Logger.Warn("deleted a keyspace whose import did not finish", "keyspace", k.Info().Name)
+		} else if !errors.Is(err, state.ErrKeyspaceNotFound) { // otherwise the import is complete or the keyspace is deleted
 			errs = append(errs, err)
 		}
 	}
@@ -98,15 +99,15 @@ func (g *Groups) AbandonImports(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// isFrozenFor tells whether a target has been about to replace its keyspace, which refuses writes
-// until then.
+// isSourceFrozen reports whether the keyspace that target is about to replace is frozen for that switch, and
+// so rejects writes.
 func (g *Groups) isFrozenFor(target *state.Keyspace) bool {
 	source := g.withKeys(g.Machine().FindID(target.Info().From))
 	return target.Info().From != 0 && source != nil && source.Info().Frozen == target.ID()
 }
 
-// unfinishedImports are the keyspaces that are being imported, if it is up to this member to look
-// after them. Older levels have no command for that.
+// unfinishedImports returns the keyspaces that are being imported or restored. It returns nil unless this
+// member is the leader of the first group and the feature level has the command to abort them.
 func (g *Groups) unfinishedImports() (unfinished []*state.Keyspace) {
 	m := g.Machine()
 	if !g.First().replica.Status().IsLeader() || m.Level() < state.GroupsLevel {
@@ -128,11 +129,11 @@ func (g *Groups) unfinishedImports() (unfinished []*state.Keyspace) {
 	return unfinished
 }
 
-// importAnswers combines the answers of all members about their imports.
+// activeImports combines the responses of all members to callImports.
 type importAnswers struct {
 	names []string
-	// silent: a member did not answer. older: a member does not know the question, so it may be
-	// importing any keyspace.
+	// anyUnresponsive is set if a member did not respond. anyUnsupported is set if a member's version does
+	// not support the request, so that it may be importing any keyspace.
 	silent, older bool
 }
 

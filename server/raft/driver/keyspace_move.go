@@ -14,38 +14,39 @@ import (
 )
 
 const (
-	// callMove tells the leader of the first group to move a keyspace. Its body is a
-	// moveRequest.
+	// callMove asks the leader of the first group to move a keyspace. Its body is a moveRequest.
 	callMove = "keyspace/move"
-	// callMoveFailure asks that leader for the error of a keyspace's last move. Its body is the
+	// callMoveFailure asks the leader of the first group why a keyspace's last move failed. Its body is the
 	// keyspace's ID.
 	callMoveFailure = "keyspace/move-failure"
-	// movePartBytes is the approximate size of a command that copies rows.
+	// moveChunkBytes is the approximate size of a command that copies rows.
 	movePartBytes = 32 << 10
-	// moveRestBytes is about how much may be left to copy while nobody can write.
+	// maxFrozenCopyBytes is approximately how much may remain to be copied when the source is frozen and
+	// writes are blocked.
 	moveRestBytes = 256 << 10
-	// maxStalledRounds is how many rounds of a copy may be about as large as the one before, or larger.
+	// maxStalledRounds is the number of copy rounds that fail to shrink noticeably after which a move is
+	// aborted.
 	maxStalledRounds = 3
 )
 
-// moveShares has the share of the time that each of the first rounds of a copy takes while others
-// are served. Later rounds make no pauses: a busy keyspace may change faster than a copy with
-// pauses goes on.
+// copyDutyCycles holds the fraction of time that each of the first copy rounds may use while other requests
+// are being served. Later rounds are not throttled, because a busy keyspace may change faster than a
+// throttled copy proceeds.
 var moveShares = [...]float64{0.25, 0.5}
 
 var (
-	// ErrMoveFailed: the keyspace stays in its old group.
-	ErrMoveFailed = errors.New("the keyspace could not be moved; the members' logs say why")
+	// ErrMoveFailed means that a move was aborted and the keyspace remains in its source group.
+	ErrMoveFailed = errors.New("the keyspace could not be moved; see the members' logs for the cause")
 
-	errTooBusy = errors.New("it changes faster than it can be copied; move it while its clients write less")
+	errTooBusy = errors.New("the keyspace changes faster than it can be copied; retry the move when its write load is lower")
 )
 
-// moves are the moves that this member makes, as the leader of the first group, by their source.
-// If it stops, the next leader gives them up.
+// moveTracker tracks the moves that this member runs as the leader of the first group, by source keyspace ID.
+// If the member stops, the next leader aborts them.
 type moves struct {
 	mu     sync.Mutex
 	active map[state.KeyspaceID]bool
-	// failed has the error of each keyspace whose last move failed.
+	// failed holds the error of each keyspace whose last move failed.
 	failed map[state.KeyspaceID]error
 }
 
@@ -93,7 +94,7 @@ type moveRequest struct {
 	Group    state.GroupID    `json:"group"`
 }
 
-// Move moves a keyspace to another group while it is in use, and returns when it is there.
+// Move moves a keyspace to another group while it stays online, and returns when the move is complete.
 func (g *Groups) Move(ctx context.Context, by auth.Identity, name string, to state.GroupID) error {
 	first := g.First()
 	if err := first.ReadBarrier(ctx); err != nil {
@@ -125,8 +126,8 @@ func (g *Groups) Move(ctx context.Context, by auth.Identity, name string, to sta
 		case c.ID() != source:
 			return nil
 		case g.Machine().Target(source) == nil:
-			// This member may not have applied the beginning of the move, or have just applied its
-			// end.
+			// This member may not have applied the start of the move yet, or may have just applied its
+			// completion.
 			if err := first.ReadBarrier(ctx); err != nil {
 				return err
 			}
@@ -137,8 +138,8 @@ func (g *Groups) Move(ctx context.Context, by auth.Identity, name string, to sta
 	}
 }
 
-// moveFailure returns the error for a move that was given up. The leader may be another one by now,
-// or too old to know the request.
+// moveFailure returns the error of an aborted move. It falls back to ErrMoveFailed, since the leader may have
+// changed or may be too old to support the request.
 func (h *Host) moveFailure(ctx context.Context, source state.KeyspaceID) error {
 	if _, err := h.onLeader(ctx, callMoveFailure, fmt.Append(nil, uint32(source))); errors.Is(err, state.ErrNoCopySpace) {
 		return err
@@ -146,7 +147,8 @@ func (h *Host) moveFailure(ctx context.Context, source state.KeyspaceID) error {
 	return ErrMoveFailed
 }
 
-// beginMove runs on the leader of the first group. It returns once the target is there.
+// beginMove starts a move on the leader of the first group. It returns once the target keyspace is in the
+// catalog, and copies in the background.
 func (h *Host) beginMove(ctx context.Context, r moveRequest) error {
 	g := h.c.Groups
 	if !g.moves.begin(r.Keyspace) {
@@ -167,7 +169,7 @@ func (h *Host) beginMove(ctx context.Context, r moveRequest) error {
 		err := m.run(h.ctx)
 		log := h.c.Logger.With("keyspace", r.Keyspace, "group", r.Group, "took", h.c.Runtime.Now().Sub(began).String())
 		if err != nil {
-			log.Warn("a keyspace could not be moved; it stays where it is", "error", err)
+			log.Warn("failed to move a keyspace; it remains in its source group", "error", err)
 			return
 		}
 		log.Info("moved a keyspace", "standstill", m.standstill.String())
@@ -175,28 +177,30 @@ func (h *Host) beginMove(ctx context.Context, r moveRequest) error {
 	return nil
 }
 
-// move copies a keyspace to another group.
+// move copies a source keyspace to a target keyspace in another group, and then switches clients to the
+// target.
 type move struct {
 	g *Groups
-	// by has asked for the move. The first group checks that when the target is in it.
+	// caller is the identity that requested the move. The first group checks its permissions if the target is
+	// stored there.
 	by             auth.Identity
 	source, target *state.Keyspace
 	from, to       *Host
 	pacer          *pace.Pacer
-	own            uint64 // entries of the copy itself
-	// standstill is how long nobody could write.
+	own            uint64 // Raft entries that the copy itself has proposed
+	// frozenFor is how long writes were blocked.
 	standstill time.Duration
 }
 
 func (m *move) run(ctx context.Context) (err error) {
 	if m.source == nil || m.target == nil || !m.source.Ready() {
-		return state.ErrKeyspaceNotFound // it was deleted meanwhile, or this member is behind
+		return state.ErrKeyspaceNotFound // the keyspace was deleted, or this member lags behind
 	}
 	m.from, m.to = m.g.hostOf(m.source), m.g.hostOf(m.target)
 	defer func() {
-		if err != nil && ctx.Err() == nil { // a member that stops cannot carry it out
+		if err != nil && ctx.Err() == nil { // a member that is stopping cannot propose the abort
 			m.g.moves.fail(m.source.ID(), err)
-			// If this fails, the next leader does it. That ends the freeze, too.
+			// Aborting also unfreezes the source. If this fails, the next leader aborts the move.
 			err = errors.Join(err, m.g.First().do(ctx, state.AbandonKeyspace(m.target.ID())))
 		}
 	}()
@@ -220,7 +224,7 @@ func (m *move) run(ctx context.Context) (err error) {
 	}
 	began := m.from.c.Runtime.Now()
 	if m.from.machine.Load() != machine {
-		return errors.New("this member was sent a snapshot, which may lack what was deleted meanwhile")
+		return errors.New("this member installed a Raft snapshot during the move, so the copy may have missed deletions")
 	}
 	m.pacer = nil
 	if _, err := m.copyRevisions(ctx, copied, m.put(ctx)); err != nil {
@@ -237,18 +241,18 @@ func (m *move) run(ctx context.Context) (err error) {
 	return err
 }
 
-// apply applies a command that fills or opens the target.
+// apply proposes a command that fills or opens the target, and waits for its result.
 func (m *move) apply(ctx context.Context, c state.Command) error {
 	c.By = m.by
 	return m.to.do(ctx, c)
 }
 
-// place makes the target in its group.
+// createTarget creates the target keyspace in the target group.
 func (m *move) place(ctx context.Context) error {
 	for {
 		seen, _ := m.g.Machine().Applied()
 		if m.g.Machine().FindID(m.target.ID()) == nil {
-			return state.ErrKeyspaceNotFound // another leader has given up the move
+			return state.ErrKeyspaceNotFound // another leader has aborted the move
 		}
 		err := m.to.do(ctx, state.PlaceKeyspace(seen, m.target.Info()))
 		if !errors.Is(err, state.ErrOldPlacement) {
@@ -260,8 +264,8 @@ func (m *move) place(ctx context.Context) error {
 	}
 }
 
-// copyWhileInUse copies the revisions in rounds, until little is left. It returns the newest one
-// copied.
+// copyOnline copies revisions in rounds, while the source accepts writes, until little remains. It returns
+// the last revision copied.
 func (m *move) copyWhileInUse(ctx context.Context) (copied int64, err error) {
 	var rounds copyRounds
 	for more := true; more; {
@@ -283,7 +287,7 @@ func (m *move) copyWhileInUse(ctx context.Context) (copied int64, err error) {
 	return copied, nil
 }
 
-// copyRevisions copies the revisions after the given one, and returns the newest one copied.
+// copyRevisions copies the revisions after the given one, and returns the last revision copied.
 func (m *move) copyRevisions(ctx context.Context, after int64, put func(state.Filling) error) (copied int64, err error) {
 	err = m.source.RetryWhileDeleting(ctx, func() (err error) {
 		copied, err = m.source.CopyRevisions(after, movePartBytes, put)
@@ -292,15 +296,15 @@ func (m *move) copyRevisions(ctx context.Context, after int64, put func(state.Fi
 	return copied, err
 }
 
-// copyRounds decides how a copy goes on. Each round copies what was written during the round
-// before.
+// copyRounds decides whether an online copy needs another round. Each round copies what was written during
+// the previous one.
 type copyRounds struct {
-	// done counts the rounds. stalled counts the rounds that were not clearly smaller than the one
-	// before. bytes is the size of the last round.
+	// completed counts the rounds, and stalled those that were not noticeably smaller than their predecessor.
+	// lastBytes is the size of the last round.
 	done, stalled, bytes int
 }
 
-// share is how much of the time the next round takes while others are served.
+// dutyCycle returns the fraction of time that the next round may use while other requests are being served.
 func (r *copyRounds) share() float64 {
 	if r.done < len(moveShares) {
 		return moveShares[r.done]
@@ -308,12 +312,12 @@ func (r *copyRounds) share() float64 {
 	return 1
 }
 
-// ended notes a round, and tells whether so much is left that there has to be another one.
+// finishRound records a round of the given size, and reports whether another round is needed.
 func (r *copyRounds) ended(bytes int) (more bool, err error) {
 	if bytes < moveRestBytes {
 		return false, nil
 	}
-	// Only a round without pauses shows whether the copy is fast enough.
+	// Only an unthrottled round shows whether the copy can keep up.
 	if r.done > len(moveShares) && bytes > r.bytes/4*3 {
 		if r.stalled++; r.stalled == maxStalledRounds {
 			return false, errTooBusy
@@ -324,7 +328,7 @@ func (r *copyRounds) ended(bytes int) (more bool, err error) {
 	return true, nil
 }
 
-// put returns a function that applies a part of the copy, and then makes way for others.
+// chunkWriter returns a function that writes one chunk to the target, and then pauses to throttle the copy.
 func (m *move) put(ctx context.Context) func(state.Filling) error {
 	now := m.to.c.Runtime.Now
 	return func(f state.Filling) error {
@@ -343,14 +347,14 @@ func (m *move) put(ctx context.Context) func(state.Filling) error {
 	}
 }
 
-// termBase is added to the terms of the new place, so that they are higher than any that clients
-// have seen.
+// termBase returns the offset to add to the target group's terms, so that clients never see the term
+// decrease.
 func (m *move) termBase() uint64 {
 	return state.TermBase(m.from.Status().Term+m.g.InfoOf(m.source).TermBase, m.to.Status().Term)
 }
 
-// passTokens copies the tokens of keyspaces that have moved, on this member, from the old place to
-// the new one. missed: this member does not have one of the new places yet.
+// transferTokens copies this member's authentication tokens for moved keyspaces from the source to the
+// target. incomplete is set if one of the targets is not ready on this member yet.
 func (g *Groups) passTokens() (missed bool) {
 	home := g.Machine()
 	for _, h := range g.All() {
@@ -361,7 +365,7 @@ func (g *Groups) passTokens() (missed bool) {
 			}
 			target := home.FindID(i.Frozen)
 			if target == nil || target.Info().From != 0 || target.Info().Filling {
-				continue // it has not moved yet
+				continue // the move is not complete yet
 			}
 			if there := g.withKeys(target); there.Ready() {
 				there.Tokens().TakeOver(k.Tokens())

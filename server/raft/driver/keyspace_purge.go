@@ -9,12 +9,12 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// seenDeletedTime is how long the leader has to have seen a keyspace deleted before the keyspace's day can be
-// over. Deletions are dated by the clock of a leader, which may be wrong. This time is not: it is measured
-// since the member's start, and a change of the clock does not count.
+// minObservedDeletionAge is how long the leader must have observed a soft deletion before the keyspace can
+// expire. Deletions are timestamped with a leader's wall clock, which may be wrong. This duration is measured
+// with the monotonic clock of the running process instead.
 const seenDeletedTime = 6 * time.Hour
 
-// sightings notes since when this member has seen each deletion.
+// deletionObserver records when this member first observed each soft deletion.
 type sightings struct {
 	mu    sync.Mutex
 	since map[deletion]time.Time
@@ -27,7 +27,7 @@ type deletion struct {
 
 func deletionOf(k *state.Keyspace) deletion { return deletion{k.ID(), k.Info().DeletedAt} }
 
-// note takes in all deleted keyspaces, and returns for how long each one has been seen.
+// observe takes all soft-deleted keyspaces, and returns for how long this member has observed each deletion.
 func (s *sightings) note(all []*state.Keyspace, now time.Time) (seen []time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -44,8 +44,9 @@ func (s *sightings) note(all []*state.Keyspace, now time.Time) (seen []time.Dura
 	return seen
 }
 
-// EndRetired deletes one retired keyspace for good: one whose day is over by the clock of the first group's
-// leader, or the first deleted one if this member needs room. It is called from time to time.
+// PurgeSoftDeleted permanently deletes at most one soft-deleted keyspace: one whose retention has expired
+// according to the leader of the first group or, if this member is low on space, the one that was deleted
+// first. It is called periodically.
 func (g *Groups) EndRetired(ctx context.Context, needsRoom bool) (ended bool, err error) {
 	all, first := g.Machine().Retired(), g.First()
 	if len(all) == 0 {
@@ -63,12 +64,13 @@ func (g *Groups) EndRetired(ctx context.Context, needsRoom bool) (ended bool, er
 		return false, err
 	}
 	age := now.Sub(time.UnixMilli(next.DeletedAt))
-	first.c.Logger.Info("a deleted keyspace cannot come back any more", "keyspace", next.Name, "id", next.ID, "deleted-for", age.String(), "made-room", !isOver)
+	first.c.Logger.Info("purged a soft-deleted keyspace; it can no longer be undeleted", "keyspace", next.Name, "id", next.ID, "deleted-for", age.String(), "made-room", !isOver)
 	return true, nil
 }
 
-// dayOver finds a keyspace whose day is over. It need not be the first one: a clock that was wrong may have dated
-// another one too late. seen is for how long each one has been seen deleted.
+// findExpired returns a soft-deleted keyspace whose retention has expired. It checks all of them, because a
+// wrong clock may have given an earlier deletion a later timestamp. observedFor holds how long each deletion
+// has been observed.
 func dayOver(all []*state.Keyspace, seen []time.Duration, now time.Time) (i *state.KeyspaceInfo, found bool) {
 	for n, k := range all {
 		age := now.Sub(time.UnixMilli(k.Info().DeletedAt))
@@ -79,7 +81,7 @@ func dayOver(all []*state.Keyspace, seen []time.Duration, now time.Time) (i *sta
 	return nil, false
 }
 
-// isMakingRoom tells whether rows of deleted keyspaces are still being removed on this member.
+// isReclaimingSpace reports whether this member is still removing the rows of deleted keyspaces.
 func (g *Groups) isMakingRoom() bool {
 	home := g.Machine()
 	for _, h := range g.All() {
@@ -88,7 +90,7 @@ func (g *Groups) isMakingRoom() bool {
 			return true
 		}
 		for _, k := range slices.Concat(m.Retired(), m.Keyspaces()) {
-			if home.Deleted(k.ID()) { // its group is about to hear of that
+			if home.Deleted(k.ID()) { // its group is about to apply the deletion
 				return true
 			}
 		}

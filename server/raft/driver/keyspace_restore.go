@@ -8,8 +8,9 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// BeginRestore makes the keyspace that is to replace the one with a name. ProposeFor fills it with a
-// backup, and FinishRestore puts it in place. BeginImport comes before, as for an import.
+// BeginRestore creates the target keyspace that will replace the named one. ProposeImport fills the target
+// from a backup, and FinishRestore switches clients to it. As for an import, the caller must call BeginImport
+// first.
 func (g *Groups) BeginRestore(ctx context.Context, by auth.Identity, name string) (target *state.Keyspace, err error) {
 	first := g.First()
 	if err := first.ReadBarrier(ctx); err != nil {
@@ -25,7 +26,7 @@ func (g *Groups) BeginRestore(ctx context.Context, by auth.Identity, name string
 		return nil, err
 	}
 	if target = g.Machine().Target(source.ID()); target == nil {
-		return nil, state.ErrKeyspaceNotFound // it was given up at once
+		return nil, state.ErrKeyspaceNotFound // the restore has already been aborted
 	}
 	if m := g.moveTo(target, by); m.to == nil {
 		return target, errNoGroup
@@ -35,8 +36,8 @@ func (g *Groups) BeginRestore(ctx context.Context, by auth.Identity, name string
 	return target, nil
 }
 
-// FinishRestore puts a filled keyspace in place of the one that it was made for. Clients then find
-// that all revisions which they know are compacted.
+// FinishRestore replaces the source keyspace with the filled target. Clients then find that all revisions
+// they have seen are compacted.
 func (g *Groups) FinishRestore(ctx context.Context, by auth.Identity, target *state.Keyspace) error {
 	m := g.moveTo(target, by)
 	if m.source == nil || !m.source.Ready() {
@@ -48,7 +49,7 @@ func (g *Groups) FinishRestore(ctx context.Context, by auth.Identity, target *st
 	if err := m.from.do(ctx, state.FreezeKeyspace(m.source.ID(), target.ID(), true)); err != nil {
 		return err
 	}
-	source := m.from.machine.Load().FindID(m.source.ID()) // a snapshot may have replaced the state
+	source := m.from.machine.Load().FindID(m.source.ID()) // a snapshot may have replaced the state machine
 	if source == nil {
 		return state.ErrKeyspaceNotFound
 	}
@@ -58,13 +59,13 @@ func (g *Groups) FinishRestore(ctx context.Context, by auth.Identity, target *st
 	return g.First().do(ctx, state.SwitchKeyspace(target.ID(), m.termBase()))
 }
 
-// AbandonRestore deletes the target of a restore that failed. Its keyspace is then as it was.
+// AbortRestore deletes the target of a failed restore, which leaves the source keyspace unchanged.
 func (g *Groups) AbandonRestore(ctx context.Context, target *state.Keyspace) error {
 	return g.First().do(ctx, state.AbandonKeyspace(target.ID()))
 }
 
-// openAfter opens a filled keyspace. If rev is not 0, clients may know revisions of another keyspace
-// in its place, up to rev.
+// openAfter opens a filled keyspace for clients. If rev is not 0, clients may have seen revisions up to rev
+// under the same name, so the keyspace's revisions continue after rev.
 func (h *Host) openAfter(ctx context.Context, by auth.Identity, id state.KeyspaceID, rev int64) error {
 	c := state.OpenKeyspace(id)
 	c.By = by
@@ -89,7 +90,7 @@ func (h *Host) openAfter(ctx context.Context, by auth.Identity, id state.Keyspac
 
 var errNoGroup = errors.New("this member has not opened the group yet")
 
-// moveTo returns the move that ends with a target in place of its source.
+// newMove returns the move that replaces a source keyspace with target.
 func (g *Groups) moveTo(target *state.Keyspace, by auth.Identity) *move {
 	m := &move{g: g, by: by, target: target, to: g.hostOf(target)}
 	if m.source = g.withKeys(g.Machine().FindID(target.Info().From)); m.source != nil {

@@ -13,23 +13,23 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// leaderWatch notices when the leader changes.
+// leaderState tracks leader changes, and the leases that this member expires while it is the leader.
 type leaderWatch struct {
 	mu      sync.Mutex
-	changed chan struct{} // closed at the next change
+	changed chan struct{} // closed at the next leader change
 	leader  uint64
 
-	// leases are the registries whose clocks this member runs as the leader of term; none if it
-	// does not lead. catalog is the value of Machine.CatalogChanges when they were listed.
-	// nextLeases is the position in leases at which expireLeases begins, so that a keyspace with
-	// many expired leases does not delay the others. All four belong to the raft goroutine.
+	// leases lists the lease registries for which this member is primary as the leader of term; it is nil on
+	// a follower. catalogChanges is Machine.CatalogChanges at the time the list was built. nextLeases is the
+	// position in leases at which expireLeases starts, so that a keyspace with many expired leases does not
+	// starve the others. All four are owned by the raft goroutine.
 	leases     []leasesOf
 	term       uint64
 	catalog    uint64
 	nextLeases int
 }
 
-// leasesOf are the leases of a keyspace.
+// keyspaceLeases is the lease registry of one keyspace.
 type leasesOf struct {
 	*lease.Registry
 	keyspace state.KeyspaceID
@@ -44,9 +44,9 @@ func (h *Host) LeaderChanged() <-chan struct{} {
 	return h.leader.changed
 }
 
-// noteLeader tells waiters that the leader changed, and starts or stops the clocks of the
-// leases, which run on the leader only. A new leader gives each lease its full TTL again,
-// since it does not know when the lease was last renewed.
+// updateLeader notifies waiters of a leader change, and promotes or demotes the lease registries, since only
+// the leader expires leases. A new leader resets each lease to its full TTL, because it does not know when
+// the lease was last renewed.
 func (h *Host) noteLeader() {
 	s := h.replica.Status()
 	h.leader.mu.Lock()
@@ -66,14 +66,14 @@ func (h *Host) noteLeader() {
 	if h.leader.leases == nil || h.leader.term != s.Term {
 		h.leader.leases, h.leader.term = nil, s.Term
 		h.runLeases()
-		h.c.Logger.Info("this member leads now", "member", fmt.Sprintf("%x", h.c.ID), "term", s.Term)
+		h.c.Logger.Info("this member became the leader", "member", fmt.Sprintf("%x", h.c.ID), "term", s.Term)
 	} else if h.leader.catalog != h.machine.Load().CatalogChanges() {
 		h.runLeases()
 	}
 }
 
-// runLeases starts the lease clocks that do not run here yet, and stops them for keyspaces that are
-// about to move.
+// promoteLeases starts lease expiry for the keyspaces in which it is not running yet, and stops it for frozen
+// keyspaces.
 func (h *Host) runLeases() {
 	m := h.machine.Load()
 	h.leader.catalog = m.CatalogChanges()
@@ -86,18 +86,18 @@ func (h *Host) runLeases() {
 		if !k.Ready() {
 			continue
 		}
-		if k.Info().Frozen != 0 { // nobody can renew its leases, so that they must not run
+		if k.Info().Frozen != 0 { // its leases cannot be renewed, so they must not expire
 			k.Leases().Demote()
 			continue
 		}
-		if !running[k.Leases()] || !k.Leases().IsPrimary() { // its keyspace may have been deleted, and be back
+		if !running[k.Leases()] || !k.Leases().IsPrimary() { // the keyspace may have been deleted and undeleted
 			k.Leases().Promote(h.leaseTime(), h.c.TickInterval*time.Duration(h.c.ElectionTicks))
 		}
 		h.leader.leases = append(h.leader.leases, leasesOf{k.Leases(), k.ID()})
 	}
 }
 
-// MoveLeader transfers leadership to another voter. It works on the leader only.
+// MoveLeader transfers leadership to another voter. It must be called on the leader.
 func (h *Host) MoveLeader(ctx context.Context, target uint64) error {
 	s := h.Status()
 	if !slices.Contains(h.machine.Load().ConfState().Voters, target) {
@@ -127,9 +127,9 @@ func (h *Host) MoveLeader(ctx context.Context, target uint64) error {
 	}
 }
 
-// HandOver transfers leadership to another voter before a planned stop. It tries the
-// successors in their order until the context ends. It does nothing if this member does
-// not lead, or has no successor.
+// TransferLeadership transfers leadership to another voter before a graceful shutdown. It tries the
+// candidates in order until one succeeds or the context is done. It does nothing if this member is not the
+// leader or there is no candidate.
 func (h *Host) HandOver(ctx context.Context) error {
 	for {
 		if !h.Status().IsLeader() {
@@ -151,9 +151,9 @@ func (h *Host) HandOver(ctx context.Context) error {
 	}
 }
 
-// successors returns the other voters that are connected and stay in the cluster, the longest
-// connected first. On the leader, voters that have not stored everything that is committed come
-// last, since their disks may hang.
+// transferCandidates returns the other voters that are connected and not leaving, longest connected first. On
+// the leader, voters that have not stored all committed entries come last, because their disks may be
+// stalled.
 func (h *Host) successors() []uint64 {
 	s, home := h.replica.Status(), h.home()
 	lacks := func(id uint64) int {
@@ -176,22 +176,21 @@ func (h *Host) successors() []uint64 {
 }
 
 const (
-	// spreadElections is how many election timeouts lie between two looks at who leads.
+	// balanceElectionTimeouts is the number of election timeouts between leader balancing checks.
 	spreadElections = 2
-	// A member that lacks more than spreadLag entries does not get the leadership.
+	// maxBalanceLagEntries is how far a member may lag and still receive leadership for balancing.
 	spreadLag = 1000
 )
 
-// spread gives the leadership of this group to a member that leads fewer groups, so that the
-// groups' leaders spread over the members. It is called at each tick. The first group stays
-// where it is: its leader is chosen by people, too.
+// balanceLeaders transfers leadership of this group to a member that leads fewer groups. It is called on
+// every tick. The first group is exempt, because administrators also choose its leader, with MoveLeader.
 func (h *Host) spread() {
 	if h.ticks++; h.ticks%uint64(spreadElections*h.c.ElectionTicks) != 0 || h.isFirst() {
 		return
 	}
 	s := h.replica.Status()
-	// A member whose disk or applying hangs answers, too. But it has not stored or applied what was
-	// committed at the last look.
+	// A member whose disk or apply is stalled still responds to heartbeats, but it will not have stored or
+	// applied what was committed at the previous check.
 	before := h.spreadFrom
 	h.spreadFrom = s.Committed
 	if !s.IsLeader() {
@@ -202,12 +201,12 @@ func (h *Host) spread() {
 		leader := o.replica.Status().Leader
 		led[leader]++
 		if leader == s.ID && o.c.Group > h.c.Group {
-			return // that one goes first
+			return // the group with the higher ID moves first
 		}
 	}
 	target := uint64(0)
 	for _, id := range h.successors() {
-		// A process that hangs keeps its connection. It must not get the leadership.
+		// A hung process keeps its connection open, but must not become the leader.
 		answers := h.heard[id]+1 >= h.ticks
 		steady := h.c.Runtime.Now().Sub(h.peers.Connected(id)) >= min(healthyFor, spreadElections*time.Duration(h.c.ElectionTicks)*h.c.TickInterval)
 		if answers && steady && s.Progress[id] >= before && h.replica.MayHaveApplied(id, before) && s.Progress[id]+spreadLag >= s.Progress[s.ID] && (target == 0 || led[id] < led[target]) {
@@ -215,7 +214,7 @@ func (h *Host) spread() {
 		}
 	}
 	if target != 0 && led[s.ID]-led[target] >= 2 {
-		h.c.Logger.Info("this member leads more groups than another one, which gets the leadership", "group", h.c.Group, "member", target)
+		h.c.Logger.Info("transferring leadership to a member that leads fewer groups", "group", h.c.Group, "member", target)
 		h.replica.TransferLeader(target)
 	}
 }

@@ -5,24 +5,24 @@ import (
 	"time"
 )
 
-// leasePatience is how long the clock of leases runs on while a renewal would have to wait.
+// leaseStallTolerance returns how long the lease clock keeps running while renewals are blocked.
 func (h *Host) leasePatience() time.Duration { return max(time.Second, 3*h.c.TickInterval) }
 
-// leaseClock has the time by which leases expire. It stands still while nobody could renew one,
-// because this member applies nothing: the disks hang, or it waits for a flush.
+// leaseClock is the clock by which leases expire. It pauses while no client can renew a lease because this
+// member applies nothing, for example while disks are stalled or apply waits for a flush.
 type leaseClock struct {
 	patience time.Duration
 
 	mu sync.Mutex
-	// A renewal that came at the time since waits until the entry goal is applied. behind is how
-	// long the clock had stood still before that.
+	// A renewal that arrived at the time since is blocked until targetIndex is applied. pausedTotal is how
+	// long the clock had been paused before that.
 	since  time.Time
 	goal   uint64
 	behind time.Duration
 }
 
-// note is called at each tick with the commit index and the applied index. current: an entry of
-// this term is applied. Before that, a leader renews nothing.
+// update is called on every tick with the commit index and the applied index. termApplied is set once an
+// entry of the current term is applied; before that, a leader renews no leases.
 func (c *leaseClock) note(now time.Time, committed, applied uint64, current bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -32,7 +32,8 @@ func (c *leaseClock) note(now time.Time, committed, applied uint64, current bool
 	}
 }
 
-// stoodStill is for how long the clock has stood still since the last renewal that could work.
+// currentPause returns how long the clock has been paused since the last time that a renewal could have
+// succeeded.
 func (c *leaseClock) stoodStill(now time.Time) time.Duration {
 	return max(0, now.Sub(c.since)-c.patience)
 }
@@ -43,7 +44,7 @@ func (c *leaseClock) read(now time.Time) time.Time {
 	return now.Add(-c.behind - c.stoodStill(now))
 }
 
-// leaseTime is the time that counts for leases.
+// leaseTime returns the current time of the lease clock.
 func (h *Host) leaseTime() time.Time { return h.leaseClock.read(h.c.Runtime.Now()) }
 
 func (h *Host) noteLeaseTime() {

@@ -11,22 +11,21 @@ import (
 )
 
 const (
-	// expireRate is how many leases, or keys of leases, may expire in a second, and expireBatch how
-	// many in one log entry. Writes wait until such an entry is applied.
+	// maxExpiriesPerSecond limits how many leases, or keys attached to them, expire per second, and
+	// maxExpiriesPerEntry how many expire in one Raft entry. Writes wait while such an entry is applied.
 	expireRate  = 40_000
 	expireBatch = 5_000
 )
 
-// expireLeases proposes to revoke expired leases. The proposal carries the term: if
-// another member leads by the time it is committed, it has no effect, since that leader's
-// clocks count.
+// expireLeases proposes the revocation of expired leases. The proposal carries the term, and has no effect if
+// another member is the leader when it commits, because only the current leader's expiry times are valid.
 func (h *Host) expireLeases() {
 	due := min(expireBatch, max(1, int(expireRate*h.c.TickInterval/time.Second)))
 	now, first := h.leaseTime(), h.leader.nextLeases
 	for i := range h.leader.leases {
 		at := (first + i) % len(h.leader.leases)
 		if due <= 0 {
-			h.leader.nextLeases = at // the next tick goes on
+			h.leader.nextLeases = at // resume here on the next tick
 			return
 		}
 		r := h.leader.leases[at]
@@ -41,24 +40,25 @@ func (h *Host) expireLeases() {
 		h.c.Observer.Expiring(r.keyspace, h.leader.term, ids)
 		c := state.LeaseExpire(h.leader.term, ids)
 		c.Keyspace = r.keyspace
-		// Nobody waits for the result: Expired returns the leases again if they remain.
+		// The result is not needed: Expired returns the leases again if they still exist.
 		if _, err := h.replica.Proposals.Add(c); err != nil {
-			h.c.Logger.Warn("expired leases could not be revoked yet; this is tried again", "leases", len(ids), "error", err)
+			h.c.Logger.Warn("failed to propose the revocation of expired leases; will retry", "leases", len(ids), "error", err)
 		}
 	}
 }
 
-// leaseRequest names a lease to the leader.
+// leaseRequest identifies a lease in a request to the leader.
 type leaseRequest struct {
 	Keyspace state.KeyspaceID `json:"keyspace"`
 	Lease    lease.ID         `json:"lease"`
 }
 
-// revokeWait is the time between two looks at a lease that has expired.
+// revokePollInterval is the time between checks whether an expired lease has been revoked.
 const revokeWait = 20 * time.Millisecond
 
-// answerLease runs on the leader. A client that wants to renew an expired lease gets its answer, as in
-// etcd, when the lease and its keys are gone. If another leader comes first, that one answers.
+// serveLease serves a lease request on the leader. As in etcd, the response to a keep-alive for an expired
+// lease is delayed until the lease and its keys are deleted. If the leader changes first, the new leader
+// responds.
 func (h *Host) answerLease(ctx context.Context, kind string, r leaseRequest) (callAnswer, error) {
 	for {
 		a, err := h.answerLeaseNow(ctx, kind, r)
@@ -78,7 +78,7 @@ func (h *Host) answerLeaseNow(ctx context.Context, kind string, r leaseRequest) 
 		return callAnswer{}, err
 	}
 	k := h.machine.Load().FindID(r.Keyspace)
-	if k == nil || !k.Ready() || k.Info().Frozen != 0 { // the clocks of its new place may run already
+	if k == nil || !k.Ready() || k.Info().Frozen != 0 { // the target group of a move may already be expiring its leases
 		return callAnswer{}, state.ErrKeyspaceNotFound
 	}
 	if kind == callRenew || kind == callRenewIn {
@@ -89,11 +89,11 @@ func (h *Host) answerLeaseNow(ctx context.Context, kind string, r leaseRequest) 
 	return callAnswer{TTLMillis: left.Milliseconds()}, err
 }
 
-// awaitClocks returns once this member's clocks decide about leases. It begins with a
-// linearizable read, since a leader that was replaced and does not know it must not renew leases.
-// Such a read may have begun before this member was elected. Then the log may still have a
-// revocation of the last leader, and the read is repeated. If this leader's disk hangs, the read
-// ends only when it hands over. Then the next leader has to be asked.
+// awaitLeasePrimary returns once this member is authoritative for lease expiry. It starts with a linearizable
+// read, because a deposed leader that does not know it yet must not renew leases. That read may have started
+// before this member was elected, in which case the log may still hold a revocation from the previous leader,
+// and the read is repeated. If this leader's disk is stalled, the read returns only when leadership is
+// transferred, and the request has to go to the new leader.
 func (h *Host) awaitClocks(ctx context.Context) error {
 	for {
 		changed := h.LeaderChanged()
@@ -115,12 +115,13 @@ func (h *Host) awaitClocks(ctx context.Context) error {
 	}
 }
 
-// RenewLease gives a lease its full TTL again, and returns the TTL.
+// RenewLease resets a lease to its full TTL, and returns the TTL.
 func (h *Host) RenewLease(ctx context.Context, id lease.ID) (ttlSeconds int64, err error) {
 	return h.renewLease(ctx, state.DefaultKeyspace, id)
 }
 
-// renewLease skips the encoding on the leader, which answers all renewals in the end.
+// renewLease renews a lease in a keyspace. The leader, which ultimately serves all renewals, skips encoding
+// the request.
 func (h *Host) renewLease(ctx context.Context, in state.KeyspaceID, id lease.ID) (ttlSeconds int64, err error) {
 	if h.replica.Status().IsLeader() {
 		a, err := h.answerLease(ctx, callRenew, leaseRequest{in, id})
@@ -132,8 +133,8 @@ func (h *Host) renewLease(ctx context.Context, in state.KeyspaceID, id lease.ID)
 	return a.TTLMillis / 1000, err
 }
 
-// RenewLeaseAtOnce renews a lease if it need not wait: when this member is the leader
-// and the only voter. ok tells whether the lease was renewed.
+// TryRenewLease renews a lease if that is possible without blocking, which is the case when this member is
+// the leader and the only voter. ok reports whether the lease was renewed.
 func (h *Host) RenewLeaseAtOnce(id lease.ID) (ttlSeconds int64, ok bool) {
 	return h.renewLeaseAtOnce(h.machine.Load().Leases(), id)
 }
@@ -146,7 +147,7 @@ func (h *Host) renewLeaseAtOnce(of *lease.Registry, id lease.ID) (ttlSeconds int
 	return ttl, err == nil
 }
 
-// LeaseRemaining is the time that a lease has left.
+// LeaseRemaining returns the remaining TTL of a lease.
 func (h *Host) LeaseRemaining(ctx context.Context, id lease.ID) (time.Duration, error) {
 	return h.leaseRemaining(ctx, state.DefaultKeyspace, id)
 }
@@ -156,8 +157,8 @@ func (h *Host) leaseRemaining(ctx context.Context, in state.KeyspaceID, id lease
 	return time.Duration(a.TTLMillis) * time.Millisecond, err
 }
 
-// leaseCall asks the leader. Members of older versions only know the calls for the
-// default keyspace, whose body is just the lease.
+// callLease sends a lease request to the leader. Older versions support only the requests for the default
+// keyspace, whose body is just the lease ID.
 func (h *Host) leaseCall(ctx context.Context, kind, kindIn string, r leaseRequest) (callAnswer, error) {
 	var request any = r
 	if r.Keyspace == state.DefaultKeyspace {

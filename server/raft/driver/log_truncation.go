@@ -8,16 +8,14 @@ import (
 	"metastore.io/metastore/server/raft/replica"
 )
 
-// flushIsDue tells whether the engine should be flushed. An engine that writes a full
-// dump is flushed only once the log has grown by the size of the last dump, so that each
-// byte is written about twice. It is flushed earlier if the log may not grow that
-// large, and while the member is quiet.
+// isFlushDue reports whether the engine should be flushed. The memory engine writes a full snapshot in every
+// flush, so it is flushed only once the log has grown by the size of the last one; each byte is then written
+// about twice. It is flushed earlier if the log may not grow that large, or if the member is idle.
 func (h *Host) flushIsDue() bool {
 	s := h.retention.FlushState(h.c.SnapshotEntries)
 	if s.HasWaiter || h.mayReleaseLog() {
-		// The log may have grown little since the last flush. If that flush waited for a
-		// defragmentation, entries that were applied meanwhile are durable but still counted
-		// as unflushed.
+		// Flush even if the log has barely grown. If the last flush waited for a defragmentation, the entries
+		// applied in the meantime are durable but still counted as unflushed.
 		return true
 	}
 	growth := h.machine.Load().FlushCostBytes()
@@ -26,13 +24,13 @@ func (h *Host) flushIsDue() bool {
 	}
 	grown := h.log.BytesSince(s.FlushedIndex)
 	return s.Due && grown >= growth ||
-		s.DueWhenIdle && grown >= growth/retention.IdleFlushDivisor && !h.c.Runtime.Now().Before(h.images.next) // with an image
+		s.DueWhenIdle && grown >= growth/retention.IdleFlushDivisor && !h.c.Runtime.Now().Before(h.images.next) // only if a checkpoint may be written too
 }
 
-// holdsLog tells whether this quiet group keeps old parts of the log from being removed.
+// pinsWAL reports whether a few entries of this group keep old WAL segments from being reclaimed.
 func (h *Host) holdsLog() bool { return h.log.HoldsLog() }
 
-// mayReleaseLog tells whether a flush would let go of such parts.
+// flushWouldUnpinWAL reports whether a flush would let the WAL reclaim segments that this group pins.
 func (h *Host) mayReleaseLog() bool {
 	if !h.holdsLog() {
 		return false
@@ -41,8 +39,8 @@ func (h *Host) mayReleaseLog() bool {
 	return last >= first && (h.logRoom() < 0 || h.compactHeld(first, last) > 0)
 }
 
-// tickUpkeep is called at each tick. It wakes the upkeep goroutine if this group is quiet, or keeps
-// more of the log than usual: other groups may need the room, also if this one gets no more writes.
+// tickRetention is called on every tick. It wakes the flush goroutine if this group is idle or retains more
+// of the log than usual, because other groups may need the space even if this group receives no more writes.
 func (h *Host) tickUpkeep() {
 	if h.retention.Tick(h.c.Runtime.Now()) || h.holdsLog() || h.retention.RetainsForTransfers() {
 		signal(h.retention.Wake)
@@ -50,13 +48,13 @@ func (h *Host) tickUpkeep() {
 	h.retrySnapshots()
 }
 
-// flush makes the state durable, and then removes entries from the log that are no longer
-// needed. Invariant 4: it never removes an entry that is not durable in the engine.
+// flush makes the state machine durable, and then truncates the Raft log. It never removes an entry that is
+// not durable in the engine (invariant 4 in ARCHITECTURE.md).
 func (h *Host) flush() error {
 	m := h.machine.Load()
 	if !h.bigWrites.beginFlush(m.FlushCostBytes()) {
-		// Applying must not wait for this flush any more, since the snapshot is installed after what
-		// is to be applied. Its end wakes this goroutine again.
+		// Release an apply that waits for this flush, because the snapshot is installed only after the queued
+		// entries. releaseSnapshotSpace wakes this goroutine again.
 		h.retention.RecordFlush(0, 0)
 		return nil
 	}
@@ -68,13 +66,13 @@ func (h *Host) flush() error {
 	synced := time.Since(begin)
 	use(err == nil)
 	if h.machine.Load() != m {
-		return nil // a snapshot was installed meanwhile and the old state closed
+		return nil // a snapshot was installed concurrently and closed the old state machine
 	}
 	if err != nil {
 		return fmt.Errorf("flush the engine: %w", err)
 	}
-	// Applying may wait for this flush. It goes on once the log is shorter, since the log would
-	// otherwise grow by MaxUnflushedBytes a second time.
+	// Release a waiting apply only after the truncation. Otherwise the log could grow by MaxUnflushedBytes a
+	// second time.
 	if err := h.shortenLog(durable); err != nil {
 		return err
 	}
@@ -83,41 +81,40 @@ func (h *Host) flush() error {
 	return nil
 }
 
-// shortenLog removes entries that are durable in the engine, except those that compactTo
-// keeps for followers.
+// truncateLog removes the entries up to durable from the Raft log, except those that are retained for
+// followers.
 func (h *Host) shortenLog(durable uint64) error {
 	if keep := h.compactTo(durable); keep > 0 {
 		if err := h.c.Log.Compact(h.log.ID(), keep); err != nil {
-			return fmt.Errorf("shorten the log: %w", err)
+			return fmt.Errorf("truncate the Raft log: %w", err)
 		}
 	}
 	return nil
 }
 
-// PrepareRestart writes what makes the next start quick, see replica.PrepareRestart.
-// Call it after Close, and before the log and the state are closed. It does nothing if
-// the member failed or never started. If it fails, the next start takes longer, and
-// nothing is lost.
+// PrepareRestart speeds up the next startup; see replica.PrepareRestart. Call it after Close, and before
+// closing the WAL and the state machine. It does nothing if the member failed or never started. If it fails,
+// the next startup is slower but no data is lost.
 func (h *Host) PrepareRestart() {
 	if h.Err() != nil || h.peers == nil {
 		return
 	}
 	if !h.machine.Load().Settled() {
-		h.c.Logger.Info("the next start takes longer, since a compaction or a large delete is not finished: it reads all rows")
+		h.c.Logger.Info("the next startup will take longer: it must scan all rows, because a compaction or a large range delete is unfinished")
 	}
 	if err := h.prepareRestart(); err != nil {
-		h.c.Logger.Warn("the next start takes longer: could not prepare it", "error", err)
+		h.c.Logger.Warn("failed to prepare a fast restart; the next startup will take longer", "error", err)
 	}
 }
 
 func (h *Host) prepareRestart() error {
 	flushed := h.retention.FlushedIndex()
-	h.retention.ClearTransfers() // the next start does not know them
+	h.retention.ClearTransfers() // transfers do not survive a restart
 	return replica.PrepareRestart(h.c.Log, h.c.Engines, h.machine.Load(), flushed, h.compactToAtStop)
 }
 
-// compactToAtStop is compactTo for PrepareRestart. The only member of a cluster keeps no
-// entries, since it has no followers that could ask for them.
+// shutdownTruncationIndex is truncationIndex for PrepareRestart. A single-member cluster retains no entries,
+// because it has no followers that could need them.
 func (h *Host) compactToAtStop(durable uint64) uint64 {
 	if c := h.machine.Load().ConfState(); len(c.Voters)+len(c.Learners) == 1 {
 		return durable
@@ -125,11 +122,12 @@ func (h *Host) compactToAtStop(durable uint64) uint64 {
 	return h.compactTo(durable)
 }
 
-// compactTo returns the last index that the log no longer needs; 0: it needs all.
+// truncationIndex returns the last index that can be removed from the Raft log, or 0 if all entries are
+// needed.
 func (h *Host) compactTo(durable uint64) uint64 {
 	first := h.log.FirstIndex()
 	if durable > h.log.LastIndex() {
-		return 0 // a snapshot was just installed; the log is about to begin anew after it
+		return 0 // a snapshot was just installed, and the log is about to be reset
 	}
 	keepFrom := first
 	if h.holdsLog() {
@@ -142,7 +140,7 @@ func (h *Host) compactTo(durable uint64) uint64 {
 	if durable > h.c.CatchUpEntries {
 		keepFrom = max(first, durable-h.c.CatchUpEntries)
 	}
-	// Keep half as many entries while they are too many bytes.
+	// Halve the retained entries until they fit into CatchUpBytes.
 	for keepFrom < durable && h.log.BytesSince(keepFrom) > h.retention.Limits.CatchUpBytes {
 		keepFrom += (durable-keepFrom)/2 + 1
 	}
@@ -152,13 +150,13 @@ func (h *Host) compactTo(durable uint64) uint64 {
 	return keepFrom - 1
 }
 
-// compactHeld is compactTo for a group that holds the log: it keeps only what connected members
-// still lack.
+// pinnedTruncationIndex is truncationIndex for a group that pins old WAL segments. It retains only the
+// entries that connected members still lack.
 func (h *Host) compactHeld(first, durable uint64) uint64 {
 	for id, match := range h.replica.Status().Progress {
 		has := h.retention.CoveredIndex(id, match)
 		if has > 0 && has+1 < first {
-			continue // it needs a snapshot in any case
+			continue // this member needs a snapshot anyway
 		}
 		if id != h.c.ID && !h.peers.Connected(id).IsZero() {
 			durable = min(durable, has)
@@ -170,10 +168,10 @@ func (h *Host) compactHeld(first, durable uint64) uint64 {
 	return durable
 }
 
-// hasFullBacklog tells whether this member applies entries so much more slowly than it logs them
-// that the log would fill the volume. It then takes no further entries of its leader, who sends them
-// again later. Only committed entries count: they can be applied whatever happens, but the others
-// may need the next message of the leader. As long as the volume has room, any backlog may grow.
+// applyBacklogFull reports whether apply lags so far behind the WAL that the WAL would fill the volume. The
+// member then drops further entries from the leader, which resends them later. Only committed entries count:
+// they can always be applied, whereas uncommitted ones may depend on the leader's next message. The backlog
+// is unlimited while the volume has free space.
 func (h *Host) hasFullBacklog() bool {
 	applied, most, isLimited := h.retention.BacklogLimit()
 	if !isLimited || h.log.BytesSince(applied)-h.log.BytesSince(h.replica.Status().Committed) <= most {
@@ -182,12 +180,12 @@ func (h *Host) hasFullBacklog() bool {
 	return h.c.LogRoom == nil || h.c.LogRoom() < 0
 }
 
-// maxKeptEntries is how many entries the log keeps for members that catch up after a
-// snapshot. Each of them takes about 50 bytes of memory.
+// maxRetainedEntries limits the entries that are retained for members that are catching up after a snapshot.
+// Each entry costs about 50 bytes of memory.
 const maxKeptEntries = 2 << 20
 
-// keepForTransfers is neededFrom with the limits of this host. Its result is no less than first,
-// where the log begins.
+// retainForTransfers lowers keepFrom so that the log retains the entries that follow recent snapshots, within
+// this driver's limits. The result is never below first, the log's first index.
 func (h *Host) keepForTransfers(first, keepFrom uint64) uint64 {
 	h.retention.ExpireDisconnected(func(id uint64) bool { return !h.peers.Connected(id).IsZero() }, h.c.Runtime.Now())
 	last := h.retention.AppliedIndex()
@@ -198,20 +196,21 @@ func (h *Host) keepForTransfers(first, keepFrom uint64) uint64 {
 	keepsUp := func(match uint64) bool { return h.keepsUp(match, last) }
 	needed, dropped := h.retention.FirstNeededIndex(keepFrom, h.replica.Status().Progress, keepsUp, fits)
 	for _, id := range dropped {
-		h.c.Logger.Warn("the volume has no room for the log that a member needs after its snapshot; the member needs another one",
+		h.c.Logger.Warn("not enough space on the volume to retain the log entries that a member needs after its snapshot; the "+
+			"member will need another snapshot",
 			"peer", fmt.Sprintf("%x", id))
 	}
 	return max(first, needed)
 }
 
-// keepsUp tells whether a member whose log has all up to match lacks much less than the log keeps
-// for every follower. last is the newest applied index.
+// isFollowerCaughtUp reports whether a follower with the given match index lags by much less than the log
+// retains for every follower. last is the applied index.
 func (h *Host) keepsUp(match, last uint64) bool {
 	return match+h.c.CatchUpEntries/2 >= last &&
 		h.log.BytesSince(match) <= h.retention.Limits.CatchUpBytes/4
 }
 
-// logRoom is Config.LogRoom.
+// walHeadroomBytes calls Config.WALHeadroomBytes, and returns a huge value if there is no limit.
 func (h *Host) logRoom() int64 {
 	if h.c.LogRoom == nil {
 		return 1 << 60

@@ -2,29 +2,27 @@ package driver
 
 import "metastore.io/metastore/server/raft/replica"
 
-// Manual is a host that starts no goroutines. Its caller, the simulator, does the work
-// of the five goroutines by calling their turns, in any order. A turn of a goroutine
-// must end before the next turn of the same goroutine begins.
+// Manual is a Driver that starts no goroutines. The simulator does the work of the five goroutines by calling
+// their steps in any order. A step must return before the next step of the same goroutine starts.
 type Manual struct{ *Host }
 
-// StartManually takes the place of Start.
+// StartManually is used instead of Start, and returns the driver as a Manual.
 func (h *Host) StartManually(p Peers, contacts map[uint64][]string) (Manual, error) {
 	h.begin(p, contacts)
 	return Manual{h}, h.firstTurn()
 }
 
-// RaftTurn is a turn of the raft goroutine. ticked: a heartbeat interval has passed
-// since the last turn with ticked.
+// StepRaft runs one step of the raft goroutine. ticked is set if a heartbeat interval has passed since the
+// last tick.
 func (m Manual) RaftTurn(ticked bool) error { return m.raftTurn(ticked) }
 
-// LogTurn is a turn of the log goroutine.
+// StepWAL runs one step of the WAL goroutine.
 func (m Manual) LogTurn() error { return m.logTurn() }
 
-// ApplyTurn is a turn of the apply goroutine; more asks for another one soon.
+// StepApply runs one step of the apply goroutine. more reports whether another step should follow soon.
 func (m Manual) ApplyTurn() (more bool, err error) { return m.applyTurn() }
 
-// UpkeepTurn is a turn of the upkeep goroutine. With now it flushes even if no flush is
-// due.
+// StepFlush runs one step of the flush goroutine. With force, it flushes even if no flush is due.
 func (m Manual) UpkeepTurn(now bool) error {
 	if now {
 		return m.flush()
@@ -32,10 +30,10 @@ func (m Manual) UpkeepTurn(now bool) error {
 	return m.upkeepTurn()
 }
 
-// ReadTurn is a turn of the read goroutine.
+// StepScan runs one step of the scan goroutine.
 func (m Manual) ReadTurn() error { return m.readTurn() }
 
-// Woken tells which goroutines have work since the last call.
+// PendingWakeups reports which goroutines were woken since the last call.
 func (m Manual) Woken() (raft, log, apply, upkeep, read bool) {
 	return takeSignal(m.inbox.wake), takeSignal(m.appends.wake), takeSignal(m.applies.wake), takeSignal(m.Host.retention.Wake), takeSignal(m.reads.wake)
 }
@@ -49,11 +47,11 @@ func takeSignal(wake <-chan struct{}) bool {
 	}
 }
 
-// Replica is the replica that the turns drive. Only Do may change it.
+// Replica returns the driver's replica. It may be modified only through Do.
 func (m Manual) Replica() *replica.Replica { return m.replica }
 
-// Do makes the next raft turn call f.
+// Do schedules f for the next raft step.
 func (m Manual) Do(f func(*replica.Replica) error) { m.inbox.do(f) }
 
-// PrepareRestart is like Host's, but returns its error.
+// PrepareRestart is like Driver.PrepareRestart, but returns the error instead of logging it.
 func (m Manual) PrepareRestart() error { return m.prepareRestart() }

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// healthyFor is how long a member must be connected to count as healthy.
+	// minHealthyDuration is how long a member must have been connected to count as healthy.
 	healthyFor = 5 * time.Second
 	// learnerWait is how long a promotion waits for a connected learner to catch up, and
 	// learnerPollInterval how often it checks the learner's progress.
@@ -21,8 +21,8 @@ const (
 	learnerPollInterval = 5 * time.Millisecond
 )
 
-// ChangeMembers makes the leader check and propose a membership change. Once the change
-// is applied here, it returns the new members.
+// ChangeMembers has the leader validate and propose a membership change. It returns the new member list once
+// this member has applied the change.
 func (h *Host) ChangeMembers(ctx context.Context, c state.MemberChange) ([]state.Member, error) {
 	body, err := json.Marshal(c)
 	if err != nil {
@@ -32,18 +32,18 @@ func (h *Host) ChangeMembers(ctx context.Context, c state.MemberChange) ([]state
 	if err != nil {
 		return h.refusedChange(ctx, c, a, err)
 	}
-	// The leader has applied the change, but the caller may ask this member next. Do not
-	// use ReadBarrier here: it needs a quorum, and the new members may have none yet, for
-	// example when the second member of a cluster is still to be started.
+	// The leader has applied the change, but the client may query this member next. ReadBarrier would not
+	// work here: it needs a quorum, which the new membership may not have yet, for example when the second
+	// member of a cluster has not been started.
 	if err := h.awaitApplied(ctx, a.Index); err != nil && !h.machine.Load().Removed(h.c.ID) {
 		return nil, err
 	}
 	return a.Members, nil
 }
 
-// refusedChange answers a change that the leader has refused. If the change was sent twice,
-// the first leader may have made it without being able to answer. The second leader then
-// refuses to repeat it.
+// resolveRejectedChange handles a membership change that the leader rejected. If the request was retried, the
+// first leader may have applied the change without responding, and the second leader rejected it as a
+// duplicate. That counts as success.
 func (h *Host) refusedChange(ctx context.Context, c state.MemberChange, a callAnswer, err error) ([]state.Member, error) {
 	if !a.Repeated || h.ReadBarrier(ctx) != nil || !membership.IsApplied(h.machine.Load(), c) {
 		return nil, err
@@ -51,9 +51,9 @@ func (h *Host) refusedChange(ctx context.Context, c state.MemberChange, a callAn
 	return h.machine.Load().Members(), nil
 }
 
-// changeMembers runs on the leader, one change at a time. A leader that is to be removed
-// first transfers its leadership. Otherwise it might hold entries that no other member
-// has, and the remaining one of two voters could not be elected.
+// changeMembers performs a membership change on the leader, one at a time. A leader that is to be removed
+// transfers leadership first. Otherwise it might hold entries that no other member has, and the remaining
+// voter of a two-voter cluster could not be elected.
 func (h *Host) changeMembers(ctx context.Context, c state.MemberChange) (answer callAnswer, err error) {
 	if c.Kind == state.Promote {
 		defer func() { h.c.Observer.Promoted(err) }()
@@ -79,7 +79,7 @@ func (h *Host) changeMembers(ctx context.Context, c state.MemberChange) (answer 
 		if !h.Status().IsLeader() {
 			return callAnswer{}, membership.ErrLeadershipLost
 		}
-		if len(h.machine.Load().Groups()) > 0 { // with several groups, a leader cannot remove itself
+		if len(h.machine.Load().Groups()) > 0 { // with multiple groups, a leader cannot remove itself
 			return callAnswer{}, replica.ErrUnhealthy
 		}
 	}
@@ -103,9 +103,9 @@ func (h *Host) changeMembers(ctx context.Context, c state.MemberChange) (answer 
 	return callAnswer{Members: h.machine.Load().Members(), Index: r.Index}, nil
 }
 
-// awaitLearner gives a connected learner up to learnerWait to catch up. A learner applies committed
-// entries while it still syncs them to its WAL, so it can report that it is ready before the leader
-// has its acknowledgment. In a short log, one such entry is more than readyPercent allows.
+// awaitLearner gives a connected learner up to learnerWait to catch up. A learner applies committed entries
+// while it is still syncing them to its WAL, so it can report that it is ready before the leader has its
+// acknowledgment. In a short log, one such entry is more lag than membership.CheckLearnerReady allows.
 func (h *Host) awaitLearner(ctx context.Context, id uint64) {
 	ctx, cancel := context.WithTimeout(ctx, learnerWait)
 	defer cancel()
@@ -116,7 +116,8 @@ func (h *Host) awaitLearner(ctx context.Context, id uint64) {
 	}
 }
 
-// readyInOthers refuses a learner that lacks the log of another group.
+// checkLearnerInOtherGroups returns an error unless the learner has caught up in all groups other than the
+// first.
 func (h *Host) readyInOthers(ctx context.Context, learner uint64) error {
 	body, err := json.Marshal(learner)
 	if err != nil {
@@ -133,8 +134,8 @@ func (h *Host) readyInOthers(ctx context.Context, learner uint64) error {
 	return nil
 }
 
-// removeFromAll says that a member is to leave, and waits until it was removed from all groups.
-// If this member stops meanwhile, the next leader goes on.
+// removeFromAllGroups marks a member as leaving, and waits until all groups have removed it. If this member
+// stops in the meantime, the next leader completes the removal.
 func (h *Host) removeFromAll(ctx context.Context, id uint64) (callAnswer, error) {
 	if err := h.do(ctx, state.LeaveMember(id)); err != nil {
 		return callAnswer{}, err
@@ -150,11 +151,11 @@ func (h *Host) removeFromAll(ctx context.Context, id uint64) (callAnswer, error)
 	}
 }
 
-// checkChange checks a change against the state after all earlier changes. It calls
-// ReadBarrier to wait until those are applied; raft would refuse a second change before.
+// checkChange validates a membership change against the state after all earlier changes. It calls ReadBarrier
+// to wait until those are applied, since Raft allows only one pending change.
 //
-// If the current state already refuses the change, the wait is short. Without a quorum
-// ReadBarrier never succeeds, and the refusal tells the caller more than a timeout.
+// If the current state already rejects the change, the wait is limited to an election timeout. Without a
+// quorum ReadBarrier never succeeds, and the rejection is more useful to the client than a timeout.
 func (h *Host) checkChange(ctx context.Context, c state.MemberChange) error {
 	check := func() error {
 		m := h.machine.Load()
@@ -178,8 +179,8 @@ func (h *Host) checkChange(ctx context.Context, c state.MemberChange) error {
 	return check()
 }
 
-// checkQuorum refuses to promote a learner that lags behind. With StrictReconfigCheck
-// it also refuses a change for which too few members are started or healthy.
+// checkQuorum rejects the promotion of a learner that has not caught up. With StrictReconfigCheck, it also
+// rejects a change for which too few members are started or healthy.
 func (h *Host) checkQuorum(m *state.Machine, c state.MemberChange) error {
 	if c.Kind == state.Promote {
 		if err := membership.CheckLearnerReady(h.replica.Status(), c.Member.ID); err != nil {

@@ -10,29 +10,29 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Observer is told what the host does and how long it takes. Its methods run
-// concurrently, and must not block: the goroutine that does the work waits for them.
+// Observer receives the driver's events and their durations, for metrics. Its methods are called concurrently
+// from the goroutines that do the work, and must not block.
 type Observer interface {
-	// Applied: a run of committed entries was applied and published.
+	// Applied is called after a batch of committed entries was applied and published.
 	Applied(took time.Duration)
-	// Swept: a step of a compaction removed rows. No entries were applied meanwhile.
+	// CompactionStep is called after a compaction step removed rows. No entries were applied during pause.
 	Swept(pause time.Duration, rows uint64)
-	// SweepEnded: a compaction has removed its last row.
+	// CompactionFinished is called after a compaction removed its last row.
 	SweepEnded(took time.Duration)
-	// Flushed: the state was made durable, which took sync, and then the log was
-	// shortened.
+	// Flushed is called after an engine flush and the log truncation that follows it. sync is the duration of
+	// the flush alone.
 	Flushed(sync, total time.Duration)
-	// SnapshotStored: a received snapshot was stored. sync is the time between its last
-	// row and when it was durable.
+	// SnapshotStored is called after a received snapshot was stored. sync is the time from its last row until
+	// it was durable.
 	SnapshotStored(sync, total time.Duration)
-	// Promoted: this member, as leader, promoted a learner, or failed to.
+	// Promoted is called on the leader with the outcome of a learner promotion.
 	Promoted(err error)
-	// Expiring: this member, as leader of a term, proposes to revoke expired leases of a
-	// keyspace.
+	// LeasesExpired is called when this member, as the leader of term, proposes the revocation of a
+	// keyspace's expired leases.
 	Expiring(in state.KeyspaceID, term uint64, leases []lease.ID)
 }
 
-// Unobserved is an Observer that does nothing. Embed it to implement some methods only.
+// NopObserver is an Observer that does nothing. Embed it to implement only some of the methods.
 type Unobserved struct{}
 
 func (Unobserved) Applied(time.Duration)                         {}
@@ -43,26 +43,26 @@ func (Unobserved) SnapshotStored(time.Duration, time.Duration)   {}
 func (Unobserved) Promoted(error)                                {}
 func (Unobserved) Expiring(state.KeyspaceID, uint64, []lease.ID) {}
 
-// Counts counts what happened on this member since its start.
+// Stats holds the driver's counters since the member started.
 type Counts struct {
-	// SlowApplies counts applies that took longer than WarnApplyAfter.
+	// SlowApplies counts the applies that took longer than Config.SlowApplyThreshold.
 	SlowApplies uint64
-	// LateHeartbeats counts heartbeats that this member, as leader, sent too late.
+	// LateHeartbeats counts the heartbeats that this member sent late as the leader.
 	LateHeartbeats uint64
-	// SlowReads counts rounds of linearizable reads that were repeated because no answer
-	// came. FailedReads counts reads that got no answer.
+	// SlowReads counts the ReadIndex requests that were retried for lack of a response. FailedReads counts
+	// the linearizable reads that timed out or were canceled.
 	SlowReads, FailedReads uint64
-	// Installing: a received snapshot is replacing the state just now.
+	// InstallingSnapshot is set while a received snapshot is being installed.
 	Installing bool
 }
 
-// counters holds the values for Counts.
+// counters holds the live values behind Stats.
 type counters struct {
 	slowApplies, lateHeartbeats, failedReads atomic.Uint64
 	installing                               atomic.Bool
 }
 
-// Counts returns the counts so far.
+// Stats returns the current counters.
 func (h *Host) Counts() Counts {
 	return Counts{
 		SlowApplies: h.counters.slowApplies.Load(), LateHeartbeats: h.counters.lateHeartbeats.Load(),
@@ -71,15 +71,15 @@ func (h *Host) Counts() Counts {
 	}
 }
 
-// heartbeatClock finds heartbeats that a leader sends too late, because a slow disk or
-// too few cores held up its goroutine. It belongs to the raft goroutine.
+// heartbeatMonitor detects heartbeats that a leader sends late because a slow disk or CPU starvation delayed
+// the raft goroutine, which owns it.
 type heartbeatClock struct {
 	interval time.Duration
 	last     time.Time
 }
 
-// late is called at each tick, which is when a leader sends heartbeats. Ticks of a
-// follower do not count.
+// check is called on every tick, which is when a leader sends heartbeats, and reports whether and by how much
+// the tick is late. A follower's ticks are never late.
 func (c *heartbeatClock) late(now time.Time, leads bool) (by time.Duration, late bool) {
 	since := now.Sub(c.last)
 	first := c.last.IsZero()
@@ -91,15 +91,15 @@ func (c *heartbeatClock) late(now time.Time, leads bool) (by time.Duration, late
 	return since - c.interval, !first && since > 2*c.interval
 }
 
-// sweepClock measures how long compactions take. It belongs to the apply goroutine.
+// compactionTimer measures the duration of compactions. It is owned by the apply goroutine.
 type sweepClock struct {
 	o      Observer
 	logger *slog.Logger
 	begun  time.Time
 }
 
-// step notes a step of a compaction: when it began, whether there are more, and the
-// totals before and after it.
+// step records a compaction step, given its start time, whether more steps follow, and the totals before and
+// after it.
 func (c *sweepClock) step(begin time.Time, more bool, before, after state.Swept) {
 	if c.begun.IsZero() {
 		c.begun = begin
@@ -118,7 +118,7 @@ func (c *sweepClock) step(begin time.Time, more bool, before, after state.Swept)
 	}
 }
 
-// timedFlush is an engine that measures its last Flush.
+// flushTimingEngine wraps an engine and measures the duration of its last Flush.
 type timedFlush struct {
 	engine.Engine
 	took time.Duration

@@ -12,16 +12,16 @@ import (
 	"metastore.io/metastore/server/raft/replica"
 )
 
-// This file has the methods that the transport to the other members calls.
+// This file contains the methods that the peer transport calls, and the discovery of peer URLs.
 
-// Receive takes a raft message of a peer.
+// Receive queues a Raft message from a peer.
 func (h *Host) Receive(m *raftpb.Message) {
 	if m.GetTo() == h.c.ID {
 		h.inbox.message(m)
 	}
 }
 
-// Unreachable notes that messages of this group to a peer were lost.
+// Unreachable notifies Raft that messages of this group to a peer were dropped.
 func (h *Host) Unreachable(id uint64) {
 	h.inbox.do(func(r *replica.Replica) error {
 		r.ReportUnreachable(id)
@@ -29,7 +29,7 @@ func (h *Host) Unreachable(id uint64) {
 	})
 }
 
-// Unsent takes back a forwarded proposal that the transport could not send.
+// ProposalNotSent requeues a forwarded proposal that the transport could not send.
 func (h *Host) Unsent(m *raftpb.Message) {
 	h.inbox.do(func(r *replica.Replica) error {
 		r.Unsent(m.GetEntries())
@@ -37,11 +37,11 @@ func (h *Host) Unsent(m *raftpb.Message) {
 	})
 }
 
-// Refuses tells whether to refuse connections of a member because it was removed.
+// RejectsAsRemoved reports whether to reject a member's connections because it was removed from the cluster.
 func (h *Host) Refuses(id uint64) bool { return replica.MustTellRemoved(h.machine.Load(), h.c.ID, id) }
 
-// RemovedByPeers notes that a peer says this member was removed. Until a peer says so, a
-// removed member goes on and votes, see replica.MustTellRemoved.
+// RemovedByPeers handles a peer's report that this member was removed. Until then, a removed member keeps
+// running and voting; see replica.ShouldNotifyRemoved.
 func (h *Host) RemovedByPeers() {
 	h.removed.Do(func() {
 		h.c.Logger.Warn("this member was removed from the cluster", "member", fmt.Sprintf("%x", h.c.ID))
@@ -51,7 +51,7 @@ func (h *Host) RemovedByPeers() {
 	})
 }
 
-// Disconnected notes that the connection to a peer has ended, so that messages may be lost.
+// Disconnected handles the loss of the connection to a peer. Messages in flight may be lost.
 func (h *Host) Disconnected(id uint64) {
 	h.inbox.do(func(r *replica.Replica) error {
 		r.Disconnected(id)
@@ -59,38 +59,38 @@ func (h *Host) Disconnected(id uint64) {
 	})
 }
 
-// ProcessEnded notes that a peer's process has ended.
+// ProcessExited handles the exit of a peer's process.
 func (h *Host) ProcessEnded(id uint64) { h.inbox.processEnded(id) }
 
 const (
-	// maxContacts bounds the members whose URLs came from peers.
+	// maxLearnedPeers limits the number of members whose URLs were learned from peers.
 	maxContacts = 64
-	// membersTimeout is how long the peers may take to tell the members.
+	// listMembersTimeout limits how long the peers may take to list the members.
 	membersTimeout = 10 * time.Second
 )
 
-// contacts has peer URLs that came from the peers themselves. The state has the members'
-// URLs too, but as of the last applied entry: a member that was away for a while, or that
-// joins, may lack members, or have old URLs.
+// peerDirectory holds the peer URLs that were learned from the peers themselves. The state machine also has
+// the members' URLs, but only as of the applied index, so a member that was down for a while or is joining
+// may lack members or have outdated URLs.
 type contacts struct {
 	mu sync.Mutex
-	// urls has, by member, the URLs that the state lacks.
+	// urls holds the URLs that the state machine lacks, by member ID.
 	urls map[uint64][]string
-	// silent: this member connects to nobody yet, see admission.
+	// muted is set while this member must not connect to any peer; see admissionGate.
 	silent bool
-	// known has the members that the transport has URLs of.
+	// known is the set of members for which the transport has URLs.
 	known map[uint64]bool
-	// asking: the peers are being asked for the members.
+	// querying is set while a request for the member list is in flight.
 	asking bool
-	// lostTicks counts the ticks without a leader that this member can reach. It belongs
-	// to the raft goroutine.
+	// leaderlessTicks counts the consecutive ticks without a leader whose URLs are known. It is owned by the
+	// raft goroutine.
 	lostTicks int
 }
 
-// LearnURLs notes the URLs that a peer said it has.
+// LearnURLs records the peer URLs that a peer has advertised.
 func (h *Host) LearnURLs(id uint64, urls []string) { h.addContacts(map[uint64][]string{id: urls}) }
 
-// addContacts adds members' URLs to the contacts.
+// addPeerURLs adds members' URLs to the peer directory, and updates the transport if anything changed.
 func (h *Host) addContacts(members map[uint64][]string) {
 	c := &h.contacts
 	c.mu.Lock()
@@ -111,15 +111,15 @@ func (h *Host) addContacts(members map[uint64][]string) {
 	}
 }
 
-// setPeers gives the other members' URLs to the transport: first the URLs from the state,
-// then the ones that peers told.
+// setPeers passes the other members' URLs to the transport. URLs from the state machine come before those
+// learned from peers.
 func (h *Host) setPeers() {
 	if !h.isFirst() {
-		return // all groups have the same transport
+		return // all groups share one transport
 	}
 	c := &h.contacts
 	c.mu.Lock()
-	defer c.mu.Unlock() // held to the end, so that the newest URLs are set last
+	defer c.mu.Unlock() // held across SetPeers, so that the latest URLs win
 	if c.silent {
 		return
 	}
@@ -140,7 +140,7 @@ func (h *Host) setPeers() {
 			}
 		}
 		if len(urls[id]) == before {
-			delete(c.urls, id) // the state has them all
+			delete(c.urls, id) // the state machine has all of them
 		}
 	}
 	delete(urls, h.c.ID)
@@ -151,9 +151,8 @@ func (h *Host) setPeers() {
 	h.peers.SetPeers(urls)
 }
 
-// findLeader is called at each tick. Once this member has reached no leader for an
-// election timeout, it asks the peers for the members, and repeats that until it reaches
-// one.
+// discoverLeader is called on every tick. While this member knows no leader or lacks its URLs, it asks the
+// peers for the member list once per election timeout.
 func (h *Host) findLeader() {
 	if !h.isFirst() || !h.contacts.mayAsk(h.replica.Status().Leader, h.c.ID, h.c.ElectionTicks) {
 		return
@@ -165,14 +164,15 @@ func (h *Host) findLeader() {
 		defer cancel()
 		members, err := h.peers.Members(ctx)
 		if err != nil {
-			h.c.Logger.Debug("some peers did not tell the members", "error", err)
+			h.c.Logger.Debug("failed to get the member list from some peers", "error", err)
 		}
 		h.contacts.endAsking()
 		h.addContacts(members)
 	})
 }
 
-// mayAsk counts a tick, and tells whether it is time to ask the peers for the members.
+// shouldQuery counts a tick and reports whether it is time to ask the peers for the member list. If so, the
+// caller must call endQuery afterwards.
 func (c *contacts) mayAsk(leader, self uint64, electionTicks int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

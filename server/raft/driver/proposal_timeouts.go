@@ -9,19 +9,20 @@ import (
 	"metastore.io/metastore/server/raft/replica"
 )
 
-// A proposal may end late by up to 1/overdueShare of the request timeout.
+// Asynchronous proposals are checked for timeouts timeoutChecks times per request timeout, so a proposal may
+// time out late by that fraction.
 const overdueShare = 64
 
-// overdue ends the proposals of ProposeThen that have waited for the request timeout, or whose deadline
-// has passed. One timer is enough for all of them. It runs while there are any.
+// proposalTimer fails the proposals of ProposeAsync that have exceeded the request timeout or their own
+// deadline. A single timer serves all of them, and runs only while any are pending.
 type overdue struct {
 	mu    sync.Mutex
 	timer *time.Timer
-	// set: the timer runs. It is written with mu held.
+	// armed is set while the timer is running. It is written with mu held.
 	set atomic.Bool
 }
 
-// watchOverdue is called after each proposal.
+// armProposalTimer starts the timer unless it is running. It is called after every asynchronous proposal.
 func (h *Host) watchOverdue() {
 	o := &h.overdue
 	if o.set.Load() {
@@ -46,7 +47,7 @@ func (o *overdue) start(after time.Duration, end func()) {
 func (h *Host) endOverdue() {
 	o, limit := &h.overdue, h.c.RequestTimeout
 	o.mu.Lock()
-	o.set.Store(false) // a proposal that is added after the next line starts the timer
+	o.set.Store(false) // a proposal that is added after the scan below rearms the timer
 	now := time.Now()
 	late, others := h.replica.Proposals.Late(now, limit)
 	if others {

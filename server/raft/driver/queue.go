@@ -8,9 +8,8 @@ import (
 	"metastore.io/metastore/server/raft/replica"
 )
 
-// queue passes work from the raft goroutine to another one, in order. Raft bounds its
-// length: appends by the messages in flight, applies by the bytes that may be applied
-// at a time.
+// queue passes work from one goroutine to another, in order. Raft bounds its length: appends by the limit on
+// in-flight messages, and applies by the limit on committed bytes per Ready.
 type queue[T any] struct {
 	mu    sync.Mutex
 	items []T
@@ -26,7 +25,7 @@ func (q *queue[T]) put(v T) {
 	signal(q.wake)
 }
 
-// take returns everything that waits.
+// take removes and returns all queued items.
 func (q *queue[T]) take() []T {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -38,25 +37,24 @@ func (q *queue[T]) take() []T {
 func signal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
-	default: // a signal is already waiting
+	default: // a signal is already pending
 	}
 }
 
-// maxInboxMessages bounds the messages of peers that wait. More are dropped; raft copes
-// with lost messages.
+// maxInboxMessages limits the queued messages from peers. Further messages are dropped, which Raft tolerates.
 const maxInboxMessages = 16384
 
-// inbox is the queue of work for the raft goroutine.
+// inbox is the work queue of the raft goroutine.
 type inbox struct {
 	wake chan struct{}
 
 	mu       sync.Mutex
 	messages []*raftpb.Message
-	// calls use the replica: results of the log and apply goroutines, reports of the
-	// transport. They are never dropped.
+	// calls are functions that need the replica, such as completions from the WAL and apply goroutines and
+	// reports from the transport. They are never dropped.
 	calls []func(*replica.Replica) error
-	// ended has the peers whose process has ended. It is handled after messages, which may
-	// be their last ones.
+	// exited lists the peers whose process has exited. It is handled after messages, which may include the
+	// last ones from those peers.
 	ended []uint64
 }
 

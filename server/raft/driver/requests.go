@@ -12,10 +12,10 @@ import (
 	"metastore.io/metastore/server/store/watch"
 )
 
-// Machine is the current state machine. Installing a snapshot replaces it.
+// Machine returns the current state machine. Installing a snapshot replaces it.
 func (h *Host) Machine() *state.Machine { return h.machine.Load() }
 
-// Hub is the watch hub.
+// Hub returns the watch hub of the default keyspace.
 func (h *Host) Hub() *watch.Hub { return h.c.Hub }
 
 // Status returns this member's view of the group.
@@ -24,15 +24,14 @@ func (h *Host) Status() replica.Status {
 	m := h.machine.Load()
 	s.Applied, _ = m.Applied()
 	s.Committed = max(s.Committed, s.Applied)
-	// Ask the state: the replica may not know of a snapshot that was just installed.
+	// Use the state machine, because the replica may not know of a snapshot that was just installed.
 	s.Learner = m.IsLearner(h.c.ID)
 	s.Pending, _ = h.replica.Proposals.Counts()
 	return s
 }
 
-// LogEnd is the position of the last entry in this member's log. After a quorum is lost,
-// the member whose log ends with the highest term, then index, has every committed entry
-// that any remaining member has.
+// LastLogPosition returns the index and term of the last entry in this member's Raft log. After quorum loss,
+// the member with the highest term, then index, has every committed entry that any surviving member has.
 func (h *Host) LogEnd() (index, term uint64) {
 	for {
 		index = h.log.LastIndex()
@@ -42,8 +41,8 @@ func (h *Host) LogEnd() (index, term uint64) {
 	}
 }
 
-// Propose returns once a command is committed and applied here, with its result and the
-// term of its entry.
+// Propose proposes a command and waits until this member has applied it. It returns the result and the term
+// of the entry.
 func (h *Host) Propose(ctx context.Context, c state.Command) (state.Result, uint64, error) {
 	w, err := h.replica.Proposals.Add(c)
 	if err != nil {
@@ -53,8 +52,8 @@ func (h *Host) Propose(ctx context.Context, c state.Command) (state.Result, uint
 	return r.Result, r.Term, err
 }
 
-// ProposeThen is like Propose, but does not wait: the receiver gets the outcome. Call w.End to
-// stop waiting, like ending the context of Propose. The caller has made w.
+// ProposeAsync is like Propose, but returns immediately and delivers the outcome to receiver. The caller
+// allocates w, and can call w.Cancel to stop waiting, which corresponds to canceling the context of Propose.
 func (h *Host) ProposeThen(w *replica.Waiter, c state.Command, receiver replica.Receiver) error {
 	if err := h.replica.Proposals.AddThen(w, c, receiver); err != nil {
 		return err
@@ -80,7 +79,7 @@ func (h *Host) await(ctx context.Context, w *replica.Waiter) (replica.Reply, err
 	}
 }
 
-// timers are reused, since a new one for each request costs more.
+// timerPool avoids allocating a timer for every request.
 var timers = sync.Pool{New: func() any {
 	t := time.NewTimer(time.Hour)
 	t.Stop()
@@ -93,14 +92,14 @@ func newTimer(d time.Duration) *time.Timer {
 	return t
 }
 
-// freeTimer stops a timer. Stopping also drops a tick that nobody received.
+// releaseTimer stops a timer, which also discards an unreceived tick, and returns it to the pool.
 func freeTimer(t *time.Timer) {
 	t.Stop()
 	timers.Put(t)
 }
 
-// limit bounds a request that consists of several waits. It leaves the last wait the time to end
-// by itself, since that one tells the reason.
+// withRequestTimeout bounds a request that waits several times. The deadline is slightly later than the
+// request timeout, so that an inner wait times out first and returns its more specific error.
 func (h *Host) limit(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, h.c.RequestTimeout+h.c.TickInterval/2)
 }
@@ -112,21 +111,21 @@ func (h *Host) timeoutError() error {
 	return replica.ErrTimeout
 }
 
-// ReadBarrier returns once this member's state holds every write that any member
-// acknowledged before the call. Reads after it are linearizable.
+// ReadBarrier returns once this member has applied every write that any member acknowledged before the call.
+// Reads that follow it are linearizable.
 func (h *Host) ReadBarrier(ctx context.Context) error { return h.readBarrier(ctx, nil) }
 
-// errLeaderChanged ends a read that is of use to the leader only.
-var errLeaderChanged = errors.New("host: the leader has changed")
+// errLeaderChanged aborts a linearizable read that is only useful to the leader.
+var errLeaderChanged = errors.New("driver: the leader changed")
 
-// readBarrier is ReadBarrier. It gives up with errLeaderChanged when changed is closed.
+// readBarrier implements ReadBarrier. It returns errLeaderChanged when changed is closed.
 func (h *Host) readBarrier(ctx context.Context, changed <-chan struct{}) error {
 	done, err := h.replica.Reads.Add()
 	if err != nil {
 		return err
 	}
 	select {
-	case err := <-done: // at once: this member is the leader and the only voter
+	case err := <-done: // fast path: this member is the leader and the only voter
 		return err
 	default:
 	}
@@ -134,11 +133,11 @@ func (h *Host) readBarrier(ctx context.Context, changed <-chan struct{}) error {
 	return h.awaitRead(ctx, done, changed)
 }
 
-// CanReadNow tells whether ReadBarrier would return at once, which is so when this member is
-// the leader and the only voter.
+// CanReadNow reports whether ReadBarrier would return immediately, which is the case when this member is the
+// leader and the only voter.
 func (h *Host) CanReadNow() bool { return h.replica.Reads.CanReadNow() }
 
-// awaitApplied returns once this member has applied the entry at an index.
+// awaitApplied returns once this member has applied the entry at index.
 func (h *Host) awaitApplied(ctx context.Context, index uint64) error {
 	done, err := h.replica.Reads.AddAt(index)
 	if err != nil {

@@ -8,17 +8,17 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Runtime is a host's clock and how it starts goroutines. The simulator has one of its
-// own, which decides what happens when.
+// Runtime provides the driver's clock and goroutines. The simulator supplies its own implementation to
+// control time and scheduling.
 type Runtime interface {
 	Now() time.Time
 	// Go runs do concurrently.
 	Go(do func())
-	// Wait returns when c is closed, or with an error when the context ends.
+	// Wait blocks until c is closed, or returns an error when the context is done.
 	Wait(ctx context.Context, c <-chan struct{}) error
 }
 
-// systemRuntime is the Runtime in production.
+// systemRuntime is the production Runtime.
 type systemRuntime struct{}
 
 func (systemRuntime) Now() time.Time { return time.Now() }
@@ -34,7 +34,7 @@ func (systemRuntime) Wait(ctx context.Context, c <-chan struct{}) error {
 	}
 }
 
-// wait returns when c is closed, or with ErrStopped when the host stops.
+// wait blocks until c is closed, or returns replica.ErrStopped when the driver stops.
 func (h *Host) wait(c <-chan struct{}) error {
 	if h.c.Runtime.Wait(h.ctx, c) != nil {
 		return replica.ErrStopped
@@ -42,7 +42,7 @@ func (h *Host) wait(c <-chan struct{}) error {
 	return nil
 }
 
-// pause waits for some time, or until the context ends or the host stops.
+// sleep waits for the given duration, or returns an error when the context is done or the driver stops.
 func (h *Host) pause(ctx context.Context, d time.Duration) error {
 	t := newTimer(d)
 	defer freeTimer(t)
@@ -56,7 +56,7 @@ func (h *Host) pause(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// do applies a command, and returns its error.
+// execute proposes a command, and returns the error of either the proposal or its result.
 func (h *Host) do(ctx context.Context, c state.Command) error {
 	r, _, err := h.Propose(ctx, c)
 	if err != nil {

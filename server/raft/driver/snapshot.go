@@ -15,20 +15,19 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// snapshotTimeout bounds how long sending a snapshot may take. If the peer is gone, the
-// transport gives up long before.
+// snapshotTimeout limits how long sending a snapshot may take. The transport detects a dead peer much sooner.
 const snapshotTimeout = 6 * time.Hour
 
-// startSnapshot begins to send the state to a follower that is too far behind for the log.
-// Each follower is sent one snapshot at a time, with a pause after a failed one.
+// startSnapshot starts sending a snapshot to a follower that needs entries that were truncated. A follower is
+// sent one snapshot at a time, with backoff after a failure.
 func (h *Host) startSnapshot(m *raftpb.Message) {
 	to := m.GetTo()
 	if !h.retention.MaySendSnapshot(to, h.replica.Status().Progress[to], h.c.Runtime.Now()) {
 		return
 	}
 	h.retention.BeginTransfer(to) // before the snapshot is taken
-	// Raft first sends the entries after this index, until it learns that the member has a
-	// newer state.
+	// Raft sends the entries after this index until it learns that the follower has received a more recent
+	// snapshot.
 	h.retention.RetainAfter(to, m.GetSnapshot().GetMetadata().GetIndex())
 	h.workers.Add(1)
 	h.c.Runtime.Go(func() {
@@ -38,7 +37,7 @@ func (h *Host) startSnapshot(m *raftpb.Message) {
 		end := h.c.Runtime.Now()
 		pause := h.retention.EndTransfer(to, err, end, end.Sub(begin))
 		if err != nil {
-			h.c.Logger.Warn("could not send a snapshot; this is tried again", "peer", fmt.Sprintf("%x", to), "after", pause.String(), "error", err)
+			h.c.Logger.Warn("failed to send a snapshot; will retry", "peer", fmt.Sprintf("%x", to), "after", pause.String(), "error", err)
 		}
 		h.inbox.do(func(r *replica.Replica) error {
 			r.ReportSnapshot(to, err == nil)
@@ -50,9 +49,9 @@ func (h *Host) startSnapshot(m *raftpb.Message) {
 func (h *Host) sendSnapshot(m *raftpb.Message) error {
 	snap, err := h.machine.Load().Snapshot()
 	if err != nil {
-		return fmt.Errorf("take a snapshot of the state: %w", err)
+		return fmt.Errorf("take a snapshot of the state machine: %w", err)
 	}
-	defer func() { _ = snap.Close() }() // it was only read from
+	defer func() { _ = snap.Close() }() // read-only
 	announcement := replica.SnapshotMessage(m, snap.Index, snap.Term, snap.ConfState)
 	ctx, cancel := context.WithTimeout(h.ctx, snapshotTimeout)
 	defer cancel()
@@ -67,8 +66,8 @@ func (h *Host) sendSnapshot(m *raftpb.Message) error {
 	return err
 }
 
-// whileLeading ends a snapshot when this member no longer leads in a term. The receiver would throw
-// it away in the end, and could not receive the new leader's snapshot meanwhile.
+// leaderOnlyWriter fails once this member is no longer the leader of term. The receiver would eventually
+// discard the snapshot, and could not receive the new leader's snapshot in the meantime.
 type whileLeading struct {
 	io.Writer
 	h    *Host
@@ -77,25 +76,24 @@ type whileLeading struct {
 
 func (w whileLeading) Write(b []byte) (int, error) {
 	if s := w.h.Status(); !s.IsLeader() || s.Term != w.term {
-		return 0, fmt.Errorf("this member no longer leads in term %d", w.term)
+		return 0, fmt.Errorf("this member is no longer the leader of term %d", w.term)
 	}
 	return w.Writer.Write(b)
 }
 
-// imported is a received snapshot. It is complete and durable, in an engine beside the
-// one in use.
+// receivedSnapshot is a complete and durable snapshot, stored in a new engine next to the current one.
 type imported struct {
 	index uint64
 	*replica.Import
-	// decided is closed once raft has decided whether to install the snapshot.
+	// decided is closed once Raft has accepted or ignored the snapshot.
 	decided chan struct{}
-	taken   bool // raft's decision
-	// bigBytes is for endSnapshot, once it is installed or removed.
+	taken   bool // valid once decided is closed
+	// reservedBytes is passed to releaseSnapshotSpace once the snapshot is installed or removed.
 	bigBytes int64
 }
 
-// ReceiveSnapshot verifies a peer's snapshot and stores it durably, beside the engine in
-// use. Then raft decides whether to install it. One snapshot is received at a time.
+// ReceiveSnapshot verifies a snapshot from a peer, stores it durably next to the current engine, and passes
+// it to Raft, which decides whether to install it. Only one snapshot is received at a time.
 func (h *Host) ReceiveSnapshot(_ context.Context, m *raftpb.Message, r io.Reader) error {
 	h.receiving.Lock()
 	defer h.receiving.Unlock()
@@ -109,27 +107,27 @@ func (h *Host) ReceiveSnapshot(_ context.Context, m *raftpb.Message, r io.Reader
 	h.inbox.do(func(r *replica.Replica) error {
 		h.offered = imp
 		if h.admission.ignores(m) {
-			return nil // the end of this turn refuses the snapshot
+			return nil // the snapshot is rejected at the end of this step
 		}
 		return r.Step(m)
 	})
-	_ = h.wait(imp.decided) // it fails only if the host stops
+	_ = h.wait(imp.decided) // fails only if the driver stops
 	select {
-	case <-imp.decided: // maybe just before the host stopped
+	case <-imp.decided: // possibly just before the driver stopped
 		if imp.taken {
 			return nil
 		}
 	default:
 	}
 	defer h.endSnapshot(imp.bigBytes)
-	if err := imp.Abandon(); err != nil { // raft did not take it
+	if err := imp.Abandon(); err != nil { // Raft did not accept it
 		return fmt.Errorf("remove an unused snapshot: %w", err)
 	}
 	return nil
 }
 
-// importSnapshot stores a snapshot in a new engine. It first removes the image of the present index,
-// since the snapshot may need its room, and replaces the state that it belongs to.
+// importSnapshot stores a snapshot in a new engine. It first removes the current index checkpoint, because
+// the snapshot may need the space and will make the checkpoint obsolete.
 func (h *Host) importSnapshot(m *raftpb.Message, r io.Reader) (*imported, error) {
 	if err := h.c.Engines.NewImage().RemoveLast(); err != nil {
 		h.noteNoImage(err)
@@ -146,13 +144,13 @@ func (h *Host) importSnapshot(m *raftpb.Message, r io.Reader) (*imported, error)
 	err = cmp.Or(within.full, err)
 	md := m.GetSnapshot().GetMetadata()
 	if err == nil && (index != md.GetIndex() || term != md.GetTerm()) {
-		err = fmt.Errorf("%w: it holds index %d of term %d, but index %d of term %d was announced",
+		err = fmt.Errorf("%w: it contains index %d and term %d, but its Raft message has index %d and term %d",
 			replica.ErrSnapshotDamaged, index, term, md.GetIndex(), md.GetTerm())
 	}
 	if err != nil {
 		defer h.endSnapshot(arriving.bigBytes)
 		if aerr := imp.Abandon(); aerr != nil {
-			h.c.Logger.Warn("could not remove an incomplete snapshot; the next start removes it", "error", aerr)
+			h.c.Logger.Warn("failed to remove an incomplete snapshot; it will be removed at the next startup", "error", aerr)
 		}
 		return nil, err
 	}
@@ -161,20 +159,20 @@ func (h *Host) importSnapshot(m *raftpb.Message, r io.Reader) (*imported, error)
 	return &imported{index: index, Import: imp, decided: make(chan struct{}), bigBytes: arriving.bigBytes}, nil
 }
 
-// roomReader reads a snapshot as long as the volume has room for it. The log is on the
-// same volume, and a member that cannot write its log has to stop.
+// spaceCheckingReader reads a snapshot and fails when the volume runs low on space. The WAL is on the same
+// volume, and a member that cannot write its WAL has to stop.
 type roomReader struct {
 	r     io.Reader
 	check func(bytes int64) error
-	// late: the engine writes nothing to disk before it has the whole snapshot.
+	// buffered is set if the engine writes nothing to disk until it has the whole snapshot.
 	late bool
-	// read counts all bytes so far. checked is the value of read at the last check.
+	// readBytes counts all bytes read, and checkedBytes is its value at the last check.
 	read, checked int64
-	// full is the error of a failed check.
+	// spaceErr is the error of a failed check.
 	full error
 }
 
-// checkRoomBytes is how much is read between two checks.
+// spaceCheckIntervalBytes is the number of bytes read between free space checks.
 const checkRoomBytes = 1 << 20
 
 func (r *roomReader) Read(b []byte) (int, error) {
@@ -193,10 +191,9 @@ func (r *roomReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// decide notes whether raft takes the offered snapshot. The raft goroutine calls it with
-// each append that has a snapshot, and with nil at the end of a turn. If the offered
-// snapshot was in no append by then, raft has ignored it. Snapshots that raft takes go
-// to accepted.
+// resolveOfferedSnapshot records whether Raft accepted the offered snapshot, and if so adds it to
+// acceptedSnapshots. The raft goroutine calls it with every append that contains a snapshot, and with nil at
+// the end of each step. A snapshot that has not appeared in an append by then was ignored by Raft.
 func (h *Host) decide(a *replica.Append) {
 	if h.offered == nil {
 		return
@@ -212,9 +209,10 @@ func (h *Host) decide(a *replica.Append) {
 	}
 }
 
-// beginLog writes the term before a snapshot is installed, if a new member hears of both at once. If
-// the process ended between the installation and the next write, the next start would find a state
-// without any log, which looks like a lost log. The commit index comes with the reset of the log.
+// persistInitialTerm writes the term to an empty WAL before a snapshot is installed, which is needed when a
+// new member receives both at once. If the process crashed between the installation and the next WAL write,
+// the next startup would find a state machine without a WAL, which looks like data loss. The commit index is
+// written later, with the log reset.
 func (h *Host) beginLog(a *replica.Append) error {
 	hard := a.Write.HardState
 	if hard == nil || h.log.HardState() != nil {
@@ -227,27 +225,27 @@ func (h *Host) beginLog(a *replica.Append) error {
 	return nil
 }
 
-// installSnapshot replaces the state with a received snapshot. It runs on the apply
-// goroutine, after all entries that were committed before it.
+// installSnapshot replaces the state machine with a received snapshot. It runs on the apply goroutine, after
+// all entries that were committed before the snapshot.
 //
-// The new engine is in use on disk before its index is built. Until the end of that, there are two
-// indexes in memory. If that is too much for the process and it is killed, the next start finds the
-// snapshot and builds one index only. Otherwise the leader would send the snapshot again and again.
-// If the new state cannot be opened, the next start goes on with the old one.
+// The new engine becomes current on disk before its index is built, because two indexes are in memory while
+// it is built. If the process runs out of memory and is killed, the next startup finds the snapshot and
+// builds only one index, instead of the leader resending the snapshot forever. If the new state cannot be
+// opened, the switch is reverted and the next startup uses the old engine.
 func (h *Host) installSnapshot(a *replica.Append) error {
 	h.counters.installing.Store(true)
 	defer h.counters.installing.Store(false)
 	index := a.Snapshot.GetMetadata().GetIndex()
 	v, ok := h.accepted.LoadAndDelete(index)
 	if !ok {
-		return fmt.Errorf("install snapshot %d: it was not received", index)
+		return fmt.Errorf("install snapshot %d: the snapshot was never received", index)
 	}
 	imp := v.(*imported)
 	defer h.endSnapshot(imp.bigBytes)
 	if applied, err := state.ReadApplied(imp.Engine, h.c.Group); err != nil {
 		return fmt.Errorf("install snapshot %d: %w", index, err)
 	} else if applied != index {
-		return fmt.Errorf("install snapshot %d: its state is at index %d", index, applied)
+		return fmt.Errorf("install snapshot %d: the snapshot has applied index %d", index, applied)
 	}
 	h.adopting.Lock()
 	defer h.adopting.Unlock()
@@ -262,7 +260,7 @@ func (h *Host) installSnapshot(a *replica.Append) error {
 		return fmt.Errorf("install snapshot %d: %w", index, errors.Join(err, imp.Revert()))
 	}
 	if machine.Auth().Revision() != old.Auth().Revision() {
-		old.Tokens().Clear() // a user may have a new password
+		old.Tokens().Clear() // a user's password may have changed
 	}
 	machine.KeepTokens(old)
 	h.machine.Store(machine)
@@ -273,17 +271,17 @@ func (h *Host) installSnapshot(a *replica.Append) error {
 	h.groupsChanged()
 	h.retention.RecordSnapshotInstalled(index)
 	h.c.Logger.Info("snapshot installed", "index", index, "revision", machine.KV().Rev())
-	// Requests that still read the old state fail with an error that clients retry.
+	// Requests that are still reading the old state fail with an error that clients retry.
 	if err := old.Close(); err != nil {
-		return fmt.Errorf("close the replaced state: %w", err)
+		return fmt.Errorf("close the replaced state machine: %w", err)
 	}
 	if err := h.c.Engines.RemoveReplaced(); err != nil {
-		h.c.Logger.Warn("could not remove the replaced state; the next start removes it", "error", err)
+		h.c.Logger.Warn("failed to remove the replaced engine; it will be removed at the next startup", "error", err)
 	}
 	return nil
 }
 
-// retrySnapshots is called at each tick.
+// retrySnapshots lets Raft retry the snapshots whose backoff has elapsed. It is called on every tick.
 func (h *Host) retrySnapshots() {
 	for _, id := range h.retention.DueRetries(h.c.Runtime.Now()) {
 		h.replica.ReportSnapshot(id, false)

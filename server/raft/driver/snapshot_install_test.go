@@ -42,7 +42,7 @@ func snapshotFor(t *testing.T, h *Host) (*raftpb.Message, io.Reader) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = snap.Close() }() // it was only read from
+	defer func() { _ = snap.Close() }() // read-only
 	var stream bytes.Buffer
 	if err := replica.WriteSnapshot(&stream, 1, snap.Index, snap.Term, snap); err != nil {
 		t.Fatal(err)

@@ -7,24 +7,24 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// bigWrites keeps two large writes from filling the volume together. An engine that has its rows in
-// memory writes all of them at once: in each flush, and at the end of a received snapshot. Whichever
-// comes second needs room for both. Without it, the snapshot is refused, and the leader sends it
-// again later. A flush is left out until the snapshot has replaced the old state, or is removed.
+// spaceReservations prevents an engine flush and an incoming snapshot from filling the volume together. The
+// memory engine writes all its rows at once, both in a flush and at the end of a received snapshot, so
+// whichever starts second needs free space for both. If there is not enough, a snapshot is rejected and the
+// leader resends it later, whereas a flush is skipped until the snapshot is installed or removed.
 type bigWrites struct {
-	// check is Config.CheckRoom; nil: there is always room.
+	// check is Config.CheckFreeSpace. If it is nil, free space is unlimited.
 	check func(bytes int64) error
 
 	mu sync.Mutex
-	// flush is about how much the flush under way writes, 0 if there is none. snapshots is the size
-	// of the received snapshots that are beside the data in use, or about to be written there.
+	// flushBytes is the estimated size of the running flush, or 0. snapshotBytes is the size of the received
+	// snapshots that are stored, or about to be stored, next to the current engine.
 	flush, snapshots int64
 }
 
-var errFlushNeedsRoom = errors.New("the volume has no room for a snapshot while it is needed for a flush; the leader sends it again")
+var errFlushNeedsRoom = errors.New("not enough free space on the volume for a snapshot during an engine flush; the leader will resend the snapshot")
 
-// checkSnapshot fails if the volume has no room for so many more bytes of a snapshot. It counts all
-// of a flush that is under way, since it does not know how much of it is written already.
+// checkSnapshot returns an error if the volume lacks the free space for that many more bytes of a snapshot. A
+// running flush counts in full, because it is unknown how much of it is already written.
 func (w *bigWrites) checkSnapshot(bytes int64) error {
 	w.mu.Lock()
 	flush := w.flush
@@ -39,8 +39,8 @@ func (w *bigWrites) checkSnapshot(bytes int64) error {
 	return err
 }
 
-// beginSnapshot notes that a snapshot of this size is about to be written, if there is room.
-// endSnapshot has to follow in any case.
+// beginSnapshot reserves space for a snapshot, and returns an error if the volume has too little. The caller
+// must call endSnapshot in either case.
 func (w *bigWrites) beginSnapshot(bytes int64) error {
 	w.mu.Lock()
 	w.snapshots += bytes
@@ -54,8 +54,8 @@ func (w *bigWrites) endSnapshot(bytes int64) {
 	w.snapshots -= bytes
 }
 
-// beginFlush notes that a flush is about to write so much. It returns false if there is no room for
-// it before endSnapshot.
+// beginFlush reserves space for a flush. It returns false if the flush does not fit until a snapshot's
+// reservation is released.
 func (w *bigWrites) beginFlush(bytes int64) bool {
 	w.mu.Lock()
 	w.flush = bytes
@@ -74,12 +74,13 @@ func (w *bigWrites) endFlush() {
 	w.flush = 0
 }
 
-// arrivingEngine is the engine of a snapshot that is being received.
+// snapshotEngine wraps the engine that an incoming snapshot is written to, and reserves space before flushing
+// it.
 type arrivingEngine struct {
 	engine.Engine
 	h    *Host
 	read *roomReader
-	// bigBytes is what endSnapshot has to be told.
+	// reservedBytes must be passed to releaseSnapshotSpace.
 	bigBytes int64
 }
 
@@ -94,9 +95,9 @@ func (e *arrivingEngine) Flush() error {
 	return e.Engine.Flush()
 }
 
-// endSnapshot notes that a received snapshot takes no room beside the data in use any more.
+// releaseSnapshotSpace releases the reservation of a received snapshot that was installed or removed.
 func (h *Host) endSnapshot(bytes int64) {
 	h.bigWrites.endSnapshot(bytes)
 	h.images.isGone.Store(true)
-	signal(h.retention.Wake) // a flush may have been left out
+	signal(h.retention.Wake) // a flush may have been skipped
 }

@@ -8,30 +8,31 @@ import (
 	"metastore.io/metastore/server/store/watch"
 )
 
-// groupEvents receives the events of all keyspaces of a group. Events gets them for the default
-// keyspace, and hubs for the others.
+// groupEvents routes the events of a group: those of the default keyspace go to Events, and all others to
+// watchHubs.
 type groupEvents struct {
 	Events
 	*hubs
 }
 
-// hubs are the watch hubs of the keyspaces beside the default one, in all groups. A keyspace has
-// one from its first watcher on, and keeps it when it moves to another group.
+// watchHubs holds the watch hubs of all keyspaces except the default one, across all groups. A keyspace gets
+// a hub with its first watcher, and keeps it when it moves to another group.
 type hubs struct {
 	groups *Groups
-	// first is the hub of the default keyspace.
+	// defaultHub is the hub of the default keyspace.
 	first *watch.Hub
-	// unsettled: a keyspace with a hub was deleted or has moved, and the hub does not know it
-	// yet.
+	// needsReconcile is set when a keyspace with a hub may have been deleted or moved, and the hub has not
+	// been updated yet.
 	unsettled atomic.Bool
-	// machine is the state of the first group at the last tick, and catalog its CatalogChanges.
+	// machine is the first group's state machine at the last tick, and catalogChanges is its CatalogChanges
+	// at that time.
 	machine *state.Machine
 	catalog uint64
-	// noted is closed at the next change of the catalogue.
+	// catalogChanged is closed at the next change of the catalog.
 	noted atomic.Pointer[chan struct{}]
 
 	mu sync.RWMutex
-	// all has the hubs by the keyspace's ID, and origins by Keyspace.origin.
+	// byID indexes the hubs by the current keyspace ID, and byOrigin by Keyspace.origin.
 	all     map[state.KeyspaceID]*keyspaceHub
 	origins map[state.KeyspaceID]*keyspaceHub
 }
@@ -41,10 +42,9 @@ type keyspaceHub struct {
 	id, origin state.KeyspaceID
 }
 
-// hubFor returns the hub of a keyspace, and makes it if there is none. The function now
-// returns the keyspace's newest state. hubFor holds mu while the hub reads the newest
-// revision, so that all later events find the hub. A snapshot may replace the state meanwhile:
-// reset then finds the hub, or the hub begins with the new state.
+// hubFor returns the hub of a keyspace, creating it if necessary. latest returns the keyspace's latest state.
+// hubFor holds mu while a new hub reads the current revision, so that all later events reach the hub. If a
+// snapshot replaces the state concurrently, either reset finds the hub or the hub starts from the new state.
 func (s *hubs) hubFor(now func() *state.Keyspace, origin state.KeyspaceID) *watch.Hub {
 	if h := s.find(now().ID()); h != nil {
 		return h.Hub
@@ -54,7 +54,7 @@ func (s *hubs) hubFor(now func() *state.Keyspace, origin state.KeyspaceID) *watc
 	k := now()
 	if h := s.origins[origin]; h != nil {
 		if c := s.groups.Machine().Current(origin); h.id != k.ID() && c != nil && c.ID() == k.ID() {
-			// It has moved: its watchers read on at its new place.
+			// The keyspace has moved, so its watchers continue from the target group.
 			delete(s.all, h.id)
 			h.id = k.ID()
 			s.all[h.id] = h
@@ -78,7 +78,7 @@ func (s *hubs) find(id state.KeyspaceID) *keyspaceHub {
 	return s.all[id]
 }
 
-// PublishOthers implements replica.Events.
+// PublishKeyspaces implements replica.Events.
 func (s *hubs) PublishOthers(events []state.KeyspaceEvents, deleted []*state.Keyspace) {
 	for _, e := range events {
 		if h := s.find(e.Keyspace.ID()); h != nil {
@@ -90,16 +90,16 @@ func (s *hubs) PublishOthers(events []state.KeyspaceEvents, deleted []*state.Key
 	}
 	for _, k := range deleted {
 		if h := s.find(k.ID()); h != nil {
-			h.Hold() // its rows are removed next, and it may be long until this member hears of a move
+			h.Hold() // its rows are about to be removed, and this member may learn of a move much later
 			s.unsettled.Store(true)
 			s.settle()
 		}
 	}
 }
 
-// settle ends the watches of deleted keyspaces. If a keyspace has moved, its watches read on at
-// its new place. It is called at each tick of the first group, too: a member may hear of a
-// deletion before it hears of the move.
+// reconcile cancels the watches of deleted keyspaces, and switches those of moved keyspaces to the target
+// group. It also runs on every tick of the first group, because a member may apply the deletion of the source
+// before it learns of the move.
 func (s *hubs) settle() {
 	if !s.unsettled.Swap(false) {
 		return
@@ -113,7 +113,7 @@ func (s *hubs) settle() {
 		}
 		switch there := s.groups.withKeys(c); {
 		case !there.Ready() || there.Gone():
-			s.unsettled.Store(true) // this member hears more soon
+			s.unsettled.Store(true) // this member lags in the keyspace's group; retry
 		case there.ID() != h.id:
 			s.hubFor(func() *state.Keyspace { return s.groups.withKeys(c) }, h.origin)
 		case h.Held():
@@ -122,10 +122,11 @@ func (s *hubs) settle() {
 	}
 }
 
-// noteCatalog is called at each tick of the first group.
+// checkCatalog updates the hubs and the keyspace handles after a catalog change. It is called on every tick
+// of the first group.
 func (s *hubs) noteCatalog() {
 	m := s.groups.Machine()
-	if now := m.CatalogChanges(); m != s.machine || now != s.catalog { // a snapshot brings another machine
+	if now := m.CatalogChanges(); m != s.machine || now != s.catalog { // installing a snapshot replaces the machine
 		s.machine, s.catalog = m, now
 		s.unsettled.Store(true)
 		next := make(chan struct{})
@@ -133,7 +134,7 @@ func (s *hubs) noteCatalog() {
 		s.groups.inUse.stale.Store(true)
 	}
 	if s.unsettled.Load() && s.groups.passTokens() {
-		s.machine = nil // again at the next tick
+		s.machine = nil // retry on the next tick
 	}
 	s.groups.inUse.settle(m)
 	s.settle()
@@ -156,22 +157,22 @@ func (s *hubs) end(h keyspaceHub) {
 	delete(s.origins, h.origin)
 }
 
-// OtherWantsPrevs implements replica.Events.
+// KeyspaceNeedsPrevKV implements replica.Events.
 func (s *hubs) OtherWantsPrevs(id state.KeyspaceID) bool {
 	h := s.find(id)
 	return h != nil && h.WantsPrevs()
 }
 
-// reset says that a snapshot has replaced all keyspaces of a group.
+// reset updates the hubs after a snapshot has replaced all keyspaces of a group.
 func (s *hubs) reset(old, now *state.Machine) {
 	s.groups.inUse.stale.Store(true)
 	for _, h := range s.list() {
 		if old.FindID(h.id) == nil {
-			continue // it is in another group
+			continue // the keyspace is in another group
 		}
 		if k := now.FindID(h.id); k != nil && k.Ready() {
 			h.Reset(k.KV())
-		} else { // it was deleted or has moved
+		} else { // the keyspace was deleted or moved
 			h.Hold()
 			s.unsettled.Store(true)
 		}

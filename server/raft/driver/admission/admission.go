@@ -1,61 +1,55 @@
 package admission
 
-// A Decider decides when a member with an empty disk may take part: when it may vote,
-// campaign and acknowledge entries. Such a member either has never run, or has lost its data.
-// In the second case it has forgotten its votes and the entries that it had acknowledged.
-// Together with a member that lags behind, it could form a quorum without these entries.
-//
-// Only answers of other members count. A member that does not answer says nothing. Each
-// answer has to be given while the newcomer waits; it then stays true, because the
-// newcomer does nothing meanwhile.
-//
-// A Decider has no clock, no network and no goroutine. node asks the others and feeds it.
+// A Decider decides from the responses of the other members whether a member with an empty data directory may
+// participate in Raft. It has no clock, network or goroutine: the caller queries the other members and
+// records their responses.
 type Decider struct {
-	// voters is how many voters the group has, this member included, and first how many it had at
-	// first.
+	// voters is the largest reported number of voters, including this member. initialVoters is the number in
+	// the initial cluster configuration.
 	voters, first int
 	answers       map[uint64]Response
 }
 
-// Response is the answer of another member about a newcomer, and about itself.
+// Response is what another member reports about the member that awaits admission, and about itself.
 type Response struct {
-	// Started: the newcomer has taken part before.
+	// Started is set if the member that awaits admission has participated before.
 	Started bool
-	// Removed: the newcomer is not a member any more.
+	// Removed means that the member that awaits admission is no longer part of the cluster.
 	Removed bool
-	// Empty: the log of the answering member has only the first state, too.
+	// Empty is set if the responder's Raft log also holds nothing but the initial state.
 	Empty bool
-	// Leads: the answering member is the leader, and has proved it with a round that
-	// began after the question.
+	// IsLeader is set if the responder is the leader, and has confirmed it with a ReadIndex round that
+	// started after the request.
 	Leads bool
-	// Older: the answering member has an older version, which tells neither Empty nor Leads.
+	// Legacy is set if the responder runs an older version that reports neither Empty nor IsLeader.
 	Older bool
-	// Voters is how many voters the group has; 0: not told.
+	// Voters is the number of voters in the group, or 0 if the responder did not report it.
 	Voters int
-	// Term is the newest term that the answering member knows.
+	// Term is the highest term that the responder knows.
 	Term uint64
 }
 
-// Decision is the decision of a Decider.
+// Decision is the outcome of Decider.Decide.
 type Decision int
 
 const (
-	// Undecided: too few members have answered.
+	// Undecided means that more responses are needed.
 	Undecided Decision = iota
-	// Admitted: the newcomer may take part.
+	// Admitted means that the member may participate.
 	Admitted
-	// DataLost: the newcomer has taken part before, and must never do so again.
+	// DataLost means that the member has participated before and lost its data. It must never participate
+	// again.
 	DataLost
-	// Removed: the newcomer is not a member any more.
+	// Removed means that the member that awaits admission is no longer part of the cluster.
 	Removed
 )
 
-// NewDecider returns the Decider for a member of a group with that many voters.
+// NewDecider returns a Decider for a member of a group with the given number of voters.
 func NewDecider(voters int) *Decider {
 	return &Decider{voters: voters, first: voters, answers: map[uint64]Response{}}
 }
 
-// Record notes the answer of another member.
+// Record merges a member's response with its earlier ones.
 func (n *Decider) Record(from uint64, a Response) {
 	old := n.answers[from]
 	a.Started = a.Started || old.Started
@@ -66,7 +60,7 @@ func (n *Decider) Record(from uint64, a Response) {
 	n.voters = max(n.voters, a.Voters)
 }
 
-// Decide decides by all answers so far.
+// Decide returns the decision that the responses so far support.
 func (n *Decider) Decide() Decision {
 	empty, leads, older, started := 0, false, false, false
 	even := n.voters%2 == 0 && n.voters == n.first
@@ -86,29 +80,28 @@ func (n *Decider) Decide() Decision {
 	case started:
 		return DataLost
 	case older:
-		// The rule of versions that do not tell more.
+		// Older versions report nothing else, so apply their rule.
 		return Admitted
 	case empty == len(n.answers) && empty+1 > n.voters/2:
-		// A new cluster begins. This cannot be told from a cluster whose only other
-		// member with data is away, if the ones that answer never heard of it. But if
-		// one that answers has entries, the newcomer may have acknowledged them. It then
-		// awaits a leader.
+		// A new cluster is bootstrapping. This is indistinguishable from a cluster whose only other member
+		// with data is down and never reached the responders. However, if any responder has entries, this
+		// member may have acknowledged them, and it waits for a leader instead.
 		return Admitted
 	case leads:
-		// The leader's entries are on a majority without the newcomer. In its term, it
-		// would have heard of any entry that the newcomer acknowledged.
+		// The leader's entries are on a majority that excludes this member, and the leader would know of any
+		// entry that this member acknowledged in its term.
 		return Admitted
 	case even && len(n.answers) >= n.voters/2:
-		// With an even number of voters, two majorities share two voters, so one voter may forget.
-		// And without the newcomer's vote there may be no leader. If the answers name several
-		// numbers of voters, any of them may be the present one. A member that lags behind may
-		// still use an old number.
+		// With an even number of voters, any two majorities share two voters, so one voter may safely lose
+		// its state, and without this member's vote there may be no leader. This rule does not apply if the
+		// responses disagree on the number of voters: any of the numbers may be current, and a lagging member
+		// may still use an old one.
 		return Admitted
 	}
 	return Undecided
 }
 
-// Term is the newest term that the others know. The newcomer must not vote in this term,
+// Term returns the highest term that any responder knows. The admitted member must not vote in this term,
 // because it may have done so before it lost its data.
 func (n *Decider) Term() (term uint64) {
 	for _, a := range n.answers {

@@ -8,20 +8,20 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// readyPercent is how much of the leader's log a learner must have to be promoted.
+// minLearnerProgressPercent is how much of the leader's log a learner must have to be promoted.
 const readyPercent = 90
 
-// voter describes a voting member before a change, as the leader sees it.
+// Voter is the leader's view of a voting member before a membership change.
 type Voter struct {
 	ID uint64
-	// started: the member has run at least once. connected: it is connected now.
-	// healthy: it has been connected for healthyFor.
+	// Started is set if the member has run at least once, Connected if it is connected now, and Healthy if it
+	// has been connected for several seconds.
 	Started, Connected, Healthy bool
 }
 
-// CheckStrictReconfig applies etcd's rules for --strict-reconfig-check: a quorum of the voters after
-// the change must have been started. To add a member, or to remove a connected one, a quorum
-// must also be healthy.
+// CheckStrictReconfig applies etcd's rules for --strict-reconfig-check: a quorum of the voters after the
+// change must have been started. To add a member, or to remove a connected one, a quorum must also be
+// healthy.
 func CheckStrictReconfig(kind state.MemberChangeKind, target uint64, voters []Voter) error {
 	n, started, healthy := len(voters), 0, 0
 	var leaving *Voter
@@ -38,7 +38,7 @@ func CheckStrictReconfig(kind state.MemberChangeKind, target uint64, voters []Vo
 	}
 	switch kind {
 	case state.AddVoter:
-		// A single member may always add a second one. The second cannot have started.
+		// A single member may always add a second one, which cannot have started yet.
 		if started < quorum(n+1) && (started != 1 || n != 1) {
 			return replica.ErrNotEnoughStarted
 		}
@@ -57,7 +57,7 @@ func CheckStrictReconfig(kind state.MemberChangeKind, target uint64, voters []Vo
 	return nil
 }
 
-// checkGrowth requires a quorum of healthy voters even if the new member never starts.
+// checkAddition requires that the healthy voters form a quorum even if the new member never starts.
 func checkGrowth(n, healthy int) error {
 	if n > 1 && healthy < quorum(n+1) {
 		return replica.ErrUnhealthy
@@ -65,9 +65,8 @@ func checkGrowth(n, healthy int) error {
 	return nil
 }
 
-// checkRemoval allows the removal of a member that is not connected. It allows the
-// removal of a connected member only if the other healthy voters are a quorum without
-// it.
+// checkRemoval allows removing a disconnected member. It allows removing a connected member only if the
+// remaining healthy voters form a quorum.
 func checkRemoval(leaving Voter, n, started, healthy int) error {
 	if leaving.Started {
 		started--
@@ -83,8 +82,8 @@ func checkRemoval(leaving Voter, n, started, healthy int) error {
 	return nil
 }
 
-// CheckLearnerReady refuses to promote a learner that lags behind. The leader's status does not
-// know a learner that was added a moment ago; such a learner is not ready either.
+// CheckLearnerReady returns an error if a learner lags too far behind the leader to be promoted. A learner
+// that was just added and is not in the leader's status yet is not ready either.
 func CheckLearnerReady(s replica.Status, learner uint64) error {
 	if !s.IsLeader() {
 		return ErrLeadershipLost
@@ -98,10 +97,11 @@ func CheckLearnerReady(s replica.Status, learner uint64) error {
 
 func quorum(voters int) int { return voters/2 + 1 }
 
-// ErrLeadershipLost means that this member stopped being the leader before it did anything.
-var ErrLeadershipLost = errors.New("host: leadership has moved")
+// ErrLeadershipLost means that this member lost leadership before it changed anything, so the request can
+// be retried on the new leader.
+var ErrLeadershipLost = errors.New("driver: this member is no longer the leader")
 
-// IsApplied tells whether nothing is left to do for a change.
+// IsApplied reports whether the state machine already reflects a membership change.
 func IsApplied(m *state.Machine, c state.MemberChange) bool {
 	member, ok := m.Member(c.Member.ID)
 	switch c.Kind {

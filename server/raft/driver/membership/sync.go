@@ -7,17 +7,18 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Syncer decides by which changes a group gets the members of the first one.
+// Syncer computes the membership changes that give a group the same members as the first group.
 type Syncer struct {
+	// Desired lists the members of the first group, and Current is this group's Raft configuration.
 	Desired []state.Member
 	Current state.ConfState
-	// gone tells whether a member leaves or has left, ready whether a learner has the group's log,
-	// and runs whether a member was heard from lately.
+	// IsLeaving reports whether a member is leaving or has been removed, IsCaughtUp whether a learner can be
+	// promoted, and IsAlive whether a member has sent a message recently.
 	IsLeaving, IsCaughtUp, IsAlive func(id uint64) bool
 }
 
-// next returns the next change. No voter leaves while a newcomer that may replace it is still
-// getting the group's log.
+// NextChange returns the next membership change, if there is one. No voter is removed while a learner that
+// may replace it is still catching up.
 func (n Syncer) NextChange() (c state.MemberChange, any bool) {
 	catchesUp := false
 	for _, m := range n.Desired {
@@ -47,10 +48,12 @@ func (n Syncer) NextChange() (c state.MemberChange, any bool) {
 	return c, false
 }
 
+// Removal returns the change that removes a member.
 func Removal(id uint64) state.MemberChange {
 	return state.MemberChange{Kind: state.Remove, Member: state.Member{ID: id}}
 }
 
+// Contains reports whether a member is a voter or a learner in c.
 func Contains(c state.ConfState, id uint64) bool {
 	return slices.Contains(c.Voters, id) || slices.Contains(c.Learners, id)
 }

@@ -3,18 +3,18 @@ package retention
 import "time"
 
 const (
-	// A quiet member applies less than IdleBytes in IdleInterval. It flushes its engine after
-	// 1/IdleFlushDivisor of what a busy one waits for, but no less than IdleBytes, so that a start
-	// after a crash has little to replay. A busy member would have to write too much for that.
+	// A member is idle if it applies less than IdleBytes in IdleInterval. An idle member flushes after
+	// 1/IdleFlushDivisor of the usual amount, but at least IdleBytes, so that a restart after a crash has
+	// little to replay. Flushing that often would cost a busy member too much I/O.
 	IdleInterval     = time.Second
 	IdleBytes        = 1 << 20
 	IdleFlushDivisor = 8
 )
 
-// quiet knows whether a member has applied little of late.
+// idleDetector detects that a member has applied little recently.
 type quiet struct {
 	is bool
-	// bytes were applied since.
+	// bytes is the size of the entries that were applied after since.
 	since time.Time
 	bytes int64
 }
@@ -26,8 +26,8 @@ func (q *quiet) tick(now time.Time) {
 	q.is = now.Sub(q.since) >= IdleInterval
 }
 
-// noteQuiet is called at each tick. It tells whether a flush may be due because the member is
-// quiet.
+// Tick updates the idle state, and reports whether a flush may be due because the member is idle. It is
+// called on every Raft tick.
 func (u *Tracker) Tick(now time.Time) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -35,12 +35,13 @@ func (u *Tracker) Tick(now time.Time) bool {
 	return u.dueWhenQuiet()
 }
 
-// dueWhenQuiet tells whether the member is quiet and has applied enough for a flush. The caller
-// holds mu.
+// isIdleFlushDue reports whether the member is idle and has applied enough for an early flush. The caller
+// must hold mu.
 func (u *Tracker) dueWhenQuiet() bool {
 	return u.quiet.is && u.unflushedBytes >= max(u.Limits.FlushBytes/IdleFlushDivisor, IdleBytes)
 }
 
+// IsIdle reports whether the member was idle at the last Tick.
 func (u *Tracker) IsIdle() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -7,16 +7,16 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// Limits limit the log's size in bytes.
+// Limits bounds the size of a group's Raft log, in bytes.
 type Limits struct {
-	// FlushBytes is how many bytes of applied entries make a flush of the engine due,
-	// even if they are few entries. The log keeps entries until then. 0: 64 MiB.
+	// FlushBytes is the size of applied entries that triggers an engine flush, however few entries there are.
+	// The log retains them until that flush. The default is 64 MiB.
 	FlushBytes int64
-	// CatchUpBytes bounds the entries that are kept for slow followers, except for those that
-	// were sent a snapshot, see transfer. 0: 64 MiB.
+	// CatchUpBytes limits the entries that are retained for slow followers. More are retained for a follower
+	// that was sent a snapshot. The default is 64 MiB.
 	CatchUpBytes int64
-	// MaxUnflushedBytes bounds the applied entries that the engine has not made durable.
-	// At the limit, applying waits for a flush, and so do clients. 0: no limit.
+	// MaxUnflushedBytes limits the applied entries that are not yet durable in the engine. At the limit,
+	// apply waits for a flush, and so do clients. 0 means no limit.
 	MaxUnflushedBytes int64
 }
 
@@ -26,27 +26,30 @@ func (l *Limits) setDefaults() {
 	l.CatchUpBytes = cmp.Or(l.CatchUpBytes, defaultBytes)
 }
 
-// upkeep decides when the engine is flushed and the log shortened.
+// Tracker tracks what is applied but not flushed, and which entries followers need after a snapshot. Call
+// Init before any other method. All other methods are safe for concurrent use.
 type Tracker struct {
-	Wake   chan struct{}
+	// Wake is signaled when a flush may be due. The flush goroutine receives from it.
+	Wake chan struct{}
+	// Limits must not change while the Tracker is in use.
 	Limits Limits
 
 	mu sync.Mutex
-	// appliedIndex is the newest applied index. flushedIndex is the newest index that is
-	// known to be durable in the engine. Invariant: flushedIndex <= appliedIndex.
+	// appliedIndex is the applied index, and flushedIndex is the highest index that is known to be durable in
+	// the engine. Invariant: flushedIndex <= appliedIndex.
 	appliedIndex, flushedIndex uint64
-	// unflushedBytes is about the size of the entries between the two.
+	// unflushedBytes is the approximate size of the entries between flushedIndex and appliedIndex.
 	unflushedBytes int64
 	quiet          quiet
-	// flushed is closed at the end of a flush, after the log was shortened. It is nil while nobody
-	// waits.
+	// flushDone is closed after the next flush and log truncation. It is nil while there is no waiter.
 	flushed chan struct{}
-	// transfers has, by member, the last snapshot for it, see transfer.
+	// transfers holds the last snapshot transfer to each member.
 	transfers map[uint64]transfer
-	// keepsMore: the log is longer than usual, for transfers.
+	// retaining is set while the log retains extra entries for snapshot transfers.
 	keepsMore bool
 }
 
+// Init initializes the Tracker for a state machine that is durable up to the index applied.
 func (u *Tracker) Init(applied uint64, limits Limits) {
 	limits.setDefaults()
 	u.Limits = limits
@@ -56,8 +59,8 @@ func (u *Tracker) Init(applied uint64, limits Limits) {
 	u.flushedIndex = u.appliedIndex
 }
 
-// applied notes applied entries up to index, and wakes the upkeep goroutine if a flush
-// may be due. It returns the size of the entries.
+// RecordApplied records that the entries up to index were applied, and signals Wake if a flush may be due. It
+// returns the size of the entries.
 func (u *Tracker) RecordApplied(index uint64, entries []*raftpb.Entry, flushEntries uint64) (bytes int64) {
 	for _, e := range entries {
 		bytes += int64(len(e.GetData()))
@@ -96,13 +99,13 @@ func (u *Tracker) FlushState(flushEntries uint64) FlushState {
 	}
 }
 
-// due tells whether enough was applied for a flush. The caller holds mu.
+// isFlushDue reports whether enough was applied for a regular flush. The caller must hold mu.
 func (u *Tracker) due(flushEntries uint64) bool {
 	return u.appliedIndex-u.flushedIndex >= flushEntries || u.unflushedBytes >= u.Limits.FlushBytes
 }
 
-// waitForFlush returns a channel that is closed at the end of the next flush, if applying
-// has to wait for that; nil: it may go on.
+// WaitForFlush returns nil if apply may continue. If too much is unflushed, it returns a channel that is
+// closed after the next flush.
 func (u *Tracker) WaitForFlush() <-chan struct{} {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -111,13 +114,13 @@ func (u *Tracker) WaitForFlush() <-chan struct{} {
 	}
 	if u.flushed == nil {
 		u.flushed = make(chan struct{})
-		u.wakeFlusher() // it may have looked already, and seen nobody wait
+		u.wakeFlusher() // the flush goroutine may have just found that there is no waiter
 	}
 	return u.flushed
 }
 
-// maxUnflushedBytes is Limits.MaxUnflushedBytes. It is half of that while the log also has to
-// keep entries for transfers. The caller holds mu.
+// maxUnflushedBytes returns Limits.MaxUnflushedBytes, or half of it while the log also retains entries for
+// snapshot transfers. The caller must hold mu.
 func (u *Tracker) maxUnflushedBytes() int64 {
 	if u.keepsMore {
 		return u.Limits.MaxUnflushedBytes / 2
@@ -125,15 +128,15 @@ func (u *Tracker) maxUnflushedBytes() int64 {
 	return u.Limits.MaxUnflushedBytes
 }
 
-// isAwaited tells whether applying waits for a flush.
+// HasFlushWaiter reports whether apply is waiting for a flush.
 func (u *Tracker) HasFlushWaiter() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.flushed != nil
 }
 
-// noteFlush notes a flush: the index that is durable now, and how many bytes were
-// unflushed when the flush began.
+// RecordFlush records a completed flush and releases a waiting apply. durable is the index that is now
+// durable, and coveredBytes is the size that was unflushed when the flush started.
 func (u *Tracker) RecordFlush(durable uint64, coveredBytes int64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -145,32 +148,33 @@ func (u *Tracker) RecordFlush(durable uint64, coveredBytes int64) {
 	}
 }
 
-// installed notes that a snapshot has replaced the state.
+// RecordSnapshotInstalled records that a snapshot at index has replaced the state machine.
 func (u *Tracker) RecordSnapshotInstalled(index uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.appliedIndex, u.flushedIndex, u.unflushedBytes = index, index, 0
 }
 
+// AppliedIndex returns the last index that was recorded as applied.
 func (u *Tracker) AppliedIndex() uint64 {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.appliedIndex
 }
 
+// FlushedIndex returns the highest index that is known to be durable in the engine.
 func (u *Tracker) FlushedIndex() uint64 {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.flushedIndex
 }
 
-// backlogShare: while applying waits for a flush, the log takes another 1/backlogShare of
-// MaxUnflushedBytes. Ordinary flushes are over by then.
+// While apply waits for a flush, the log may grow by another 1/backlogDivisor of MaxUnflushedBytes. A normal
+// flush completes within that margin.
 const backlogShare = 4
 
-// backlog returns the newest applied index, and how many bytes of committed entries may wait behind
-// it. They may take what applied entries have left of MaxUnflushedBytes, and a little more. isLimited
-// is false if there is no limit.
+// BacklogLimit returns the applied index and the maximum size of the committed entries that may be queued
+// after it: the unused part of MaxUnflushedBytes, plus a margin. isLimited is false if there is no limit.
 func (u *Tracker) BacklogLimit() (applied uint64, mostBytes int64, isLimited bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

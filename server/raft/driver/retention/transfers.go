@@ -6,34 +6,35 @@ import (
 )
 
 const (
-	// A snapshot that failed is sent again after MinRetryDelay. Each further failure doubles the
-	// pause, up to retryRest times as long as the last snapshot took, and up to maxRetry.
+	// A failed snapshot is retried after MinRetryDelay. Each further failure doubles the delay, up to
+	// retryDurationFactor times the duration of the last attempt, and at most maxRetryDelay.
 	MinRetryDelay = time.Second
 	retryRest     = 10
 	maxRetry      = 5 * time.Minute
-	// awayTime is for how long the log keeps entries for a member that went away before it had
-	// caught up. A large member may need minutes for its start. Config.LogRoom limits the log
-	// meanwhile.
+	// maxDisconnectedDuration is how long entries are retained for a member that disconnected before it had
+	// caught up. A member with a large database may need minutes to start. The WAL's share of the volume
+	// still limits the log in the meantime.
 	awayTime = 15 * time.Minute
 )
 
-// transfer is the last snapshot for a member that has not caught up since. The log keeps the
-// entries that follow the snapshot. Without them the member would need another snapshot at
-// once. If entries come faster than snapshots arrive, this would never end.
+// transfer is the last snapshot sent to a member that has not caught up since. The log retains the entries
+// that follow the snapshot. Without them the member would immediately need another snapshot, and would never
+// catch up if entries are written faster than snapshots are transferred.
 type transfer struct {
 	state transferState
-	// index is the snapshot's index, or lower.
+	// index is a lower bound for the snapshot's index.
 	index uint64
-	// dropped: the log had no room for what the member needs next.
+	// dropped is set if the entries that the member needs next were truncated for lack of space.
 	dropped bool
-	// awaySince is when the member was first found to be away; zero: it is there.
+	// disconnectedSince is when the member was first seen disconnected, or zero while it is connected.
 	awaySince time.Time
-	// failures counts the snapshots in a row that did not help. There is no other one before
-	// retry.
+	// failures counts the consecutive snapshots that failed or did not let the member catch up. No snapshot
+	// is sent before retryAt.
 	failures int
 	retry    time.Time
 	took     time.Duration
-	// asked: raft wants to send another one, and waits to be told how that ends.
+	// requested is set if Raft has requested another snapshot during the backoff, and is waiting for its
+	// outcome.
 	asked bool
 }
 
@@ -45,9 +46,9 @@ const (
 	transferDone
 )
 
-// maySend tells whether a snapshot may be sent to a member now. The member's log is known to have
-// everything up to match. If a snapshot has to wait, raft is told later: when the one that is
-// under way ends, or after a pause.
+// MaySendSnapshot reports whether a snapshot may be sent now to the member with the given match index. If
+// not, Raft must be notified later: when the running transfer finishes, or when DueRetries returns the
+// member.
 func (u *Tracker) MaySendSnapshot(id, match uint64, now time.Time) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -58,7 +59,7 @@ func (u *Tracker) MaySendSnapshot(id, match uint64, now time.Time) bool {
 	case t.state == transferRuns:
 		return false
 	case t.state == transferDone && !t.dropped && match > t.index:
-		delete(u.transfers, id) // that one helped, and the member has fallen behind again
+		delete(u.transfers, id) // the last snapshot succeeded, and the member has fallen behind again
 		return true
 	case t.state == transferDone:
 		t.fail(now)
@@ -70,7 +71,7 @@ func (u *Tracker) MaySendSnapshot(id, match uint64, now time.Time) bool {
 	return !t.asked
 }
 
-// fail notes that a snapshot was in vain, and returns the pause before the next one.
+// fail records an unsuccessful snapshot, and returns the delay before the next one.
 func (t *transfer) fail(now time.Time) (pause time.Duration) {
 	pause = min(MinRetryDelay<<min(t.failures, 20), max(MinRetryDelay, retryRest*t.took), maxRetry)
 	t.state, t.retry = transferFailed, now.Add(pause)
@@ -78,16 +79,14 @@ func (t *transfer) fail(now time.Time) (pause time.Duration) {
 	return pause
 }
 
-// sending notes that a snapshot of the current state, or a newer one, will be sent to a
-// member.
+// BeginTransfer records that a snapshot at or after the applied index is about to be sent to a member.
 func (u *Tracker) BeginTransfer(id uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.transfers[id] = transfer{state: transferRuns, index: u.appliedIndex, failures: u.transfers[id].failures}
 }
 
-// keepAfter makes the log also keep the entries after index, for a member that is being sent
-// a snapshot.
+// RetainAfter also retains the entries after index for a member that is being sent a snapshot.
 func (u *Tracker) RetainAfter(id, index uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -96,8 +95,8 @@ func (u *Tracker) RetainAfter(id, index uint64) {
 	u.transfers[id] = t
 }
 
-// sent notes that a snapshot has reached its member, or failed to. Then it returns the pause
-// before the next one.
+// EndTransfer records the outcome of a snapshot transfer. After a failure, it returns the delay before the
+// next attempt.
 func (u *Tracker) EndTransfer(id uint64, err error, now time.Time, took time.Duration) (pause time.Duration) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -110,7 +109,8 @@ func (u *Tracker) EndTransfer(id uint64, err error, now time.Time, took time.Dur
 	return pause
 }
 
-// retries returns the members for which raft may try another snapshot, since their pause is over.
+// DueRetries returns the members whose backoff has elapsed, and for which Raft is waiting to retry a
+// snapshot.
 func (u *Tracker) DueRetries(now time.Time) (ids []uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -125,8 +125,8 @@ func (u *Tracker) DueRetries(now time.Time) (ids []uint64) {
 	return ids
 }
 
-// has returns the last index that a member does not need from the log: its log has all up to
-// match, or a snapshot brings it.
+// CoveredIndex returns the last index that a member does not need from the log, either because it is at most
+// match or because a snapshot covers it.
 func (u *Tracker) CoveredIndex(id, match uint64) uint64 {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -136,16 +136,16 @@ func (u *Tracker) CoveredIndex(id, match uint64) uint64 {
 	return match
 }
 
-// neededFrom lowers keepFrom to the first entry that a member needs after its snapshot. fits
-// tells whether the log has room for the entries after an index; if not, they are removed,
-// and dropped has the members that will need another snapshot. A member no longer counts
-// once it keeps up by itself.
+// FirstNeededIndex lowers keepFrom to the first entry that any member needs after its snapshot. fits reports
+// whether there is space to retain the entries after an index; if not, they are given up, and dropped lists
+// the members that will need another snapshot. A transfer is forgotten once isCaughtUp returns true for the
+// member's match index.
 func (u *Tracker) FirstNeededIndex(keepFrom uint64, progress map[uint64]uint64, keepsUp, fits func(index uint64) bool) (needed uint64, dropped []uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	needed = keepFrom
 	for id, t := range u.transfers {
-		match, known := progress[id] // unknown if this member no longer leads
+		match, known := progress[id] // unknown if this member is no longer the leader
 		if t.state == transferDone && (!known || keepsUp(match)) {
 			delete(u.transfers, id)
 			continue
@@ -168,7 +168,8 @@ func (u *Tracker) FirstNeededIndex(keepFrom uint64, progress map[uint64]uint64, 
 	return needed, dropped
 }
 
-// forgetAway ends the transfers to members that went away after their snapshot, and stay away.
+// ExpireDisconnected forgets the transfers to members that have been disconnected for too long after
+// receiving their snapshot.
 func (u *Tracker) ExpireDisconnected(connected func(id uint64) bool, now time.Time) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -188,14 +189,14 @@ func (u *Tracker) ExpireDisconnected(connected func(id uint64) bool, now time.Ti
 	}
 }
 
-// keepsForTransfers tells whether the log is longer than usual for transfers.
+// RetainsForTransfers reports whether the log retains extra entries for snapshot transfers.
 func (u *Tracker) RetainsForTransfers() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.keepsMore
 }
 
-// dropAll notes that the log keeps nothing for transfers.
+// DropRetained records that the entries retained for snapshot transfers are being truncated.
 func (u *Tracker) DropRetained() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
