@@ -12,16 +12,15 @@ import (
 	"time"
 )
 
-// Routes registers the handlers for requests of peers. The mux has to serve the peer
-// URLs.
+// RegisterRoutes registers the handlers of the peer protocol on the mux that serves the peer URLs.
 func (t *Transport) Routes(mux *http.ServeMux) {
 	mux.HandleFunc("POST "+pathRaft, t.checked(t.acceptStream))
 	mux.HandleFunc("POST "+pathSnapshot, t.checked(t.acceptSnapshot))
 	mux.HandleFunc("POST "+pathCall+"{kind...}", t.checked(t.acceptCall))
 }
 
-// checked refuses requests that are not from a member of this cluster or not for this
-// member.
+// validatePeer wraps a handler, and rejects requests that are not from a member of this cluster or not
+// addressed to this member.
 func (t *Transport) checked(next func(http.ResponseWriter, *http.Request, uint64)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		cluster, err1 := strconv.ParseUint(r.Header.Get(headerCluster), 16, 64)
@@ -43,8 +42,9 @@ func (t *Transport) checked(next func(http.ResponseWriter, *http.Request, uint64
 		case t.c.Handler.Refuses(from):
 			http.Error(w, fmt.Sprintf("member %x was removed", from), http.StatusGone)
 		case RefusesOlder(w, r, t.c.Handler.Level()):
-			// This member may be the one at fault: it lost its data, and started a new cluster at
-			// the newest level. The first release sends no URLs, but its request shows that, too.
+			// The fault may be with this member, if it lost its data and bootstrapped a new cluster at the
+			// latest feature level. The handler can detect that from the request alone, even from the first
+			// release, which sends no URLs.
 			t.c.Handler.LearnURLs(from, strings.FieldsFunc(r.Header.Get(headerURLs), func(c rune) bool { return c == ',' }))
 		default:
 			if urls := r.Header.Get(headerURLs); urls != "" {
@@ -67,7 +67,7 @@ func (t *Transport) acceptStream(w http.ResponseWriter, r *http.Request, from ui
 	}
 	conn, rw, err := h.Hijack()
 	if err != nil {
-		t.c.Logger.Warn("could not accept a peer's connection", "peer", fmt.Sprintf("%x", from), "error", err)
+		t.c.Logger.Warn("failed to accept a connection from a peer", "peer", fmt.Sprintf("%x", from), "error", err)
 		return
 	}
 	if !t.adopt(conn, from) {
@@ -80,7 +80,7 @@ func (t *Transport) acceptStream(w http.ResponseWriter, r *http.Request, from ui
 		err = t.receive(conn, rw.Reader, from)
 	}
 	if !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed) {
-		t.c.Logger.Debug("a peer's connection ended", "peer", fmt.Sprintf("%x", from), "error", err)
+		t.c.Logger.Debug("a connection from a peer was closed", "peer", fmt.Sprintf("%x", from), "error", err)
 	}
 	t.release(conn, from)
 }
@@ -96,20 +96,20 @@ func (t *Transport) adopt(conn net.Conn, from uint64) bool {
 	return true
 }
 
-// release closes a connection of a peer.
+// closeInbound closes a connection from a peer, and checks whether the peer's process has exited.
 func (t *Transport) release(conn net.Conn, from uint64) {
-	_ = conn.Close() // may be closed already
+	_ = conn.Close() // it may already be closed
 	t.mu.Lock()
 	delete(t.accepted, conn)
 	t.mu.Unlock()
 	t.reportEnded(from)
 }
 
-// receiveBytes is how much is read from a peer's connection at once.
+// readBufferBytes is the size of the read buffer of an inbound connection.
 const receiveBytes = 64 << 10
 
-// receive passes messages to the handler until the connection fails. It also sends
-// keepalives.
+// receive passes incoming messages to the handler until the connection fails, and sends keepalives in the
+// meantime.
 func (t *Transport) receive(conn net.Conn, r *bufio.Reader, from uint64) error {
 	stop, stopped := make(chan struct{}), make(chan struct{})
 	go func() {
@@ -131,18 +131,18 @@ func (t *Transport) receive(conn net.Conn, r *bufio.Reader, from uint64) error {
 			return errLate
 		}
 		if t.c.Handler.Refuses(from) {
-			return ErrRemoved // the peer is told when it connects again
+			return ErrRemoved // the peer is notified when it reconnects
 		}
 		if m == nil {
 			continue
 		}
-		if g := t.c.Handler.Group(group); g != nil { // raft sends again what is needed
+		if g := t.c.Handler.Group(group); g != nil { // messages for an unopened group are dropped; Raft resends them
 			g.Receive(m)
 		}
 	}
 }
 
-// unlessEnded returns nil if either side just closed the connection.
+// ignoreClosed returns nil if err only means that either side closed the connection.
 func unlessEnded(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) {
 		return nil
@@ -162,7 +162,7 @@ func sendKeepalives(conn net.Conn, stop <-chan struct{}) {
 				return
 			}
 			if _, err := conn.Write([]byte{1}); err != nil {
-				_ = conn.Close() // so that the reader ends too
+				_ = conn.Close() // this also stops the reader
 				return
 			}
 		}
@@ -184,5 +184,5 @@ func (t *Transport) acceptCall(w http.ResponseWriter, r *http.Request, _ uint64)
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}
-	_, _ = w.Write(answer) // the caller is gone when this fails
+	_, _ = w.Write(answer) // a failure means that the caller has disconnected
 }

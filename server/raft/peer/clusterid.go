@@ -1,12 +1,12 @@
 package peer
 
-// A new cluster derives its ID from its initial members and its token, as in etcd. A restored
-// cluster keeps the upper half of that ID and mixes a digest of its data into the lower half:
+// A new cluster derives its ID from its initial members and its token, as in etcd. A restored cluster keeps
+// the upper half of that ID and mixes a digest of its data into the lower half:
 //
 //	| members and token (32 bits) | the same, XOR the digest (32 bits) |
 //
-// Members that were restored from different data therefore reject each other. A member with an
-// empty data directory knows only its flags, and still recognizes the cluster that they describe.
+// Members that were restored from different data therefore reject each other. A member with an empty data
+// directory knows only its flags, but still recognizes the cluster that they describe.
 const digestBits = 32
 
 // RestoredClusterID returns the ID of a restored cluster. bootstrapID is the ID that an empty

@@ -13,15 +13,15 @@ import (
 )
 
 const (
-	// maxReasonBytes is how much of a refusal is read.
+	// maxErrorBodyBytes limits how much of an error response is read.
 	maxReasonBytes = 1024
-	// After reportAfter without a connection, the log says why. It tells another reason
-	// after reportAfter at the earliest, and repeats the same one after reportAgain.
+	// An outage is logged after outageLogDelay. A different cause is logged at most every outageLogDelay, and
+	// the same cause every outageLogInterval.
 	reportAfter = 3 * time.Second
 	reportAgain = time.Minute
 )
 
-// dial makes a connection for messages.
+// dial opens a stream connection for Raft messages.
 func (s *sender) dial() (net.Conn, error) {
 	u, err := url.Parse(s.url())
 	if err != nil {
@@ -38,13 +38,13 @@ func (s *sender) dial() (net.Conn, error) {
 		}
 	}
 	if err := s.upgrade(conn, u); err != nil {
-		_ = conn.Close() // the reason is err
+		_ = conn.Close() // err is the more useful error
 		return nil, err
 	}
 	return conn, nil
 }
 
-// upgrade asks the peer to take frames on the connection.
+// upgrade performs the HTTP upgrade to the framed Raft protocol.
 func (s *sender) upgrade(conn net.Conn, u *url.URL) error {
 	req, err := http.NewRequest(http.MethodPost, webURL(u).String()+pathRaft, nil)
 	if err != nil {
@@ -64,7 +64,7 @@ func (s *sender) upgrade(conn net.Conn, u *url.URL) error {
 		return err
 	}
 	if resp.StatusCode == http.StatusSwitchingProtocols {
-		_ = resp.Body.Close() // a switched connection has no body
+		_ = resp.Body.Close() // a 101 response has no body
 		return conn.SetDeadline(time.Time{})
 	}
 	text, err := io.ReadAll(io.LimitReader(resp.Body, maxReasonBytes))
@@ -78,23 +78,23 @@ func (s *sender) upgrade(conn net.Conn, u *url.URL) error {
 	case http.StatusPreconditionFailed:
 		return fmt.Errorf("%w: %s", ErrForeign, strings.TrimSpace(string(text)))
 	}
-	return fmt.Errorf("peer answers %s: %s", resp.Status, strings.TrimSpace(string(text)))
+	return fmt.Errorf("the peer responded with %s: %s", resp.Status, strings.TrimSpace(string(text)))
 }
 
-// outage is a time without a connection, and what the log last said about it.
+// outage tracks a period without a connection, and what was last logged about it.
 type outage struct {
 	began, reported time.Time
 	reason          string
 }
 
-// reportOutage logs why there is no connection, once that has lasted for a while. If a
-// cluster does not form, the reason is found here.
+// reportOutage logs why the peer is unreachable, once that has lasted for outageLogDelay. This log line is
+// where to look if a cluster does not form.
 func (s *sender) reportOutage(err error) {
 	o, now := &s.outage, time.Now()
 	if o.began.IsZero() {
 		o.began = now
 	}
-	pause := reportAfter // the reason may differ from URL to URL
+	pause := reportAfter // the cause may differ between URLs
 	if o.reason == err.Error() {
 		pause = reportAgain
 	}
@@ -102,9 +102,10 @@ func (s *sender) reportOutage(err error) {
 		return
 	}
 	o.reported, o.reason = now, err.Error()
-	advice := "check that the member runs and that its peer URLs are right"
+	advice := "check that the member is running and that its peer URLs are correct"
 	if errors.Is(err, ErrForeign) {
-		advice = "members of one cluster start with the same --initial-cluster and --initial-cluster-token, and are restored from the same snapshot or point in time with the same --bump-revision"
+		advice = "all members of a cluster must start with the same --initial-cluster and --initial-cluster-token, and be restored " +
+			"from the same snapshot or point in time with the same --bump-revision"
 	}
-	s.t.c.Logger.Warn("peer is out of reach", "peer", fmt.Sprintf("%x", s.id), "urls", s.urls, "error", err, "advice", advice)
+	s.t.c.Logger.Warn("peer is unreachable", "peer", fmt.Sprintf("%x", s.id), "urls", s.urls, "error", err, "advice", advice)
 }

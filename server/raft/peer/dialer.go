@@ -10,17 +10,16 @@ import (
 	"time"
 )
 
-// Dialer makes connections to peers.
+// Dialer opens connections to peers.
 type Dialer struct {
-	// TLS returns the configuration for one connection to an https URL, so that
-	// certificates and authorities may change between two connections; nil: the system's
-	// defaults.
+	// TLS returns the TLS configuration for one connection to an https URL. It is called for each connection,
+	// so that reloaded certificates and CAs take effect. If it is nil, the system defaults are used.
 	TLS func() *tls.Config
-	// From is the address that connections come from; nil: the system chooses it.
+	// SourceIP is the local address of outgoing connections. If it is nil, the system chooses one.
 	From net.IP
 }
 
-// secure makes the TLS handshake with a host. If that fails, it closes the connection.
+// tlsHandshake performs the TLS handshake with a host, and closes the connection if that fails.
 func (d Dialer) secure(ctx context.Context, conn net.Conn, host string) (net.Conn, error) {
 	c := &tls.Config{}
 	if d.TLS != nil {
@@ -33,7 +32,7 @@ func (d Dialer) secure(ctx context.Context, conn net.Conn, host string) (net.Con
 	defer cancel()
 	tc := tls.Client(conn, c)
 	if err := tc.HandshakeContext(ctx); err != nil {
-		_ = conn.Close() // the reason is err
+		_ = conn.Close() // err is the more useful error
 		return nil, err
 	}
 	return tc, nil
@@ -47,8 +46,8 @@ func (d Dialer) dialURL(ctx context.Context, u *url.URL) (net.Conn, error) {
 	return d.dialTCP(ctx, net.Dialer{}, u.Host)
 }
 
-// dialTCP connects to the first address of a host that answers. Each address has dialTimeout, and
-// finding them has a time of its own: if the first name server is dead, that takes seconds.
+// dialTCP connects to the first address of a host that accepts. Each address gets dialTimeout. The DNS lookup
+// has its own timeout, because it takes seconds if the first name server is down.
 func (d Dialer) dialTCP(ctx context.Context, tcp net.Dialer, hostPort string) (net.Conn, error) {
 	tcp.Timeout = dialTimeout
 	if d.From != nil {
@@ -75,9 +74,9 @@ func (d Dialer) dialTCP(ctx context.Context, tcp net.Dialer, hostPort string) (n
 	return nil, first
 }
 
-// withStalls returns a function that makes TCP connections for snapshots and calls. They fail if
-// the other side is silent for a while, also when there is nothing to write: its machine may have
-// lost power. The kernel's defaults would notice that after minutes only.
+// stallDetectingDialer returns a dial function for snapshots and forwarded requests. Its connections fail if
+// the peer is silent for the given time, even when there is nothing to write, since the peer's machine may
+// have lost power. With the kernel's defaults, that would take minutes to detect.
 func (d Dialer) withStalls(silence time.Duration) dialFunc {
 	tcp := net.Dialer{
 		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: silence / 2, Interval: silence / 10, Count: 5},
@@ -113,8 +112,8 @@ func (d Dialer) httpTransport(dial dialFunc) *http.Transport {
 	}
 }
 
-// clientFor returns the HTTP URL for a peer URL, and the client to use for it. That is the
-// shared client or, for a socket, a new client that keeps no connections.
+// clientFor returns the HTTP client and base URL for a peer URL. The client is shared, except for a Unix
+// socket, which gets a new client without keep-alives.
 func (d Dialer) clientFor(shared *http.Client, peerURL string) (*http.Client, *url.URL, error) {
 	u, err := url.Parse(peerURL)
 	if err != nil {

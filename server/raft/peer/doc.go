@@ -1,11 +1,11 @@
-// Package peer carries raft messages, snapshots and forwarded requests between the
-// members of a cluster. It owns the connections, and one sending goroutine for each
-// peer. Messages to a peer arrive in order and at most once, within seconds or never; some
-// may be lost. Sending a message never blocks. The package also finds out when a peer's
-// process has ended. node creates a Transport, and host uses it.
+// Package peer is the transport between the members of a cluster, for Raft messages, snapshots and forwarded
+// requests. It owns the connections, and one sender goroutine per peer. Messages to a peer arrive in order
+// and at most once, either within seconds or never. Sending a message never blocks. The package also detects
+// when a peer's process has exited, which lets followers elect a new leader early. Package node creates the
+// Transport, and package driver uses it.
 //
-// Peers connect to a member's peer URLs. A connection for messages starts as an
-// HTTP/1.1 request, and then carries frames one way and keepalives the other way:
+// Members connect to each other's peer URLs. A stream connection for Raft messages starts as an HTTP/1.1
+// upgrade request, and then carries frames in one direction and keepalives in the other:
 //
 //	POST /metastore/v1/raft   Upgrade: metastore-raft   X-Metastore-{Cluster,From,To}: hex
 //
@@ -13,5 +13,5 @@
 //	          keepalive  length 0
 //	receiver  keepalive  one byte every half second
 //
-// Snapshots and forwarded requests are ordinary HTTP requests on other connections.
+// Snapshots and forwarded requests are ordinary HTTP requests on separate connections.
 package peer

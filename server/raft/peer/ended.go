@@ -6,24 +6,25 @@ import (
 	"time"
 )
 
-// The end of a connection does not say that the peer's process has ended: a proxy between
-// them may have been restarted. So the sender connects again at once. If the peer's host
-// refuses that, nobody listens there any more. A process that still lives also connects
-// again by itself. Only a peer that does neither has ended. Silence says nothing.
+// A closed connection does not prove that the peer's process has exited, since a proxy in between may have
+// restarted. The sender therefore reconnects immediately. If the peer's host refuses the connection, nothing
+// is listening there any more. A live process also reconnects to this member on its own. A peer counts as
+// exited only if it neither accepts nor opens a connection. A timeout proves nothing.
 
-// endsAfter is how long a peer has to connect again. A living one needs a round trip.
+// exitGracePeriod is how long a peer has to reconnect before it counts as exited. A live peer needs one round
+// trip.
 const endsAfter = 5 * time.Millisecond
 
-// absence holds what a sender has learned about a peer since the connection to it ended.
+// exitEvidence holds what a sender has learned about a peer since the connection to it closed.
 type absence struct {
-	// began is when it ended; zero: there is a connection, there never was one, or the end
-	// of the process was reported.
+	// disconnectedAt is when the connection closed. It is zero if there is a connection, there never was one,
+	// or the exit has already been reported.
 	began time.Time
-	// refusals counts the last attempts to connect that were all refused.
+	// refusals counts the consecutive connection attempts that were refused.
 	refusals int
 }
 
-// note adds the outcome of an attempt to connect.
+// recordDial records the outcome of a connection attempt.
 func (a *absence) note(err error) {
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		a.refusals++
@@ -32,15 +33,15 @@ func (a *absence) note(err error) {
 	}
 }
 
-// reportEnded tells the handler if a peer's process has ended. It is called whenever one of
-// the signs may be new, and reports each end once.
+// checkExited notifies the handler if a peer's process has exited. It is called whenever there may be new
+// evidence, and reports each exit once.
 func (t *Transport) reportEnded(id uint64) {
 	if s := t.peer(id); s != nil && !t.hears(id) && s.findsEnded() {
 		t.c.Handler.ProcessEnded(id)
 	}
 }
 
-// hears tells whether a peer has a connection over which it sends.
+// hasInbound reports whether a peer has a stream connection to this member.
 func (t *Transport) hears(id uint64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -52,7 +53,8 @@ func (t *Transport) hears(id uint64) bool {
 	return false
 }
 
-// findsEnded tells, once, that all of the peer's URLs refuse connections.
+// confirmExit reports whether all of the peer's URLs refuse connections. It returns true only once per
+// disconnection.
 func (s *sender) findsEnded() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -8,16 +8,16 @@ import (
 	"time"
 )
 
-// errLate: the bytes were read long after the deadline, since this process was stopped for a
-// while, for example. The peer has given up the connection, and what is left in it is old.
+// errStaleStream means that data was read long after the read deadline, for example because this process was
+// suspended. The peer has abandoned the connection, and the remaining data is stale.
 var errLate = errors.New("peer: the connection was not read for too long")
 
-// flow reads a connection on which something arrives all the time, at least keepalives. A
-// large message may take long on a slow link, as long as its bytes keep coming.
+// deadlineReader reads a stream connection, which always carries at least keepalives. Its deadline is
+// extended as long as bytes arrive, so a large message may take a long time on a slow link.
 type flow struct {
 	conn net.Conn
-	r    io.Reader // reads conn
-	// last is when something was read, and deadline when the next read has to end.
+	r    io.Reader // reads from conn
+	// lastRead is when the last read returned, and deadline is the current read deadline.
 	last, deadline time.Time
 }
 
@@ -25,8 +25,8 @@ func newFlow(conn net.Conn, r io.Reader) *flow { return &flow{conn: conn, r: r, 
 
 // Read implements io.Reader.
 func (f *flow) Read(b []byte) (int, error) {
-	// The deadline moves in steps, since each move costs as much as a small message. It counts
-	// from the last read, so that a stop of the process between two reads is noticed, too.
+	// The deadline is extended in steps, because setting it costs as much as reading a small message. It is
+	// relative to the last read, so that a suspension of the process between two reads is also detected.
 	if f.deadline.Sub(f.last) < keepaliveTimeout {
 		f.deadline = f.last.Add(keepaliveTimeout + keepaliveInterval)
 		if err := f.conn.SetReadDeadline(f.deadline); err != nil {
@@ -41,14 +41,15 @@ func (f *flow) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// isLate tells whether the deadline is over. Bytes that were read before it may have waited in a
-// buffer while the process was stopped.
+// isExpired reports whether the deadline has passed. Bytes that were read before it may have been buffered
+// while the process was suspended.
 func (f *flow) isLate() bool { return time.Now().After(f.deadline) }
 
-// writePiece is how much has to leave within writeTimeout.
+// writeChunkBytes is the amount of data that must be written within writeTimeout.
 const writePiece = 256 << 10
 
-// write writes all of b. It fails once a piece of it does not leave in time, or the context ends.
+// writeChunked writes all of b. It fails if a chunk is not written within writeTimeout, or if the context is
+// done.
 func write(ctx context.Context, conn net.Conn, b []byte) (written int, err error) {
 	for {
 		if err := ctx.Err(); err != nil {

@@ -17,18 +17,18 @@ import (
 
 const (
 	frameHeader = 8
-	// maxFrameBytes is more than any sender writes; a longer frame means damage.
+	// maxFrameBytes exceeds any frame that a sender writes, so a longer frame indicates corruption.
 	maxFrameBytes = 512 << 20
-	// frameStep is how much memory a frame takes before its bytes have arrived.
+	// frameGrowBytes limits the memory that is allocated for a frame ahead of the bytes that have arrived.
 	frameStep = 4 << 20
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// errFrame means that what was received is damaged.
-var errFrame = errors.New("peer: damaged frame")
+// errCorruptFrame means that received data is corrupt.
+var errFrame = errors.New("peer: corrupt frame")
 
-// appendFrame appends a message as one frame.
+// appendFrame appends a message to b as one frame.
 func appendFrame(b []byte, group state.GroupID, m *raftpb.Message) ([]byte, error) {
 	at := len(b)
 	b = append(b, make([]byte, frameHeader)...)
@@ -43,23 +43,23 @@ func appendFrame(b []byte, group state.GroupID, m *raftpb.Message) ([]byte, erro
 	return b, nil
 }
 
-// keptFrameBytes is the size up to which the memory of a frame is used again.
+// maxReusedFrameBytes is the capacity of the largest frame buffer that is reused.
 const keptFrameBytes = 1 << 20
 
-// partInterval is how long a message may take to arrive before its receiver hears of it. It is less
-// than an election timeout.
+// progressInterval is how often the handler is notified while a large message is arriving. It is shorter than
+// an election timeout.
 const partInterval = 50 * time.Millisecond
 
 // frameReader reads frames from a stream.
 type frameReader struct {
 	r io.Reader
-	// part is called each partInterval while a message arrives.
+	// onProgress is called every progressInterval while a message is arriving.
 	part func()
-	// payload is the memory of the last one.
+	// payload is the buffer of the last frame, kept for reuse.
 	payload []byte
 }
 
-// next returns the next message; nil: a keepalive.
+// next returns the next message, or nil for a keepalive.
 func (f *frameReader) next() (group state.GroupID, m *raftpb.Message, err error) {
 	r := f.r
 	var h [4]byte
@@ -71,7 +71,7 @@ func (f *frameReader) next() (group state.GroupID, m *raftpb.Message, err error)
 		return 0, nil, nil
 	}
 	if n < 4 || n > maxFrameBytes {
-		return 0, nil, fmt.Errorf("%w: impossible length %d", errFrame, n)
+		return 0, nil, fmt.Errorf("%w: invalid length %d", errFrame, n)
 	}
 	if _, err := io.ReadFull(r, h[:]); err != nil {
 		return 0, nil, err
@@ -84,7 +84,7 @@ func (f *frameReader) next() (group state.GroupID, m *raftpb.Message, err error)
 		f.payload = nil
 	}
 	if crc32.Checksum(payload, castagnoli) != binary.BigEndian.Uint32(h[:]) {
-		return 0, nil, fmt.Errorf("%w: wrong checksum", errFrame)
+		return 0, nil, fmt.Errorf("%w: checksum mismatch", errFrame)
 	}
 	m = &raftpb.Message{}
 	if err := proto.Unmarshal(payload[4:], m); err != nil {
@@ -93,7 +93,7 @@ func (f *frameReader) next() (group state.GroupID, m *raftpb.Message, err error)
 	return state.GroupID(binary.BigEndian.Uint32(payload)), m, nil
 }
 
-// readPayload reads n bytes to the end of b.
+// readPayload reads into b until it holds n bytes.
 func (f *frameReader) readPayload(b []byte, n int) ([]byte, error) {
 	var heard time.Time
 	for len(b) < n {

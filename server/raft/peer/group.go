@@ -12,22 +12,22 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Group is the transport for one group.
+// Group is a view of the Transport for one Raft group.
 type Group struct {
 	*Transport
 	id state.GroupID
 }
 
-// In returns the transport for a group.
+// ForGroup returns the transport for a Raft group.
 func (t *Transport) In(id state.GroupID) Group { return Group{t, id} }
 
-// message is a raft message with its group.
+// message is a Raft message and the group that it belongs to.
 type message struct {
 	group state.GroupID
 	*raftpb.Message
 }
 
-// Send queues messages. If there is no room for one, it is dropped and reported to the
+// Send queues messages without blocking. A message that cannot be queued is dropped and reported to the
 // handler.
 func (g Group) Send(messages []*raftpb.Message) {
 	for _, m := range messages {
@@ -37,13 +37,12 @@ func (g Group) Send(messages []*raftpb.Message) {
 	}
 }
 
-// Call sends a request to another member and returns its answer.
+// Call sends a request to another member and returns its response.
 func (g Group) Call(ctx context.Context, to uint64, kind string, body []byte) ([]byte, error) {
 	return g.post(ctx, to, pathCall+kind, bytes.NewReader(body))
 }
 
-// SendSnapshot sends a snapshot, and returns once the peer has stored it. m is its
-// MsgSnap.
+// SendSnapshot sends a snapshot, whose MsgSnap is m, and returns once the peer has stored it.
 func (g Group) SendSnapshot(ctx context.Context, m *raftpb.Message, write func(io.Writer) error) error {
 	ended := g.c.Observer.Peer(m.GetTo()).SendsSnapshot()
 	err := g.sendSnapshot(ctx, m, write)
@@ -51,8 +50,8 @@ func (g Group) SendSnapshot(ctx context.Context, m *raftpb.Message, write func(i
 	return err
 }
 
-// groupOf returns the handler of the group that a request is for. If there is none, it
-// answers the request.
+// groupHandler returns the handler of the group that a request is addressed to. If there is none, it writes
+// an error response and returns nil.
 func (t *Transport) groupOf(w http.ResponseWriter, r *http.Request) GroupHandler {
 	id := uint64(state.FirstGroup)
 	if text := r.Header.Get(headerGroup); text != "" {
@@ -64,7 +63,7 @@ func (t *Transport) groupOf(w http.ResponseWriter, r *http.Request) GroupHandler
 	}
 	g := t.c.Handler.Group(state.GroupID(id))
 	if g == nil {
-		http.Error(w, "this member does not have the group yet", http.StatusServiceUnavailable)
+		http.Error(w, "this member has not opened the group yet", http.StatusServiceUnavailable)
 	}
 	return g
 }

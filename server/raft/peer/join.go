@@ -14,53 +14,53 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// ClusterInfo describes the cluster to a member that wants to join.
+// ClusterInfo describes the cluster to a joining member.
 type ClusterInfo struct {
 	ClusterID string       `json:"cluster_id"` // hexadecimal
 	Members   []MemberInfo `json:"members"`
-	// Level is the level that the cluster uses; 0 stands for the first one.
+	// Level is the cluster's feature level. 0 means the first level.
 	Level state.Level `json:"level,omitempty"`
 	// InitialLevel is datadir.Marker.InitialLevel, which a new member inherits.
 	InitialLevel state.Level `json:"initialLevel,omitempty"`
 	// SinceMillis is datadir.Marker.SinceMillis, which a new member inherits.
 	SinceMillis int64 `json:"sinceMillis,omitempty"`
-	// Answerer is the member that answers; nil: its version does not say so.
+	// Responder describes the responding member. It is nil if that member's version does not report it.
 	Answerer *Answerer `json:"answerer,omitempty"`
 }
 
-// Answerer describes the member that answers. A member with an empty disk needs this to decide
-// whether it may take part.
+// Responder describes the member that responds to a member list request. A member with an empty data
+// directory needs this to decide whether it may participate in Raft.
 type Answerer struct {
 	ID string `json:"id"` // hexadecimal
-	// Empty: its log has only the first state of the cluster.
+	// Empty is set if the member's Raft log holds nothing but the cluster's initial state.
 	Empty bool `json:"empty,omitempty"`
-	// Leads: it leads, and has proved that since it was asked.
+	// IsLeader is set if the member is the leader, and has confirmed it since receiving the request.
 	Leads bool `json:"leads,omitempty"`
-	// Term is the newest raft term that the member knows.
+	// Term is the highest Raft term that the member knows.
 	Term uint64 `json:"term"`
 }
 
-// MemberInfo is one member of ClusterInfo. Name is empty until it has started.
+// MemberInfo describes one member in ClusterInfo. Name is empty until the member has started.
 type MemberInfo struct {
 	ID       string   `json:"id"` // hexadecimal
 	Name     string   `json:"name"`
 	PeerURLs []string `json:"peer_urls"`
 	Learner  bool     `json:"learner"`
-	// Started: the answering member has heard from this member, or knows its name.
+	// Started is set if the responder has received a message from this member, or knows its name.
 	Started bool `json:"started,omitempty"`
 }
 
-// answerTimeout is how long a peer may take to say who the members are, once it is connected.
+// memberListTimeout limits how long a connected peer may take to return the member list.
 const answerTimeout = 3 * time.Second
 
-// FetchCluster asks the peers for the cluster's members, and returns the first answer.
+// FetchCluster requests the member list from all URLs, and returns the first successful response.
 func FetchCluster(ctx context.Context, d Dialer, urls []string) (info ClusterInfo, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	answered := false
 	askAll(ctx, d, urls, func(url string, i ClusterInfo, e error) {
 		switch {
-		case answered: // and the others were cancelled
+		case answered: // the remaining requests were canceled
 		case e == nil:
 			info, answered = i, true
 			cancel()
@@ -69,13 +69,13 @@ func FetchCluster(ctx context.Context, d Dialer, urls []string) (info ClusterInf
 		}
 	})
 	if !answered {
-		return info, fmt.Errorf("ask for the cluster's members: %w", err)
+		return info, fmt.Errorf("fetch the cluster's members: %w", err)
 	}
 	return info, nil
 }
 
-// askAll asks peers for the cluster's members, and calls tell with each answer. It asks all peers
-// at the same time, because a host name that cannot be resolved can take long to fail.
+// fetchAll requests the member list from all URLs, and calls onResult sequentially with each outcome. The
+// requests run concurrently, because an unresolvable host name can take a long time to fail.
 func askAll(ctx context.Context, d Dialer, urls []string, tell func(url string, info ClusterInfo, err error)) {
 	t := d.httpTransport(d.withStalls(snapshotStallTimeout))
 	defer t.CloseIdleConnections()
@@ -107,7 +107,7 @@ func fetchCluster(ctx context.Context, client *http.Client, d Dialer, url string
 	if err != nil {
 		return ClusterInfo{}, err
 	}
-	defer func() { _ = resp.Body.Close() }() // only read from
+	defer func() { _ = resp.Body.Close() }() // read-only
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxCallBytes))
 	if err != nil {
 		return ClusterInfo{}, err
@@ -120,14 +120,13 @@ func fetchCluster(ctx context.Context, client *http.Client, d Dialer, url string
 	}
 	var info ClusterInfo
 	if err := json.Unmarshal(body, &info); err != nil {
-		return ClusterInfo{}, fmt.Errorf("the answer is not from a member of a MetaStore cluster: %w", err)
+		return ClusterInfo{}, fmt.Errorf("the response is not from a member of a MetaStore cluster: %w", err)
 	}
 	return info, nil
 }
 
-// Members asks all peers, at all their URLs, for the cluster's members, and returns the
-// peer URLs of all members that any of them knows. Another member than expected may
-// answer at a URL; its answer counts too.
+// Members requests the member list from all URLs of all peers, and returns the peer URLs of every member that
+// any of them knows. A response also counts if it comes from a different member of the cluster than expected.
 func (t *Transport) Members(ctx context.Context) (map[uint64][]string, error) {
 	t.mu.Lock()
 	var urls []string
@@ -141,7 +140,7 @@ func (t *Transport) Members(ctx context.Context) (map[uint64][]string, error) {
 			err = fmt.Errorf("%w: it belongs to cluster %s", ErrForeign, info.ClusterID)
 		}
 		if err != nil {
-			errs = append(errs, fmt.Errorf("ask %s for the cluster's members: %w", u, err))
+			errs = append(errs, fmt.Errorf("fetch the cluster's members from %s: %w", u, err))
 			return
 		}
 		for _, m := range info.Members {

@@ -5,26 +5,25 @@ import (
 	"time"
 )
 
-// Observer is told what passes between this member and its peers.
+// Observer receives the transport's events, for metrics.
 type Observer interface {
-	// Peer returns the observer for a peer. It may be called several times, and
-	// concurrently.
+	// Peer returns the observer for a peer. It may be called repeatedly and concurrently.
 	Peer(id uint64) PeerObserver
 }
 
-// PeerObserver is told what passes between this member and one peer. Its methods run
-// concurrently, and must not block: the goroutines that send and receive wait for them.
+// PeerObserver receives the events of the traffic with one peer. Its methods are called concurrently from the
+// goroutines that send and receive, and must not block.
 type PeerObserver interface {
-	// Connected: the connection for messages to the peer was made, or lost.
+	// Connected is called when the stream connection to the peer is established or lost.
 	Connected(now bool)
-	// Sent and Received count bytes of messages. After an error, a message was dropped or
-	// a connection failed.
+	// Sent and Received report the bytes of Raft messages. An error means that a message was dropped or a
+	// connection failed.
 	Sent(sizeBytes int, err error)
 	Received(sizeBytes int, err error)
-	// RoundTrip is the network's round-trip time to the peer.
+	// RoundTrip reports the network round-trip time to the peer.
 	RoundTrip(took time.Duration)
-	// SendsSnapshot and ReceivesSnapshot are called when a snapshot begins. The functions
-	// that they return are called when it ends.
+	// SnapshotSendStarted and SnapshotReceiveStarted are called when a snapshot transfer starts. The returned
+	// function is called when it finishes.
 	SendsSnapshot() (ended func(error))
 	ReceivesSnapshot() (ended func(error))
 }

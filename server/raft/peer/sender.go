@@ -15,39 +15,39 @@ import (
 )
 
 const (
-	// maxQueueMessages and maxQueueBytes bound the messages that wait for one peer. While fewer
-	// bytes wait, a message of any size is taken, since a single request may be larger.
+	// maxQueueMessages and maxQueueBytes limit the queue of one peer. Below the byte limit, a message of any
+	// size is accepted, because a single request may exceed it.
 	maxQueueMessages = 4096
 	maxQueueBytes    = 128 << 20
-	// maxProposalWait is how long a forwarded proposal may wait in the queue. A write must not
-	// take effect long after its client was told of a timeout.
+	// maxProposalWait limits how long a forwarded proposal may stay in the queue. A write must not take
+	// effect long after its client has timed out.
 	maxProposalWait = 2 * time.Second
 	// keepaliveInterval is how often each side sends a keepalive, and keepaliveTimeout
 	// how long the other side waits for one.
 	keepaliveInterval = 500 * time.Millisecond
 	keepaliveTimeout  = 3 * time.Second
 	writeTimeout      = 5 * time.Second
-	// minBackoff and maxBackoff bound the pauses between attempts to connect. There is
-	// none after a connection that lasted for maxBackoff.
+	// minBackoff and maxBackoff bound the delay between connection attempts. There is no delay after a
+	// connection that lasted at least maxBackoff.
 	minBackoff = endsAfter
 	maxBackoff = time.Second
-	// refusedBackoff bounds the pauses while nobody listens, since trying costs little then.
-	// These calls also tell a member without data that it has peers, in case it was once the
-	// first member of a cluster.
+	// refusedBackoff caps the delay while connections are refused, since attempts are cheap then. These
+	// attempts also show a member that has lost its data that it has peers, in case it originally
+	// bootstrapped the cluster alone.
 	refusedBackoff = 50 * time.Millisecond
-	// handOverTimeout is how long the connection to a peer's old URLs is used while
-	// there is none to its new ones. That is long enough to connect, but too short to
-	// delay an election if the new URLs are wrong.
+	// urlSwitchTimeout is how long the connection to a peer's old URLs stays in use while there is none to
+	// its new URLs. It is long enough to connect, but too short to delay an election if the new URLs are
+	// wrong.
 	handOverTimeout = 500 * time.Millisecond
 )
 
-// errDropped: the queue is full, or there is no connection.
+// errDropped means that a message was dropped because the queue is full or there is no connection.
 var errDropped = errors.New("peer: message dropped")
 
-// errRetired: another sender serves the peer's new URLs.
-var errRetired = errors.New("peer: the peer has other URLs")
+// errReplaced means that a sender has stopped because another one serves the peer's new URLs.
+var errRetired = errors.New("peer: the peer's URLs have changed")
 
-// sender owns the connection to one peer.
+// sender owns the outgoing stream connection to one peer.
 type sender struct {
 	t        *Transport
 	id       uint64
@@ -59,39 +59,38 @@ type sender struct {
 	wake     chan struct{}
 
 	mu sync.Mutex
-	// queue has the messages to write, the oldest first.
+	// queue holds the messages to write, oldest first.
 	queue      []queued
 	queueBytes int
-	// since is when the connection was made; zero: there is none.
+	// connectedAt is when the connection was established, or zero if there is none.
 	since time.Time
-	// absence is used while there is no connection.
+	// exitEvidence is collected while there is no connection.
 	absence absence
-	// next counts the attempts to connect, and chooses the URL for the next one.
+	// attempts counts the connection attempts, and selects the URL for the next one.
 	next int
-	// old is the sender for the peer's old URLs. It takes the messages until this one is
-	// connected; nil: there is none. Lock order: the mu of this sender comes before the mu of
-	// old.
+	// predecessor is the sender for the peer's old URLs, or nil. It carries the messages until this sender is
+	// connected. Lock order: this sender's mu before the predecessor's.
 	old *sender
-	// retired: the sender ends once the queue is empty.
+	// draining is set if the sender stops once its queue is empty.
 	retired bool
-	// outage belongs to the goroutine of run.
+	// outage is owned by the goroutine that executes run.
 	outage outage
 }
 
-// queued is a message that waits to be written.
+// queuedMessage is a message that is waiting to be written.
 type queued struct {
 	message
 	sizeBytes int
 	since     time.Time
 }
 
-// isLate tells whether the message may no longer be sent.
+// isExpired reports whether the message is a proposal that is too old to be sent.
 func (q queued) isLate() bool {
 	return q.GetType() == raftpb.MsgProp && time.Since(q.since) > maxProposalWait
 }
 
-// startSender starts a sender. old is the sender for the peer's old URLs, or nil; it still
-// sends the messages in its queue.
+// startSender starts a sender. old is the sender for the peer's old URLs, or nil; it still sends the messages
+// in its queue.
 func startSender(t *Transport, id uint64, urls []string, old *sender) *sender {
 	s := &sender{t: t, id: id, urls: urls, old: old, observer: t.c.Observer.Peer(id), done: make(chan struct{}), wake: make(chan struct{}, 1)}
 	s.ctx, s.quit = context.WithCancel(t.ctx)
@@ -121,19 +120,20 @@ func (s *sender) connectedSince() time.Time {
 	return s.since
 }
 
-// send queues a message. It drops the message if the peer is not connected or too slow.
+// send queues a message, or drops it if the peer is disconnected or too slow.
 func (s *sender) send(m message) {
 	if s.enqueue(m) {
 		return
 	}
 	s.observer.Sent(0, errDropped)
 	if g := s.t.c.Handler.Group(m.group); g != nil {
-		g.Unreachable(s.id) // the other groups have lost nothing
+		g.Unreachable(s.id) // only this group has lost a message
 	}
 	s.giveBack(m)
 }
 
-// giveBack returns a proposal to the handler, since raft does not send it again.
+// returnProposal hands an unsent proposal back to the handler, because Raft does not resend proposals. It
+// ignores other messages.
 func (s *sender) giveBack(m message) {
 	if m.GetType() != raftpb.MsgProp {
 		return
@@ -163,12 +163,11 @@ func (s *sender) enqueue(m message) bool {
 func (s *sender) wakeUp() {
 	select {
 	case s.wake <- struct{}{}:
-	default: // it is awake already
+	default: // a wakeup is already pending
 	}
 }
 
-// takeOver makes this sender take all further messages. The sender for the old URLs
-// ends once it has written its queue.
+// takeOver routes all further messages to this sender. Its predecessor stops after writing its queue.
 func (s *sender) takeOver() {
 	s.mu.Lock()
 	old := s.old
@@ -180,13 +179,13 @@ func (s *sender) takeOver() {
 	}
 	old.retire()
 	if down {
-		s.observer.Connected(false) // the old one was connected
+		s.observer.Connected(false) // the predecessor had reported a connection
 	}
 }
 
-// retire ends a sender once its queue is empty. Without a connection it ends at once.
+// drain stops the sender once its queue is empty, or immediately if it has no connection.
 func (s *sender) retire() {
-	s.takeOver() // it may not have taken over yet
+	s.takeOver() // it may still have a predecessor of its own
 	s.mu.Lock()
 	s.retired = true
 	down := s.since.IsZero()
@@ -198,8 +197,8 @@ func (s *sender) retire() {
 	s.wakeUp()
 }
 
-// take returns the oldest messages, about as many as one write has to send in time. The others
-// stay in the queue, where they can still become late.
+// dequeue returns the oldest messages, up to about writeChunkBytes. The rest stay in the queue, where
+// proposals can still expire.
 func (s *sender) take() []queued {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -215,7 +214,7 @@ func (s *sender) take() []queued {
 	return taken
 }
 
-// run connects again and again until stop is called. It ends after the old sender.
+// run keeps reconnecting until stop is called. It returns only after the old sender has stopped.
 func (s *sender) run(old *sender) {
 	defer func() {
 		if old != nil {
@@ -245,14 +244,14 @@ func (s *sender) run(old *sender) {
 	}
 }
 
-// lost notes that there is no connection, and drops the queue. Raft sends again what is
-// needed.
+// handleDisconnect handles a lost connection or a failed attempt, and drops the queue. Raft resends what it
+// needs.
 func (s *sender) lost(err error) {
 	s.mu.Lock()
 	was := !s.since.IsZero()
 	s.mu.Unlock()
 	if was && !errors.Is(err, errRetired) {
-		s.t.c.Handler.Disconnected(s.id) // before giveBack, which reports the messages that are not lost
+		s.t.c.Handler.Disconnected(s.id) // before returnProposal, which clears the doubt for proposals that were never sent
 	}
 	s.mu.Lock()
 	s.since = time.Time{}
@@ -270,7 +269,7 @@ func (s *sender) lost(err error) {
 		s.giveBack(m.message)
 	}
 	if retired {
-		s.quit() // the new sender reports on the peer now
+		s.quit() // the new sender now reports the peer's state
 		return
 	}
 	if was {
@@ -296,14 +295,14 @@ func (s *sender) stream(conn net.Conn) error {
 		defer close(listening)
 		failed <- listen(conn)
 	}()
-	// Closing the connection ends listen. Wait for that.
+	// Closing the connection stops readKeepalives; wait for it to return.
 	defer func() { cancel(); _ = conn.Close(); <-listening }()
 	s.mu.Lock()
 	s.since, s.absence = time.Now(), absence{}
 	s.mu.Unlock()
 	s.observer.Connected(true)
 	s.takeOver()
-	// Start scripts wait for this line of etcd's log.
+	// Startup scripts wait for this etcd log line.
 	s.t.c.Logger.Info("established TCP streaming connection with remote peer", "local-member-id", fmt.Sprintf("%x", s.t.c.ID), "remote-peer-id", fmt.Sprintf("%x", s.id))
 	keepalive := time.NewTicker(keepaliveInterval)
 	defer keepalive.Stop()
@@ -321,7 +320,7 @@ func (s *sender) stream(conn net.Conn) error {
 				s.observer.RoundTrip(took)
 			}
 		case <-s.wake:
-			runtime.Gosched() // raft may have more messages for the same write
+			runtime.Gosched() // let Raft queue more messages for the same write
 			var err error
 			if buf, err = s.encode(buf); err != nil {
 				return err
@@ -343,30 +342,29 @@ func (s *sender) stream(conn net.Conn) error {
 	}
 }
 
-// last tells whether there will be no more messages.
+// isDrained reports whether the sender is draining and its queue is empty.
 func (s *sender) last() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.retired && len(s.queue) == 0
 }
 
-// finish ends a connection without losing messages: the other side reads all of them,
-// and then closes it.
+// closeGracefully half-closes the connection, so that the peer reads all messages before it closes its side.
 func (s *sender) finish(conn net.Conn, closed <-chan error) {
 	s.quit()
 	half, ok := conn.(interface{ CloseWrite() error })
 	if !ok || half.CloseWrite() != nil {
 		return
 	}
-	// This waits no longer than keepaliveTimeout.
-	s.t.c.Logger.Debug("connection to old URLs of a peer ended", "peer", fmt.Sprintf("%x", s.id), "error", <-closed)
+	// This blocks for at most keepaliveTimeout.
+	s.t.c.Logger.Debug("closed the connection to a peer's old URLs", "peer", fmt.Sprintf("%x", s.id), "error", <-closed)
 }
 
-// encode appends the next messages to buf. Late ones go back.
+// encode appends the next queued messages to buf. Expired proposals are returned to the handler instead.
 func (s *sender) encode(buf []byte) ([]byte, error) {
 	var err error
 	taken := s.take()
-	defer clear(taken) // the queue may use the same memory for long
+	defer clear(taken) // the queue may keep the backing array alive
 	for _, m := range taken {
 		if m.isLate() {
 			s.giveBack(m.message)
@@ -379,7 +377,7 @@ func (s *sender) encode(buf []byte) ([]byte, error) {
 	return buf, nil
 }
 
-// listen reads the keepalives of the other side.
+// readKeepalives reads the peer's keepalives until they stop or the connection fails.
 func listen(conn net.Conn) error {
 	var b [64]byte
 	for {

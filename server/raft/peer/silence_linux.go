@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// endWhenSilent returns a net.Dialer.Control that makes the kernel end a TCP connection once
-// the other side has acknowledged nothing for a while.
+// setUserTimeout returns a net.Dialer.Control function that sets TCP_USER_TIMEOUT, so that the kernel closes
+// a connection whose data stays unacknowledged for the given time.
 func endWhenSilent(after time.Duration) func(network, address string, raw syscall.RawConn) error {
 	return func(_, _ string, raw syscall.RawConn) error {
 		var err error

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// endWhenSilent does something on Linux only. Elsewhere, keepalives notice the silence unless
-// data is on its way.
+// setUserTimeout has an effect only on Linux. Elsewhere, TCP keepalives detect a dead peer, unless data is in
+// flight.
 func endWhenSilent(time.Duration) func(network, address string, raw syscall.RawConn) error {
 	return nil
 }

@@ -17,8 +17,8 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// A snapshot is the body of an HTTP request. It begins with an announcement, which holds the
-// raft message for the snapshot:
+// A snapshot is sent as the body of an HTTP request. The body starts with a header that holds the snapshot's
+// MsgSnap:
 //
 //	length 8 hexadecimal digits | CRC32C 8 hexadecimal digits | raftpb.Message
 
@@ -40,10 +40,10 @@ func (g Group) sendSnapshot(ctx context.Context, m *raftpb.Message, write func(i
 		if err == nil {
 			err = write(pw)
 		}
-		pw.CloseWithError(err) // nil: io.EOF
+		pw.CloseWithError(err) // the reader gets io.EOF if err is nil
 	}()
 	_, err = g.post(ctx, m.GetTo(), pathSnapshot, pr)
-	pr.CloseWithError(errors.New("peer: snapshot request ended"))
+	pr.CloseWithError(errors.New("peer: the snapshot request has finished"))
 	<-done
 	return err
 }
@@ -62,7 +62,7 @@ func (t *Transport) acceptSnapshot(w http.ResponseWriter, r *http.Request, from 
 		return
 	}
 	if err = group.ReceiveSnapshot(r.Context(), m, body); err != nil {
-		t.c.Logger.Warn("could not receive a snapshot", "peer", fmt.Sprintf("%x", from), "error", err)
+		t.c.Logger.Warn("failed to receive a snapshot", "peer", fmt.Sprintf("%x", from), "error", err)
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 	}
 }
@@ -84,23 +84,23 @@ func readAnnouncement(r io.Reader) (*raftpb.Message, error) {
 	n, err1 := strconv.ParseUint(string(h[:8]), 16, 32)
 	sum, err2 := strconv.ParseUint(string(h[8:]), 16, 32)
 	if err1 != nil || err2 != nil || n > maxAnnouncementBytes {
-		return nil, fmt.Errorf("%w: a snapshot begins with %q", errFrame, h)
+		return nil, fmt.Errorf("%w: invalid snapshot header %q", errFrame, h)
 	}
 	b := make([]byte, n)
 	if _, err := io.ReadFull(r, b); err != nil {
 		return nil, fmt.Errorf("%w: %w", errFrame, err)
 	}
 	if crc32.Checksum(b, castagnoli) != uint32(sum) {
-		return nil, fmt.Errorf("%w: wrong checksum of a snapshot's message", errFrame)
+		return nil, fmt.Errorf("%w: checksum mismatch in the snapshot header", errFrame)
 	}
 	m := &raftpb.Message{}
 	if err := proto.Unmarshal(b, m); err != nil || m.GetType() != raftpb.MsgSnap {
-		return nil, fmt.Errorf("%w: a snapshot begins with another message", errFrame)
+		return nil, fmt.Errorf("%w: the snapshot header does not contain a MsgSnap", errFrame)
 	}
 	return m, nil
 }
 
-// stallReader fails if the sender sends nothing for snapshotStallTimeout.
+// stallReader fails if no data arrives for snapshotStallTimeout.
 type stallReader struct {
 	r io.Reader
 	c *http.ResponseController

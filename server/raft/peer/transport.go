@@ -23,119 +23,117 @@ const (
 	pathRaft     = "/metastore/v1/raft"
 	pathSnapshot = "/metastore/v1/snapshot"
 	pathCall     = "/metastore/v1/call/"
-	// PathMembers lists the members for a member that wants to join.
+	// PathMembers serves the member list to joining members.
 	PathMembers = "/members"
 
 	headerCluster = "X-Metastore-Cluster"
 	headerFrom    = "X-Metastore-From"
 	headerTo      = "X-Metastore-To"
 	headerURLs    = "X-Metastore-Peer-Urls"
-	// headerGroup has the group that a request is for, in decimal. It is missing for the
-	// first group.
+	// headerGroup carries the ID of the group that a request is addressed to, in decimal. It is omitted for
+	// the first group.
 	headerGroup  = "X-Metastore-Group"
 	upgradeToken = "metastore-raft"
 
 	dialTimeout      = time.Second
 	handshakeTimeout = 5 * time.Second
-	// lookupTimeout is for finding the addresses of a name. Go waits 5 seconds for a dead name
-	// server, once for each search domain, before it asks the next one.
+	// lookupTimeout limits a DNS lookup. Go waits 5 seconds per search domain for a dead name server before
+	// it tries the next one.
 	lookupTimeout = 20 * time.Second
-	// snapshotStallTimeout ends a snapshot if no bytes move for that long, or if the peer's
-	// kernel does not answer for that long. After the last byte, the peer may need much longer
-	// to store the snapshot.
+	// snapshotStallTimeout aborts a snapshot transfer that makes no progress, or whose peer's kernel does not
+	// respond, for this long. After the last byte, the peer may take much longer to store the snapshot.
 	snapshotStallTimeout = 10 * time.Second
-	// maxCallBytes bounds a forwarded request and its answer.
+	// maxCallBytes limits the size of a forwarded request and of its response.
 	maxCallBytes = 1 << 20
-	// maxIdleCalls is how many connections to a peer wait for the next forwarded requests. A
-	// follower forwards the keep-alives of leases, hundreds at a time.
+	// maxIdleConnsPerPeer limits the idle connections that are kept for forwarded requests. A follower may
+	// forward hundreds of lease keep-alives concurrently.
 	maxIdleCalls = 1024
-	// maxAnnouncementBytes bounds the raft message that comes before a snapshot.
+	// maxSnapshotHeaderBytes limits the Raft message that precedes a snapshot.
 	maxAnnouncementBytes = 1 << 20
 )
 
 var (
-	// ErrUnknownPeer: this member does not know the other one.
+	// ErrUnknownPeer means that this member has no URLs for the other member.
 	ErrUnknownPeer = errors.New("peer: unknown member")
-	// ErrRemoved: the peers say that this member was removed from the cluster.
+	// ErrRemoved means that a peer reports that this member was removed from the cluster.
 	ErrRemoved = errors.New("peer: this member has been removed from the cluster")
-	// ErrForeign: the peer belongs to another cluster or is another member.
-	ErrForeign = errors.New("peer: another member or another cluster answers at this URL")
+	// ErrIDMismatch means that the member at a peer URL has a different member ID or cluster ID than
+	// expected.
+	ErrForeign = errors.New("peer: a different member or cluster responds at this URL")
 )
 
-// GroupHandler receives what peers send to a group: a host.Host. Its methods run
-// concurrently.
+// GroupHandler receives what peers send to one Raft group. *driver.Driver implements it. Its methods are
+// called concurrently.
 type GroupHandler interface {
-	// Receive receives a message. It must not block.
+	// Receive handles a Raft message. It must not block.
 	Receive(m *raftpb.Message)
-	// ReceiveSnapshot reads a snapshot to its end; m is its MsgSnap.
+	// ReceiveSnapshot reads a whole snapshot, whose MsgSnap is m.
 	ReceiveSnapshot(ctx context.Context, m *raftpb.Message, r io.Reader) error
-	// Call answers a request that a peer forwards.
+	// Call serves a request that a peer has forwarded.
 	Call(ctx context.Context, kind string, body []byte) ([]byte, error)
-	// Unreachable tells that a message of this group to a peer was dropped.
+	// Unreachable is called when a message of this group to a peer was dropped.
 	Unreachable(id uint64)
-	// Unsent returns a forwarded proposal that was not sent. Raft does not send it
-	// again by itself.
+	// ProposalNotSent hands back a forwarded proposal that was not sent. Raft does not resend it.
 	Unsent(m *raftpb.Message)
 }
 
-// Handler receives what peers send: a host.Groups. Its methods run concurrently.
+// Handler receives the transport's events that concern all groups, and looks up the handler of each group.
+// Its methods are called concurrently.
 type Handler interface {
-	// Group returns the handler of a group; nil: this member does not have the group yet.
+	// Group returns the handler of a group, or nil if this member has not opened the group yet.
 	Group(id state.GroupID) GroupHandler
-	// Unreachable tells that messages of any group to a peer may be lost, since the connection
-	// to it has ended.
+	// Unreachable is called when messages of any group to a peer may have been lost because the connection
+	// closed.
 	Unreachable(id uint64)
-	// Disconnected tells that the connection to a peer has ended. Messages that were on
-	// their way over it may be lost.
+	// Disconnected is called when the connection to a peer closes. Messages in flight may be lost.
 	Disconnected(id uint64)
-	// Arriving tells that a part of a large message of a peer has arrived. Its other messages
-	// wait behind that one. It is called again while the parts keep coming.
+	// MessageInProgress is called periodically while a large message from a peer is arriving, which blocks
+	// that peer's other messages.
 	Arriving(id uint64)
-	// ProcessEnded tells that a peer's process has ended. All messages that came from it
-	// were passed to Receive before.
+	// ProcessExited is called when a peer's process has exited. All messages from that peer have already been
+	// passed to Receive.
 	ProcessEnded(id uint64)
-	// Refuses tells whether to refuse a member's requests, and tell it that it was
-	// removed.
+	// RejectsAsRemoved reports whether to reject a member's requests and tell it that it was removed.
 	Refuses(id uint64) bool
-	// Level is the level that the cluster uses. Members that do not know it are refused.
+	// Level returns the cluster's feature level. Members that do not support it are rejected.
 	Level() state.Level
-	// RemovedByPeers tells that, according to a peer, this member was removed.
+	// RemovedByPeers is called when a peer reports that this member was removed.
 	RemovedByPeers()
-	// LearnURLs tells the peer URLs of a peer that has sent a request. They may be empty if the
-	// request was refused because the peer's version is too old.
+	// LearnURLs is called with the peer URLs that a peer advertised in a request. They may be empty if the
+	// request was rejected because the peer's version is too old.
 	LearnURLs(id uint64, urls []string)
 }
 
 // Config configures a transport.
 type Config struct {
 	ID, ClusterID uint64
-	// URLs are this member's peer URLs. Each request tells them to the peer, which may
-	// have been away when this member joined.
+	// URLs are this member's peer URLs. They are sent with every request, because the peer may have been down
+	// when this member joined.
 	URLs    []string
 	Dialer  Dialer
 	Handler Handler
 	Logger  *slog.Logger
-	// Observer is told what passes; nil: none.
+	// Observer is optional.
 	Observer Observer
-	// OnOtherData is called for each request that is addressed to this member and rejected only
-	// because its sender started from other data, see SameBootstrap. It may be nil.
+	// OnRestoreMismatch is called for each request that is addressed to this member and rejected only because
+	// its sender was restored from different data; see SameBootstrap. It may be nil.
 	OnOtherData func(from uint64, urls []string)
 }
 
-// Transport is one member's connections to all others. All groups use the same ones: its
-// own methods are for the first group, and In is for the others.
+// Transport manages a member's connections to its peers, which all groups share. Its own Send, SendSnapshot
+// and Call are for the first group; use ForGroup for the others.
 type Transport struct {
 	c      Config
 	client *http.Client
 	ctx    context.Context
 	cancel context.CancelFunc
-	// handOver is handOverTimeout, or longer in a test.
+	// switchTimeout is urlSwitchTimeout, except in tests.
 	handOver time.Duration
 
 	mu sync.Mutex
-	// peers has the senders to the other members, by ID.
+	// peers holds the senders by member ID.
 	peers map[uint64]*sender
-	// accepted has the connections that peers made to send messages, with the peers' IDs.
+	// inbound maps the stream connections from peers to their member IDs.
 	accepted map[net.Conn]uint64
 	streams  sync.WaitGroup
 	closed   bool
@@ -176,11 +174,11 @@ func (t *Transport) SetPeers(urls map[uint64][]string) {
 	}
 }
 
-// Send queues messages. If there is no room for one, it is dropped and reported to the
+// Send queues messages without blocking. A message that cannot be queued is dropped and reported to the
 // handler.
 func (t *Transport) Send(messages []*raftpb.Message) { t.In(state.FirstGroup).Send(messages) }
 
-// Connected returns since when a member is connected; the zero time: it is not.
+// Connected returns when the connection to a member was established, or the zero time if there is none.
 func (t *Transport) Connected(id uint64) time.Time {
 	if s := t.peer(id); s != nil {
 		return s.connectedSince()
@@ -194,7 +192,7 @@ func (t *Transport) peer(id uint64) *sender {
 	return t.peers[id]
 }
 
-// Call sends a request to another member and returns its answer.
+// Call sends a request to another member and returns its response.
 func (t *Transport) Call(ctx context.Context, to uint64, kind string, body []byte) ([]byte, error) {
 	return t.In(state.FirstGroup).Call(ctx, to, kind, body)
 }
@@ -221,7 +219,7 @@ func (g Group) post(ctx context.Context, to uint64, path string, body io.Reader)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = resp.Body.Close() }() // the status decided already
+	defer func() { _ = resp.Body.Close() }() // the outcome is already known
 	answer, err := io.ReadAll(io.LimitReader(resp.Body, maxCallBytes))
 	if err != nil {
 		return nil, err
@@ -232,7 +230,7 @@ func (g Group) post(ctx context.Context, to uint64, path string, body io.Reader)
 	return answer, nil
 }
 
-// CallError is the error of a peer that refused a request.
+// CallError is a peer's error response to a request.
 type CallError struct {
 	Status int
 	Text   string
@@ -242,7 +240,7 @@ func (e *CallError) Error() string {
 	return fmt.Sprintf("peer: %s: %s", http.StatusText(e.Status), e.Text)
 }
 
-// identify sets the headers that each request to a peer has.
+// setHeaders sets the headers that every request to a peer carries.
 func (t *Transport) identify(req *http.Request, to uint64) {
 	req.Header.Set(headerCluster, strconv.FormatUint(t.c.ClusterID, 16))
 	req.Header.Set(headerFrom, strconv.FormatUint(t.c.ID, 16))
@@ -251,7 +249,7 @@ func (t *Transport) identify(req *http.Request, to uint64) {
 	tellLevel(req)
 }
 
-// Close ends every connection and waits for its goroutines.
+// Close closes all connections and waits for their goroutines to exit.
 func (t *Transport) Close() {
 	t.cancel()
 	t.mu.Lock()
@@ -262,7 +260,7 @@ func (t *Transport) Close() {
 	}
 	clear(t.peers)
 	for c := range t.accepted {
-		_ = c.Close() // its reader ends with the error
+		_ = c.Close() // this makes its reader return
 	}
 	t.mu.Unlock()
 	for _, s := range senders {

@@ -10,47 +10,46 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Applier is the half of a group that belongs to the apply goroutine. It applies
-// committed entries to the state machine, in order, and answers those who wait for
-// them.
+// Applier is the part of a replica that the apply goroutine owns. It applies committed entries to the state
+// machine in order, and completes the proposals and reads that wait for them.
 type Applier struct {
 	machine   *atomic.Pointer[state.Machine]
 	proposals *Proposals
 	reads     *Reads
 	events    Events
-	// skipsPrevs tells whether nobody needs the previous values of a keyspace's next events.
+	// skipPrevKV reports whether no watcher needs the previous key-value pairs in a keyspace's upcoming
+	// events.
 	skipsPrevs func(state.KeyspaceID) bool
 }
 
-// Events receives what happens to the keys.
+// Events receives the watch events of applied entries.
 type Events interface {
-	// Publish gets the events of each revision of the default keyspace, once and in order,
-	// after the revision is readable (invariant 5).
+	// Publish receives the events of each revision of the default keyspace exactly once and in order, after
+	// the revision is readable (invariant 5 in ARCHITECTURE.md).
 	Publish([]state.RevisionEvents)
-	// WantsPrevs tells whether the next events need previous values.
+	// WantsPrevs reports whether upcoming events must include the previous key-value pair.
 	WantsPrevs() bool
-	// PublishOthers gets the events of the other keyspaces, and the keyspaces that were
-	// deleted.
+	// PublishKeyspaces receives the events of all other keyspaces, and the keyspaces that were deleted.
 	PublishOthers(events []state.KeyspaceEvents, deleted []*state.Keyspace)
-	// OtherWantsPrevs is WantsPrevs for any other keyspace.
+	// KeyspaceNeedsPrevKV reports whether upcoming events of a keyspace other than the default one must
+	// include the previous key-value pair.
 	OtherWantsPrevs(id state.KeyspaceID) bool
 }
 
-// Applied tells the raft goroutine about applied entries.
+// Applied is the result of Applier.Apply, which the raft goroutine passes to Replica.ApplyDone.
 type Applied struct {
 	// Index is the highest applied index.
 	Index uint64
 	// Changes are the membership changes that took effect, in order.
 	Changes []state.MemberChange
-	// MembersUpdated says that a member's attributes have changed, for example its peer
-	// URLs.
+	// MembersUpdated is set if a member's attributes, such as its peer URLs, have changed.
 	MembersUpdated bool
-	// Superseded says that some commands are queued again, so the raft goroutine has to
-	// propose them.
+	// Superseded is set if proposals were requeued because their entries were overwritten, so that the raft
+	// goroutine has to propose them again.
 	Superseded bool
 }
 
-// Applier returns the other half of r.
+// Applier returns the Applier of this replica, which publishes to events.
 func (r *Replica) Applier(events Events) *Applier {
 	return &Applier{
 		machine: r.storage.machine, events: events, proposals: r.Proposals, reads: r.Reads,
@@ -63,15 +62,15 @@ func (r *Replica) Applier(events Events) *Applier {
 	}
 }
 
-// identity identifies the proposal of an entry.
+// proposalID identifies the proposal that an entry came from.
 type identity struct {
 	origin state.Origin
 	seq    uint64
 	change bool
 }
 
-// Apply applies a run of committed entries. After an error the member has to stop: the
-// engine failed, or an entry cannot be decoded.
+// Apply applies a batch of committed entries. An error means that the engine failed or an entry cannot be
+// decoded, and the member must stop.
 func (a *Applier) Apply(w *Apply) (Applied, error) {
 	entries := make([]state.Entry, len(w.Entries))
 	ids := make([]identity, len(w.Entries))
@@ -99,7 +98,7 @@ func (a *Applier) Apply(w *Apply) (Applied, error) {
 	return done, nil
 }
 
-// publish passes on the results of a batch.
+// publish publishes the events of an engine batch and completes its proposals.
 func (a *Applier) publish(out state.Outcome, entries []state.Entry, ids []identity, done *Applied) {
 	if len(out.Events) > 0 {
 		a.events.Publish(out.Events)
@@ -118,7 +117,7 @@ func (a *Applier) publish(out state.Outcome, entries []state.Entry, ids []identi
 	}
 }
 
-// Installed tells the waiters that a snapshot replaced the state.
+// Installed updates the pending proposals and reads after a snapshot has replaced the state machine.
 func (a *Applier) Installed(index uint64) {
 	a.proposals.forgetIndexes()
 	a.reads.advance(index)

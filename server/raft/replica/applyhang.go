@@ -7,40 +7,38 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// applyHang makes a leader hand over if its applying hangs while its log works, for example
-// because a flush of the engine takes long. Raft alone would keep such a leader. But it cannot
-// renew leases, and once the entries that it has not applied reach a limit, raft refuses all
-// writes.
+// applyStallDetector makes a leader transfer leadership if apply is stalled while its WAL works, for example
+// during a long engine flush. Raft alone would keep such a leader, although it cannot renew leases, and Raft
+// rejects all writes once the unapplied entries reach a limit.
 //
-// Some entries take long on every member, such as the deletion of very many keys. Then no other
-// leader would do better, and each change of the leader holds up writes. So slowness alone is no
-// reason. Once another voter has applied everything that hangs here, this member has an election
-// timeout left to catch up. This also keeps the leadership from going in circles: it comes back
-// only if the new leader hangs in turn, and this member has overtaken it.
+// Some entries are slow on every member, such as the deletion of a huge range. No other leader would do
+// better then, and every leader change delays writes, so slowness alone does not trigger a transfer. Once
+// another voter has applied everything that is stalled here, this member has one election timeout to catch
+// up. This also keeps leadership from flapping: it returns only if the new leader stalls in turn and this
+// member has overtaken it.
 //
-// Followers say in each answer to a heartbeat what they have applied, in the field Index, which
-// raft does not use there. Members of older versions leave it out, and so do not count as able.
+// Followers report their applied index in the Index field of every heartbeat response, which Raft does not
+// use there. Older versions omit it, and so are never chosen.
 type applyHang struct {
 	electionTicks int
-	// others has the applied index of each member that has answered this leader, 0 if the member
-	// does not tell it.
+	// peerApplied holds the applied index of each member that has responded to this leader, or 0 if the
+	// member does not report it.
 	others map[uint64]uint64
-	// applied is this member's applied index at the last tick. until is the newest index that
-	// it could apply when it got stuck; 0: it is not stuck.
+	// applied is this member's applied index at the last tick. targetIndex is the last index that it could
+	// have applied when it stalled, or 0 if it is not stalled.
 	applied, until uint64
-	// ticks counts the ticks since another voter was first known to have applied everything up to
-	// until.
+	// ticks counts the ticks since another voter was first known to have applied targetIndex.
 	ticks int
 }
 
-// tellApplied adds to an answer to a heartbeat what this member has applied.
+// attachAppliedIndex adds this member's applied index to a heartbeat response.
 func (r *Replica) tellApplied(m *raftpb.Message) {
 	applied, _ := r.storage.machine.Load().Applied()
 	m.Index = proto.Uint64(applied)
 }
 
-// MayHaveApplied tells whether another member has answered this leader, and has applied an index or
-// does not say what it has applied.
+// MayHaveApplied reports whether a member has responded to this leader, and either has applied index or does
+// not report its applied index.
 func (r *Replica) MayHaveApplied(id, index uint64) bool {
 	applied, answered := r.applyHang.others[id]
 	return answered && (applied == 0 || applied >= index)
@@ -51,7 +49,8 @@ func (h *applyHang) tick(r *Replica) {
 		clear(h.others)
 	}
 	applied, _ := r.storage.machine.Load().Applied()
-	// An entry can be applied once it is in this member's log. If the log hangs, r.hang decides.
+	// An entry can be applied only once it is in this member's WAL. A stalled WAL is handled by
+	// diskStallDetector.
 	possible := min(r.node.BasicStatus().GetCommit(), r.storage.log.LastIndex())
 	if !r.isLeader || applied != h.applied || applied >= possible || r.hang.is() {
 		h.applied, h.until, h.ticks = applied, 0, 0
@@ -65,13 +64,13 @@ func (h *applyHang) tick(r *Replica) {
 		return
 	}
 	h.ticks++
-	// Raft takes no writes during an attempt, and gives it up after an election timeout. So the
-	// attempts come after 1, 2, 4, 8, ... election timeouts.
+	// Raft accepts no writes during a transfer, and aborts it after an election timeout. Attempts therefore
+	// back off, to 1, 2, 4, 8, ... election timeouts.
 	timeouts := h.ticks / h.electionTicks
 	if h.ticks%h.electionTicks != 0 || bits.OnesCount(uint(timeouts)) != 1 {
 		return
 	}
 	to := able[bits.TrailingZeros(uint(timeouts))%len(able)]
-	r.logger.Warn("applying hangs; another member gets the leadership", "member", idString(r.id), "to", idString(to))
+	r.logger.Warn("apply is stalled; transferring leadership to another member", "member", idString(r.id), "to", idString(to))
 	r.TransferLeader(to)
 }

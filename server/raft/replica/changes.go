@@ -12,9 +12,9 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// proposeChanges proposes a waiting membership change. Only the leader does so, and not too
-// early: raft silently drops a change while an earlier one, or an entry from before the
-// election, is not applied.
+// proposeChanges proposes the next queued membership change. Only the leader does so, and only once all
+// earlier changes and the entries of earlier terms are applied, because Raft would silently drop the change
+// until then.
 func (r *Replica) proposeChanges() {
 	if !r.Proposals.hasChange() {
 		return
@@ -25,7 +25,7 @@ func (r *Replica) proposeChanges() {
 		return
 	}
 	if r.appliedTerm != s.GetTerm() || s.Applied < r.lastChange {
-		return // a later turn proposes the change
+		return // retry in a later step
 	}
 	context, change, seq := r.Proposals.takeChange()
 	switch {
@@ -37,9 +37,9 @@ func (r *Replica) proposeChanges() {
 	}
 }
 
-// noteChanges looks for membership changes in an append. After raft has refused a change for its
-// size, it believes that this change is under way. So it drops the next one, and appends an empty
-// entry instead. The dropped change is proposed again once the empty entry is applied.
+// trackConfChanges looks for membership changes in an append. After Raft has rejected a change because of its
+// size, it still considers that change pending, so it replaces the next one with an empty entry. The replaced
+// change is proposed again once the empty entry is applied.
 func (r *Replica) noteChanges(entries []*raftpb.Entry) {
 	for _, e := range entries {
 		if e.GetType() == raftpb.EntryConfChange {
@@ -52,10 +52,9 @@ func (r *Replica) noteChanges(entries []*raftpb.Entry) {
 	}
 }
 
-// delayMemberChange makes a committed membership change wait until its commit index is
-// durable here. Otherwise this member could restart with the old members after the
-// removed one has stopped for good. If there were two voters, the remaining one could
-// then never be elected again.
+// delayMemberChange delays applying a committed membership change until its commit index is durable on this
+// member. Otherwise this member could restart with the old membership after the removed member has stopped
+// permanently. In a two-voter cluster, the remaining voter could then never be elected.
 func (r *Replica) delayMemberChange(w *Work) {
 	if w.Apply == nil || !slices.ContainsFunc(w.Apply.Entries, func(e *raftpb.Entry) bool { return e.GetType() == raftpb.EntryConfChange }) {
 		return
@@ -68,15 +67,15 @@ func (r *Replica) delayMemberChange(w *Work) {
 	r.changing++
 }
 
-// hasChange tells whether a membership change waits.
+// hasChange reports whether a membership change is queued.
 func (p *Proposals) hasChange() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return len(p.changes) > 0
 }
 
-// takeChange returns the next membership change, its encoding as the context of a raft
-// configuration change, and its sequence number.
+// takeChange dequeues the next membership change, and returns its encoding for raftpb.ConfChange.Context, the
+// change itself, and its sequence number.
 func (p *Proposals) takeChange() (context []byte, change *state.MemberChange, seq uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -93,14 +92,14 @@ func (p *Proposals) takeChange() (context []byte, change *state.MemberChange, se
 	return nil, nil, 0
 }
 
-// takeBackChange queues a change again that raft refused.
+// requeueChange requeues a membership change that Raft dropped.
 func (p *Proposals) takeBackChange(seq uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.changes = append(p.withdraw(seq), p.changes...)
 }
 
-// refuseChanges fails the waiting membership changes with ErrNotLeader.
+// rejectChanges fails all queued membership changes with ErrNotLeader.
 func (p *Proposals) refuseChanges() {
 	p.mu.Lock()
 	refused := remaining(p.changes)
@@ -111,7 +110,7 @@ func (p *Proposals) refuseChanges() {
 	reply(refused, func(int) Reply { return Reply{Err: ErrNotLeader} })
 }
 
-// confChange is the raft form of a membership change.
+// confChange converts a membership change to its Raft form.
 func confChange(c state.MemberChange, context []byte) *raftpb.ConfChange {
 	t := raftpb.ConfChangeAddNode
 	switch c.Kind {
@@ -124,7 +123,7 @@ func confChange(c state.MemberChange, context []byte) *raftpb.ConfChange {
 	return &raftpb.ConfChange{Type: t.Enum(), NodeId: &id, Context: context}
 }
 
-// encodeChange is the context of a configuration change:
+// encodeChange encodes the Context of a raftpb.ConfChange:
 //
 //	+---------+-------------+---------+------------------------+
 //	| member  | incarnation | seq     | state.MemberChange     |
@@ -139,7 +138,7 @@ func encodeChange(o state.Origin, seq uint64, c state.MemberChange) []byte {
 
 func decodeChange(b []byte) (o state.Origin, seq uint64, c state.MemberChange, err error) {
 	if len(b) < 24 {
-		return o, 0, c, errors.New("a configuration change lacks its membership change")
+		return o, 0, c, errors.New("the context of a ConfChange is too short to hold a membership change")
 	}
 	o = state.Origin{Member: binary.BigEndian.Uint64(b), Incarnation: binary.BigEndian.Uint64(b[8:])}
 	c, err = state.DecodeMemberChange(b[24:])

@@ -1,19 +1,17 @@
-// Package replica is one Raft group on one member. It proposes commands, turns raft's
-// Ready into work for the log, the state machine and the peers, applies committed
-// entries, answers linearizable reads, and reads and writes snapshots. It starts no
-// goroutine and reads no clock: package host drives it in production, and the simulator
-// drives the same code.
+// Package replica implements one Raft group on one member, on top of go.etcd.io/raft. It proposes commands,
+// turns each raft.Ready into work for the WAL, the state machine and the peers, applies committed entries,
+// serves ReadIndex for linearizable reads, and encodes snapshots. It starts no goroutines and is driven by
+// ticks, so that package driver in production and the simulator in tests run the same code.
 //
-// Two goroutines own a replica. The raft goroutine calls the methods of Replica, and the apply
-// goroutine calls the methods of Applier. Any goroutine may call Proposals and Reads, which
-// have locks of their own.
+// Two goroutines share a replica: the raft goroutine calls the methods of Replica, and the apply goroutine
+// those of Applier. Proposals and Reads have their own locks and may be called from any goroutine.
 //
-// How a put flows: Proposals.Add queues the command. Replica.Ready makes one entry of
-// all waiting commands, and hands it to the log and the peers. Once a quorum has it,
-// Ready hands it to the Applier. Applying it resolves the Waiter that Add returned.
+// A put flows as follows. Proposals.Add queues the command. Replica.Ready batches all queued commands into
+// one entry, and returns it for the WAL and the peers. Once a quorum has the entry, Ready returns it for the
+// Applier. Applying it completes the Waiter that Add returned.
 //
-// Raft keeps a leader that answers heartbeats, whatever else it does. So a leader hands over by
-// itself when its log hangs (hang) or its applying does (applyHang). It does so only if another
-// member has shown that it makes progress. If all are slow, for example at the same huge
-// deletion, a new leader would be no better, and each change of the leader holds up writes.
+// Raft keeps a leader as long as it sends heartbeats, even if it makes no progress. A leader therefore
+// transfers leadership by itself when its disk stalls (diskStallDetector) or apply does (applyStallDetector),
+// but only to a member that has shown progress. If all members are slow, for example on the same huge range
+// delete, a new leader would be no better, and every leader change delays writes.
 package replica

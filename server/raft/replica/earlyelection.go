@@ -9,56 +9,55 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// campaignTicks is how many ticks a candidate gets before others may try. On a busy machine, a
-// round of votes can take longer than a tick.
+// campaignTicks is how many ticks a candidate has before others may campaign. On a busy machine, a round of
+// voting can take longer than one tick.
 const campaignTicks = 5
 
-// earlyElection replaces a leader whose process has ended, without waiting for the election
-// timeout. All followers hear of that end at about the same time. They take turns to
-// campaign, one tick after each other. The first one is usually elected within a round trip.
+// earlyElection replaces a leader whose process has exited, without waiting for the election timeout. All
+// followers detect the exit at about the same time, so they campaign in order of their IDs, one tick apart.
+// The first is usually elected within a round trip.
 //
-// On a busy machine several of them may campaign before one is elected. If they got equal
-// shares of the votes, nobody would lead until an election timeout is over. So a member
-// supports only one candidate at a time, and gives it campaignTicks before anybody else may
-// try. The support decides about pre-votes alone. It changes no term and no vote, so a
-// member that supports nobody who can win delays the election, but does no other harm.
+// On a busy machine several may campaign before one is elected, and a split vote would leave the group
+// without a leader for an election timeout. A member therefore supports only one candidate at a time, and
+// gives it campaignTicks before considering another. Support affects only pre-votes, never a term or a vote,
+// so supporting a candidate that cannot win merely delays the election.
 //
-// If this member wrongly believes that the leader has ended, its campaign does no harm
-// either: the others still hear the leader, and refuse before a new term begins. This needs
-// PreVote.
+// If this member wrongly concludes that the leader has exited, its campaign is also harmless: the others
+// still hear from the leader and reject the pre-vote before the term changes. Early elections therefore
+// require PreVote.
 type earlyElection struct {
 	preVote bool
-	// maxTicks is when the member gives up, and raft's election timeout takes over.
+	// maxTicks is the number of ticks after which the member falls back to Raft's election timeout.
 	maxTicks int
-	// left counts the ticks until maxTicks are over, 0 if there is no early election.
+	// remainingTicks counts down from maxTicks. It is 0 if no early election is in progress.
 	left int
-	// turns has the voters that are left, in the order of their turns, and wait counts the
-	// ticks until this member campaigns.
+	// order lists the remaining voters in the order in which they campaign. waitTicks counts down until this
+	// member campaigns.
 	turns []uint64
 	wait  int
-	// supported is the candidate that this member supports for another patience ticks.
+	// supported is the candidate that this member supports for another supportTicks ticks.
 	supported candidate
 	patience  int
-	// early is a request for a pre-vote that came before this member knew of the leader's
-	// end; nil: none. It is valid for another earlyLeft ticks.
+	// pendingPreVote is a pre-vote request that arrived before this member detected the leader's exit, or
+	// nil. It expires after pendingPreVoteTicks ticks.
 	early     *raftpb.Message
 	earlyLeft int
 }
 
-// candidate is a member with the end of its log.
+// candidate is a campaigning member and the position of its last log entry.
 type candidate struct{ id, logTerm, logIndex uint64 }
 
 func candidateOf(m *raftpb.Message) candidate {
 	return candidate{m.GetFrom(), m.GetLogTerm(), m.GetIndex()}
 }
 
-// ProcessEnded notes that a peer's process has ended.
+// ProcessExited starts an early election if the peer whose process has exited was the leader.
 func (r *Replica) ProcessEnded(id uint64) error {
 	e := &r.earlyElection
 	if !e.preVote || r.node.BasicStatus().Lead != id || id == r.id {
 		return nil
 	}
-	// Without a leader, this member also votes for others that campaign.
+	// After forgetting the leader, this member also grants the pre-votes of other candidates.
 	if err := r.node.ForgetLeader(); err != nil {
 		return err
 	}
@@ -67,7 +66,7 @@ func (r *Replica) ProcessEnded(id uint64) error {
 	if !slices.Contains(e.turns, r.id) {
 		return nil
 	}
-	r.logger.Info("the leader's process has ended; electing a new one", "member", idString(r.id), "leader", idString(id))
+	r.logger.Info("the leader's process has exited; starting an election", "member", idString(r.id), "leader", idString(id))
 	e.left, e.wait, e.patience = e.maxTicks, e.turn(r.id), 0
 	if m := e.early; m != nil {
 		return r.Step(m)
@@ -76,7 +75,7 @@ func (r *Replica) ProcessEnded(id uint64) error {
 	return nil
 }
 
-// turn returns a member's place in the order of turns.
+// rank returns a member's position in the campaign order.
 func (e *earlyElection) turn(id uint64) int { return slices.Index(e.turns, id) }
 
 func (e *earlyElection) tick(r *Replica) {
@@ -92,7 +91,7 @@ func (e *earlyElection) tick(r *Replica) {
 	e.campaign(r)
 }
 
-// campaign begins an election if it is this member's turn.
+// campaign starts an election if it is this member's turn.
 func (e *earlyElection) campaign(r *Replica) {
 	if e.left == 0 {
 		return
@@ -102,16 +101,16 @@ func (e *earlyElection) campaign(r *Replica) {
 		return
 	}
 	if e.wait > 0 || r.node.BasicStatus().RaftState == raft.StateCandidate {
-		return // another attempt would give up the votes that are on their way
+		return // campaigning again would discard the votes in flight
 	}
-	e.postpone(r) // the next attempt
+	e.postpone(r) // schedule the next attempt
 	if err := r.Campaign(); err != nil {
-		r.logger.Warn("could not begin an election", "member", idString(r.id), "error", err)
+		r.logger.Warn("failed to start an election", "member", idString(r.id), "error", err)
 	}
 }
 
-// admits tells whether raft gets a message of a peer. It keeps requests for a pre-vote from
-// raft while this member supports another candidate.
+// admits reports whether a peer's message should be passed to Raft. It filters out pre-vote requests while
+// this member supports another candidate.
 func (e *earlyElection) admits(r *Replica, m *raftpb.Message) bool {
 	switch {
 	case !e.preVote:
@@ -130,7 +129,7 @@ func (e *earlyElection) admits(r *Replica, m *raftpb.Message) bool {
 	return true
 }
 
-// prefers tells whether a candidate gets this member's support instead of the present one.
+// prefers reports whether c should get this member's support instead of the currently supported candidate.
 func (e *earlyElection) prefers(r *Replica, c candidate) bool {
 	s := e.supported
 	if e.patience <= 0 || c.id == s.id {
@@ -147,10 +146,10 @@ func (e *earlyElection) support(r *Replica, c candidate) {
 	e.postpone(r)
 }
 
-// postpone gives others the time to be elected.
+// postpone delays this member's next campaign, to give another candidate time to win.
 func (e *earlyElection) postpone(r *Replica) { e.wait = campaignTicks + e.turn(r.id) }
 
-// sends notes a message that raft sends, at once or once an append is durable.
+// observeOutgoing inspects a message that Raft sends, either immediately or after an append is durable.
 func (e *earlyElection) sends(r *Replica, m *raftpb.Message) {
 	switch {
 	case e.left == 0:
@@ -159,13 +158,12 @@ func (e *earlyElection) sends(r *Replica, m *raftpb.Message) {
 	case m.GetType() == raftpb.MsgVote:
 		e.postpone(r)
 	case m.GetType() == raftpb.MsgPreVoteResp && m.GetReject() && m.GetTo() == e.supported.id:
-		// The candidate lacks entries that this member has, so this one has better chances.
+		// The candidate lacks entries that this member has, so this member is more likely to win.
 		e.wait = 0
 	}
 }
 
-// forgetLeader forgets a leader that asks for votes itself: it has stepped down without telling
-// anybody.
+// forgetLeader forgets a leader that requests pre-votes itself, which shows that it has stepped down.
 func (r *Replica) forgetLeader(m *raftpb.Message) error {
 	if s := r.node.BasicStatus(); m.GetFrom() != s.Lead || m.GetTerm() <= s.GetTerm() {
 		return nil

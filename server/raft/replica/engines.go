@@ -15,22 +15,22 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// Engines is the folder of a member's engines. Each engine has a numbered folder in it,
-// and the file CURRENT names the one in use. A received snapshot is stored in a new
-// engine, which then replaces the old one by a single rename.
+// Engines manages the directory that holds a group's storage engines. Each engine has a numbered
+// subdirectory, and the file CURRENT names the one in use. A received snapshot is stored in a new engine,
+// which then atomically replaces the old one by a rename of CURRENT.
 //
 //	dir/CURRENT                    the number in decimal, a space, the CRC32C of
 //	                               its digits in hexadecimal, and a newline;
 //	                               the first versions wrote no checksum
-//	dir/<number>/                  the engine in use
-//	dir/<number>.index             an image of its state's index, see Image
-//	dir/<other number>/            unfinished or no longer used; removed at the next start
+//	dir/<number>/                  the current engine
+//	dir/<number>.index             its index checkpoint; see Checkpoint
+//	dir/<other number>/            incomplete or replaced; removed at the next startup
 type Engines struct {
-	// HasImageRoom tells whether the volume has room for images beside the next flush; nil: always.
-	// It has to be set before others use the Engines.
+	// HasCheckpointSpace reports whether the volume has space for index checkpoints in addition to the next
+	// flush. If it is nil, there always is. It must be set before the Engines are used concurrently.
 	HasImageRoom func() bool
-	// Unremoved says why OpenEngines could not remove what is no longer used; nil: it could. Only
-	// room is lost, and the next start tries it again.
+	// CleanupErr is the error with which OpenEngines failed to remove unused engines, or nil. Such a failure
+	// only wastes space, and the next startup retries.
 	Unremoved error
 
 	fs     disk.FS
@@ -40,14 +40,14 @@ type Engines struct {
 	mu sync.Mutex
 	// current is the number in CURRENT. Invariant: that engine is complete.
 	current uint64
-	// next is the number for the next import.
+	// next is the number of the next imported engine.
 	next uint64
 }
 
 const currentFile = "CURRENT"
 
-// OpenEngines opens the folder, or makes it, and opens the engine in use. It removes
-// what an interrupted import has left, see Unremoved.
+// OpenEngines opens the current engine in dir, creating the directory if necessary. It removes the leftovers
+// of an interrupted import; see CleanupErr.
 func OpenEngines(f disk.FS, dir string, opener engine.Opener) (*Engines, engine.Engine, error) {
 	e := &Engines{fs: f, dir: dir, opener: opener}
 	if err := f.MkdirAll(dir); err != nil {
@@ -55,8 +55,8 @@ func OpenEngines(f disk.FS, dir string, opener engine.Opener) (*Engines, engine.
 	}
 	n, err := e.readCurrent()
 	if err == nil {
-		// CURRENT may not be durable yet, if a process was killed in Adopt. Sync it
-		// before the old engine is removed below.
+		// CURRENT may not be durable yet if the previous process was killed during Activate. Sync it before
+		// the old engine is removed below.
 		err = f.SyncDir(dir)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
@@ -80,7 +80,7 @@ func OpenEngines(f disk.FS, dir string, opener engine.Opener) (*Engines, engine.
 	})
 	e.current, e.next = n, n+1
 	if e.Unremoved != nil {
-		e.next = newest + 1 // an import needs an empty folder
+		e.next = newest + 1 // an import needs an empty directory
 	}
 	eng, err := opener.Open(e.path(n))
 	if err != nil {
@@ -89,7 +89,7 @@ func OpenEngines(f disk.FS, dir string, opener engine.Opener) (*Engines, engine.
 	return e, eng, nil
 }
 
-// Import opens an empty engine beside the one in use.
+// Import opens an empty engine next to the current one.
 func (e *Engines) Import() (*Import, error) {
 	e.mu.Lock()
 	n := e.next
@@ -97,50 +97,48 @@ func (e *Engines) Import() (*Import, error) {
 	e.mu.Unlock()
 	eng, err := e.opener.Open(e.path(n))
 	if err != nil {
-		return nil, fmt.Errorf("import engine: %w", err)
+		return nil, fmt.Errorf("create an engine for the import: %w", err)
 	}
 	return &Import{Engine: eng, engines: e, number: n}, nil
 }
 
-// Import is a new engine that is being filled.
+// Import is a new engine that is being filled, for example from a snapshot.
 type Import struct {
 	Engine  engine.Engine
 	engines *Engines
 	number  uint64
-	// replaced is the number of the engine that was in use before Adopt.
+	// replaced is the number of the engine that was current before Activate.
 	replaced uint64
 }
 
-// Adopt makes the imported engine the one in use. The caller has flushed it. Once Adopt
-// returns, the change survives a crash; the caller then closes the old engine and calls
-// RemoveReplaced.
+// Activate durably makes the imported engine the current one. The caller must have flushed it, and afterwards
+// closes the old engine and calls RemoveReplaced.
 func (i *Import) Adopt() error {
 	if err := i.engines.fs.SyncDir(i.engines.dir); err != nil {
-		return fmt.Errorf("adopt engine: %w", err)
+		return fmt.Errorf("switch to the imported engine: %w", err)
 	}
 	i.replaced = i.engines.inUse()
 	if err := i.engines.use(i.number); err != nil {
-		return fmt.Errorf("adopt engine: %w", err)
+		return fmt.Errorf("switch to the imported engine: %w", err)
 	}
 	return nil
 }
 
-// Revert undoes Adopt. It has to come before RemoveReplaced. If it fails, the next start uses
+// Revert undoes Activate, and must be called before RemoveReplaced. If it fails, the next startup may use
 // either engine.
 func (i *Import) Revert() error {
 	if err := i.engines.use(i.replaced); err != nil {
-		return fmt.Errorf("go back to the engine before: %w", err)
+		return fmt.Errorf("switch back to the previous engine: %w", err)
 	}
 	return nil
 }
 
-// Abandon closes and removes an import that is not to be used.
+// Discard closes and removes an imported engine that will not be used.
 func (i *Import) Abandon() error {
 	return errors.Join(i.Engine.Close(), i.engines.fs.RemoveAll(i.engines.path(i.number)))
 }
 
-// RemoveReplaced removes the engines that were in use before the present one;
-// an import under way stays.
+// RemoveReplaced removes the engines that preceded the current one. An import in progress is not affected.
 func (e *Engines) RemoveReplaced() error {
 	names, err := e.fs.List(e.dir)
 	if err != nil {
@@ -156,7 +154,7 @@ func (e *Engines) inUse() uint64 {
 	return e.current
 }
 
-// use makes an engine the one in use, also for the next start.
+// setCurrent durably makes engine n the current one.
 func (e *Engines) use(n uint64) error {
 	if err := e.writeCurrent(n); err != nil {
 		return err
@@ -171,8 +169,8 @@ func (e *Engines) path(n uint64) string {
 	return path.Join(e.dir, strconv.FormatUint(n, 10))
 }
 
-// remove removes the named files and folders if they belong to certain engines. It also removes
-// all unfinished images.
+// remove removes those of the named files and directories that belong to an engine for which match returns
+// true. It also removes all incomplete index checkpoints.
 func (e *Engines) remove(names []string, which func(n uint64) bool) error {
 	var failed []error
 	for _, name := range names {
@@ -186,15 +184,15 @@ func (e *Engines) remove(names []string, which func(n uint64) bool) error {
 	return errors.Join(failed...)
 }
 
-// checkPresent returns an error if the engine in use is missing. Otherwise an empty one
-// would be opened in its place, and the others removed.
+// checkPresent returns an error if the current engine is missing. Otherwise an empty engine would be created
+// in its place, and the others would be removed.
 func (e *Engines) checkPresent(n uint64, names []string) error {
 	if slices.Contains(names, strconv.FormatUint(n, 10)) {
 		return nil
 	}
 	for _, name := range names {
 		if _, err := strconv.ParseUint(name, 10, 64); err == nil || n != 1 {
-			return e.corrupt("it names engine %d, which does not exist", n)
+			return e.corrupt("the file names engine %d, which does not exist", n)
 		}
 	}
 	return nil
@@ -213,7 +211,7 @@ func (e *Engines) readCurrent() (uint64, error) {
 	digits, sum, summed := strings.Cut(text, " ")
 	n, err := strconv.ParseUint(digits, 10, 64)
 	if err != nil || n == 0 || !newline || (summed && sum != currentSum(digits)) {
-		return 0, e.corrupt("it holds %q, not the number of an engine and its checksum", b)
+		return 0, e.corrupt("the file contains %q instead of an engine number and its checksum", b)
 	}
 	return n, nil
 }

@@ -5,34 +5,34 @@ import (
 	"fmt"
 )
 
-// Errors of requests to a replica. Except after ErrTooManyRequests, a write that failed
-// may still take effect.
+// Errors of requests to a replica. A write that fails with any error other than ErrTooManyRequests may still
+// take effect.
+//
+// Members match some of these errors by text across the peer protocol (see wireErrors in package driver), so
+// those texts must not change.
 var (
-	// ErrTooManyRequests: too many proposals of this member wait for a result. Nothing
-	// was proposed.
+	// ErrTooManyRequests means that this member has too many pending proposals. Nothing was proposed.
 	ErrTooManyRequests = errors.New("replica: too many requests")
-	// ErrStopped: the replica has stopped and answers no requests.
+	// ErrStopped means that the replica has stopped and serves no more requests.
 	ErrStopped = errors.New("replica: stopped")
-	// ErrTimeout: no answer within the server's own time limit.
+	// ErrTimeout means that the request did not complete within the server's request timeout.
 	ErrTimeout = errors.New("replica: request timed out")
-	// ErrConnectionLost: the proposal was lost on its way to the leader, as far as this
-	// member can tell.
+	// ErrConnectionLost means that the proposal was probably lost on its way to the leader.
 	ErrConnectionLost = fmt.Errorf("%w: the connection to the leader was lost", ErrTimeout)
-	// ErrNoLeader: there is no leader, or this member cannot reach it.
+	// ErrNoLeader means that there is no leader, or that this member cannot reach it.
 	ErrNoLeader = errors.New("replica: no leader")
-	// ErrNotLeader: another member has to propose the membership change. It has not taken effect,
-	// and never will.
-	ErrNotLeader = errors.New("replica: this member does not lead")
+	// ErrNotLeader means that a membership change must be proposed by another member. The change has not
+	// taken effect, and never will.
+	ErrNotLeader = errors.New("replica: this member is not the leader")
 
-	// ErrLearnerNotReady: the learner is too far behind the leader to be promoted.
+	// ErrLearnerNotReady means that the learner is too far behind the leader to be promoted.
 	ErrLearnerNotReady = errors.New("replica: learner is not in sync with the leader")
-	// ErrUnhealthy: too few voters are connected to change the membership.
+	// ErrUnhealthy means that too few voters are connected to change the membership safely.
 	ErrUnhealthy = errors.New("replica: unhealthy cluster")
-	// ErrNotEnoughStarted: the change would leave fewer started members than a
-	// quorum.
+	// ErrNotEnoughStarted means that a membership change would leave fewer started members than a quorum.
 	ErrNotEnoughStarted = errors.New("replica: not enough started members")
-	// ErrBadTransferee: leadership cannot go to this member.
+	// ErrBadTransferee means that the target of a leadership transfer is not a voter.
 	ErrBadTransferee = errors.New("replica: leadership cannot be transferred to this member")
-	// ErrTransferTimeout: leadership did not move in time.
+	// ErrTransferTimeout means that a leadership transfer did not complete in time.
 	ErrTransferTimeout = errors.New("replica: leadership transfer timed out")
 )

@@ -7,41 +7,42 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// A follower sends its entries to the leader once. If the connection ends, entries that were
-// on their way may be lost without notice. The follower cannot send them again, because the
-// leader may have received them after all. But it can find out soon, so that its clients
-// need not wait for the request timeout: an entry that the leader has received appears in
-// the follower's log before all entries that the leader received later.
+// A follower forwards each proposal to the leader only once. When the connection closes, proposals in flight
+// may be lost silently. The follower cannot resend them, because the leader may have received them after all.
+// It can, however, detect the loss early, so that clients need not wait for the request timeout: a proposal
+// that the leader received appears in the follower's log before all proposals that the leader received later.
+// Until then, the proposal is "in doubt".
 
-// doubtTicks is for how many ticks a follower waits until an entry in doubt appears in its
-// log. A leader that is connected again sends its log within two.
+// maxDoubtTicks is how many ticks a follower waits for an in-doubt proposal to appear in its log. A leader
+// that has reconnected sends its log within two ticks.
 const doubtTicks = 5
 
-// doubt records the state of a member when it began to doubt that its entries had reached the
-// leader.
+// disconnect records this member's state when the connection to the leader closed, which put proposals in
+// doubt.
 type doubt struct {
-	// term was the current one, and nextSeq the next sequence number.
+	// term is the Raft term at that time, and nextSeq the next sequence number.
 	term, nextSeq uint64
-	// tick is the value of doubts.ticks.
+	// tick is the value of doubtTracker.ticks at that time.
 	tick int
 }
 
-// doubts belongs to Proposals.
+// doubtTracker is the part of Proposals that times out in-doubt proposals.
 type doubts struct {
-	// any says that there are entries in doubt. It is written with Proposals.mu held.
+	// active is set while any proposal is in doubt. It is written with Proposals.mu held.
 	any atomic.Bool
-	// ticks counts the ticks with a known leader and entries in doubt. Guarded by
+	// ticks counts the ticks during which a leader was known and proposals were in doubt. It is guarded by
 	// Proposals.mu.
 	ticks int
 }
 
-// pastLeader is a member that has stopped leading. No entry from endSeq on was sent to it.
+// formerLeader is a member that is no longer the leader. Only proposals with sequence numbers below endSeq
+// were sent to it.
 type pastLeader struct {
 	id, endSeq uint64
 }
 
-// disconnected notes that a connection has ended on which the entries before endSeq were sent.
-// They may be lost.
+// disconnected puts the proposals before endSeq in doubt, because the connection over which they were
+// forwarded has closed.
 func (p *Proposals) disconnected(term, endSeq uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -54,7 +55,7 @@ func (p *Proposals) disconnected(term, endSeq uint64) {
 	}
 }
 
-// unsent notes that an entry was not sent. It will be proposed again.
+// markUnsent records that a proposal was never sent. It is no longer in doubt, and will be proposed again.
 func (p *Proposals) unsent(firstSeq uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -63,8 +64,8 @@ func (p *Proposals) unsent(firstSeq uint64) {
 	}
 }
 
-// appended notes entries that are appended to this member's log. It fails the entries in
-// doubt that are not among them, and would have come earlier.
+// observeAppend inspects entries that are being appended to this member's log. It fails the in-doubt
+// proposals that would have preceded them but are missing.
 func (p *Proposals) appended(entries ...*raftpb.Entry) {
 	var lastTerm, newestSeq uint64
 	for _, entry := range entries {
@@ -87,8 +88,8 @@ func (p *Proposals) appended(entries ...*raftpb.Entry) {
 	reply(lost, connectionLost)
 }
 
-// tick is called at each tick while a leader is known. It fails the entries that have been
-// in doubt for too long.
+// tick fails the proposals that have been in doubt for too long. It is called on every tick while a leader is
+// known.
 func (p *Proposals) tick() {
 	if !p.doubts.any.Load() {
 		return
@@ -102,8 +103,8 @@ func (p *Proposals) tick() {
 
 func connectionLost(int) Reply { return Reply{Err: ErrConnectionLost} }
 
-// endLost ends the waiters of entries in doubt that are lost. The caller holds mu, and
-// calls reply once it has released mu.
+// finishLost finishes and returns the waiters of the in-doubt proposals for which isLost returns true. The
+// caller must hold mu, and call deliverReplies after releasing it.
 func (p *Proposals) endLost(isLost func(*doubt) bool) (waiters []*Waiter) {
 	if !p.doubts.any.Load() {
 		return nil
@@ -120,7 +121,7 @@ func (p *Proposals) endLost(isLost func(*doubt) bool) (waiters []*Waiter) {
 		}
 	}
 	p.doubts.any.Store(left)
-	slices.Sort(lost) // to answer in the order of Add
+	slices.Sort(lost) // reply in the order of Add
 	for _, seq := range lost {
 		e := p.inflight[seq]
 		p.failed.Add(uint64(e.open))

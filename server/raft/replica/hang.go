@@ -8,19 +8,19 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// hang notices when this member's disk hangs, and then makes the member hand over if it
-// leads. Heartbeats need no disk, so the followers would keep such a leader. But it applies
-// nothing: its clients get no answers, and nobody can renew a lease.
+// diskStallDetector detects that this member's disk is stalled, and makes a leader transfer leadership.
+// Heartbeats need no disk, so the followers would keep such a leader, although it applies nothing: its
+// clients get no responses, and no lease can be renewed.
 //
-// The leader hands over only if a majority goes on without its disk. Otherwise no other
+// The leader transfers leadership only if a majority makes progress without its disk. Otherwise no other
 // member could do better, and linearizable reads would lose their leader.
 type hang struct {
 	electionTicks int
-	// ticks counts the ticks since an append last ended, while appends are under way.
+	// ticks counts the ticks since an append last completed, while appends are pending.
 	ticks int
 }
 
-// is tells whether no append has ended for an election timeout.
+// isStalled reports whether no append has completed for an election timeout.
 func (h *hang) is() bool { return h.ticks >= h.electionTicks }
 
 func (h *hang) tick(r *Replica) {
@@ -33,20 +33,20 @@ func (h *hang) tick(r *Replica) {
 		return
 	}
 	if h.ticks%h.electionTicks == h.electionTicks/2 {
-		// The appends may have no entries, and commands of this member wait for them. The
-		// empty entry shows whether the others can write. Raft never drops it for its size.
-		_ = r.node.Propose(nil) // fails during a transfer, and is repeated later
+		// The pending appends may contain no entries, and this member's commands wait for them. An empty
+		// entry tests whether the other members can write. Raft never drops it because of its size.
+		_ = r.node.Propose(nil) // fails during a leadership transfer, and is retried later
 	}
-	// Two attempts come after each other. Then there is a pause: each attempt restarts the
-	// clock by which raft notices that this leader has lost its majority.
+	// Make two attempts in quick succession and then pause, because each attempt resets the timer with which
+	// Raft detects that this leader has lost its quorum.
 	late := h.ticks - h.electionTicks
 	if round, phase := late/(3*h.electionTicks), late%(3*h.electionTicks); late >= 0 && (phase == 0 || phase == h.electionTicks/2) {
 		r.handOver(2*round + min(phase, 1))
 	}
 }
 
-// handOver gives the leadership to a voter that has stored what this member has not.
-// Voters with the longest logs come first; attempt says how many to skip.
+// transferFromStalledDisk transfers leadership to a voter that has stored committed entries that this member
+// has not. Voters with the longest logs are tried first; attempt selects among them.
 func (r *Replica) handOver(attempt int) {
 	committed := r.node.BasicStatus().GetCommit()
 	if committed <= r.storage.log.LastIndex() {
@@ -57,13 +57,12 @@ func (r *Replica) handOver(attempt int) {
 		return
 	}
 	to := able[attempt%len(able)]
-	r.logger.Warn("the disk hangs; another member gets the leadership", "member", idString(r.id), "to", idString(to))
+	r.logger.Warn("the disk is stalled; transferring leadership to another member", "member", idString(r.id), "to", idString(to))
 	r.TransferLeader(to)
 }
 
-// otherVoters returns the other voters that have reached the index least, the farthest
-// first. The function index returns the index of a voter, given its ID and the end of its
-// log.
+// votersAtIndex returns the other voters whose index is at least minIndex, highest first. index returns the
+// index to compare for a voter, given its ID and match index.
 func (r *Replica) otherVoters(least uint64, index func(id, match uint64) uint64) (ids []uint64) {
 	got := map[uint64]uint64{}
 	r.node.WithProgress(func(id uint64, kind raft.ProgressType, pr tracker.Progress) {

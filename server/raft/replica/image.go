@@ -10,18 +10,19 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// Beside an engine may lie an image of its state's index. A start reads the image and the rows
-// that came after it, instead of all rows, if no compaction has removed rows since.
+// An index checkpoint may be stored next to an engine. Unless a compaction has removed rows since it was
+// written, startup loads the checkpoint and scans only the newer rows, instead of all rows.
 const (
 	imageSuffix = ".index"
-	// newSuffix ends the name of an image that is being written.
+	// tempSuffix marks a checkpoint that is still being written.
 	newSuffix = ".new"
 )
 
-// ErrNoImageRoom means that the volume has no room for an image. Only the next start takes longer.
-var ErrNoImageRoom = errors.New("replica: the volume has no room for an image of the index")
+// ErrNoCheckpointSpace means that the volume has no space for an index checkpoint. The only consequence is a
+// slower next startup.
+var ErrNoImageRoom = errors.New("replica: not enough free space on the volume for an index checkpoint")
 
-// OpenState opens the state of the engine in use, with its image if that is of use.
+// OpenState opens the state machine on the current engine, using its index checkpoint if that is valid.
 func (e *Engines) OpenState(o state.Options) (*state.Machine, error) {
 	image, err := e.OpenImage()
 	if err != nil {
@@ -35,11 +36,11 @@ func (e *Engines) OpenState(o state.Options) (*state.Machine, error) {
 	}
 	o.Image = image
 	m, err := state.Open(o)
-	_ = image.Close() // it was only read from
+	_ = image.Close() // read-only
 	return m, err
 }
 
-// OpenImage opens the image beside the engine in use; nil when there is none.
+// OpenCheckpoint opens the current engine's index checkpoint. It returns nil if there is none.
 func (e *Engines) OpenImage() (io.ReadCloser, error) {
 	f, err := e.fs.Open(e.path(e.current) + imageSuffix)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -58,7 +59,7 @@ func (e *Engines) OpenImage() (io.ReadCloser, error) {
 	}{io.NewSectionReader(f, 0, size), f}, nil
 }
 
-// WriteImage replaces the image beside the engine in use. The content comes from write.
+// WriteCheckpoint replaces the current engine's index checkpoint with the content that write produces.
 func (e *Engines) WriteImage(write func(io.WriterAt) error) error {
 	i := e.NewImage()
 	if err := i.Write(write); err != nil {
@@ -67,8 +68,9 @@ func (e *Engines) WriteImage(write func(io.WriterAt) error) error {
 	return i.Use()
 }
 
-// MakeRoom removes the image beside the engine in use if the volume has no room for it. Call it
-// before a flush. After that, ErrNoImageRoom says that there is to be no new image either.
+// RemoveCheckpointIfFull removes the current engine's index checkpoint if the volume is short of space, and
+// then returns ErrNoCheckpointSpace, meaning that no new checkpoint should be written either. Call it before
+// a flush.
 func (e *Engines) MakeRoom() error {
 	if e.HasImageRoom == nil || e.HasImageRoom() {
 		return nil
@@ -79,7 +81,8 @@ func (e *Engines) MakeRoom() error {
 	return ErrNoImageRoom
 }
 
-// Image is a new image beside an engine.
+// Checkpoint is a new index checkpoint for an engine. It is written to a temporary file, and then committed
+// or discarded.
 type Image struct {
 	fs      disk.FS
 	dir     string
@@ -87,56 +90,56 @@ type Image struct {
 	hasRoom func() bool
 }
 
-// NewImage returns an image for the engine in use.
+// NewCheckpoint returns a Checkpoint for the current engine. It does not write anything yet.
 func (e *Engines) NewImage() Image {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return Image{e.fs, e.dir, e.path(e.current) + imageSuffix, e.HasImageRoom}
 }
 
-// Write writes the image. The content comes from write.
+// Write writes the content that write produces to the temporary file, and syncs it.
 func (i Image) Write(write func(io.WriterAt) error) error {
 	f, err := i.fs.Create(i.name + newSuffix)
 	if err != nil {
-		return fmt.Errorf("write an image of the index: %w", err)
+		return fmt.Errorf("write the index checkpoint: %w", err)
 	}
 	if err = write(&gentleFile{File: f, hasRoom: i.hasRoom}); err == nil {
 		err = f.Sync()
 	}
 	if err := errors.Join(err, f.Close()); err != nil {
-		return fmt.Errorf("write an image of the index: %w", errors.Join(err, i.Drop()))
+		return fmt.Errorf("write the index checkpoint: %w", errors.Join(err, i.Drop()))
 	}
 	return nil
 }
 
-// Use puts a written image in the place of the last one.
+// Commit durably replaces the previous checkpoint with the one that was written.
 func (i Image) Use() error {
 	err := i.fs.Rename(i.name+newSuffix, i.name)
 	if err == nil {
 		err = i.fs.SyncDir(i.dir)
 	}
 	if err != nil {
-		return fmt.Errorf("use an image of the index: %w", err)
+		return fmt.Errorf("commit the index checkpoint: %w", err)
 	}
 	return nil
 }
 
-// RemoveLast removes the image that Use would replace, if there is one.
+// RemovePrevious removes the checkpoint that Commit would replace, if there is one.
 func (i Image) RemoveLast() error {
 	if err := i.fs.Remove(i.name); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("remove an image of the index: %w", err)
+		return fmt.Errorf("remove the index checkpoint: %w", err)
 	}
 	return nil
 }
 
-// Drop removes a written image.
+// Discard removes the temporary file of a written checkpoint.
 func (i Image) Drop() error { return i.fs.Remove(i.name + newSuffix) }
 
-// syncEveryBytes is how much of an image is written between two syncs. A sync of much more at once
-// would hold up the syncs of the log.
+// syncEveryBytes is how much of a checkpoint is written between syncs. Syncing much more at once would delay
+// the WAL's syncs.
 const syncEveryBytes = 1 << 20
 
-// gentleFile syncs what is written to it piece by piece, as long as the volume has room.
+// incrementalSyncFile syncs after every syncEveryBytes, and fails when the volume runs low on space.
 type gentleFile struct {
 	disk.File
 	hasRoom  func() bool

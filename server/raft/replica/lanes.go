@@ -8,24 +8,23 @@ import (
 )
 
 const (
-	// If several keyspaces have commands that wait, each adds turnBytes to an entry before
-	// it is the next one's turn. A command counts as commandBytes more than the length of
-	// its body.
+	// If several keyspaces have queued commands, each adds up to quantumBytes to an entry in round-robin
+	// order. A command costs the length of its body plus commandOverheadBytes.
 	turnBytes    = 32 << 10
 	commandBytes = 256
-	// A keyspace beside the default one may have 1/keyspaceShare of what may be pending.
+	// A keyspace other than the default one may use 1/keyspaceLimitDivisor of the limits on pending
+	// proposals.
 	keyspaceShare = 8
 )
 
-// lanes has the commands that wait for an entry, in a lane for each keyspace. Each lane
-// stays in order. An entry takes from the lanes in turn, so that the commands of one
-// keyspace need not wait for all of another.
+// fairQueue holds the commands that are waiting to be proposed, in one FIFO queue per keyspace. An entry is
+// filled from the queues in round-robin order, so that one keyspace's backlog does not starve the others.
 type lanes struct {
-	// all begins with the lane of the default keyspace. Invariant: the others are not empty.
+	// queues starts with the queue of the default keyspace. Invariant: the other queues are not empty.
 	all []*lane
-	// turn is the lane that is the first to add to the next entry.
+	// next is the index of the queue that contributes first to the next entry.
 	turn int
-	// pending counts the waiters that are not over, for each keyspace but the default one.
+	// pending counts the unfinished waiters of each keyspace except the default one.
 	pending map[state.KeyspaceID]*pendingOf
 }
 
@@ -40,7 +39,7 @@ func newLanes() lanes {
 	return lanes{all: []*lane{{}}, pending: map[state.KeyspaceID]*pendingOf{}}
 }
 
-// admits tells whether a keyspace may have one more command pending.
+// admits reports whether a keyspace may have another pending command.
 func (l *lanes) admits(id state.KeyspaceID, limitBytes int) bool {
 	if id == state.DefaultKeyspace {
 		return true
@@ -49,7 +48,7 @@ func (l *lanes) admits(id state.KeyspaceID, limitBytes int) bool {
 	return p == nil || p.count < maxPending/keyspaceShare && p.bytes < limitBytes/keyspaceShare
 }
 
-// count adds a waiter to pending with n = 1, and removes it with n = -1.
+// account adds a waiter to pending if n is 1, and removes it if n is -1.
 func (l *lanes) count(w *Waiter, n int) {
 	id := w.command.Keyspace
 	if id == state.DefaultKeyspace {
@@ -83,7 +82,7 @@ func (l *lanes) push(w *Waiter) {
 	a.waiters = append(a.waiters, w)
 }
 
-// putBack puts waiters before all others of their keyspaces.
+// pushFront requeues waiters at the front of their keyspaces' queues.
 func (l *lanes) putBack(waiters []*Waiter) {
 	for len(waiters) > 0 {
 		id := waiters[0].command.Keyspace
@@ -107,7 +106,7 @@ func (l *lanes) len() (n int) {
 	return n
 }
 
-// clean drops the waiters that are over.
+// removeFinished removes the finished waiters.
 func (l *lanes) clean() {
 	for _, a := range l.all {
 		a.waiters = remaining(a.waiters)
@@ -132,17 +131,17 @@ func (l *lanes) dropEmpty() {
 	}
 }
 
-// entry collects the commands of an entry.
+// entryBuilder collects the commands of one Raft entry.
 type entry struct {
 	cmds    []state.Command
 	waiters []*Waiter
 	bytes   int
 }
 
-// The memory of an entry is used again if it has room for at most keptCommands.
+// An entryBuilder's buffers are reused if their capacity is at most maxReusedCommands.
 const keptCommands = 1024
 
-// reset empties an entry.
+// reset empties the builder.
 func (e *entry) reset() {
 	clear(e.cmds)
 	clear(e.waiters)
@@ -151,13 +150,13 @@ func (e *entry) reset() {
 	}
 }
 
-// hasRoom tells whether a command fits. An empty entry has room for any command.
+// fits reports whether a command fits into the entry. Any command fits into an empty entry.
 func (e *entry) hasRoom(w *Waiter) bool {
 	return len(e.cmds) == 0 || e.bytes+w.command.SizeBytes() <= maxEntryBytes && len(e.cmds) < maxEntryCommands
 }
 
-// take moves waiting commands to an entry until it is full, and tells how many waiters were
-// over.
+// take moves queued commands to an entry until it is full, and returns the number of finished waiters that it
+// discarded.
 func (l *lanes) take(e *entry) (over int) {
 	n := len(l.all)
 	if n == 1 {
@@ -177,8 +176,7 @@ func (l *lanes) take(e *entry) (over int) {
 	return over
 }
 
-// take moves commands to an entry until they have about maxBytes. more tells whether the
-// next one would have room, too.
+// take moves about maxBytes of commands to an entry. more reports whether the next command would also fit.
 func (a *lane) take(e *entry, maxBytes int) (more bool, over int) {
 	taken := 0
 	for _, w := range a.waiters {

@@ -14,58 +14,58 @@ import (
 
 // Limits for the proposals of one member.
 const (
-	// maxEntryBytes bounds the commands in one entry. A single command may be larger.
+	// maxEntryBytes limits the size of the commands in one entry. A single command may be larger.
 	maxEntryBytes = 512 << 10
-	// maxEntryCommands bounds the commands in one entry, and so the work to apply it.
+	// maxEntryCommands limits the number of commands in one entry, and so the work to apply it.
 	maxEntryCommands = 4096
-	// maxPending and maxPendingBytes bound the proposals that wait for a result. Add
-	// refuses more.
+	// maxPending and maxPendingBytes limit the pending proposals. Beyond them, Add returns
+	// ErrTooManyRequests.
 	maxPending      = 50_000
 	maxPendingBytes = 256 << 20
-	// minAbandoned is how many forgotten waiters may stay in the queues. Without a leader
-	// nothing else would remove them.
+	// minAbandoned is the number of abandoned waiters that may always stay in the queues. More are swept,
+	// because nothing else removes them while there is no leader.
 	minAbandoned = 1024
 )
 
-// pendingEntry is an entry that was proposed, with the waiters of its commands in order.
+// pendingEntry is a proposed entry, with the waiters of its commands in order.
 type pendingEntry struct {
 	seq     uint64
 	waiters []*Waiter
-	// open counts the waiters that are not over. At 0 the entry is no longer tracked,
-	// since it may have been lost on its way to the leader.
+	// unfinished counts the waiters that are not finished. At 0 the entry is no longer tracked, because it
+	// may have been lost on its way to the leader.
 	open int
-	// index is the entry's index in this member's log, 0 if it is not there. superseded uses it
-	// to notice that another entry has taken its place.
+	// index is the entry's index in this member's log, or 0 if it is not there. requeueSuperseded uses it to
+	// detect that the entry was overwritten.
 	index uint64
-	// doubt is set if the entry may have been lost on its way to the leader.
+	// inDoubtSince is set if the entry may have been lost on its way to the leader.
 	doubt *doubt
 }
 
-// Proposals has this member's proposals, from Add to their reply. An entry is
-// identified by the member, its incarnation and the first sequence number. The
-// incarnation is new at each start, so that entries of other members or earlier runs
-// wake no waiter here (invariant 6). All methods may run concurrently.
+// Proposals tracks this member's proposals from Add to their reply. An entry is identified by the member ID,
+// the member's incarnation, and the sequence number of its first command. The incarnation changes at every
+// startup, so entries from other members or earlier runs never complete a waiter here (invariant 6 in
+// ARCHITECTURE.md). All methods are safe for concurrent use.
 type Proposals struct {
 	origin state.Origin
 
 	mu sync.Mutex
-	// waiting has the commands that are in no entry yet.
+	// queued holds the commands that have not been proposed yet.
 	waiting lanes
-	// next is the memory of the next entry.
+	// builder is reused to build each entry.
 	next entry
-	// changes has the waiting membership changes. Each needs an entry of its own.
+	// changes holds the queued membership changes. Each needs its own entry.
 	changes []*Waiter
-	// abandoned counts the forgotten waiters in waiting and changes.
+	// abandoned counts the abandoned waiters that are still in queued and changes.
 	abandoned int
 	// nextSeq is written only by the raft goroutine, which may read it without mu.
 	nextSeq uint64
 	// limitBytes is the limit for pendingBytes.
 	limitBytes int
-	// inflight has the proposed entries by their first sequence number.
+	// inflight holds the proposed entries by their first sequence number.
 	inflight map[uint64]*pendingEntry
 	doubts   doubts
-	// pending and pendingBytes count the waiters that are not over, and their commands'
-	// bytes. Counts reads pending and failed without mu.
+	// pending counts the unfinished waiters, and pendingBytes is the size of their commands. Counts reads
+	// pending and failed without mu.
 	pending      atomic.Int64
 	pendingBytes int
 	stopped      bool
@@ -73,19 +73,18 @@ type Proposals struct {
 	added        uint64
 }
 
-// NewProposals returns the proposals of one run of a member. The origin must never have
-// been used before.
+// NewProposals returns the Proposals for one run of a member. origin must never have been used before.
 func NewProposals(origin state.Origin) *Proposals {
 	return &Proposals{origin: origin, nextSeq: 1, limitBytes: maxPendingBytes, inflight: map[uint64]*pendingEntry{}, waiting: newLanes()}
 }
 
-// Add queues a command. The caller then wakes the raft goroutine.
+// Add queues a command. The caller must then wake the raft goroutine.
 func (p *Proposals) Add(c state.Command) (*Waiter, error) {
 	return p.await(&Waiter{command: c})
 }
 
-// AddThen queues a command. The receiver gets the reply, unless Forget is called first. The
-// caller has made w, which may be a part of the receiver.
+// AddAsync queues a command whose reply is delivered to receiver, unless Abandon is called first. The caller
+// allocates w, which may be embedded in the receiver.
 func (p *Proposals) AddThen(w *Waiter, c state.Command, receiver Receiver) error {
 	w.command, w.receiver = c, receiver
 	if w.Since.IsZero() {
@@ -131,11 +130,11 @@ func (p *Proposals) add(w *Waiter) error {
 	return nil
 }
 
-// Forget stops waiting. A proposal that is in no entry yet is dropped; any other may
-// still take effect. Forget returns false if there was a reply already.
+// Abandon stops waiting for a proposal. A command that has not been proposed yet is dropped; any other may
+// still take effect. Abandon returns false if the waiter has already received its reply.
 func (p *Proposals) Forget(w *Waiter) bool { return p.forget(w) != nil }
 
-// forget is Forget. It returns the receiver, nil if there was a reply already.
+// abandon implements Abandon. It returns the receiver, or nil if the waiter has already received its reply.
 func (p *Proposals) forget(w *Waiter) Receiver {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -155,8 +154,8 @@ func (p *Proposals) forget(w *Waiter) Receiver {
 	return receiver
 }
 
-// Late returns the proposals of AddThen that have waited for a reply for too long, or beyond their deadlines.
-// others tells whether more of them wait.
+// Expired returns the waiters of AddAsync that have waited for at least timeout or are past their deadline.
+// morePending reports whether other such waiters remain.
 func (p *Proposals) Late(now time.Time, limit time.Duration) (late []*Waiter, others bool) {
 	look := func(waiters []*Waiter) {
 		for _, w := range waiters {
@@ -180,8 +179,8 @@ func (p *Proposals) Late(now time.Time, limit time.Duration) (late []*Waiter, ot
 	return late, others
 }
 
-// drop no longer counts a waiter, and stops tracking its entry if it was the last one.
-// The caller holds mu.
+// finish marks a waiter as finished, and stops tracking its entry if no other waiter needs it. The caller
+// must hold mu.
 func (p *Proposals) drop(w *Waiter) {
 	w.over = true
 	if w.change == nil {
@@ -197,13 +196,13 @@ func (p *Proposals) drop(w *Waiter) {
 	}
 }
 
-// remaining drops the waiters that are over.
+// withoutFinished removes the finished waiters from the slice, in place.
 func remaining(waiters []*Waiter) []*Waiter {
 	return slices.DeleteFunc(waiters, func(w *Waiter) bool { return w.over })
 }
 
-// Counts returns how many proposals wait for a reply, and how many were ever forgotten or
-// refused. It takes no lock, since each request calls it.
+// Counts returns the number of pending proposals, and the total number that were abandoned or rejected. It
+// takes no lock, because it is called for every request.
 func (p *Proposals) Counts() (pending int, failed uint64) {
 	return int(p.pending.Load()), p.failed.Load()
 }
@@ -222,8 +221,8 @@ func (p *Proposals) Stop() {
 	reply(all, func(int) Reply { return Reply{Err: ErrStopped} })
 }
 
-// takeEntry makes an entry of waiting commands, and returns its data and first sequence
-// number; nil: no commands wait. If raft refuses the entry, the caller calls takeBack.
+// takeEntry builds an entry from queued commands, and returns its data and first sequence number. data is nil
+// if no command is queued. If Raft drops the entry, the caller must call requeue.
 func (p *Proposals) takeEntry() (data []byte, firstSeq uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -238,7 +237,7 @@ func (p *Proposals) takeEntry() (data []byte, firstSeq uint64) {
 	return data, firstSeq
 }
 
-// track begins to track an entry, and returns its first sequence number.
+// track starts tracking an entry, and returns its first sequence number.
 func (p *Proposals) track(waiters []*Waiter) uint64 {
 	e := &pendingEntry{seq: p.nextSeq, waiters: waiters, open: len(waiters)}
 	p.nextSeq += uint64(len(waiters))
@@ -249,8 +248,8 @@ func (p *Proposals) track(waiters []*Waiter) uint64 {
 	return e.seq
 }
 
-// withdraw stops tracking an entry that can never be committed, and returns the waiters that
-// still wait. Their proposals may be made again.
+// withdraw stops tracking an entry that can never be committed, and returns its unfinished waiters, which may
+// be proposed again.
 func (p *Proposals) withdraw(seq uint64) []*Waiter {
 	e := p.inflight[seq]
 	if e == nil {
@@ -264,15 +263,14 @@ func (p *Proposals) withdraw(seq uint64) []*Waiter {
 	return waiters
 }
 
-// takeBack queues the commands of an entry again that raft refused. The entry is in no
-// log and in no message.
+// requeue requeues the commands of an entry that Raft dropped. The entry must not be in any log or message.
 func (p *Proposals) takeBack(firstSeq uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.waiting.putBack(p.withdraw(firstSeq))
 }
 
-// takeBackAll queues the proposals of entries again, in their order, as takeBack does.
+// requeueAll requeues the commands of several entries, preserving their order.
 func (p *Proposals) takeBackAll(firstSeqs []uint64) {
 	if len(firstSeqs) == 0 {
 		return
@@ -284,7 +282,7 @@ func (p *Proposals) takeBackAll(firstSeqs []uint64) {
 	}
 }
 
-// isOwn tells whether this run of this member has made an entry, with its first sequence number.
+// isOwn reports whether this run of this member proposed an entry, and returns its first sequence number.
 func (p *Proposals) isOwn(e *raftpb.Entry) (firstSeq uint64, own bool) {
 	if e.GetType() != raftpb.EntryConfChange {
 		origin, firstSeq, ok := state.PeekOrigin(e.GetData())
@@ -298,7 +296,7 @@ func (p *Proposals) isOwn(e *raftpb.Entry) (firstSeq uint64, own bool) {
 	return seq, err == nil && origin == p.origin
 }
 
-// awaits tells whether anybody waits here for the results of an entry.
+// hasWaiters reports whether anyone on this member is waiting for the results of an entry.
 func (p *Proposals) awaits(id identity) bool {
 	if id.origin != p.origin {
 		return false
@@ -308,8 +306,8 @@ func (p *Proposals) awaits(id identity) bool {
 	return p.inflight[id.seq] != nil
 }
 
-// resolve gives the results of an applied entry to its waiters. It ignores entries of
-// other members and earlier runs.
+// resolve delivers the results of an applied entry to its waiters. It ignores entries from other members and
+// earlier runs.
 func (p *Proposals) resolve(origin state.Origin, firstSeq uint64, result func(i int) Reply) {
 	if origin != p.origin {
 		return
@@ -325,9 +323,9 @@ func (p *Proposals) resolve(origin state.Origin, firstSeq uint64, result func(i 
 	reply(e.waiters, result)
 }
 
-// superseded finds tracked entries whose place in the log, at or below an applied index, was
-// taken by other entries. So they can never be committed. It queues their proposals again, and
-// tells whether there were any.
+// requeueSuperseded finds the tracked entries whose log position, at or below the applied index, was
+// overwritten, so that they can never be committed. It requeues their proposals, and reports whether there
+// were any.
 func (p *Proposals) superseded(applied uint64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -337,7 +335,7 @@ func (p *Proposals) superseded(applied uint64) bool {
 			gone = append(gone, seq)
 		}
 	}
-	slices.Sort(gone) // to propose them again in the order of Add
+	slices.Sort(gone) // requeue in the order of Add
 	for _, seq := range gone {
 		for _, w := range p.withdraw(seq) {
 			if w.change != nil {
@@ -350,8 +348,8 @@ func (p *Proposals) superseded(applied uint64) bool {
 	return len(gone) > 0
 }
 
-// forgetIndexes is called when a snapshot has replaced the log. It is then unknown
-// whether the entries were committed, so their waiters time out.
+// forgetIndexes is called after a snapshot has replaced the log. It is then unknown whether the tracked
+// entries were committed, so their waiters are left to time out.
 func (p *Proposals) forgetIndexes() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -360,8 +358,8 @@ func (p *Proposals) forgetIndexes() {
 	}
 }
 
-// end drops waiters that get a reply now. The caller holds mu, and calls reply once it
-// has released mu.
+// finishAll finishes waiters that are about to get a reply. The caller must hold mu, and call deliverReplies
+// after releasing it.
 func (p *Proposals) end(waiters []*Waiter) {
 	for _, w := range waiters {
 		if w.over {

@@ -5,8 +5,8 @@ import (
 	"log/slog"
 )
 
-// raftLogger writes raft's log lines to the server's log. Raft's panics stay panics: they
-// mean that an invariant is broken, and the member must not go on.
+// raftLogger adapts slog to raft.Logger. Fatal and Panic both panic, because they signal a violated invariant
+// after which the member must not continue.
 type raftLogger struct{ l *slog.Logger }
 
 func (r raftLogger) Debug(v ...any)              { r.l.Debug(fmt.Sprint(v...)) }

@@ -8,34 +8,33 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Reads tells when linearizable reads may be served. One round of raft's ReadIndex
-// serves all reads that wait when it starts. A read that comes during a round waits for
-// the next one, since the round's index may be older than writes that were acknowledged
-// before the read (invariant 7). All methods may run concurrently.
+// Reads determines when linearizable reads may be served. One ReadIndex round serves all reads that are
+// queued when it starts. A read that arrives during a round waits for the next one, because the running
+// round's index may be older than writes that were acknowledged before the read (invariant 7 in
+// ARCHITECTURE.md). All methods are safe for concurrent use.
 type Reads struct {
 	origin state.Origin
 
 	mu sync.Mutex
-	// waiting has the reads for the next round.
+	// waiting holds the reads for the next round.
 	waiting []chan error
-	// round has the reads of the round that is under way, and roundSeq its number.
+	// round holds the reads of the round in flight, and roundSeq is its sequence number.
 	round    []chan error
 	roundSeq uint64
-	// roundTicks counts the ticks since the round began.
+	// roundTicks counts the ticks since the round started.
 	roundTicks int
-	// confirmed has the rounds whose index is known but not applied yet.
+	// confirmed holds the rounds whose read index is known but not yet applied.
 	confirmed []confirmedRound
-	// forgotten has the reads that nobody waits for, until they are removed from
-	// waiting, round and confirmed.
+	// abandoned holds the abandoned reads until they are removed from waiting, round and confirmed.
 	forgotten map[<-chan error]struct{}
 	applied   uint64
-	// leadsAlone says that this member is the leader, has proved it, and is the only
-	// voter, so that only it can commit entries. committed is at least the commit index
-	// that others may know.
+	// isSoleVoter is set if this member is the only voter and, as the leader, has committed an entry in its
+	// term, so that no other member can commit entries. committed is at least the commit index that any other
+	// member knows.
 	leadsAlone bool
 	committed  uint64
 	stopped    bool
-	// slow counts the rounds that were repeated.
+	// retries counts the rounds that were retried.
 	slow uint64
 }
 
@@ -44,25 +43,25 @@ type confirmedRound struct {
 	waiters []chan error
 }
 
-// readRetryTicks is after how many ticks without an answer a round is repeated. Its
-// messages may have been lost, or a new leader may have dropped them.
+// readRetryTicks is the number of ticks without a response after which a round is retried. Its messages may
+// have been lost, or dropped by a new leader.
 const readRetryTicks = 5
 
-// maxForgotten is how many forgotten reads are kept: without a leader, or while the disk
-// hangs and nothing is applied, nothing else would end them.
+// maxAbandonedReads limits the abandoned reads that are kept. Nothing else removes them while there is no
+// leader or the disk is stalled.
 const maxForgotten = 1024
 
-// NewReads returns the reads of one run of a member.
+// NewReads returns the Reads for one run of a member.
 func NewReads(origin state.Origin, applied uint64) *Reads {
 	return &Reads{origin: origin, applied: applied, forgotten: map[<-chan error]struct{}{}}
 }
 
-// ready is the channel of a read that need not wait.
+// immediateRead is the closed channel of a read that does not have to wait.
 var ready = func() chan error { c := make(chan error); close(c); return c }()
 
-// Add queues a read. Its channel receives nil once the read may be served from the
-// published state, or the error that it failed with. Unless the channel is ready at
-// once, the caller then wakes the raft goroutine.
+// Add queues a linearizable read. The channel receives nil once the read may be served from the state
+// machine, or an error if it failed. Unless the channel is ready immediately, the caller must wake the raft
+// goroutine.
 func (r *Reads) Add() (<-chan error, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -77,8 +76,8 @@ func (r *Reads) Add() (<-chan error, error) {
 	return c, nil
 }
 
-// CanReadNow tells whether a linearizable read needs no round. That is so on a leader
-// that is the only voter and has applied everything that is committed.
+// CanReadNow reports whether a linearizable read needs no ReadIndex round, which is the case on a leader that
+// is the only voter and has applied all committed entries.
 func (r *Reads) CanReadNow() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -87,7 +86,7 @@ func (r *Reads) CanReadNow() bool {
 
 func (r *Reads) canReadNow() bool { return r.leadsAlone && r.committed <= r.applied }
 
-// Forget gives up waiting for a read.
+// Abandon stops waiting for a read.
 func (r *Reads) Forget(c <-chan error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -107,8 +106,8 @@ func (r *Reads) Forget(c <-chan error) {
 	clear(r.forgotten)
 }
 
-// AddAt queues a read that waits until an index is applied here. The entry is known to be
-// committed, so no round is needed.
+// WaitApplied returns a channel that receives nil once this member has applied index. The entry must be known
+// to be committed, so no ReadIndex round is needed.
 func (r *Reads) AddAt(index uint64) (<-chan error, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -124,8 +123,7 @@ func (r *Reads) AddAt(index uint64) (<-chan error, error) {
 	return c, nil
 }
 
-// Slow returns how many rounds were repeated, because there was no answer in time or the
-// leader changed.
+// Retries returns the number of rounds that were retried after a timeout or a leader change.
 func (r *Reads) Slow() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -148,9 +146,8 @@ func (r *Reads) Stop() {
 	r.waiting, r.round, r.confirmed = nil, nil, nil
 }
 
-// start begins a round if reads wait and none is under way. With again it also repeats
-// one that is under way. It returns the context for raft's ReadIndex; nil: there is no
-// round to begin.
+// start starts a round if reads are queued and no round is in flight. With retry, it also resends the round
+// in flight. It returns the request context for raft's ReadIndex, or nil if there is nothing to send.
 func (r *Reads) start(again bool) []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -161,7 +158,7 @@ func (r *Reads) start(again bool) []byte {
 		return nil
 	}
 	if len(r.round) > 0 {
-		r.slow++ // the first answer may be on its way still, and counts as well
+		r.slow++ // the response to the first attempt may still arrive, and is equally valid
 	} else {
 		r.round, r.waiting = r.waiting, nil
 		r.roundSeq++
@@ -172,15 +169,15 @@ func (r *Reads) start(again bool) []byte {
 	return binary.BigEndian.AppendUint64(b, r.roundSeq)
 }
 
-// setLeadsAlone sets whether this member leads as the only voter, and the commit index.
-// It has to be called before any message tells other members.
+// setSoleVoter sets isSoleVoter and the commit index. It must be called before any message reveals that index
+// to other members.
 func (r *Reads) setLeadsAlone(alone bool, committed uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.leadsAlone, r.committed = alone, committed
 }
 
-// tick counts a tick, and tells whether the round that is under way is overdue.
+// tick counts a tick, and reports whether the round in flight should be retried.
 func (r *Reads) tick() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -191,8 +188,8 @@ func (r *Reads) tick() bool {
 	return r.roundTicks >= readRetryTicks
 }
 
-// confirm takes raft's answer to the round with this context; answers to
-// earlier rounds, or to an earlier run of this member, are ignored.
+// confirm handles Raft's response to the round with the given request context. Responses to earlier rounds or
+// to an earlier run of this member are ignored.
 func (r *Reads) confirm(context []byte, index uint64) {
 	if len(context) != 24 ||
 		binary.BigEndian.Uint64(context) != r.origin.Member ||
@@ -213,7 +210,7 @@ func (r *Reads) confirm(context []byte, index uint64) {
 	r.confirmed = append(r.confirmed, confirmedRound{index, waiters})
 }
 
-// advance notes the applied index, and releases the reads that waited for it.
+// advance records the applied index, and releases the reads that were waiting for it.
 func (r *Reads) advance(applied uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

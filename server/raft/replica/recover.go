@@ -10,32 +10,32 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// ErrLogBroken means that a member's log does not fit its engine: entries or votes are
+// ErrLogInconsistent means that a member's WAL does not match its engine, because entries or votes are
 // missing. The member must not start.
-var ErrLogBroken = errors.New("replica: the log does not match the state")
+var ErrLogBroken = errors.New("replica: the WAL does not match the state machine")
 
-// ErrDataLost means that a member has no log, although the leader knows what it had.
+// ErrDataLost means that a member has an empty WAL, although the leader knows that it has acknowledged
+// entries.
 var ErrDataLost = errors.New("replica: this member has started before and its data is gone")
 
-// Recover checks that the log and the state fit together. It repairs one case: if the
-// member crashed after it adopted a received snapshot and before it reset the log,
-// Recover resets the log.
+// Recover checks that the WAL and the state machine are consistent. It repairs one case: if the member
+// crashed after installing a snapshot but before resetting its log, Recover resets the log.
 func Recover(log *wal.Log, m *state.Machine) error {
 	group := LogOf(log, m.Group())
 	applied, appliedTerm := m.Applied()
 	if applied == 0 {
-		// Only a member that waits for its first snapshot has no state, and it has no
+		// Only a member that is waiting for its first snapshot has an empty state machine, and it has no
 		// entries either.
 		if group.LastIndex() > 0 {
-			return fmt.Errorf("%w: the state is empty, but the log begins at index %d", ErrLogBroken, group.FirstIndex())
+			return fmt.Errorf("%w: no entry is applied, but the log begins at index %d", ErrLogBroken, group.FirstIndex())
 		}
 		return nil
 	}
 	if raft.IsEmptyHardState(group.HardState()) {
-		return fmt.Errorf("%w: the state is at index %d, but the log is empty", ErrLogBroken, applied)
+		return fmt.Errorf("%w: the applied index is %d, but the log is empty", ErrLogBroken, applied)
 	}
 	if group.FirstIndex() > applied+1 {
-		return fmt.Errorf("%w: the state is at index %d, but the log begins at %d", ErrLogBroken, applied, group.FirstIndex())
+		return fmt.Errorf("%w: the applied index is %d, but the log begins at %d", ErrLogBroken, applied, group.FirstIndex())
 	}
 	if applied <= group.LastIndex() {
 		term, err := group.Term(applied)
@@ -54,12 +54,11 @@ func Recover(log *wal.Log, m *state.Machine) error {
 	}})
 }
 
-// replayBytes bounds the entries that Replay and CheckLog have in memory.
+// replayBatchBytes limits the entries that Replay and CheckLog hold in memory.
 const replayBytes = 4 << 20
 
-// Replay applies the log's entries up to an index, even if they are not known to be
-// committed. It is for a member that goes on without the others, and for checks of a
-// data dir.
+// Replay applies the log's entries up to last, even if they are not known to be committed. It is used to
+// force a new cluster, and to check a data directory.
 func Replay(log *wal.Group, m *state.Machine, last uint64) error {
 	applied, _ := m.Applied()
 	return eachRun(log, applied+1, last, func(entries []state.Entry) error {
@@ -77,15 +76,15 @@ func Replay(log *wal.Group, m *state.Machine, last uint64) error {
 	})
 }
 
-// CheckLog reads and decodes all entries of a log that Recover has accepted, and checks
-// that the hard state fits them.
+// CheckLog reads and decodes all entries of a log that Recover has accepted, and checks that the hard state
+// is consistent with them.
 func CheckLog(log *wal.Group) error {
 	first, last := log.FirstIndex(), log.LastIndex()
 	var term uint64
 	err := eachRun(log, first, last, func(entries []state.Entry) error {
 		for _, e := range entries {
 			if e.Term < term {
-				return fmt.Errorf("%w: entry %d has term %d, but the one before has term %d", ErrLogBroken, e.Index, e.Term, term)
+				return fmt.Errorf("%w: entry %d has term %d, but the previous entry has term %d", ErrLogBroken, e.Index, e.Term, term)
 			}
 			term = e.Term
 		}
@@ -101,13 +100,12 @@ func CheckLog(log *wal.Group) error {
 	return nil
 }
 
-// eachRun decodes the entries from first to last, and passes them to fn in runs of
-// limited size.
+// forEachBatch decodes the entries from first to last, and passes them to fn in batches of limited size.
 func eachRun(group *wal.Group, first, last uint64, fn func([]state.Entry) error) error {
 	for first <= last {
 		stored, err := group.Entries(first, last+1, replayBytes)
 		if err != nil {
-			return fmt.Errorf("read the log from %d: %w", first, err)
+			return fmt.Errorf("read the WAL from index %d: %w", first, err)
 		}
 		entries := make([]state.Entry, len(stored))
 		for i, e := range stored {

@@ -17,34 +17,34 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Limits for raft.
+// Limits for the Raft library.
 const (
 	maxMessageBytes     = 1 << 20
 	maxApplyBytes       = 16 << 20
 	maxUncommittedBytes = 256 << 20
 	maxInflightMessages = 256
 	maxInflightBytes    = 64 << 20
-	// The leader has room for the pending proposals of usualVoters members.
+	// The leader accepts as many uncommitted bytes as typicalVoters members may have pending.
 	usualVoters = 3
 )
 
 // Config configures a replica.
 type Config struct {
 	ID, ClusterID uint64
-	// Log is the log of the group.
+	// Log is the group's part of the WAL.
 	Log *wal.Group
 	// Machine points to the current state machine. Installing a snapshot replaces it.
 	Machine *atomic.Pointer[state.Machine]
-	// Incarnation is a number that this member has never used before.
+	// Incarnation identifies this run of the member, and must never have been used before.
 	Incarnation                   uint64
 	ElectionTicks, HeartbeatTicks int
 	PreVote                       bool
-	// MaxPendingBytes bounds the proposals without a result; 0 is the default.
+	// MaxPendingBytes limits the total size of pending proposals. 0 selects the default.
 	MaxPendingBytes int
 	Logger          *slog.Logger
 }
 
-// Replica is the half of a group that belongs to the raft goroutine.
+// Replica wraps a raft.RawNode. It is owned by the raft goroutine, except where a method says otherwise.
 type Replica struct {
 	Proposals *Proposals
 	Reads     *Reads
@@ -55,40 +55,40 @@ type Replica struct {
 	storage *storage
 	logger  *slog.Logger
 
-	// appends counts the Appends that are under way. hang notices when they make no progress.
+	// pendingAppends counts the Appends that were returned by Ready and are not durable yet.
 	appends int
-	// changing counts the Applies under way that change the members.
+	// pendingConfChanges counts the outstanding Applies that contain a membership change.
 	changing int
-	// mayPropose is set on a leader when an append with entries ends while another one is under
-	// way. It is cleared when the leader proposes commands.
+	// mayPropose is set on a leader when an append with entries completes while another is pending. It is
+	// cleared when the leader proposes commands.
 	mayPropose bool
 	hang       hang
 	applyHang  applyHang
-	// committedTerm is the highest term of a committed entry seen.
+	// committedTerm is the highest term of any committed entry seen so far.
 	committedTerm uint64
-	// appliedTerm is the term of the last applied entry, and lastChange the index of the last
+	// appliedTerm is the term of the last applied entry, and lastChangeIndex is the index of the last
 	// membership change in the log.
 	appliedTerm, lastChange uint64
-	// newChange is the sequence number of the membership change that was proposed for the next
-	// append; 0: there is none.
+	// proposedChangeSeq is the sequence number of a membership change that should appear in the next append,
+	// or 0.
 	newChange uint64
-	// leader is 0 while none is known, and lastLeader is the one before.
+	// leader is the current leader's ID, or 0 if none is known. lastLeader is its predecessor.
 	leader        uint64
 	lastLeader    pastLeader
 	leaderChanges uint64
 	isLeader      bool
-	// leadsAlone says that this member is the leader and the only voter.
+	// isSoleVoter is set if this member is the leader and the only voter.
 	leadsAlone bool
 	clusterID  uint64
-	// term and vote are from the last append that had them.
+	// term and vote are taken from the last append that had a hard state.
 	term, vote uint64
-	// returned holds proposals that raft has refused, and proposals that could not be sent.
+	// retries holds the proposals that Raft dropped or the transport could not send.
 	returned      returned
 	earlyElection earlyElection
 	status        atomic.Pointer[Status]
 }
 
-// New starts raft with a log and a state machine that Recover has made consistent.
+// New creates a replica from a log and a state machine that Recover has made consistent.
 func New(c Config) (*Replica, error) {
 	m := c.Machine.Load()
 	applied, _ := m.Applied()
@@ -144,7 +144,7 @@ func New(c Config) (*Replica, error) {
 	return r, nil
 }
 
-// Tick advances raft's clock by one tick.
+// Tick advances Raft's logical clock by one tick.
 func (r *Replica) Tick() {
 	r.node.Tick()
 	r.earlyElection.tick(r)
@@ -159,13 +159,13 @@ func (r *Replica) Tick() {
 	}
 }
 
-// Step takes a message of a peer.
+// Step passes a message from a peer to Raft.
 func (r *Replica) Step(m *raftpb.Message) error {
 	if m.GetType() == raftpb.MsgReadIndex && r.readsTooEarly() {
-		return nil // the other member asks again
+		return nil // the sender will retry
 	}
 	if m.GetType() == raftpb.MsgTimeoutNow && r.hang.is() {
-		return nil // this member could not even store its own vote
+		return nil // this member could not even persist its own vote
 	}
 	if m.GetType() == raftpb.MsgHeartbeatResp && r.isLeader {
 		r.applyHang.others[m.GetFrom()] = m.GetIndex()
@@ -182,7 +182,7 @@ func (r *Replica) Step(m *raftpb.Message) error {
 		return r.Err()
 	}
 	if m.GetType() == raftpb.MsgSnap && r.changing > 0 {
-		return nil // raft would make the old changes to the new members; the leader sends it again
+		return nil // Raft would apply the old changes to the snapshot's membership; the leader will resend
 	}
 	err := r.node.Step(r.favorOnlyVoter(m))
 	if errors.Is(err, raft.ErrProposalDropped) && m.GetType() == raftpb.MsgProp {
@@ -190,7 +190,7 @@ func (r *Replica) Step(m *raftpb.Message) error {
 		return nil
 	}
 	if errors.Is(err, raft.ErrStepPeerNotFound) {
-		return nil // a response of a member that was removed meanwhile
+		return nil // a response from a member that has since been removed
 	}
 	if m.GetType() == raftpb.MsgAppResp && r.storage.machine.Load().IsLearner(m.GetFrom()) {
 		r.publishStatus() // a learner's response commits nothing, so no Ready would publish its progress
@@ -198,8 +198,8 @@ func (r *Replica) Step(m *raftpb.Message) error {
 	return err
 }
 
-// Disconnected notes that the connection to a member has ended. Proposals that were sent to it
-// while it led may be lost.
+// Disconnected handles the loss of the connection to a member. Proposals that were forwarded to it while it
+// was the leader may be lost.
 func (r *Replica) Disconnected(id uint64) {
 	switch s := r.node.BasicStatus(); id {
 	case s.Lead, r.leader:
@@ -209,10 +209,10 @@ func (r *Replica) Disconnected(id uint64) {
 	}
 }
 
-// ReportUnreachable tells raft that messages to a member were lost.
+// ReportUnreachable notifies Raft that messages to a member were dropped.
 func (r *Replica) ReportUnreachable(id uint64) { r.node.ReportUnreachable(id) }
 
-// ReportSnapshot tells raft whether a snapshot reached its member.
+// ReportSnapshot notifies Raft whether a snapshot reached a member.
 func (r *Replica) ReportSnapshot(id uint64, ok bool) {
 	s := raft.SnapshotFinish
 	if !ok {
@@ -221,14 +221,13 @@ func (r *Replica) ReportSnapshot(id uint64, ok bool) {
 	r.node.ReportSnapshot(id, s)
 }
 
-// TransferLeader asks the leader, through raft, to hand over to a member.
+// TransferLeader asks the leader to transfer leadership to the given member.
 func (r *Replica) TransferLeader(to uint64) { r.node.TransferLeader(to) }
 
-// Campaign begins an election at once, without waiting for the election timeout.
+// Campaign starts an election without waiting for the election timeout.
 func (r *Replica) Campaign() error { return r.node.Campaign() }
 
-// Ready proposes waiting commands and returns raft's next work, or false if there is
-// none.
+// Ready proposes the queued commands and returns Raft's next work, or false if there is none.
 func (r *Replica) Ready() (Work, bool) {
 	firstSeq := r.Proposals.nextSeq
 	r.proposeWaiting()
@@ -243,7 +242,7 @@ func (r *Replica) Ready() (Work, bool) {
 	var votes []*raftpb.Message
 	for _, m := range rd.Messages {
 		if m.GetType() == raftpb.MsgPreVote && r.hang.is() {
-			continue // nobody should elect a member that can't write
+			continue // a member that cannot write should not be elected
 		}
 		r.earlyElection.sends(r, m)
 		switch {
@@ -266,11 +265,11 @@ func (r *Replica) Ready() (Work, bool) {
 	for _, rs := range rd.ReadStates {
 		r.Reads.confirm(rs.RequestCtx, rs.Index)
 	}
-	r.earlyElection.campaign(r) // raft may have refused another candidate
+	r.earlyElection.campaign(r) // Raft may have rejected another candidate
 	return w, true
 }
 
-// ensureAppend adds an append of the current hard state to work without an append.
+// ensureAppend adds an append of the current hard state to w, unless w already has an append.
 func (r *Replica) ensureAppend(w *Work) {
 	if w.Append == nil {
 		w.Append = &Append{newVote: true, Write: wal.Write{Group: r.group, HardState: proto.CloneOf(r.node.BasicStatus().HardState)}}
@@ -278,11 +277,10 @@ func (r *Replica) ensureAppend(w *Work) {
 	}
 }
 
-// proposeWaiting proposes waiting commands and membership changes, and starts a round of
-// reads.
+// proposeQueued proposes the queued commands and membership changes, and starts a ReadIndex round.
 func (r *Replica) proposeWaiting() {
 	if r.leader == 0 {
-		return // they wait for a leader, or until they time out
+		return // they stay queued until there is a leader or they time out
 	}
 	r.returned.propose(r)
 	if !r.returned.paused() {
@@ -293,9 +291,9 @@ func (r *Replica) proposeWaiting() {
 }
 
 func (r *Replica) proposeCommands() {
-	// On the leader, commands wait while an append is under way, and then share the next
-	// entry. This is a group commit without timers. Entries of other members may keep appends
-	// under way all the time, so the commands wait only until one append ends (mayPropose).
+	// On the leader, commands stay queued while an append is pending, and then share the next entry. This is
+	// group commit without a timer. Entries from other members may keep appends pending indefinitely, so the
+	// commands wait only until one append completes (mayPropose).
 	for (r.appends == 0 || r.mayPropose || !r.isLeader) && !r.returned.probed {
 		data, seq := r.Proposals.takeEntry()
 		if data == nil {
@@ -307,13 +305,13 @@ func (r *Replica) proposeCommands() {
 		}
 		if r.isLeader {
 			r.mayPropose = false
-			break // commands for the next entry gather while this one is synced
+			break // commands for the next entry accumulate while this one is synced
 		}
 		r.returned.probed = r.returned.blocked
 	}
 }
 
-// readIndex starts a round of reads if reads wait. again: repeat one that is under way.
+// readIndex starts a ReadIndex round if reads are queued. With retry, it also resends the round in flight.
 func (r *Replica) readIndex(again bool) {
 	if r.leader == 0 || r.readsTooEarly() {
 		return
@@ -323,16 +321,16 @@ func (r *Replica) readIndex(again bool) {
 	}
 }
 
-// leadsUnproven tells whether this member leads but has not committed an entry of its
-// own term yet. Until then its commit index may not cover all acknowledged writes.
+// awaitsFirstCommit reports whether this member is the leader but has not yet committed an entry in its term.
+// Until it has, its commit index may not cover all acknowledged writes.
 func (r *Replica) leadsUnproven() bool {
 	s := r.node.BasicStatus()
 	return s.RaftState == raft.StateLeader && r.committedTerm != s.GetTerm()
 }
 
-// readsTooEarly tells whether raft would answer a read from a commit index that may be older
-// than acknowledged writes. A leader that is the only voter does so after a restart, before the
-// first commit of its term. With more voters, raft makes reads wait for that commit.
+// isReadIndexUnsafe reports whether Raft would serve a ReadIndex from a commit index that may be older than
+// acknowledged writes. A leader that is the only voter does so after a restart, before the first commit of
+// its term. With more voters, Raft itself delays reads until that commit.
 func (r *Replica) readsTooEarly() bool {
 	if !r.leadsUnproven() {
 		return false
@@ -346,7 +344,7 @@ func (r *Replica) readsTooEarly() bool {
 	return voters <= 1
 }
 
-// logLeader tells of a change of the leader in the words of etcd's log, which people search for.
+// logLeaderChange logs a leader change with the same wording as etcd, which operators search for.
 func (r *Replica) logLeader(to uint64) {
 	change, who := "changed leader from "+idString(r.leader)+" to", to
 	switch {
@@ -359,12 +357,12 @@ func (r *Replica) logLeader(to uint64) {
 	r.logger.Info(fmt.Sprintf("raft.node: %s %s %s at term %d", idString(r.id), change, idString(who), term), "group", r.group)
 }
 
-// softState notes raft's role and leader. The entries from firstSeq on were proposed in this turn,
-// and so they went to that leader.
+// updateSoftState records Raft's role and leader. The entries from firstSeq on were proposed in this step,
+// and so went to the new leader.
 func (r *Replica) softState(s raft.SoftState, firstSeq uint64) {
 	leads := s.RaftState == raft.StateLeader
 	if leads && !r.isLeader {
-		r.lastChange = 0 // gone from the log, or applied with the first entry of this term
+		r.lastChange = 0 // it was either overwritten, or is applied with the first entry of this term
 	}
 	r.isLeader = leads
 	if s.Lead == r.leader {
@@ -377,7 +375,7 @@ func (r *Replica) softState(s raft.SoftState, firstSeq uint64) {
 	r.leader = s.Lead
 	r.leaderChanges++
 	r.returned.blocked, r.returned.probed = false, false
-	r.earlyElection.early = nil // it asked for the place of the last leader
+	r.earlyElection.early = nil // that request was to replace the previous leader
 	r.readIndex(true)
 }
 
@@ -410,8 +408,8 @@ func (r *Replica) applyWork(m *raftpb.Message) *Apply {
 	return &Apply{Entries: entries, response: m.GetResponses()[0]}
 }
 
-// AppendDone notes that an Append is durable, and returns the messages to peers that
-// waited for it.
+// AppendDone notifies Raft that an Append is durable, and returns the messages to peers that were waiting for
+// it.
 func (r *Replica) AppendDone(a *Append) ([]*raftpb.Message, error) {
 	r.appends--
 	r.mayPropose = r.appends > 0 && (r.mayPropose || len(a.Write.Entries) > 0)
@@ -422,15 +420,16 @@ func (r *Replica) AppendDone(a *Append) ([]*raftpb.Message, error) {
 			out = append(out, m)
 			continue
 		}
-		// A leader that applied its own removal meanwhile is no peer any more.
+		// Raft no longer tracks a leader that has applied its own removal in the meantime.
 		if err := r.node.Step(m); err != nil && !errors.Is(err, raft.ErrStepPeerNotFound) {
-			return nil, fmt.Errorf("tell raft that an append is durable: %w", err)
+			return nil, fmt.Errorf("report a durable append to raft: %w", err)
 		}
 	}
 	return out, nil
 }
 
-// ApplyDone notes that an Apply is applied and published, and which members it changed.
+// ApplyDone notifies Raft that an Apply was applied and published, and applies its membership changes to
+// Raft's configuration.
 func (r *Replica) ApplyDone(a *Apply, done Applied) error {
 	if a.after != nil {
 		r.changing--
@@ -440,22 +439,22 @@ func (r *Replica) ApplyDone(a *Apply, done Applied) error {
 		r.logger.Info("membership changed", "change", c.Kind.String(), "member", idString(c.Member.ID), "voters", len(cs.GetVoters()))
 	}
 	if err := r.node.Step(a.response); err != nil {
-		return fmt.Errorf("tell raft that entries are applied: %w", err)
+		return fmt.Errorf("report applied entries to raft: %w", err)
 	}
 	r.appliedTerm = a.Entries[len(a.Entries)-1].GetTerm()
 	r.publishStatus()
 	return nil
 }
 
-// Err returns an error once the log could not be read, or lacks entries. The member then has
-// to stop. The raft goroutine calls Err after each turn, and after a panic: raft panics if it
-// cannot go on without an entry.
+// Err returns an error once the WAL could not be read or has lost entries, after which the member must stop.
+// The raft goroutine calls Err after every step, and after a panic, because Raft panics when it cannot read
+// an entry that it needs.
 func (r *Replica) Err() error { return r.storage.failed }
 
-// Status is the newest published status. Any goroutine may call it.
+// Status returns the most recently published status. It may be called from any goroutine.
 func (r *Replica) Status() Status { return *r.status.Load() }
 
-// publishStatus refreshes what Status returns.
+// publishStatus updates the status that Status returns.
 func (r *Replica) publishStatus() {
 	bs := r.node.BasicStatus()
 	m := r.storage.machine.Load()
@@ -483,12 +482,12 @@ func (r *Replica) publishStatus() {
 		s.Progress = progress
 	}
 	r.status.Store(&s)
-	// Entries that this member has applied, and all others have, need no memory.
+	// Entries that are applied here and replicated to all members need not stay cached.
 	for _, match := range s.Progress {
 		applied = min(applied, match)
 	}
 	r.storage.log.Uncache(applied)
-	// Count the voters that raft knows, since they decide what is committed.
+	// Use the voters in Raft's configuration, because they determine what is committed.
 	r.leadsAlone = voters == 1
 	r.Reads.setLeadsAlone(r.leadsAlone && s.IsLeader() && !r.leadsUnproven() && bs.RaftState == raft.StateLeader, bs.GetCommit())
 }

@@ -9,36 +9,36 @@ import (
 )
 
 const (
-	// maxStopBytes is the most that PrepareRestart writes, since a process that is told
-	// to stop has only a few seconds.
+	// maxShutdownFlushBytes limits how much PrepareRestart writes, because a graceful shutdown has only a few
+	// seconds.
 	maxStopBytes = 1 << 30
-	// PrepareRestart keeps an existing image if a start then replays at most minReplayBytes
-	// of the log, or at most 1/replayShare of the bytes that a flush would write.
+	// PrepareRestart keeps an existing checkpoint if startup would then replay at most minReplayBytes of the
+	// log, or at most 1/replayCostDivisor of what a flush would write.
 	minReplayBytes = 1 << 20
 	replayShare    = 8
 )
 
-// Log is the part of wal.Log that LogOf and PrepareRestart use.
+// Log is the subset of wal.Log that GroupLog and PrepareRestart use.
 type Log interface {
 	Compact(id wal.GroupID, index uint64) error
 	Group(id wal.GroupID) *wal.Group
 }
 
-// LogOf returns the log of a group. Only here is a group ID of state turned into one of the log.
+// GroupLog returns a group's part of the WAL. It is the only place that converts a state.GroupID to a
+// wal.GroupID.
 func LogOf(log Log, id state.GroupID) *wal.Group { return log.Group(wal.GroupID(id)) }
 
-// PrepareRestart makes the next start of a member quick: it flushes the state to the
-// engine, shortens the log, and writes an image of the state's index beside the engine, or
-// returns ErrNoImageRoom at the end.
-// It only shortens the log if the rest would take too long or save too little. Call it when
-// nothing uses the log and the state any more, and before they are closed.
+// PrepareRestart speeds up a member's next startup: it flushes the engine, truncates the Raft log, and writes
+// an index checkpoint. If there is no space for the checkpoint, it does the rest and returns
+// ErrNoCheckpointSpace. If the flush would take too long or gain too little, it only truncates the log. Call
+// it when nothing uses the log and the state machine any more, and before closing them.
 //
-// flushed is the index that the engine has already made durable. compactTo is given the
-// durable index after the flush, and returns the last index that the log no longer needs;
-// 0: it needs all.
+// flushed is the index that is already durable in the engine. truncationIndex receives the durable index
+// after the flush, and returns the last index that can be removed from the log, or 0 if all entries are
+// needed.
 //
-// A crash at any step does no harm. The log is shortened and the image written only after
-// the flush.
+// A crash at any point is safe, because the log is truncated and the checkpoint is written only after the
+// flush.
 func PrepareRestart(log Log, engines *Engines, m *state.Machine, flushed uint64, compactTo func(durable uint64) uint64) error {
 	group := LogOf(log, m.Group())
 	durable, isWorth := flushed, isWorthPreparing(group, m, flushed)
@@ -54,7 +54,7 @@ func PrepareRestart(log Log, engines *Engines, m *state.Machine, flushed uint64,
 	}
 	if index := min(compactTo(durable), group.LastIndex()); index >= group.FirstIndex() {
 		if err := log.Compact(group.ID(), index); err != nil {
-			return fmt.Errorf("shorten the log: %w", err)
+			return fmt.Errorf("truncate the Raft log: %w", err)
 		}
 	}
 	if !isWorth || !m.Settled() || noImage != nil {

@@ -4,37 +4,36 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// returned holds proposals that raft has refused or that the transport could not send. They
-// are in no log and in no message, so they can be proposed again without being applied twice.
+// retryQueue holds proposals that Raft dropped or the transport could not send. They are not in any log or
+// message, so they can be proposed again without being applied twice.
 //
-// No write may take effect long after its client was told that it failed, since newer writes
-// may have come in between. So this member keeps its own commands only while somebody waits
-// for them. It cannot know whether somebody waits for other members' entries, so it keeps
-// these only for as long as a change of the leader takes.
+// A write must not take effect long after its client was told that it failed, because newer writes may have
+// followed. This member therefore keeps its own commands only while a client is waiting for them. It cannot
+// know that for entries forwarded by other members, so it keeps those only for about as long as a leader
+// change takes.
 type returned struct {
 	electionTicks int
 	ticks         int
-	// own has entries of this member, by their first sequence number. Their commands are
-	// queued again at the next tick; the leader can hardly be reached any sooner.
+	// own lists this member's entries by first sequence number. Their commands are requeued on the next tick,
+	// since the leader is unlikely to be reachable sooner.
 	own []uint64
-	// blocked says that entries could not be sent to this leader. Then only one entry is
-	// proposed at each tick, until one is sent. probed says that this was done since the
-	// last tick.
+	// blocked is set if entries could not be sent to the current leader. Only one entry per tick is then
+	// proposed, as a probe, until one is sent. probed is set if that has happened since the last tick.
 	blocked, probed bool
-	// others has entries of other members, the oldest first.
+	// forwarded holds the entries of other members, oldest first.
 	others      []returnedEntry
 	othersBytes int
-	// pausedUntil is the tick at which this member proposes again after a pause.
+	// pausedUntil is the tick at which this member resumes proposing after a pause.
 	pausedUntil int
 }
 
 type returnedEntry struct {
 	*raftpb.Entry
-	// until is the tick at which the entry is dropped. Its proposer times out.
+	// expiryTick is the tick at which the entry is dropped. Its proposer then times out.
 	until int
 }
 
-// Entries of other members are kept for returnedElections election timeouts.
+// Entries of other members are kept for retryElectionTimeouts election timeouts.
 const returnedElections = 2
 
 func (b *returned) tick(p *Proposals) {
@@ -55,7 +54,7 @@ func (b *returned) dropOldest() {
 	b.others = dropFirst(b.others, 1)
 }
 
-// refused takes back forwarded entries that raft did not accept.
+// addDropped queues forwarded entries that Raft dropped.
 func (b *returned) refused(p *Proposals, entries []*raftpb.Entry) {
 	for _, e := range entries {
 		if seq, own := p.isOwn(e); own {
@@ -68,7 +67,7 @@ func (b *returned) refused(p *Proposals, entries []*raftpb.Entry) {
 	}
 }
 
-// propose gives the entries of other members to raft.
+// propose passes the entries of other members to Raft again.
 func (b *returned) propose(r *Replica) {
 	for len(b.others) > 0 {
 		m := &raftpb.Message{Type: raftpb.MsgProp.Enum(), From: &r.id, Entries: []*raftpb.Entry{b.others[0].Entry}}
@@ -81,8 +80,8 @@ func (b *returned) propose(r *Replica) {
 
 func (b *returned) paused() bool { return b.ticks < b.pausedUntil }
 
-// Unsent takes back forwarded proposals that could not be sent. It drops proposals of
-// other members; only a member that led a moment ago has any.
+// ProposalNotSent queues this member's forwarded proposals that could not be sent for a retry. It drops the
+// proposals of other members, which only a member that was recently the leader has.
 func (r *Replica) Unsent(entries []*raftpb.Entry) {
 	for _, e := range entries {
 		if seq, own := r.Proposals.isOwn(e); own {
@@ -92,9 +91,9 @@ func (r *Replica) Unsent(entries []*raftpb.Entry) {
 	}
 }
 
-// Paused notes that this member did nothing for long, for example because its process was
-// stopped. Clients may have given up meanwhile, which it learns only now. So its commands
-// wait for some ticks, and entries of other members are dropped.
+// Paused handles a long pause of this member, for example because its process was suspended. Clients may have
+// given up in the meantime, which the member learns only now. It therefore holds back its own commands for a
+// few ticks, and drops the entries of other members.
 func (r *Replica) Paused() {
 	b := &r.returned
 	b.others, b.othersBytes = nil, 0

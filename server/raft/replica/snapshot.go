@@ -14,41 +14,40 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// A snapshot on its way to another member is a stream of blocks:
+// A snapshot is sent to a peer as a stream of blocks:
 //
 //	header   "MSSNAP" | version 1 B | group 4 B BE | index 8 B BE | term 8 B BE | CRC32C 4 B BE
 //	block    length 4 B BE (> 0) | CRC32C of the payload 4 B BE | payload
-//	end      length 0 | rows 8 B BE | CRC32C of all block CRCs 4 B BE
+//	trailer  length 0 | rows 8 B BE | CRC32C of all block CRCs 4 B BE
 //
-// A payload is a run of rows:
+// A payload is a sequence of rows:
 //
 //	space 1 B | key length uvarint | key | value length uvarint | value
 //
-// Neither side has more than one block in memory, however large the state is.
+// Neither side holds more than one block in memory, however large the snapshot is.
 const (
 	snapshotMagic   = "MSSNAP"
 	snapshotVersion = 1
 	snapshotHeader  = len(snapshotMagic) + 1 + 4 + 8 + 8
-	// blockBytes is the size at which a block ends. Its last row may make it longer.
+	// blockBytes is the target size of a block. The last row may exceed it.
 	blockBytes = 256 << 10
-	// maxBlockBytes is more than any sender writes; a longer block means damage.
+	// maxBlockBytes exceeds any block that a sender writes, so a longer block indicates corruption.
 	maxBlockBytes = 512 << 20
 )
 
-// ErrSnapshotDamaged means that a received snapshot is damaged or incomplete. Nothing
-// of it is used.
-var ErrSnapshotDamaged = errors.New("replica: the snapshot is damaged")
+// ErrSnapshotCorrupt means that a received snapshot is corrupt or incomplete. None of it is used.
+var ErrSnapshotDamaged = errors.New("replica: the snapshot is corrupt")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// spans are the key ranges of a group's rows: its own prefix, and the prefixes of its
-// keyspaces.
+// groupKeyRanges returns the engine key ranges of a group's rows: the group's own prefix, and the prefixes of
+// its keyspaces.
 func spans(g state.GroupID) [][2][]byte {
 	own := g.Prefix().Key()
 	return [][2][]byte{{own, engine.PrefixEnd(own)}, {engine.FirstKeyspace.Key(), engine.LocalRows.Key()}}
 }
 
-// WriteSnapshot writes all rows of a group from a view that does not change.
+// WriteSnapshot streams all rows of a group from an immutable view of the engine.
 func WriteSnapshot(dst io.Writer, g state.GroupID, index, term uint64, view engine.Reader) error {
 	w := &snapshotWriter{w: bufio.NewWriterSize(dst, blockBytes)}
 	w.header(g, index, term)
@@ -123,8 +122,8 @@ func (w *snapshotWriter) end() error {
 	return nil
 }
 
-// ReadSnapshot reads a snapshot into an empty engine, verifies all of it, and makes it
-// durable. It returns the snapshot's applied index and term.
+// ReadSnapshot reads a snapshot into an empty engine, verifies it, and flushes the engine. It returns the
+// snapshot's applied index and term.
 func ReadSnapshot(src io.Reader, g state.GroupID, into engine.Engine) (index, term uint64, err error) {
 	r := bufio.NewReaderSize(src, blockBytes)
 	index, term, err = readHeader(r, g)
@@ -155,10 +154,10 @@ func ReadSnapshot(src io.Reader, g state.GroupID, into engine.Engine) (index, te
 	}
 	var end [12]byte
 	if _, err := io.ReadFull(r, end[:]); err != nil {
-		return 0, 0, fmt.Errorf("%w: its end is missing: %w", ErrSnapshotDamaged, err)
+		return 0, 0, fmt.Errorf("%w: the trailer is missing: %w", ErrSnapshotDamaged, err)
 	}
 	if binary.BigEndian.Uint64(end[:]) != rows || binary.BigEndian.Uint32(end[8:]) != sums {
-		return 0, 0, fmt.Errorf("%w: it should have %d rows, but %d were received", ErrSnapshotDamaged, binary.BigEndian.Uint64(end[:]), rows)
+		return 0, 0, fmt.Errorf("%w: the trailer does not match: expected %d rows, received %d", ErrSnapshotDamaged, binary.BigEndian.Uint64(end[:]), rows)
 	}
 	if err := into.Flush(); err != nil {
 		return 0, 0, fmt.Errorf("store snapshot: %w", err)
@@ -175,43 +174,43 @@ func readHeader(r io.Reader, g state.GroupID) (index, term uint64, err error) {
 	n := len(snapshotMagic)
 	switch {
 	case string(b[:n]) != snapshotMagic || crc32.Checksum(b, castagnoli) != binary.BigEndian.Uint32(h[snapshotHeader:]):
-		return 0, 0, fmt.Errorf("%w: its header does not verify", ErrSnapshotDamaged)
+		return 0, 0, fmt.Errorf("%w: the header has a wrong magic number or checksum", ErrSnapshotDamaged)
 	case b[n] != snapshotVersion:
 		return 0, 0, fmt.Errorf("replica: the snapshot has format %d, but this version reads format %d", b[n], snapshotVersion)
 	case binary.BigEndian.Uint32(b[n+1:]) != uint32(g):
-		return 0, 0, fmt.Errorf("replica: the snapshot is of group %d, not of group %d", binary.BigEndian.Uint32(b[n+1:]), g)
+		return 0, 0, fmt.Errorf("replica: the snapshot belongs to group %d, not to group %d", binary.BigEndian.Uint32(b[n+1:]), g)
 	}
 	return binary.BigEndian.Uint64(b[n+5:]), binary.BigEndian.Uint64(b[n+13:]), nil
 }
 
-// readBlock returns the next verified payload; nil: the end of the snapshot.
+// readBlock returns the next block's verified payload, or nil at the end of the snapshot.
 func readBlock(r io.Reader) (block []byte, sum uint32, err error) {
 	var h [4]byte
 	if _, err := io.ReadFull(r, h[:]); err != nil {
-		return nil, 0, fmt.Errorf("%w: cut off: %w", ErrSnapshotDamaged, err)
+		return nil, 0, fmt.Errorf("%w: truncated: %w", ErrSnapshotDamaged, err)
 	}
 	n := binary.BigEndian.Uint32(h[:])
 	if n == 0 {
 		return nil, 0, nil
 	}
 	if n > maxBlockBytes {
-		return nil, 0, fmt.Errorf("%w: a block has the impossible length %d", ErrSnapshotDamaged, n)
+		return nil, 0, fmt.Errorf("%w: invalid block length %d", ErrSnapshotDamaged, n)
 	}
 	if _, err := io.ReadFull(r, h[:]); err != nil {
-		return nil, 0, fmt.Errorf("%w: cut off: %w", ErrSnapshotDamaged, err)
+		return nil, 0, fmt.Errorf("%w: truncated: %w", ErrSnapshotDamaged, err)
 	}
 	sum = binary.BigEndian.Uint32(h[:])
-	// Read in steps, so that a damaged length takes no more memory than was received.
+	// Read incrementally, so that a corrupt length cannot allocate much more memory than was received.
 	for len(block) < int(n) {
 		step := min(int(n)-len(block), 4*blockBytes)
 		at := len(block)
 		block = append(block, make([]byte, step)...)
 		if _, err := io.ReadFull(r, block[at:]); err != nil {
-			return nil, 0, fmt.Errorf("%w: cut off: %w", ErrSnapshotDamaged, err)
+			return nil, 0, fmt.Errorf("%w: truncated: %w", ErrSnapshotDamaged, err)
 		}
 	}
 	if crc32.Checksum(block, castagnoli) != sum {
-		return nil, 0, fmt.Errorf("%w: the checksum of a block is wrong", ErrSnapshotDamaged)
+		return nil, 0, fmt.Errorf("%w: block checksum mismatch", ErrSnapshotDamaged)
 	}
 	return block, sum, nil
 }

@@ -12,24 +12,24 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// storage lets raft read the log and describe the applied state: it implements
-// raft.Storage. Only the raft goroutine calls it, while the log and apply goroutines
-// write.
+// storage implements raft.Storage on top of the WAL and the state machine. Only the raft goroutine calls it,
+// concurrently with writes by the WAL and apply goroutines.
 type storage struct {
 	log *wal.Group
-	// initialHard and initialConf are read once, when raft starts.
+	// initialHard and initialConf are read once, when Raft starts.
 	initialHard *raftpb.HardState
 	initialConf *raftpb.ConfState
-	// machine is the state that snapshots are taken from.
+	// machine is the state machine from which snapshots are taken.
 	machine *atomic.Pointer[state.Machine]
-	// failed is the first error from reading the log, or says that entries are missing. Raft
-	// does not return it: it sends a snapshot instead, or panics.
+	// err is the first error from reading the WAL, or reports lost entries. It is kept here because Raft does
+	// not return such errors: it sends a snapshot instead, or panics.
 	failed error
 }
 
-// lacks tells whether a leader's message shows that this member has lost entries: its disk may
-// have come back with older contents. A heartbeat names a commit index only up to the last entry
-// that this member has acknowledged in the leader's term. Raft would panic.
+// detectLostEntries reports whether a leader's message shows that this member has lost entries, for example
+// because its disk was rolled back to older contents, and if so sets err. A heartbeat's commit index never
+// exceeds the last entry that this member acknowledged in the leader's term. Raft would panic on such a
+// message.
 func (s *storage) lacks(m *raftpb.Message) bool {
 	if m.GetType() != raftpb.MsgHeartbeat {
 		return false
@@ -53,7 +53,7 @@ func (s *storage) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
 func (s *storage) Entries(lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
 	entries, err := s.log.Entries(lo, hi, maxBytes)
 	if err != nil && s.failed == nil && !errors.Is(err, raft.ErrCompacted) && !errors.Is(err, raft.ErrUnavailable) {
-		s.failed = fmt.Errorf("read the log: %w", err)
+		s.failed = fmt.Errorf("read the WAL: %w", err)
 	}
 	return entries, err
 }
@@ -64,24 +64,24 @@ func (s *storage) LastIndex() (uint64, error) { return s.log.LastIndex(), nil }
 
 func (s *storage) FirstIndex() (uint64, error) { return s.log.FirstIndex(), nil }
 
-// Snapshot describes the applied state. The host takes the snapshot itself later, of
-// this state or a newer one, and corrects the metadata (see SnapshotMessage). Raft
-// accepts that a follower then has more than expected.
+// Snapshot returns only the metadata of the applied state. The driver takes the actual snapshot later, of
+// this state or a newer one, and corrects the metadata with SnapshotMessage. Raft tolerates a follower that
+// ends up further ahead than expected.
 func (s *storage) Snapshot() (*raftpb.Snapshot, error) {
 	m := s.machine.Load()
 	snap, err := m.Snapshot()
 	if err != nil {
 		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}
-	defer func() { _ = snap.Close() }() // nothing was read through it
+	defer func() { _ = snap.Close() }() // only its metadata was read
 	if snap.Index == 0 {
 		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}
 	return snapshotOf(snap.Index, snap.Term, snap.ConfState), nil
 }
 
-// SnapshotMessage returns raft's message m with the metadata of the snapshot that is
-// sent. It may be newer than the state that raft saw.
+// SnapshotMessage returns a copy of Raft's MsgSnap with the metadata of the snapshot that is actually sent,
+// which may be newer than the state that Raft saw.
 func SnapshotMessage(m *raftpb.Message, index, term uint64, c state.ConfState) *raftpb.Message {
 	return &raftpb.Message{
 		Type: m.Type, To: m.To, From: m.From, Term: m.Term, Snapshot: snapshotOf(index, term, c),

@@ -10,10 +10,10 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// holdVotes delays a candidate's requests for votes until its term is durable here. Raft
-// would send them at once, and only wait with the candidate's own vote. But the others'
-// votes may be enough to make it leader. If it then lost power, it would forget its term,
-// could win the same term again, and write other entries to the same places.
+// holdVotes delays a candidate's vote requests until its term is durable. Raft would send them immediately
+// and delay only the candidate's own vote, but the other votes may suffice to elect it. If it then lost
+// power, it would forget its term, could win the same term again, and could write different entries at the
+// same indexes.
 func (r *Replica) holdVotes(w *Work, votes []*raftpb.Message) {
 	if len(votes) == 0 {
 		return
@@ -22,18 +22,15 @@ func (r *Replica) holdVotes(w *Work, votes []*raftpb.Message) {
 	w.Append.responses = slices.Concat(w.Append.responses, votes)
 }
 
-// favorOnlyVoter makes raft vote for the only voter that is left after this member was
-// removed, even if this member's log is longer.
+// favorOnlyVoter makes a removed member vote for the only remaining voter, even if its own log is longer.
 //
-// There were two voters. This one was the leader and has applied its own removal. The other
-// does not know yet that the removal is committed, so it asks for this member's vote.
-// Its log has everything that is committed, since nothing could be committed without
-// it. This member's log may have more entries, which are not committed. Because of them
-// raft would refuse the other for ever, and this member can no longer be elected
-// itself.
+// Suppose there were two voters, and this member was the leader and has applied its own removal. The other
+// voter does not know yet that the removal is committed, so it needs this member's vote. Its log has all
+// committed entries, because nothing could be committed without it. This member's log may have additional
+// uncommitted entries, because of which Raft would reject the other voter forever, while this member itself
+// can no longer be elected.
 //
-// Only a removed member does this. Any other may simply not have applied later changes
-// of the membership.
+// Only a removed member does this. Any other member might simply not have applied later membership changes.
 func (r *Replica) favorOnlyVoter(m *raftpb.Message) *raftpb.Message {
 	if m.GetType() != raftpb.MsgVote && m.GetType() != raftpb.MsgPreVote {
 		return m
@@ -47,11 +44,10 @@ func (r *Replica) favorOnlyVoter(m *raftpb.Message) *raftpb.Message {
 	return m
 }
 
-// MustTellRemoved tells whether a member has to tell another one that it was removed.
-// The other then stops. Until it is told, it goes on and votes, since the remaining
-// voters may need its vote to learn that the removal is committed. Only voters tell it:
-// they know the removal durably, see delayMemberChange. A learner may know it before
-// the only remaining voter does.
+// ShouldNotifyRemoved reports whether member id must tell member other that it was removed, which makes it
+// stop. Until it is told, a removed member keeps voting, because the remaining voters may need its vote to
+// learn that the removal is committed. Only voters notify it, since they know of the removal durably (see
+// delayMemberChange). A learner may learn of it before the only remaining voter does.
 func MustTellRemoved(m *state.Machine, id, other uint64) bool {
 	return m.Removed(other) && slices.Contains(m.ConfState().Voters, id)
 }

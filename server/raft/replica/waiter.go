@@ -12,49 +12,51 @@ type Reply struct {
 	Result state.Result
 	// Change is set when the proposal was a membership change and Err is nil.
 	Change state.ChangeResult
-	// Term and Index belong to the proposal's entry.
+	// Term and Index identify the proposal's entry.
 	Term, Index uint64
-	// Err is set when this member does not know that the proposal was applied.
+	// Err is set if this member does not know the proposal to have been applied.
 	Err error
 }
 
-// Receiver gets the reply to a proposal. Receive must not block.
+// Receiver receives the reply to a proposal. Receive must not block.
 type Receiver interface{ Receive(r Reply) }
 
-// replies is the receiver for callers that wait on a channel.
+// replyChan is the Receiver for callers that wait on a channel.
 type replies chan Reply
 
 // Receive implements Receiver.
 func (c replies) Receive(r Reply) { c <- r }
 
-// Waiter stands for one proposal on the member that made it. It gets exactly one
-// Reply, unless Forget is called first.
+// Waiter represents a pending proposal on the member that made it. It receives exactly one Reply, unless it
+// is abandoned first.
 type Waiter struct {
-	// Deadline may be set before AddThen. It is when the client gives up, see Proposals.Late.
+	// Deadline is the client's deadline, which may be set before AddAsync; see Proposals.Expired.
 	Deadline time.Time
-	// Since is when the request began. If it is zero, AddThen sets it.
+	// StartedAt is when the request started. AddAsync sets it if it is zero.
 	Since time.Time
 
 	command   state.Command
 	change    *state.MemberChange
 	proposals *Proposals
-	// receiver gets the reply. end sets it to nil if the waiter was forgotten.
+	// receiver receives the reply. finishAll sets it to nil if the waiter was abandoned.
 	receiver Receiver
-	reply    replies // see Done; nil after AddThen
-	// over: there was a reply, or nobody waits any more. Guarded by Proposals.mu.
+	reply    replies // returned by Done; nil for AddAsync
+	// finished is set once the waiter has a reply or was abandoned. It is guarded by Proposals.mu.
 	over bool
-	// entry is the entry that has the proposal; nil: none yet. Guarded by Proposals.mu.
+	// entry is the entry that contains the proposal, or nil if it has not been proposed yet. It is guarded by
+	// Proposals.mu.
 	entry *pendingEntry
-	// ended says that End was called after the reply. onEnd is the function given to OnEnd. Both
-	// are guarded by Proposals.mu.
+	// canceled is set if Cancel was called after the reply, and onCancel is the function passed to OnCancel.
+	// Both are guarded by Proposals.mu.
 	ended bool
 	onEnd func()
 }
 
-// Done returns the channel that receives the reply, after Add or AddChange.
+// Done returns the channel that receives the reply to Add or AddChange.
 func (w *Waiter) Done() <-chan Reply { return w.reply }
 
-// End gives the receiver of AddThen a reply, unless it has one.
+// Cancel abandons a proposal of AddAsync and delivers r to its receiver. If the receiver already has a reply,
+// Cancel calls the function registered with OnCancel instead.
 func (w *Waiter) End(r Reply) {
 	if receiver := w.proposals.forget(w); receiver != nil {
 		receiver.Receive(r)
@@ -69,8 +71,8 @@ func (w *Waiter) End(r Reply) {
 	}
 }
 
-// OnEnd is for a receiver that has got its reply, but does more before it answers in turn. End
-// will call f. If End was called already, OnEnd calls f at once.
+// OnCancel registers f to be called by Cancel, for a receiver that continues working after it has received
+// its reply. If Cancel was already called, OnCancel calls f immediately.
 func (w *Waiter) OnEnd(f func()) {
 	w.proposals.mu.Lock()
 	w.onEnd = f

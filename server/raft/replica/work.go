@@ -6,47 +6,47 @@ import (
 	"metastore.io/metastore/server/raft/wal"
 )
 
-// Work is the next work that raft requests. The host passes Append to the log goroutine and
-// Apply to the apply goroutine, each in order. It sends Messages at once, since everything
-// that they depend on is durable.
+// Work is the next batch of work that Raft requests. The driver passes Append to the WAL goroutine and Apply
+// to the apply goroutine, each in order. It sends Messages immediately, because everything they depend on is
+// already durable.
 type Work struct {
 	Messages []*raftpb.Message
 	Append   *Append
 	Apply    *Apply
 }
 
-// Append holds a change that the log has to make durable, and the messages that may be sent
-// only after that (invariant 3).
+// Append is a write that the WAL must make durable, together with the messages that may be sent only
+// afterwards (invariant 3 in ARCHITECTURE.md).
 type Append struct {
 	Write     wal.Write
 	Snapshot  *raftpb.Snapshot
 	responses []*raftpb.Message
-	// newVote says that the term or the vote has changed since the last append.
+	// voteChanged is set if the term or the vote has changed since the last append.
 	newVote bool
-	// durable is closed by Durable; nil if nobody waits for it.
+	// durable is closed by MarkDurable. It is nil if nothing waits for this append.
 	durable chan struct{}
 }
 
-// Durable notes that everything in Write is durable. The goroutine that writes the append
-// calls it once, before AppendDone and before the next append.
+// MarkDurable signals that Write is durable. The goroutine that performs the append must call it once, before
+// AppendDone and before the next append.
 func (a *Append) Durable() {
 	if a.durable != nil {
 		close(a.durable)
 	}
 }
 
-// Empty reports that there is nothing to write.
+// Empty reports whether there is nothing to write.
 func (a *Append) Empty() bool {
 	return a.Write.HardState == nil && len(a.Write.Entries) == 0 && a.Snapshot == nil
 }
 
-// maxInlineBytes is the largest entry that the raft goroutine appends itself.
+// maxInlineBytes is the size of the largest entry that the raft goroutine appends itself.
 const maxInlineBytes = 64 << 10
 
-// CanAppendInline tells whether the raft goroutine may do an append itself, which saves waking
-// the log goroutine. No other append may be under way. In addition, the append must change
-// only the commit index, which is not written to disk, or be a small append of a leader that
-// is the only voter. Then no other member waits for the raft goroutine meanwhile.
+// CanAppendInline reports whether the raft goroutine may perform an append itself, which saves waking the WAL
+// goroutine. No other append may be pending. In addition, the append must either change only the commit
+// index, which needs no disk write, or be a small append on a leader that is the only voter, so that no other
+// voter is waiting for the raft goroutine.
 func (r *Replica) CanAppendInline(a *Append) bool {
 	if r.appends != 1 || a.Snapshot != nil || a.Write.Durable {
 		return false
@@ -60,15 +60,15 @@ func (r *Replica) CanAppendInline(a *Append) bool {
 	return false
 }
 
-// Apply is a run of committed entries for the Applier.
+// Apply is a batch of committed entries for the Applier.
 type Apply struct {
 	Entries  []*raftpb.Entry
 	response *raftpb.Message
-	after    *Append // has to be durable first; nil: none
+	after    *Append // must be durable first, if not nil
 }
 
-// WaitFor returns a channel that is closed once the entries may be applied; nil: they
-// may be applied at once. Later entries wait too.
+// WaitFor returns a channel that is closed once the entries may be applied, or nil if they may be applied
+// immediately. Later entries have to wait as well.
 func (a *Apply) WaitFor() <-chan struct{} {
 	if a.after == nil {
 		return nil

@@ -8,7 +8,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// needsDisk tells whether the writes change more than commit indexes.
+// needsDisk reports whether the writes must go to disk, which is unnecessary if they only advance commit
+// indexes.
 func (l *Log) needsDisk(writes []Write) bool {
 	for i := range writes {
 		w := &writes[i]
@@ -26,7 +27,7 @@ func (l *Log) needsDisk(writes []Write) bool {
 	return false
 }
 
-// write writes one append, with the writes and the compactions that are not on disk yet.
+// write writes one append that contains the writes and all pending compactions.
 func (l *Log) write(writes []Write) error {
 	compactions := l.takeCompactions()
 	if err := l.begin(roomFor(writes, len(compactions))); err != nil {
@@ -48,10 +49,9 @@ func (l *Log) write(writes []Write) error {
 	return l.writeMark()
 }
 
-// writeMark writes a mark behind the append that was just synced. If the process is
-// killed, the mark proves that the append was complete, so that damage to it is not
-// taken for an unfinished append. The mark is not synced, and the next append
-// overwrites it.
+// writeMark writes a mark after the append that was just synced. If the process is killed, the mark proves
+// that the append was complete, so that corruption in it is not mistaken for a torn write. The mark is not
+// synced, and the next append overwrites it.
 func (l *Log) writeMark() error {
 	s := l.tail()
 	mark := appendRecord(make([]byte, 0, recordHeaderBytes), s.end, s.epochSum, l.nextAppend, true, &change{kind: recordMark})
@@ -61,7 +61,7 @@ func (l *Log) writeMark() error {
 	return nil
 }
 
-// seal writes the changes that are only in memory, and a mark.
+// seal writes the compactions and hard states that are only in memory, followed by a mark.
 func (l *Log) seal() error {
 	compactions := l.takeCompactions()
 	if l.sealed && len(compactions) == 0 {
@@ -86,14 +86,14 @@ func (l *Log) seal() error {
 	return l.commit()
 }
 
-// roomFor returns an upper bound for the size of an append. small is the number of
-// compactions and hard states in it.
+// maxAppendBytes returns an upper bound for the size of an append. smallRecords is the number of additional
+// compaction and hard state records in it.
 func roomFor(writes []Write, small int) int64 {
 	const perRecord = recordHeaderBytes + hardStateBytes + runHeaderBytes + recordAlignBytes
-	n := int64(small+1) * perRecord // and a mark
+	n := int64(small+1) * perRecord // plus a mark
 	for i := range writes {
 		w := &writes[i]
-		n += 2 * perRecord // a reset, and entries or a hard state
+		n += 2 * perRecord // a reset, plus entries or a hard state
 		for _, e := range w.Entries {
 			n += entryHeaderBytes + int64(len(e.Data))
 		}
@@ -101,12 +101,12 @@ func roomFor(writes []Write, small int) int64 {
 	return n
 }
 
-// begin chooses the segment for an append of about roomBytes. If the append is the
-// first one there, it begins with checkpoints.
+// beginAppend selects the segment for an append of up to sizeBytes. The first append in a segment starts with
+// a checkpoint of each group.
 func (l *Log) begin(roomBytes int64) error {
 	l.changes = l.changes[:0]
-	// Use up a segment that is longer than segments may be now, since the volume may
-	// have no room for a new one.
+	// Fill up a segment that is larger than the configured segment size, because the volume may have no space
+	// for a new one.
 	if t := l.tail(); t.end > segmentHeaderBytes && t.end+roomBytes > max(l.o.SegmentSizeBytes, t.sizeBytes) {
 		s, err := l.newSegment(t.seq+1, l.nextAppend)
 		if err != nil {
@@ -129,7 +129,7 @@ func (l *Log) planCompactions(groups []*Group) error {
 	for _, g := range groups {
 		at, keepFrom := g.takeCompaction()
 		if at.Index <= g.recorded.compacted.Index {
-			continue // a reset has removed more
+			continue // a reset has already removed these entries
 		}
 		g.keepFrom = keepFrom
 		g.newest = g.newest.atLeast(at.Index)
@@ -141,7 +141,7 @@ func (l *Log) planCompactions(groups []*Group) error {
 	return nil
 }
 
-// plan adds the records of a single Write.
+// planWrite adds the records of one Write to the append.
 func (l *Log) plan(g *Group, w *Write) error {
 	if hard := hardStateOf(w.HardState); hard != (hardState{}) {
 		g.setNewest(hard)
@@ -170,8 +170,8 @@ func (l *Log) plan(g *Group, w *Write) error {
 	return nil
 }
 
-// add adds a change to the append, and applies it to the group's recorded state. With
-// withHard, the change includes the newest hard state unless that is recorded already.
+// addRecord adds a record to the append, and applies it to the group's recorded state. With withHard, the
+// record also carries the latest hard state, unless that is already recorded.
 func (l *Log) add(g *Group, c change, withHard bool) error {
 	c.group = g.id
 	if withHard && (g.newest != g.recorded.hard || c.kind == recordHardState) {
@@ -190,9 +190,9 @@ func checkEntries(entries []*raftpb.Entry) error {
 		want := entries[0].GetIndex() + uint64(i)
 		switch {
 		case e.GetIndex() != want || want == 0:
-			return fmt.Errorf("entry %d where %d belongs", e.GetIndex(), want)
+			return fmt.Errorf("found entry %d where entry %d was expected", e.GetIndex(), want)
 		case len(e.Data) > maxDataBytes:
-			return fmt.Errorf("entry %d has %d bytes, %d are allowed", want, len(e.Data), maxDataBytes)
+			return fmt.Errorf("entry %d has %d bytes, which exceeds the limit of %d", want, len(e.Data), maxDataBytes)
 		case e.GetType() < 0 || e.GetType() > math.MaxUint8:
 			return fmt.Errorf("entry %d has the unknown type %d", want, e.GetType())
 		}
@@ -200,7 +200,7 @@ func checkEntries(entries []*raftpb.Entry) error {
 	return nil
 }
 
-// runLength is how many of entries go into one record.
+// entriesPerRecord returns how many of the leading entries go into one record.
 func runLength(entries []*raftpb.Entry) int {
 	size := 0
 	for i, e := range entries {
@@ -212,7 +212,7 @@ func runLength(entries []*raftpb.Entry) int {
 	return len(entries)
 }
 
-// commit writes and syncs the changes as one append, and then lets readers see them.
+// commit writes and syncs the planned records as one append, and then makes them visible to readers.
 func (l *Log) commit() error {
 	s := l.tail()
 	l.buf = l.buf[:0]
@@ -246,7 +246,7 @@ func (l *Log) commit() error {
 
 func (l *Log) writeSynced(s *segment, b []byte) error {
 	before := s.sizeBytes
-	if err := l.grow(s, s.end+int64(len(b))+recordHeaderBytes); err != nil { // and the mark behind it
+	if err := l.grow(s, s.end+int64(len(b))+recordHeaderBytes); err != nil { // plus the mark that follows
 		return err
 	}
 	l.sizeBytes.Add(s.sizeBytes - before)

@@ -7,9 +7,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// decodePayload decodes what appendPayload has encoded, and returns errMalformed for
-// anything else. base is the payload's offset in its segment. The entries refer to the
-// payload's bytes.
+// decodePayload decodes the output of appendPayload, and returns errMalformed for anything else. base is the
+// payload's offset in its segment. The returned entries alias payload.
 func decodePayload(h recordHeader, payload []byte, base int64) (change, error) {
 	d := decoder{rest: payload, at: base}
 	c := change{kind: h.kind, group: h.group}
@@ -38,7 +37,7 @@ func decodePayload(h recordHeader, payload []byte, base int64) (change, error) {
 	return c, nil
 }
 
-// decoder decodes a payload. Once bad is set, all its methods return zeros.
+// decoder decodes a payload. Once malformed is set, all its methods return zero values.
 type decoder struct {
 	rest []byte
 	at   int64
@@ -93,7 +92,7 @@ func (d *decoder) run(c *change) {
 	}
 }
 
-// entryBox has an entry and what it points to, so that both take one allocation.
+// entryBox holds an entry and the values that it points to, so that they share one allocation.
 type entryBox struct {
 	entry       raftpb.Entry
 	term, index uint64
@@ -123,7 +122,7 @@ func (d *decoder) entry(index uint64) *raftpb.Entry {
 	return &box.entry
 }
 
-// entrySize returns proto.Size of an entry, but does not use reflection.
+// entrySize returns the proto.Size of an entry without using reflection.
 func entrySize(e *raftpb.Entry) uint64 {
 	n := sizeFloor(e.GetTerm(), e.GetIndex(), len(e.Data))
 	if e.Type != nil {
@@ -135,7 +134,7 @@ func entrySize(e *raftpb.Entry) uint64 {
 	return n
 }
 
-// sizeFloor returns the smallest proto.Size that an entry with these values can have.
+// minEntrySize returns the smallest proto.Size that an entry with these values can have.
 func sizeFloor(term, index uint64, dataBytes int) uint64 {
 	n := 2 + varintBytes(term) + varintBytes(index)
 	if dataBytes > 0 {

@@ -1,20 +1,18 @@
-// Package wal is the write-ahead log that all raft groups of a process
-// share, and each group's raft.Storage half over it (entries, terms, hard
-// state). It owns its folder. Once an Append has returned nil, its writes survive any
-// crash. Open recovers exactly those, or those and all writes of the Append that was
-// under way. Damage is reported, and never repaired by guessing. The host calls the
-// log, which starts no goroutine and reads no clock.
+// Package wal implements the write-ahead log that all Raft groups of a member share, and provides each
+// group's entries, terms and hard state for raft.Storage. It owns its directory. Once Append has returned
+// nil, its writes survive any crash. Open recovers exactly those writes, plus either all or none of the
+// Append that was in progress. Corruption is reported, and never repaired by guessing. The package starts no
+// goroutines, and uses the clock only to report latencies.
 //
-// Append, TryAppend, Compact and the methods of Group may be called from any goroutine. Groups
-// that append at the same time share one write and one sync. Nothing else may run during
-// Close.
+// Append, TryAppend, Compact and the methods of Group are safe for concurrent use. Groups that append at the
+// same time share one write and one fsync. Nothing else may run concurrently with Close.
 //
 // # Files
 //
-// A segment is named by its sequence number, 20 decimal digits and ".log". Live segments have
-// consecutive numbers; only the last is written to. A file named "spare-*.log" has no valid
-// content: it is a freed segment to be reused, or a new segment that is not ready yet. A
-// segment starts with a header, made durable before the file gets its segment name:
+// A segment's name is its sequence number as 20 decimal digits, followed by ".log". Live segments have
+// consecutive numbers, and only the last one is written to. A file named "spare-*.log" has no valid content:
+// it is a reclaimed segment waiting for reuse, or a new segment that is not ready yet. A segment starts with
+// a header, which is made durable before the file gets its segment name:
 //
 //	offset size  all integers little-endian
 //	     0    8  magic "MSRAFTLG"
@@ -24,10 +22,10 @@
 //	    24    8  epoch: the log's salt (upper half), sequence number (lower half)
 //	    32    8  number of the first append in this segment
 //	    40   20  zero
-//	    60    4  CRC32C of bytes 0 to 59 (so in every later version too)
+//	    60    4  CRC32C of bytes 0 to 59 (the same in all future versions)
 //	    64       records
 //
-// Records follow each other at multiples of 8:
+// Records are aligned to 8 bytes:
 //
 //	 0    4  CRC32C of the segment's epoch (8 bytes), then of bytes 4 to
 //	         the end of the payload
@@ -39,68 +37,62 @@
 //	16    8  append number
 //	24       payload, then zeros up to a multiple of 8 (not verified)
 //
-// Payloads start with the hard state (term, vote, commit: 8 bytes each) when
-// flag 2 is set, and go on with
+// If flag 2 is set, the payload starts with the hard state (term, vote, commit: 8 bytes each). The rest
+// depends on the type:
 //
 //	1 entries     first index 8, count 4, zero 4, then for each entry: term 8,
 //	              length of data 4, type 1, flags 1 (1: type set, 2: data not
 //	              nil), zero 2, data
-//	2 hard state  nothing more
-//	3 reset       index 8, term 8: forget all entries, the log starts after it
-//	4 compact     index 8, term 8: entries up to it are not needed
+//	2 hard state  nothing else
+//	3 reset       index 8, term 8: discard all entries, and restart the log after index
+//	4 compact     index 8, term 8: entries up to index are no longer needed
 //	5 checkpoint  index 8, term 8 of the last compacted entry, last index 8:
 //	              the group's state before this segment
-//	6 mark        nothing; group 0: everything before was synced
+//	6 mark        nothing; group 0: everything before it was synced
 //
-// Bytes behind the last record are zeros or a recycled file's old records. Old records can
-// never verify: within a log two epochs differ in the lower 32 bits only, and CRC32 detects
-// every difference that fits into 32 bits. The salt is random, so no client can put a valid
-// record into a value. Also, the numbers of their appends are long past.
+// The bytes after the last record are zeros, or the old records of a recycled file. Old records never pass
+// verification: two epochs of one log differ only in their lower 32 bits, and CRC32 detects every difference
+// that fits into 32 bits. Their append numbers are also outdated. The salt is random, so a client cannot
+// embed a valid record in a value.
 //
 // # Appends
 //
-// One Append is one write of one or more records into one segment, and one
-// sync; its last record has flag 1. Appends are numbered without a gap, across
-// segments. Number n+1 is only written after n was synced. An append that does
-// not fit goes into a new segment; one that is larger than a segment makes its
-// segment longer, and that file is not reused. The first append in a segment
-// begins with a checkpoint of each known group, so that older segments can go.
+// An append is one write of one or more records to one segment, followed by one fsync. Its last record has
+// flag 1. Appends are numbered consecutively across segments, and append n+1 is written only after append n
+// was synced. An append that does not fit goes into a new segment. One that is larger than a segment extends
+// its segment, and that file is not reused. The first append in a segment starts with a checkpoint of every
+// known group, so that older segments can be removed.
 //
-// If only the commit index moves, it is not written: it is published at once and
-// written with the group's next record, or by Close. Raft recovers it from the
-// leader; and compaction raises it to the compacted index.
+// A change of only the commit index is not written immediately. It is visible to readers at once, and is
+// written with the group's next record or by Close. After a crash, Raft relearns it from the leader, and it
+// is never lower than the compacted index.
 //
 // # Recovery
 //
-// Segments are replayed in order; an append counts only whole. In the last
-// segment, let n be the first append that is not whole. The rest of the file is
-// searched for a record of this epoch that verifies and has a number above n. If there
-// is one, n was once synced and is damaged now: ErrCorrupt. If there is none, n never
-// returned to its caller: it is a torn tail. Its records that verify are zeroed, so
-// that they cannot mix with what is written there next. The last whole append
-// is written again and synced, as its own sync may have failed. Anything else that
-// does not verify, in any segment, is ErrCorrupt: a header, a gap in the
-// sequence of segments or of appends, a record that contradicts the state
-// before it, entries that are missing though not compacted.
+// Segments are replayed in order, and an append is applied only if it is complete. Let n be the first
+// incomplete append in the last segment. The rest of the file is searched for a valid record of this epoch
+// with a number above n. If there is one, n was synced and has since been corrupted, and Open returns
+// ErrCorrupt. If there is none, n was never acknowledged to its caller and is a torn tail. Its valid records
+// are zeroed, so that they cannot mix with later writes. The last complete append is rewritten and synced,
+// because its own fsync may have failed. Any other inconsistency in any segment is ErrCorrupt: an invalid
+// header, a gap in the sequence of segments or appends, a record that contradicts the preceding state, or
+// missing entries that were not compacted.
 //
-// Open and Close write a mark, an append without content. Each synced Append leaves a
-// mark behind it, too. This one is not synced, but the operating system writes it even
-// if the process is killed. The next Append overwrites it. If that goes into a new
-// segment, the mark stays and does not count. So only damage to the last append before
-// a power failure can look like a torn tail.
+// Open and Close write a mark, which is an append without content. Every synced Append is also followed by a
+// mark. That mark is not synced, but the operating system writes it even if the process is killed. The next
+// Append overwrites it; if that Append goes into a new segment, the mark stays and is ignored. As a result,
+// only corruption of the last append before a power failure can be mistaken for a torn tail.
 //
 // # Failure
 //
-// After a write or sync that failed nobody knows what the disk holds (Linux
-// drops the pages that it could not write and reports success the next time).
-// The log is then poisoned: every later Append, Compact and Close gives the
-// same error. So does an Append that breaks raft's rules.
+// After a failed write or fsync, the contents of the disk are unknown: Linux drops the pages that it could
+// not write, and reports success the next time. The log is then poisoned, and every later Append, Compact and
+// Close returns the same error. An Append that violates Raft's rules also poisons the log.
 //
 // # Space
 //
-// A new file is written with zeros a step ahead of the records, once, so that
-// later syncs need not allocate. Compact frees whole segments: at the next
-// Append that writes, oldest first, and not while a reader reads one. At most
-// two are kept for reuse. The next Open removes them, since the volume may be full.
-// Open may be given another segment size than the log was written with.
+// A new file is zero-filled once, a step ahead of the records, so that later syncs need not allocate blocks.
+// Compact reclaims whole segments: at the next Append that writes to disk, oldest first, and not while a
+// reader is using them. At most two are kept for reuse. Open removes these spares, because the volume may be
+// full. The segment size may change between runs.
 package wal

@@ -21,26 +21,25 @@ const (
 	runHeaderBytes     = 16
 	entryHeaderBytes   = 16
 
-	// maxDataBytes bounds the data of an entry. Runs of entries are split into records of
-	// about maxRunBytes. So all lengths fit into 32 bits.
+	// maxDataBytes limits the data of one entry. Consecutive entries are split into records of about
+	// maxRecordBytes, so that all lengths fit into 32 bits.
 	maxDataBytes = 1 << 30
 	maxRunBytes  = 64 << 20
-	// maxEntries bounds how many entries a group may have according to a checkpoint,
-	// since recovery allocates memory for them. A real log of that many would not fit
-	// into memory.
+	// maxEntries limits the number of entries that a checkpoint may claim for a group, because recovery
+	// allocates memory for them. A real log of that length would not fit into memory.
 	maxEntries = 1 << 27
 )
 
-// ErrCorrupt means that the log is damaged. An unfinished append at its end is no
-// damage. The error that wraps it names the file and the offset.
+// ErrCorrupt means that the WAL is corrupt. A torn write at its end does not count as corruption. The
+// wrapping error names the file and the offset.
 var ErrCorrupt = errors.New("raft log is corrupt")
 
-// errMalformed means that a payload has the right checksum but cannot be decoded.
+// errMalformed means that a payload has a valid checksum but cannot be decoded.
 var errMalformed = errors.New("malformed record")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// crcField is the offset of the header's checksum.
+// headerCRCOffset is the offset of the checksum in the segment header.
 const crcField = segmentHeaderBytes - 4
 
 type segmentHeader struct {
@@ -63,21 +62,21 @@ func (h segmentHeader) encode() []byte {
 func decodeSegmentHeader(b []byte) (segmentHeader, error) {
 	le := binary.LittleEndian
 	if len(b) < segmentHeaderBytes {
-		return segmentHeader{}, fmt.Errorf("%w: the segment has only %d bytes, too few for its header", ErrCorrupt, len(b))
+		return segmentHeader{}, fmt.Errorf("%w: the segment has only %d bytes, which is shorter than its header", ErrCorrupt, len(b))
 	}
 	if string(b[:8]) != magic || le.Uint32(b[crcField:]) != crc32.Checksum(b[:crcField], castagnoli) {
-		return segmentHeader{}, fmt.Errorf("%w: the segment header does not verify", ErrCorrupt)
+		return segmentHeader{}, fmt.Errorf("%w: the segment header has a wrong magic number or checksum", ErrCorrupt)
 	}
 	if v := le.Uint32(b[8:]); v != formatVersion {
-		return segmentHeader{}, fmt.Errorf("raft log format %d is not known to this version, which reads format %d", v, formatVersion)
+		return segmentHeader{}, fmt.Errorf("raft log format %d is not supported by this version, which reads format %d", v, formatVersion)
 	}
 	return segmentHeader{seq: le.Uint64(b[16:]), epoch: le.Uint64(b[24:]), firstAppend: le.Uint64(b[32:])}, nil
 }
 
-// epochOf is the epoch of a segment; see the package comment.
+// segmentEpoch returns the epoch of a segment; see the package documentation.
 func epochOf(salt uint32, seq uint64) uint64 { return uint64(salt)<<32 | seq&math.MaxUint32 }
 
-// epochCRC returns the checksum of an epoch. The checksums of the records continue it.
+// epochCRC returns the checksum of an epoch, which seeds the checksums of the segment's records.
 func epochCRC(epoch uint64) uint32 {
 	return crc32.Checksum(binary.LittleEndian.AppendUint64(nil, epoch), castagnoli)
 }
@@ -105,14 +104,14 @@ const (
 
 type recordHeader struct {
 	crc    uint32
-	length uint32 // of the payload
+	length uint32 // payload length
 	kind   recordType
 	flags  uint8
 	group  GroupID
 	number uint64
 }
 
-// decodeRecordHeader returns false if no record can have this header.
+// decodeRecordHeader decodes a record header, and returns false if it is invalid.
 func decodeRecordHeader(b []byte) (recordHeader, bool) {
 	le := binary.LittleEndian
 	h := recordHeader{
@@ -123,34 +122,34 @@ func decodeRecordHeader(b []byte) (recordHeader, bool) {
 	return h, ok
 }
 
-// sizeBytes returns the size of the whole record.
+// sizeBytes returns the size of the whole record, including padding.
 func (h recordHeader) sizeBytes() int64 { return alignUp(recordHeaderBytes + int64(h.length)) }
 
 func alignUp(n int64) int64 { return (n + recordAlignBytes - 1) &^ (recordAlignBytes - 1) }
 
-// hardState is a raftpb.HardState as a value. The zero value means that there is none.
+// hardState is a comparable form of raftpb.HardState. The zero value means that there is no hard state.
 type hardState struct{ term, vote, commit uint64 }
 
 func hardStateOf(h *raftpb.HardState) hardState {
 	return hardState{h.GetTerm(), h.GetVote(), h.GetCommit()}
 }
 
-// change is the content of a record.
+// record is the decoded content of a WAL record.
 type change struct {
 	kind  recordType
 	group GroupID
 	// hard is nil if the record does not change the hard state.
 	hard *hardState
-	// at is the position of a reset or a compaction, or the last compacted position of a
-	// checkpoint. last is the last index of a checkpoint.
+	// pos is the position of a reset or a compaction, or the last compacted position of a checkpoint.
+	// lastIndex is the last index of a checkpoint.
 	at   Position
 	last uint64
-	// entries have consecutive indexes. places[i] is the place of entries[i].
+	// entries have consecutive indexes, and extents[i] locates entries[i] in the segment.
 	entries []*raftpb.Entry
 	places  []place
 }
 
-// place is the position of an entry's header and data in a segment, with their CRC32C.
+// extent locates an entry's header and data in a segment, and holds their CRC32C.
 type place struct {
 	offset int64
 	length uint32
@@ -176,8 +175,8 @@ func (c *change) payloadBytes() int64 {
 	return n
 }
 
-// appendRecord appends the encoding of c to dst, and sets c.places. base is the offset
-// in the segment at which dst will be written.
+// appendRecord appends the encoding of c to dst, and sets c.extents. base is the offset in the segment at
+// which dst will be written.
 func appendRecord(dst []byte, base int64, epochSum uint32, number uint64, last bool, c *change) []byte {
 	le := binary.LittleEndian
 	start := len(dst)

@@ -9,26 +9,26 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// GroupID names a raft group within the process.
+// GroupID identifies a Raft group within the WAL.
 type GroupID uint32
 
 // Position is an entry's index and term.
 type Position struct{ Index, Term uint64 }
 
-// entryOverheadBytes is about the memory of a cached entry without its data.
+// entryOverheadBytes is the approximate memory usage of a cached entry, excluding its data.
 const entryOverheadBytes = 128
 
-// Group is the log of one group. Its methods may run concurrently with everything
-// except the log's Close. They see the changes of an Append once it returns.
+// Group is the Raft log of one group. Its methods may run concurrently with everything except Log.Close. They
+// observe the changes of an Append once it returns.
 type Group struct {
 	id GroupID
-	// holdsLog is the result of HoldsLog.
+	// pinsSegments is the result of PinsSegments.
 	holdsLog atomic.Bool
 
-	// recorded is the state that a replay of the records on disk would give. newest is
-	// the newest hard state, whose commit index may not be on disk yet. keepFrom is the
-	// first segment with entries that recorded needs; 0: none. The goroutine in Append,
-	// Open or Close owns all three.
+	// recorded is the state that replaying the records on disk would produce. latestHard is the latest hard
+	// state, whose commit index may not be on disk yet. firstSegment is the first segment with entries that
+	// recorded needs, or 0 if there is none. All three are owned by the goroutine that runs Append, Open or
+	// Close.
 	recorded state
 	newest   hardState
 	keepFrom uint64
@@ -36,31 +36,30 @@ type Group struct {
 	mu        sync.RWMutex // guards the fields below; never held across I/O
 	hard      hardState
 	compacted Position // at or after recorded.compacted
-	// positions[i] is the position of entry compacted.Index+1+i. Invariant: no entry is
-	// in an earlier segment than the one before it, since writing an entry again
-	// removes all after it.
+	// locations[i] locates entry compacted.Index+1+i. Invariant: no entry is in an earlier segment than its
+	// predecessor, because overwriting an entry removes all later ones.
 	positions []position
-	// base is the total of the last compacted entry, see position.total.
+	// compactedBytes is the cumulativeBytes of the last compacted entry.
 	base int64
-	// cache holds the newest entries, up to the last one.
+	// cache holds a suffix of the log in memory.
 	cache      []*raftpb.Entry
 	cacheBytes int64
-	// compacting: the group is in Log.compactions.
+	// compacting is set while the group is in Log.compactions.
 	compacting bool
 }
 
-// ID is the ID of the group.
+// ID returns the ID of the group.
 func (g *Group) ID() GroupID { return g.id }
 
-// position is the place of a stored entry.
+// entryLocation is the in-memory index record of a stored entry.
 type position struct {
 	term  uint64
-	seg   *segment // nil, during recovery only: the segment was removed
-	total int64    // the size of all the group's entries up to this one
+	seg   *segment // nil only during recovery, if the segment was removed
+	total int64    // the total size of the group's entries up to and including this one
 	place
 }
 
-// HardState returns the newest hard state; nil: there is none. The caller may change it.
+// HardState returns a copy of the latest hard state, or nil if there is none.
 func (g *Group) HardState() *raftpb.HardState {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
@@ -71,15 +70,14 @@ func (g *Group) HardState() *raftpb.HardState {
 	return &raftpb.HardState{Term: &h.term, Vote: &h.vote, Commit: &h.commit}
 }
 
-// FirstIndex returns the index of the first entry. Without entries it is the index of
-// the next one.
+// FirstIndex returns the index of the first entry or, if the log is empty, of the next entry.
 func (g *Group) FirstIndex() uint64 {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	return g.compacted.Index + 1
 }
 
-// LastIndex returns the index of the last entry. Without entries it is FirstIndex-1.
+// LastIndex returns the index of the last entry, or FirstIndex-1 if the log is empty.
 func (g *Group) LastIndex() uint64 {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
@@ -88,8 +86,8 @@ func (g *Group) LastIndex() uint64 {
 
 func (g *Group) lastIndex() uint64 { return g.compacted.Index + uint64(len(g.positions)) }
 
-// Term returns the term of entry i, which may also be FirstIndex-1. The errors are
-// raft.ErrCompacted and raft.ErrUnavailable.
+// Term returns the term of entry i, which may also be FirstIndex-1. It returns raft.ErrCompacted or
+// raft.ErrUnavailable if i is out of range.
 func (g *Group) Term(i uint64) (uint64, error) {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
@@ -109,14 +107,14 @@ func (g *Group) termAt(i uint64) uint64 {
 	return g.positions[i-g.compacted.Index-1].term
 }
 
-// BytesSince is about the bytes of the entries after index.
+// BytesSince returns the approximate size of the entries after index.
 func (g *Group) BytesSince(index uint64) int64 {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	return g.totalAt(g.lastIndex()) - g.totalAt(min(max(index, g.compacted.Index), g.lastIndex()))
 }
 
-// totalAt returns position.total of entry i, which may also be the last compacted one.
+// cumulativeBytesAt returns the cumulativeBytes of entry i, which may also be the last compacted entry.
 func (g *Group) totalAt(i uint64) int64 {
 	if i == g.compacted.Index {
 		return g.base
@@ -124,15 +122,15 @@ func (g *Group) totalAt(i uint64) int64 {
 	return g.positions[i-g.compacted.Index-1].total
 }
 
-// publish lets readers see the change of a record in seg, which was applied to recorded
-// before. It fails only if entries that the record replaces were compacted meanwhile.
+// publish makes a record in seg visible to readers. The record must already have been applied to g.recorded.
+// publish fails only if entries that the record overwrites were compacted concurrently.
 func (g *Group) publish(c *change, seg *segment, cacheLimit int64) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch c.kind {
 	case recordEntries:
 		if first := c.entries[0].GetIndex(); first <= g.compacted.Index {
-			return fmt.Errorf("entries from index %d on were compacted up to %d while they were appended", first, g.compacted.Index)
+			return fmt.Errorf("entries from index %d were being appended while the log was compacted to index %d", first, g.compacted.Index)
 		}
 		g.addEntries(c, seg, cacheLimit)
 		if g.keepFrom == 0 {
@@ -142,7 +140,7 @@ func (g *Group) publish(c *change, seg *segment, cacheLimit int64) error {
 		g.dropAll(c.at)
 		g.keepFrom = 0
 	case recordCompact:
-		if c.at.Index > g.compacted.Index { // otherwise readers see it already
+		if c.at.Index > g.compacted.Index { // otherwise it is already visible to readers
 			g.dropTo(c.at)
 		}
 	case recordCheckpoint:
@@ -155,18 +153,18 @@ func (g *Group) publish(c *change, seg *segment, cacheLimit int64) error {
 	return nil
 }
 
-// setNewest sets the newest hard state.
+// setLatestHard sets the latest hard state, with a commit index of at least the compacted index.
 func (g *Group) setNewest(hard hardState) { g.newest = hard.atLeast(g.recorded.compacted.Index) }
 
-// publishHard lets readers see the newest hard state, even if it is not on disk.
+// publishHard makes the latest hard state visible to readers, even if it is not on disk.
 func (g *Group) publishHard() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.hard = g.newest.atLeast(g.compacted.Index)
 }
 
-// fillFrom makes room for the entries that a group has according to a checkpoint. It
-// does that only in the first segment of a recovery; later the entries are there.
+// initFromCheckpoint allocates placeholders for the entries that a checkpoint claims. This has an effect only
+// in the first segment of a recovery; afterwards the entries exist.
 func (g *Group) fillFrom(c *change) {
 	if len(g.positions) == 0 && g.compacted == (Position{}) {
 		g.compacted = c.at
@@ -191,16 +189,16 @@ func (g *Group) addEntries(c *change, seg *segment, cacheLimit int64) {
 	g.trimCache(n)
 }
 
-// trimCache removes the n oldest entries. The caller has subtracted them from cacheBytes.
+// trimCache evicts the n oldest entries. The caller must have subtracted them from cacheBytes.
 func (g *Group) trimCache(n int) {
 	clear(g.cache[:n])
 	if n == len(g.cache) {
-		n, g.cache = 0, g.cache[:0] // the next entries find room
+		n, g.cache = 0, g.cache[:0] // reuse the slice's capacity
 	}
 	g.cache = g.cache[n:]
 }
 
-// Uncache frees the memory of the entries up to index. They can still be read, from disk.
+// EvictCache evicts the entries up to index from the cache. They can still be read from disk.
 func (g *Group) Uncache(index uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -217,7 +215,7 @@ func (g *Group) Uncache(index uint64) {
 
 func cacheCost(e *raftpb.Entry) int64 { return int64(len(e.Data)) + entryOverheadBytes }
 
-// dropFrom forgets entry i and all after it.
+// dropFrom discards entry i and all later entries.
 func (g *Group) dropFrom(i uint64) {
 	if i > g.lastIndex() {
 		return
@@ -232,7 +230,7 @@ func (g *Group) dropFrom(i uint64) {
 	g.positions = g.positions[:i-g.compacted.Index-1]
 }
 
-// dropTo forgets the entries up to at.
+// dropTo discards the entries up to and including at.
 func (g *Group) dropTo(at Position) {
 	g.base = g.totalAt(at.Index)
 	g.positions = g.positions[at.Index-g.compacted.Index:]
@@ -249,13 +247,13 @@ func (g *Group) dropAll(at Position) {
 	g.cache, g.cacheBytes = nil, 0
 }
 
-// compact removes the entries up to index for readers. list: the caller has to add the
-// group to Log.compactions.
+// compact hides the entries up to index from readers. If enqueue is set, the caller must add the group to
+// Log.compactions.
 func (g *Group) compact(index uint64) (list bool, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if index > g.lastIndex() {
-		return false, fmt.Errorf("compact group %d to index %d of %d: %w", g.id, index, g.lastIndex(), raft.ErrUnavailable)
+		return false, fmt.Errorf("compact group %d to index %d, which is beyond its last index %d: %w", g.id, index, g.lastIndex(), raft.ErrUnavailable)
 	}
 	if index <= g.compacted.Index {
 		return false, nil
@@ -267,15 +265,15 @@ func (g *Group) compact(index uint64) (list bool, err error) {
 	return list, nil
 }
 
-// Compacting tells whether the next Append has yet to free what was compacted.
+// Compacting reports whether a compaction is waiting for the next Append to record it and reclaim its space.
 func (g *Group) Compacting() bool {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	return g.compacting
 }
 
-// takeCompaction returns the last compacted position that readers see, and the first
-// segment with an entry after it; 0: there is none.
+// takeCompaction returns the compacted position that readers see, and the first segment with an entry after
+// it, or 0 if there is none.
 func (g *Group) takeCompaction() (at Position, keepFrom uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

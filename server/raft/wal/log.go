@@ -20,7 +20,7 @@ const (
 	defaultSegmentSizeBytes = 64 << 20
 	defaultCacheBytes       = 4 << 20
 	minSegmentSizeBytes     = 4 << 10
-	// maxIdleBufferBytes is the largest encoding buffer that is kept between appends.
+	// maxIdleBufferBytes is the capacity of the largest encoding buffer that is reused between appends.
 	maxIdleBufferBytes = 4 << 20
 )
 
@@ -29,18 +29,17 @@ var errClosed = errors.New("raft log is closed")
 // Options configure Open.
 type Options struct {
 	FS               disk.FS
-	Dir              string       // the log's own folder; made if it is missing
-	SegmentSizeBytes int64        // 0: 64 MiB; at least 4 KiB
-	CacheBytes       int64        // memory for the newest entries of each group; 0: 4 MiB
-	Logger           *slog.Logger // nil: none
-	Rand             io.Reader    // the source of a new log's salt; nil: crypto/rand
-	Observer         Observer     // nil: none
+	Dir              string       // the WAL's own directory; created if it is missing
+	SegmentSizeBytes int64        // default 64 MiB, minimum 4 KiB
+	CacheBytes       int64        // size of each group's entry cache; default 4 MiB
+	Logger           *slog.Logger // optional
+	Rand             io.Reader    // source of a new log's salt; default crypto/rand
+	Observer         Observer     // optional
 }
 
-// Observer measures the disk. Append and Close call it and wait for it.
+// Observer receives disk latencies. Append and Close call it synchronously.
 type Observer interface {
-	// Appended reports that sizeBytes were written in the time write, and then made durable in
-	// the time sync.
+	// Appended reports the size of an append, and the durations of its write and its fsync.
 	Appended(sizeBytes int, write, sync time.Duration)
 }
 
@@ -48,23 +47,23 @@ type unobserved struct{}
 
 func (unobserved) Appended(int, time.Duration, time.Duration) {}
 
-// Write is a change to the log of one group. An Append may have several for a group.
+// Write is a change to one group's log. An Append may contain several for the same group.
 type Write struct {
 	Group GroupID
-	// HardState is nil if it is unchanged. If only the commit index has changed, it is
-	// not written to disk at once, unless Durable is set; see the package comment.
+	// HardState is nil if it is unchanged. If only the commit index has changed, it is not written to disk
+	// immediately unless Durable is set; see the package documentation.
 	HardState *raftpb.HardState
-	// Durable has the commit index of HardState written to disk in any case.
+	// Durable forces the commit index of HardState to disk.
 	Durable bool
-	// Entries have consecutive indexes. They replace the log's entries from the first
-	// one's index on. The log keeps them, so the caller must not change them.
+	// Entries have consecutive indexes, and overwrite the log from the first of them. The log retains them,
+	// so the caller must not modify them.
 	Entries []*raftpb.Entry
-	// Reset removes all entries, before Entries are added. The log then starts after
-	// this position. The hard state stays.
+	// Reset, if set, removes all entries before Entries are added, and restarts the log after this position.
+	// The hard state is kept.
 	Reset *Position
 }
 
-// Log is an open log.
+// Log is an open WAL.
 type Log struct {
 	o         Options
 	salt      uint32
@@ -72,26 +71,25 @@ type Log struct {
 
 	mu     sync.Mutex // guards the fields up to the blank line; never held across I/O
 	groups map[GroupID]*Group
-	// compactions has the groups whose compaction readers already see, but which is not
-	// written to disk yet.
+	// compactions lists the groups with a compaction that is visible to readers but not yet on disk.
 	compactions []*Group
-	failure     error // the first failure; the log stays unusable after it
+	failure     error // the first failure, after which the log is unusable
 
 	torn    TornTail // set by Open
 	sharing sharing
 
-	// The goroutine in Open, append or Close owns the fields below.
+	// The fields below are owned by the goroutine that runs Open, append or Close.
 
-	segments   []*segment // live, in order and without gaps; the last is written to
-	spares     []string   // paths
+	segments   []*segment // live segments, consecutive and in order; the last is written to
+	spares     []string   // paths of the files that are kept for reuse
 	nextAppend uint64     // the number of the next append
-	sealed     bool       // the last append is a mark, and nothing waits to be written
-	mayReclaim bool       // there may be segments that nobody needs
+	sealed     bool       // the last append is a mark, and nothing is waiting to be written
+	mayReclaim bool       // some segments may no longer be needed
 	buf        []byte
 	changes    []change
 }
 
-// Group returns the log of a group. It is empty if the group is new.
+// Group returns a group's log, which is empty if the group is new.
 func (l *Log) Group(id GroupID) *Group {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -103,18 +101,17 @@ func (l *Log) Group(id GroupID) *Group {
 	return g
 }
 
-// SizeBytes is the length of the live segments' files.
+// SizeBytes returns the total file size of the live segments.
 func (l *Log) SizeBytes() int64 { return l.sizeBytes.Load() }
 
-// TornTail is the position of an unfinished append at the end of the log, which the
-// last process had begun. Open removes it. Nothing is lost, since that Append had not
-// returned.
+// TornTail is the position of an incomplete append that the previous process left at the end of the log, and
+// that Open removed. No data is lost, because that Append never returned.
 type TornTail struct {
-	File   string // "": there was none
+	File   string // empty if there was no torn tail
 	Offset int64
 }
 
-// TornTail returns the unfinished append that Open has removed.
+// TornTail returns the incomplete append that Open removed, if any.
 func (l *Log) TornTail() TornTail { return l.torn }
 
 // Segments returns the number of live segments. Only the goroutine that calls Append
@@ -142,10 +139,9 @@ func (l *Log) append(writes []Write) error {
 	return nil
 }
 
-// Compact removes a group's entries up to index. Readers stop seeing them at once;
-// the next Append that writes to disk records the compaction and frees segments. It is
-// no error if the index is already compacted. If it is beyond the last entry, the error
-// is raft.ErrUnavailable.
+// Compact removes a group's entries up to index. They disappear for readers immediately; the next Append that
+// writes to disk records the compaction and reclaims segments. An index that is already compacted is ignored.
+// An index beyond the last entry returns raft.ErrUnavailable.
 func (l *Log) Compact(id GroupID, index uint64) error {
 	if err := l.failed(); err != nil {
 		return err
@@ -160,15 +156,15 @@ func (l *Log) Compact(id GroupID, index uint64) error {
 	return err
 }
 
-// Close writes what is not on disk yet, then a mark, and closes the files. Nobody may
-// use the log or its groups after that.
+// Close writes everything that is not on disk yet, followed by a mark, and closes the files. The log and its
+// groups must not be used afterwards.
 func (l *Log) Close() error {
 	err := l.failed()
 	if err == nil {
 		err = l.seal()
 	}
 	err = errors.Join(err, l.closeFiles())
-	_ = l.fail(errClosed) // the first failure counts
+	_ = l.fail(errClosed) // an earlier failure takes precedence
 	return err
 }
 
@@ -186,7 +182,7 @@ func (l *Log) failed() error {
 	return l.failure
 }
 
-// fail makes the log unusable, and returns its first failure.
+// fail poisons the log, and returns its first failure.
 func (l *Log) fail(err error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

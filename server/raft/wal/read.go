@@ -9,16 +9,16 @@ import (
 )
 
 const (
-	// readWindowBytes bounds one read from disk, unless a single entry is larger. A read
-	// includes gaps between entries of up to readGapBytes.
+	// readWindowBytes limits one disk read, unless a single entry is larger. A read spans gaps of up to
+	// readGapBytes between entries.
 	readWindowBytes = 1 << 20
 	readGapBytes    = 4 << 10
 )
 
-// Entries returns the entries from lo to hi-1, or fewer if their encoded size would
-// exceed maxBytes, but at least one. The caller may change the slice, but not the
-// entries. The errors are raft.ErrCompacted, raft.ErrUnavailable, and one that wraps
-// ErrCorrupt if an entry on disk is damaged.
+// Entries returns the entries in the range [lo, hi), limited to an encoded size of maxBytes but including at
+// least one. The caller may modify the slice, but not the entries. It returns raft.ErrCompacted or
+// raft.ErrUnavailable if the range is not in the log, and an error that wraps ErrCorrupt if an entry on disk
+// is corrupt.
 func (g *Group) Entries(lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
 	onDisk, cached, err := g.pick(lo, hi, maxBytes)
 	if err != nil {
@@ -35,9 +35,8 @@ func (g *Group) Entries(lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
 	return limitSize(append(entries, cached...), maxBytes), nil
 }
 
-// pick returns the entries that fit into maxBytes, and maybe some more. onDisk has the
-// positions of the first ones, which have to be read from disk. Their segments are
-// pinned. cached has the others, from the cache.
+// locateEntries selects the entries that fit into maxBytes, and possibly a few more. onDisk locates the first
+// of them, which must be read from disk and whose segments are pinned. cached holds the rest.
 func (g *Group) pick(lo, hi, maxBytes uint64) (onDisk []position, cached []*raftpb.Entry, err error) {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
@@ -60,8 +59,8 @@ func (g *Group) pick(lo, hi, maxBytes uint64) (onDisk []position, cached []*raft
 	return onDisk, cached, nil
 }
 
-// countFitting returns how many entries fit into maxBytes. It may count too many, since
-// the exact size of an entry on disk is known only after reading.
+// countFitting returns how many entries fit into maxBytes. It may overestimate, because the exact size of an
+// entry is known only after reading it.
 func (g *Group) countFitting(lo, hi, maxBytes uint64) (n uint64) {
 	for size := uint64(0); lo+n < hi; n++ {
 		p := &g.positions[lo+n-g.compacted.Index-1]
@@ -84,8 +83,8 @@ func limitSize(entries []*raftpb.Entry, maxBytes uint64) []*raftpb.Entry {
 	return entries
 }
 
-// pin prevents the segments of positions from being recycled. The caller holds the
-// group's lock, so none of them is free yet.
+// pin prevents the segments of the given entries from being recycled. The caller must hold the group's lock,
+// which guarantees that none has been reclaimed yet.
 func pin(positions []position) { eachSegment(positions, func(s *segment) { s.pins.Add(1) }) }
 
 func unpin(positions []position) { eachSegment(positions, func(s *segment) { s.pins.Add(-1) }) }
@@ -98,7 +97,7 @@ func eachSegment(positions []position, fn func(*segment)) {
 	}
 }
 
-// readSome reads the first of positions, and others that lie close behind it.
+// readCoalesced reads the first of the given entries, and those that closely follow it, with one disk read.
 func readSome(dst []*raftpb.Entry, index uint64, positions []position) ([]*raftpb.Entry, error) {
 	first := positions[0]
 	start, end, n := first.offset, first.end(), 1
@@ -131,5 +130,5 @@ func verifyEntry(b []byte, p position, index uint64) (*raftpb.Entry, error) {
 	if e := d.entry(index); crc32.Checksum(b, castagnoli) == p.crc && !d.bad && len(d.rest) == 0 {
 		return e, nil
 	}
-	return nil, fmt.Errorf("%s: offset %d: %w: entry %d does not verify", p.seg.name, p.offset, ErrCorrupt, index)
+	return nil, fmt.Errorf("%s: offset %d: %w: entry %d has a wrong checksum or is malformed", p.seg.name, p.offset, ErrCorrupt, index)
 }

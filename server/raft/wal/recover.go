@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// Open recovers the log in o.Dir, or makes a new one. The package comment lists the damage
-// that it repairs, and the damage for which it returns ErrCorrupt.
+// Open recovers the WAL in o.Dir, or creates a new one. The package documentation describes what it repairs,
+// and when it returns ErrCorrupt.
 func Open(o Options) (*Log, error) {
 	if err := o.setDefaults(); err != nil {
 		return nil, err
@@ -29,7 +29,7 @@ func (o *Options) setDefaults() error {
 		o.SegmentSizeBytes = defaultSegmentSizeBytes
 	}
 	if o.SegmentSizeBytes < minSegmentSizeBytes {
-		return fmt.Errorf("raft log: segment size %d, at least %d bytes are needed", o.SegmentSizeBytes, minSegmentSizeBytes)
+		return fmt.Errorf("raft log: segment size %d is below the minimum of %d bytes", o.SegmentSizeBytes, minSegmentSizeBytes)
 	}
 	if o.CacheBytes == 0 {
 		o.CacheBytes = defaultCacheBytes
@@ -66,8 +66,8 @@ func (l *Log) open() error {
 	return l.seal()
 }
 
-// listFiles returns the sequence numbers of the segments. It removes the spare files, since the
-// volume may have no other room for what a start writes.
+// listSegments returns the sequence numbers of the segments. It also removes the spare files, because the
+// volume may have no other space for what is written during startup.
 func (l *Log) listFiles() (seqs []uint64, err error) {
 	names, err := l.o.FS.List(l.o.Dir)
 	if err != nil {
@@ -85,11 +85,11 @@ func (l *Log) listFiles() (seqs []uint64, err error) {
 	return seqs, nil
 }
 
-// create starts a new log.
+// create initializes a new WAL.
 func (l *Log) create() error {
 	var salt [4]byte
 	if _, err := io.ReadFull(l.o.Rand, salt[:]); err != nil {
-		return fmt.Errorf("choose a salt: %w", err)
+		return fmt.Errorf("generate a salt: %w", err)
 	}
 	l.salt = binary.LittleEndian.Uint32(salt[:])
 	if err := l.o.FS.SyncDir(filepath.Dir(filepath.Clean(l.o.Dir))); err != nil {
@@ -103,9 +103,8 @@ func (l *Log) create() error {
 	return nil
 }
 
-// recover replays the segments in order, and removes an unfinished append at the end.
-// First it makes their names durable: the last process may have been killed after it
-// renamed a new segment, and before it synced the folder.
+// recover replays the segments in order, and removes a torn tail. It first syncs the directory, because the
+// previous process may have been killed between renaming a new segment and syncing the directory.
 func (l *Log) recover(seqs []uint64) error {
 	if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
 		return err
@@ -113,7 +112,7 @@ func (l *Log) recover(seqs []uint64) error {
 	var r *replayer
 	for i, seq := range seqs {
 		if seq != seqs[0]+uint64(i) {
-			return corrupt(l.path(segmentName(seqs[0]+uint64(i))), 0, "the segment is missing, but a later one is there")
+			return corrupt(l.path(segmentName(seqs[0]+uint64(i))), 0, "the segment is missing, but a later segment exists")
 		}
 		next, err := l.openSegment(seq, i == 0, r)
 		if err != nil {
@@ -137,8 +136,8 @@ func (l *Log) recover(seqs []uint64) error {
 	return nil
 }
 
-// openSegment verifies a segment's header, and that its appends follow those before.
-// before is the replay of the previous segment; nil: there is none.
+// openSegment verifies a segment's header, and that its appends continue those of the previous segment. prev
+// is the replayer of the previous segment, or nil.
 func (l *Log) openSegment(seq uint64, first bool, before *replayer) (*replayer, error) {
 	s := &segment{seq: seq, name: l.path(segmentName(seq)), end: segmentHeaderBytes}
 	var err error
@@ -166,17 +165,16 @@ func (l *Log) openSegment(seq uint64, first bool, before *replayer) (*replayer, 
 		l.nextAppend-- // the append after a mark reuses its number
 	}
 	if h.seq != seq || h.epoch != epochOf(l.salt, seq) {
-		return nil, corrupt(s.name, 0, "the segment belongs to another log or has another number (%d)", h.seq)
+		return nil, corrupt(s.name, 0, "the segment belongs to another log or has a different sequence number (%d)", h.seq)
 	}
 	if h.firstAppend != l.nextAppend {
-		return nil, corrupt(before.seg.name, before.badAt, "append %d is damaged or missing: the next segment begins with append %d", l.nextAppend, h.firstAppend)
+		return nil, corrupt(before.seg.name, before.badAt, "append %d is corrupt or missing: the next segment begins with append %d", l.nextAppend, h.firstAppend)
 	}
 	s.epochSum = epochCRC(h.epoch)
 	return r, nil
 }
 
-// checkComplete is the end of a recovery. It checks that no entry is missing, except compacted
-// ones.
+// checkComplete finishes a recovery by checking that no uncompacted entry is missing.
 func (l *Log) checkComplete() error {
 	for _, g := range l.sortedGroups() {
 		g.newest = g.recorded.hard
@@ -186,7 +184,7 @@ func (l *Log) checkComplete() error {
 		}
 		first := g.positions[0].seg
 		if first == nil {
-			return corrupt(l.segments[0].name, segmentHeaderBytes, "entry %d of group %d is in a segment before this one, which is missing", g.compacted.Index+1, g.id)
+			return corrupt(l.segments[0].name, segmentHeaderBytes, "entry %d of group %d is in an earlier segment, which is missing", g.compacted.Index+1, g.id)
 		}
 		g.keepFrom = first.seq
 	}

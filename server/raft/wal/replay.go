@@ -14,14 +14,14 @@ type replayer struct {
 	log *Log
 	seg *segment
 	win window
-	// badAt is the offset of the first record that is not part of a complete append. It is not
-	// below seg.end, the offset at which that append would begin.
+	// invalidOffset is the offset of the first missing or invalid record after the complete appends. It is at
+	// least seg.end, where the incomplete append starts.
 	badAt int64
-	// lastAt is the offset of the last complete append; seg.end: there is none.
+	// lastAppendOffset is the offset of the last complete append, or seg.end if there is none.
 	lastAt int64
-	// endsWithMark: the last complete append is a mark.
+	// endsWithMark is set if the last complete append is a mark.
 	endsWithMark bool
-	pending      []change // the changes of the append that is being read
+	pending      []change // the records of the append that is being read
 }
 
 // replay applies all complete appends, and sets seg.end to the end of the last one.
@@ -54,8 +54,8 @@ func (r *replayer) apply(c *change) error {
 	return g.publish(c, r.seg, r.log.o.CacheBytes)
 }
 
-// readAppend reads the records of the next append into pending. whole is false if some
-// are missing or damaged; badAt is then the offset of the first of them.
+// readAppend reads the records of the next append into pending. complete is false if one of them is missing
+// or corrupt, and invalidOffset is then set to its offset.
 func (r *replayer) readAppend() (end int64, whole bool, err error) {
 	r.pending = r.pending[:0]
 	for at := r.seg.end; ; {
@@ -79,9 +79,8 @@ func (r *replayer) readAppend() (end int64, whole bool, err error) {
 	}
 }
 
-// record reads the record at an offset. ok is false if there is none that verifies and
-// has an append number from lowest to highest. The payload is valid until the next
-// call.
+// readRecord reads the record at an offset. ok is false unless there is a valid record with an append number
+// between lowest and highest. The payload is valid until the next call.
 func (r *replayer) record(at int64, lowest, highest uint64) (h recordHeader, payload []byte, ok bool, err error) {
 	room := r.seg.sizeBytes - at - recordHeaderBytes
 	if room < 0 {
@@ -103,15 +102,14 @@ func (r *replayer) record(at int64, lowest, highest uint64) (h recordHeader, pay
 	return h, b[recordHeaderBytes:], ok, nil
 }
 
-// cutTornTail looks at what follows the complete appends of the last segment. If that
-// is an unfinished append, it overwrites it with zeros. If it is a damaged one, it
-// returns an error.
+// cutTornTail examines what follows the complete appends of the last segment. It overwrites a torn append
+// with zeros, and returns an error for a corrupt one.
 func (r *replayer) cutTornTail() error {
 	torn := r.log.nextAppend
 	if err := r.noteTornTail(torn); err != nil {
 		return err
 	}
-	// The segment has no room for more appends than this.
+	// The segment cannot hold an append with a higher number.
 	highest := torn + uint64(r.seg.sizeBytes/recordHeaderBytes)
 	remainsEnd := r.seg.end
 	for at := r.seg.end; ; at += recordAlignBytes {
@@ -130,14 +128,14 @@ func (r *replayer) cutTornTail() error {
 			continue
 		}
 		if h.number > torn {
-			return corrupt(r.seg.name, r.badAt, "append %d is damaged: append %d at offset %d was written after it was synced", torn, h.number, at)
+			return corrupt(r.seg.name, r.badAt, "append %d is corrupt: it must have been synced, because append %d follows it at offset %d", torn, h.number, at)
 		}
 		remainsEnd = max(remainsEnd, at+h.sizeBytes())
 	}
 }
 
-// noteTornTail notes the position of an unfinished append. It needs proof that a part was
-// written: a valid record, or the header of an invalid one.
+// recordTornTail records the position of a torn append, provided that part of it was demonstrably written: a
+// valid record, or the header of an invalid one.
 func (r *replayer) noteTornTail(torn uint64) error {
 	begun := r.badAt > r.seg.end
 	if !begun && r.badAt+recordHeaderBytes <= r.seg.sizeBytes {
@@ -154,9 +152,9 @@ func (r *replayer) noteTornTail(torn uint64) error {
 	return nil
 }
 
-// nextCandidate returns the first offset from at on where a record may have an append
-// number from lowest to highest; negative: there is none. It looks at nothing else,
-// since it has to go through whole segments of old bytes at each start.
+// nextCandidate returns the first offset, starting from at, where a record may have an append number between
+// lowest and highest, or -1 if there is none. It checks nothing else, because it has to scan whole segments
+// of stale bytes at every startup.
 func (r *replayer) nextCandidate(at int64, lowest, highest uint64) (int64, error) {
 	for at+recordHeaderBytes <= r.seg.sizeBytes {
 		b, err := r.win.rest(at)
@@ -177,18 +175,18 @@ func (r *replayer) zero(from, to int64) error {
 	if from == to {
 		return nil
 	}
-	r.log.o.Logger.Warn("raft log: removed an unfinished append; nobody was told that it was stored", "segment", r.seg.name, "offset", from, "size_bytes", to-from)
+	r.log.o.Logger.Warn("raft log: removed a torn write at the end of the WAL; it was never acknowledged, so no data is lost", "segment", r.seg.name, "offset", from, "size_bytes", to-from)
 	for at := from; at < to; at += zeroBytes {
 		if _, err := r.seg.file.WriteAt(zeros[:min(zeroBytes, to-at)], at); err != nil {
-			return fmt.Errorf("remove an unfinished append from %s: %w", r.seg.name, err)
+			return fmt.Errorf("remove a torn write from %s: %w", r.seg.name, err)
 		}
 	}
 	return nil
 }
 
-// syncAgain makes the recovered appends durable. It writes the last one again first: if
-// the last process ended because its sync failed, the append is in the page cache but
-// not on disk, and a sync alone would not write it.
+// resyncLastAppend makes the recovered appends durable. It rewrites the last one first: if the previous
+// process exited because its fsync failed, the append is in the page cache but not on disk, and another fsync
+// alone would not write it.
 func (r *replayer) syncAgain() error {
 	b, err := r.win.bytes(r.lastAt, int(r.seg.end-r.lastAt))
 	if err != nil {
@@ -203,10 +201,10 @@ func (r *replayer) syncAgain() error {
 	return nil
 }
 
-// windowBytes is how much of a segment is read at once.
+// readAheadBytes is how much of a segment is read at once during recovery.
 const windowBytes = 1 << 20
 
-// window reads a file front to back with few reads.
+// readAheadBuffer reads a file sequentially with few system calls.
 type window struct {
 	file      disk.File
 	sizeBytes int64
@@ -214,8 +212,8 @@ type window struct {
 	buf       []byte
 }
 
-// rest returns the bytes of the window from offset at on. They are at least a record
-// header, which the file must have there.
+// buffered returns the buffered bytes from offset at. They include at least a record header, so the file must
+// be long enough for one.
 func (w *window) rest(at int64) ([]byte, error) {
 	if _, err := w.bytes(at, recordHeaderBytes); err != nil {
 		return nil, err
@@ -223,8 +221,7 @@ func (w *window) rest(at int64) ([]byte, error) {
 	return w.buf[at-w.start:], nil
 }
 
-// bytes returns n bytes at offset at, which the file must have. They are valid until
-// the next call.
+// bytes returns n bytes at offset at, which must be within the file. They are valid until the next call.
 func (w *window) bytes(at int64, n int) ([]byte, error) {
 	if n == 0 {
 		return nil, nil

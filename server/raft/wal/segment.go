@@ -16,31 +16,29 @@ const (
 	seqDigits     = 20
 	sparePrefix   = "spare-"
 
-	// maxSpares is how many freed files are kept for reuse.
+	// maxSpares is the number of reclaimed files that are kept for reuse.
 	maxSpares = 2
-	// A group that keeps fewer than heldSegments old segments may do so for any number of
-	// entries. If it keeps more, its entries have to fill 1/heldShare of its equal share of
-	// them.
+	// PinsSegments is true for a group that needs at least minPinnedSegments old segments, although its
+	// entries fill less than 1/pinnedFillDivisor of its fair share of them.
 	heldSegments, heldShare = 2, 4
-	// growStepBytes is how far ahead of the records a new file is filled with zeros.
-	// With larger steps, fewer syncs have to allocate. With smaller ones, those syncs
-	// and the first start write less.
+	// growStepBytes is how far ahead of the records a new file is zero-filled. With larger steps, fewer syncs
+	// have to allocate blocks. With smaller steps, those syncs and the first startup write less.
 	growStepBytes = 1 << 20
 	zeroBytes     = 256 << 10
 )
 
 var zeros [zeroBytes]byte
 
-// segment is one live file of the log.
+// segment is a live file of the WAL.
 type segment struct {
 	seq      uint64
-	name     string // its path
+	name     string // the file's path
 	file     disk.File
-	epochSum uint32 // epochCRC of its epoch
-	// end is the offset of the next record. The bytes from there to sizeBytes have no
-	// meaning. Both belong to the goroutine in Append.
+	epochSum uint32 // epochCRC of the segment's epoch
+	// end is the offset of the next record; the bytes from there to sizeBytes are meaningless. Both fields
+	// are owned by the goroutine that runs Append.
 	end, sizeBytes int64
-	// pins counts the readers. The file is not recycled while there are any.
+	// pins counts the active readers. The file is not recycled while there are any.
 	pins atomic.Int64
 }
 
@@ -48,7 +46,7 @@ func segmentName(seq uint64) string { return fmt.Sprintf("%0*d%s", seqDigits, se
 
 func spareName(seq uint64) string { return sparePrefix + segmentName(seq) }
 
-// parseSegmentName returns ok = false if a segment cannot have this name.
+// parseSegmentName returns the sequence number in a segment's file name. ok is false for any other name.
 func parseSegmentName(name string) (seq uint64, ok bool) {
 	digits, isLog := strings.CutSuffix(name, segmentSuffix)
 	if !isLog || len(digits) != seqDigits {
@@ -58,12 +56,12 @@ func parseSegmentName(name string) (seq uint64, ok bool) {
 	return seq, err == nil && seq > 0
 }
 
-// newSegment makes segment seq from a spare file or a new one. Its header and name are
-// durable when it returns, and no record is written before.
+// newSegment creates segment seq from a spare file or a new one. Its header and name are durable on return,
+// before any record is written.
 func (l *Log) newSegment(seq, firstAppend uint64) (*segment, error) {
 	s := &segment{seq: seq, name: l.path(segmentName(seq)), end: segmentHeaderBytes}
 	if err := l.buildSegment(s, firstAppend); err != nil {
-		err = fmt.Errorf("make log segment %s of %d bytes: %w", s.name, l.o.SegmentSizeBytes, err)
+		err = fmt.Errorf("create log segment %s of %d bytes: %w", s.name, l.o.SegmentSizeBytes, err)
 		if s.file != nil {
 			err = errors.Join(err, s.file.Close())
 		}
@@ -95,7 +93,7 @@ func (l *Log) buildSegment(s *segment, firstAppend uint64) error {
 	return l.o.FS.SyncDir(l.o.Dir)
 }
 
-// openSpare opens a spare file for s, or makes a new one with the name of a spare.
+// openSpare opens a spare file for s, or creates a new file with a spare's name.
 func (l *Log) openSpare(s *segment) (name string, err error) {
 	if len(l.spares) == 0 {
 		name = l.path(spareName(s.seq))
@@ -111,8 +109,8 @@ func (l *Log) openSpare(s *segment) (name string, err error) {
 	return name, err
 }
 
-// grow fills the file with zeros up to end and a step further, but not beyond the size
-// of a segment. The next sync makes them durable.
+// grow zero-fills the file up to end, plus growStepBytes as far as the segment size allows. The next sync
+// makes the zeros durable.
 func (l *Log) grow(s *segment, end int64) error {
 	if end <= s.sizeBytes {
 		return nil
@@ -128,16 +126,15 @@ func (l *Log) grow(s *segment, end int64) error {
 	return nil
 }
 
-// reclaim frees the oldest segments, as far as no group needs them and nobody reads
-// them. It makes the removal of each name durable before it goes on, so that a crash
-// never leaves a gap between segments.
+// reclaim frees the oldest segments, as long as no group needs them and no reader has pinned them. It makes
+// each removal durable before the next one, so that a crash never leaves a gap between segments.
 func (l *Log) reclaim() error {
 	keepFrom := l.oldestNeeded()
 	l.mayReclaim = false
 	for l.segments[0].seq < keepFrom {
 		s := l.segments[0]
 		if s.pins.Load() != 0 {
-			l.mayReclaim = true // try again at the next Append
+			l.mayReclaim = true // retry at the next Append
 			return nil
 		}
 		l.segments = l.segments[1:]
@@ -149,8 +146,7 @@ func (l *Log) reclaim() error {
 	return nil
 }
 
-// oldestNeeded returns the first segment that a group needs, and notes for which groups HoldsLog is
-// true.
+// oldestNeeded returns the first segment that any group needs, and updates each group's PinsSegments.
 func (l *Log) oldestNeeded() uint64 {
 	groups, last := l.sortedGroups(), l.tail().seq
 	oldest := last
@@ -165,11 +161,11 @@ func (l *Log) oldestNeeded() uint64 {
 	return oldest
 }
 
-// HoldsLog tells whether several old segments are kept for few entries of this group. If nobody
-// needs these, they should be compacted.
+// PinsSegments reports whether a few entries of this group keep several old segments from being reclaimed.
+// They should be compacted if no follower needs them.
 func (g *Group) HoldsLog() bool { return g.holdsLog.Load() }
 
-// retire turns a segment into a spare, or removes it.
+// recycle turns a segment into a spare, or removes it.
 func (l *Log) retire(s *segment) error {
 	if err := s.file.Close(); err != nil {
 		return err

@@ -2,26 +2,26 @@ package wal
 
 import "sync"
 
-// sharing lets several goroutines append. Appends that arrive while another one is under
-// way wait, and then become one append with one sync.
+// groupCommit lets several goroutines append concurrently. Appends that arrive while another is in progress
+// are batched into one append with one fsync.
 type sharing struct {
 	mu sync.Mutex
-	// busy: an append is under way.
+	// busy is set while an append is in progress.
 	busy bool
-	// next collects the appends that wait for it to end; nil: none.
+	// next collects the appends that are waiting for the current one, and is nil if there are none.
 	next *sharedAppend
 }
 
-// sharedAppend is an append of several callers. The first of them does it for all.
+// appendBatch is the combined append of several callers. The first caller performs it for all.
 type sharedAppend struct {
 	writes []Write
-	// turn is closed when it may begin, and done when it has ended with err.
+	// start is closed when the batch may be written, and done when it has completed with err.
 	turn, done chan struct{}
 	err        error
 }
 
-// Append makes all writes durable with one write and one sync. Once it returns nil,
-// readers see them. After an error the log is unusable. Each group has one caller at a time.
+// Append makes all writes durable with one write and one fsync. They are visible to readers once it returns
+// nil. After an error the log is unusable. Appends for the same group must not run concurrently.
 func (l *Log) Append(writes []Write) error {
 	s := &l.sharing
 	s.mu.Lock()
@@ -48,8 +48,8 @@ func (l *Log) Append(writes []Write) error {
 	return a.err
 }
 
-// TryAppend is like Append, but never waits for another append: while one is under way it does
-// nothing, and done is false.
+// TryAppend is like Append, but never waits for another append: while one is in progress, it does nothing and
+// returns false.
 func (l *Log) TryAppend(writes []Write) (done bool, err error) {
 	s := &l.sharing
 	s.mu.Lock()
@@ -63,7 +63,7 @@ func (l *Log) TryAppend(writes []Write) (done bool, err error) {
 	return true, l.append(writes)
 }
 
-// handOver ends an append, and begins the next one if there is any.
+// release finishes the current append, and starts the next batch if there is one.
 func (s *sharing) handOver() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -2,15 +2,15 @@ package wal
 
 import "fmt"
 
-// state is the state of a group after a replay of its records, without the entries.
+// groupState is the result of replaying a group's records, without the entries themselves.
 type state struct {
 	hard      hardState
-	compacted Position // the entry before the first one
+	compacted Position // the position before the first entry
 	last      uint64   // Invariant: last >= compacted.Index
 }
 
-// apply applies a record to the state. It returns an error, and changes nothing, if the
-// record contradicts the state.
+// apply applies a record to the state. If the record contradicts the state, it returns an error and changes
+// nothing.
 func (s *state) apply(c *change) error {
 	next := *s
 	if c.hard != nil {
@@ -20,20 +20,20 @@ func (s *state) apply(c *change) error {
 	case recordEntries:
 		first := c.entries[0].GetIndex()
 		if first <= s.compacted.Index || first > s.last+1 {
-			return fmt.Errorf("entries from index %d on do not continue a log of entries %d to %d", first, s.compacted.Index+1, s.last)
+			return fmt.Errorf("entries from index %d are not contiguous with a log of entries %d to %d", first, s.compacted.Index+1, s.last)
 		}
 		next.last = first + uint64(len(c.entries)) - 1
 	case recordReset:
 		next.compacted, next.last = c.at, c.at.Index
 	case recordCompact:
 		if c.at.Index < s.compacted.Index || c.at.Index > s.last {
-			return fmt.Errorf("compaction to index %d in a log of entries %d to %d", c.at.Index, s.compacted.Index+1, s.last)
+			return fmt.Errorf("compaction to index %d is outside a log of entries %d to %d", c.at.Index, s.compacted.Index+1, s.last)
 		}
 		next.compacted = c.at
 	case recordCheckpoint:
 		next.compacted, next.last = c.at, c.last
 		if *s != (state{}) && next != *s {
-			return fmt.Errorf("the checkpoint has state %+v, but the records before it give %+v", next, *s)
+			return fmt.Errorf("the checkpoint has state %+v, but the preceding records result in %+v", next, *s)
 		}
 	}
 	next.hard = next.hard.atLeast(next.compacted.Index)
@@ -41,7 +41,7 @@ func (s *state) apply(c *change) error {
 	return nil
 }
 
-// checkpoint returns a record with this state.
+// checkpoint returns a checkpoint record of this state.
 func (s *state) checkpoint(g GroupID) change {
 	c := change{kind: recordCheckpoint, group: g, at: s.compacted, last: s.last}
 	if s.hard != (hardState{}) {
@@ -51,8 +51,8 @@ func (s *state) checkpoint(g GroupID) change {
 	return c
 }
 
-// atLeast raises the commit index to a compacted index. Compacted entries were committed, and
-// raft refuses a hard state with a lower commit index.
+// withMinCommit raises the commit index to the compacted index. Compacted entries were committed, and Raft
+// rejects a hard state with a lower commit index.
 func (h hardState) atLeast(compacted uint64) hardState {
 	if h != (hardState{}) {
 		h.commit = max(h.commit, compacted)
