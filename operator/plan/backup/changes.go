@@ -13,33 +13,33 @@ import (
 )
 
 const (
-	// maxBehind is how old the newest stored moment may be while changes count as current.
+	// maxArchiveLag is how old the end of the change archive may be for the archive to count as current.
 	maxBehind = 30 * time.Second
-	// reportEvery is how far an archive advances before the status says so.
+	// statusUpdateInterval is how far the archive must advance before the status is updated.
 	reportEvery = time.Minute
 )
 
-// Progress is the answer of an archiver, the pod that stores a schedule's changes.
+// ArchiverProgress is the status response of an archiver, the pod that writes a schedule's change archive.
 type Progress struct {
-	// From is the oldest moment that can be restored, and Until the newest stored one; zero if
-	// there is none.
+	// From and Until are the start and the end of the recovery window. Each is zero if there is no such point
+	// yet.
 	From     time.Time `json:"from"`
 	Until    time.Time `json:"until"`
 	Revision int64     `json:"revision"`
 	Gaps     int64     `json:"gaps"`
 	LastGap  time.Time `json:"lastGap"`
-	// Whole is false while the full copy that new moments build on is being stored.
+	// HasBaseSnapshot is false while the base snapshot that new changes depend on is being written.
 	Whole bool `json:"whole"`
-	// Reason and Message describe the present failure; empty if there is none.
+	// Reason and Message describe the current failure. They are empty if there is none.
 	Reason  string `json:"reason"`
 	Message string `json:"message"`
 }
 
-// ParseProgress reads the answer of an archiver.
+// ParseProgress decodes the status response of an archiver.
 func ParseProgress(answer []byte) (Progress, error) {
 	var p Progress
 	if err := json.Unmarshal(answer, &p); err != nil {
-		return Progress{}, fmt.Errorf("read the answer: %w", err)
+		return Progress{}, fmt.Errorf("decode the archiver's status: %w", err)
 	}
 	if p.Reason != "" {
 		p.Reason, p.Message = word(p.Reason), shortened(p.Message)
@@ -47,85 +47,89 @@ func ParseProgress(answer []byte) (Progress, error) {
 	return p, nil
 }
 
-// ChangesWorld holds all facts for a decision about the archiver of a schedule.
+// ArchiverState is the observed state from which NextForArchiver decides.
 type ChangesWorld struct {
 	Now time.Time
-	// Wanted says that the schedule has spec.changes.
+	// Enabled is true if the schedule has spec.changes.
 	Wanted, Suspended bool
-	// Reported says that the status names the archive.
+	// InStatus is true if the schedule's status already names the archive.
 	Reported bool
-	// Asleep says that the cluster is hibernated.
+	// Hibernated is true if the cluster is hibernated.
 	Asleep bool
-	// Filling names a restore that has stopped the members, and may need the archiver's claim on the
-	// node of the first member; empty if there is none.
+	// RestoreInProgress names a restore that has stopped the members, and may need to mount the archiver's
+	// PVC on the first member's node. It is empty if there is none.
 	Filling string
-	// Hindrance is why no archiver can be started or changed now; nil if one can. Useless says that
-	// a running one has to stop, too: its cluster, keyspace or claim is gone, or it would keep
-	// backups from their claim.
+	// Blocker, if not nil, is why the archiver cannot be started or updated now. MustStop is true if a
+	// running archiver has to stop as well, because its cluster, keyspace or PVC is gone, or because it would
+	// lock backups out of their PVC.
 	Hindrance *Hindrance
 	Useless   bool
-	// ClaimMissing says that the destination's claim has to be made first.
+	// PVCMissing is true if the destination PVC has to be created first.
 	ClaimMissing bool
-	// Exists says that the schedule has its Deployment. Differs says that this has to be applied.
+	// Exists is true if the archiver's Deployment exists, and NeedsApply if the Deployment differs from the
+	// desired one.
 	Exists, Differs bool
-	// Stale says that the Deployment writes something other than the spec asks for: to another
-	// destination, with other encryption or retention, or the changes of another cluster or keyspace.
+	// Stale is true if the Deployment's output differs from the spec in its destination, encryption or
+	// retention, or in the cluster or keyspace that it archives.
 	Stale bool
-	// Ending says that the Deployment is being deleted. A finalizer may hold it for any time.
+	// Terminating is true if the Deployment is being deleted. A finalizer may delay the deletion
+	// indefinitely.
 	Ending bool
-	// Progress is the archiver's answer; nil if there is none. Then Trouble is why its pod does not
-	// run or answer; nil while it starts.
+	// Progress is the archiver's status response, or nil if there is none. In that case, PodProblem is why
+	// the pod is not running or responding, or nil while the pod is starting.
 	Progress *Progress
 	Trouble  *Hindrance
 }
 
-// ChangesAction is the kind of a step for an archiver.
+// ArchiverAction is a step that the controller takes for an archiver.
 type ChangesAction string
 
 const (
-	// MakeClaim makes the destination's claim.
+	// CreateArchivePVC creates the destination PVC.
 	MakeClaim ChangesAction = "MakeClaim"
-	// ApplyArchiver makes or changes the Deployment, and StopArchiver deletes it.
+	// ApplyArchiver creates or updates the Deployment, and StopArchiver deletes it.
 	ApplyArchiver ChangesAction = "ApplyArchiver"
 	StopArchiver  ChangesAction = "StopArchiver"
 )
 
-// ChangesState says whether new moments can be restored.
+// ArchiveState summarizes whether the change archive is keeping up with the cluster.
 type ChangesState string
 
 const (
-	// ChangesOff means that nobody wants changes to be stored, and no archiver is left.
+	// ArchiveOff means that archiving is disabled and no archiver is left.
 	ChangesOff ChangesState = ""
-	// ChangesCurrent means that a moment of the last 30 seconds can be restored.
+	// ArchiveCurrent means that the recovery window ends within the last 30 seconds.
 	ChangesCurrent ChangesState = "Current"
-	// ChangesPaused means that the user has asked for something that stops the archiver.
+	// ArchivePaused means that the archiver is stopped as a result of a user's request, such as hibernation.
 	ChangesPaused ChangesState = "Paused"
-	// ChangesWaiting means that no archiver has started, because its cluster or keyspace does not
-	// serve yet. That is normal when they are created together, and their own status reports a problem.
+	// ArchiveWaiting means that the archiver has not started because its cluster or keyspace is not serving
+	// yet. This is normal when both are created together, and any problem shows in the status of the cluster
+	// or keyspace.
 	ChangesWaiting ChangesState = "Waiting"
-	// ChangesStarting means that they are expected to become current soon.
+	// ArchiveStarting means that the archive is expected to become current soon.
 	ChangesStarting ChangesState = "Starting"
-	// ChangesHindered means that something is wrong.
+	// ArchiveDegraded means that archiving has a problem that needs attention.
 	ChangesHindered ChangesState = "Hindered"
 )
 
-// ChangesVerdict is a state with one word for programs and one sentence for people.
+// ArchiveHealth is the state of an archive, with the reason and message for the ChangesCurrent condition.
 type ChangesVerdict struct {
 	State           ChangesState
 	Reason, Message string
 }
 
-// NextOfChanges decides what happens to the archiver, and judges the archive. The action is empty when
-// there is nothing to do.
+// NextForArchiver returns the next step for the archiver, and the health of the archive. The action is empty
+// if there is nothing to do.
 //
-// Invariant: a Deployment exists only while the status names the archive. So the controller need
-// not look for one among schedules that never stored changes.
+// Invariant: a Deployment exists only while the status names the archive, so the controller does not have to
+// look for one if a schedule has never archived changes.
 //
 // Invariant: a stale archiver is either updated or stopped. A gap in the archive is reported, whereas
 // plaintext that has reached the destination cannot be taken back.
 func NextOfChanges(w ChangesWorld) (ChangesAction, ChangesVerdict) {
 	if w.Ending && w.Progress != nil { // a Deployment that is being deleted rolls out nothing, so its pod may be stale
-		return "", ChangesVerdict{ChangesHindered, "Terminating", "a finalizer holds the archiver's deleted Deployment, whose pod still runs with its earlier settings"}
+		return "", ChangesVerdict{ChangesHindered, "Terminating", "A finalizer is blocking the deletion of the archiver's " +
+			"Deployment, whose pod is still running with its previous settings"}
 	}
 	if v, stops := w.stop(); stops {
 		if w.Exists && !w.Ending {
@@ -133,9 +137,9 @@ func NextOfChanges(w ChangesWorld) (ChangesAction, ChangesVerdict) {
 		}
 		return "", v
 	}
-	starting := ChangesVerdict{ChangesStarting, "Starting", "the pod that stores changes starts"}
+	starting := ChangesVerdict{ChangesStarting, "Starting", "Starting the archiver pod"}
 	switch {
-	case w.Hindrance != nil: // a running archiver goes on with what it has
+	case w.Hindrance != nil: // a running archiver continues with its current settings
 	case !w.Reported:
 		return "", starting
 	case w.ClaimMissing:
@@ -146,19 +150,20 @@ func NextOfChanges(w ChangesWorld) (ChangesAction, ChangesVerdict) {
 	return "", w.judge(starting)
 }
 
-// stop says why no archiver may run.
+// stopReason reports whether the archiver must not run, and why.
 func (w *ChangesWorld) stop() (v ChangesVerdict, stops bool) {
 	switch {
 	case !w.Wanted && !w.Exists:
 		return ChangesVerdict{}, true
 	case !w.Wanted:
-		return ChangesVerdict{ChangesPaused, "Stopping", "the schedule has no spec.changes any more"}, true
+		return ChangesVerdict{ChangesPaused, "Stopping", "Stopping the archiver, because spec.changes was removed"}, true
 	case w.Suspended:
-		return ChangesVerdict{ChangesPaused, "Suspended", "no changes are stored while the schedule is suspended"}, true
+		return ChangesVerdict{ChangesPaused, "Suspended", "Archiving is paused while the schedule is suspended"}, true
 	case w.Asleep:
-		return ChangesVerdict{ChangesPaused, "Hibernated", "no changes are stored while the cluster sleeps"}, true
+		return ChangesVerdict{ChangesPaused, "Hibernated", "Archiving is paused while the cluster is hibernated"}, true
 	case w.Filling != "":
-		return ChangesVerdict{ChangesPaused, "Restoring", fmt.Sprintf("restore %s has stopped the members, and may need the claim on another node", w.Filling)}, true
+		return ChangesVerdict{ChangesPaused, "Restoring", fmt.Sprintf("Archiving is paused, because restore %s has stopped the "+
+			"members and may need the PVC on another node", w.Filling)}, true
 	case w.Useless:
 		return hindered(w.Hindrance), true
 	case w.Stale && w.Hindrance != nil:
@@ -169,19 +174,19 @@ func (w *ChangesWorld) stop() (v ChangesVerdict, stops bool) {
 	return ChangesVerdict{}, false
 }
 
-// notServing are the hindrances that every cluster or keyspace causes while it starts.
+// startupReasons are the blockers that every cluster or keyspace causes while it starts.
 var notServing = []string{"ClusterNotAvailable", "CertificatesMissing", "KeyspaceNotReady"}
 
-// judge says whether changes are current, and otherwise names the most likely cause.
+// health reports whether the archive is current, and otherwise the most likely cause.
 func (w *ChangesWorld) judge(starting ChangesVerdict) ChangesVerdict {
-	const upToDate = "changes are stored at most 30 seconds after they are made"
+	const upToDate = "Changes are archived within 30 seconds"
 	p, h := w.Progress, w.Hindrance
 	current := p != nil && p.Whole && w.Now.Sub(p.Until) <= maxBehind
 	switch {
 	case current && h == nil:
 		return ChangesVerdict{ChangesCurrent, "Current", upToDate}
 	case current && h.Input: // only the user can fix this, and the pod would not survive a restart
-		return ChangesVerdict{ChangesHindered, h.Reason, h.Message + "; the archiver still runs, but cannot be updated or restarted"}
+		return ChangesVerdict{ChangesHindered, h.Reason, h.Message + "; the archiver is still running, but cannot be updated or restarted"}
 	case current:
 		return ChangesVerdict{ChangesCurrent, "Current", upToDate + ", but the archiver cannot be updated now: " + h.Message}
 	case h != nil && !w.Exists && !h.Input && slices.Contains(notServing, h.Reason):
@@ -193,19 +198,19 @@ func (w *ChangesWorld) judge(starting ChangesVerdict) ChangesVerdict {
 	case p == nil:
 		return starting
 	case p.Reason != "":
-		return ChangesVerdict{ChangesHindered, p.Reason, cmp.Or(p.Message, "changes cannot be stored")}
+		return ChangesVerdict{ChangesHindered, p.Reason, cmp.Or(p.Message, "The archiver cannot store changes")}
 	case !p.Whole || p.Until.IsZero():
-		return ChangesVerdict{ChangesStarting, "Copying", "a full copy is being stored; new moments can be restored once it is complete"}
+		return ChangesVerdict{ChangesStarting, "Copying", "Writing a base snapshot; new changes become restorable once it is complete"}
 	}
-	return ChangesVerdict{ChangesHindered, "Behind", "the newest stored moment is " + p.Until.UTC().Format(time.RFC3339)}
+	return ChangesVerdict{ChangesHindered, "Behind", "The archive is lagging: the recovery window ends at " + p.Until.UTC().Format(time.RFC3339)}
 }
 
 func hindered(h *Hindrance) ChangesVerdict {
 	return ChangesVerdict{ChangesHindered, h.Reason, h.Message}
 }
 
-// Into returns a status with this progress. Unless something is wrong, the archive advances every few
-// seconds. The status then follows only once a minute, so that it is not written all the time.
+// ApplyTo returns s updated with this progress. A healthy archive advances every few seconds, so the recovery
+// window is updated only once a minute to limit writes to the API server.
 func (p Progress) Into(s v1alpha1.ChangesStatus, state ChangesState) v1alpha1.ChangesStatus {
 	if !p.LastGap.IsZero() { // an archiver that has just started may not have read the archive yet
 		s.Gaps, s.LastGap = p.Gaps, inSeconds(p.LastGap)
@@ -215,7 +220,7 @@ func (p Progress) Into(s v1alpha1.ChangesStatus, state ChangesState) v1alpha1.Ch
 		return s
 	}
 	s.From, s.Until, s.Revision = nil, inSeconds(p.Until), p.Revision
-	if !p.From.IsZero() { // rounded up, so that a restore can reach it
+	if !p.From.IsZero() { // round up, so that the reported time is restorable
 		s.From = inSeconds(p.From.Add(time.Second - 1))
 	}
 	return s

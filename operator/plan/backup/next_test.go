@@ -147,7 +147,7 @@ func TestNextOfDeletion(t *testing.T) {
 		{"of a failed one is done", time.Minute, func(w *World) { failed(w); w.Delete = job(complete) }, "DropFinalizer ArtifactDeleted", ""},
 		{"of a failed one whose storage is gone", 15 * time.Minute, func(w *World) { failed(w); w.Delete = job(refused("Unreachable")) }, "DropFinalizer ArtifactLeft !", "could not be deleted"},
 		{"stops the Job", 0, func(w *World) { w.Take = job() }, "DropTake Deleting", ""},
-		{"waits for it to stop", time.Minute, func(w *World) { w.Take = job(terminating) }, "DeletingArtifact wake 14m0s", "the Job is stopping"},
+		{"waits for it to stop", time.Minute, func(w *World) { w.Take = job(terminating) }, "DeletingArtifact wake 14m0s", "Waiting for the backup Job to stop"},
 		{"but not for ever", 15 * time.Minute, func(w *World) { w.Take = job(terminating) }, "DropFinalizer JobStopping !", ""},
 		{"just when it was complete", time.Minute, func(w *World) { w.Take = job(said(goodResult)) }, "CreateDelete DeletingArtifact", ""},
 		{"of a complete one", 10 * time.Second, done, "CreateDelete DeletingArtifact", ""},
@@ -176,7 +176,7 @@ func TestNextOfDeletion(t *testing.T) {
 		{"finds another cluster's artifact", time.Minute, func(w *World) { done(w); w.Delete = job(refused("WrongCluster")) }, "DropFinalizer ArtifactLeft !", "stays where it is: it is so"},
 		{"gives up without a word", time.Minute, func(w *World) { done(w); w.Delete = job(gaveUp("x")) }, "DropFinalizer ArtifactLeft !", "the Job gave up: x"},
 		{"takes too long", 15 * time.Minute, func(w *World) { done(w); w.Delete = job(stuck) }, "DropFinalizer ArtifactLeft !", "no node has room"},
-		{"could never be tried", 15 * time.Minute, done, "DropFinalizer ArtifactLeft !", "it could not be tried"},
+		{"could never be tried", 15 * time.Minute, done, "DropFinalizer ArtifactLeft !", "the deletion timed out before its Job could be created"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			w := world(tc.age)

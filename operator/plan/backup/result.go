@@ -13,17 +13,17 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// The reasons of a failed command that decisions depend on.
+// Failure reasons of the backup command that affect decisions.
 const (
 	ReasonAlreadyExists = "AlreadyExists"
 	ReasonNotFound      = "NotFound"
 	reasonInvalid       = "InvalidArgument"
 )
 
-// permanent are the reasons for which trying again is useless.
+// permanentReasons are the failure reasons that a retry cannot fix.
 var permanent = []string{reasonInvalid, ReasonAlreadyExists, "DestinationReadOnly", "WrongCluster", "NewerFormat", "WrongKey"}
 
-// maxMessage is how many bytes of a Job's message are repeated.
+// maxMessageBytes limits how much of a Job's message is copied into conditions and events.
 const maxMessage = 1024
 
 // Result is the termination message of a Job's container, written by the server's
@@ -33,11 +33,11 @@ type Result struct {
 	Reason, Message string
 	Manifest        *v1alpha1.BackupManifest
 	CreatedAt       time.Time
-	// Revision is the first revision of a restored cluster; 0 for other commands.
+	// Revision is the initial revision of a restored cluster, or 0 for other commands.
 	Revision int64
-	// Until is the moment that was chosen from an archive of changes; nil for other sources.
+	// Until is the recovery point that was selected from a change archive, or nil for other sources.
 	Until *v1alpha1.Moment
-	// Pinnable says that the Job's image accepts the time and the revision of Until together.
+	// Pinnable is true if the Job's image accepts the time and the revision of Until together.
 	Pinnable bool
 }
 
@@ -81,18 +81,18 @@ type wireManifest struct {
 	Verified        string    `json:"verified"`
 }
 
-// ParseResult reads a termination message. Any other message, for example from a killed
-// process, is an error.
+// ParseResult decodes a termination message. It returns an error for a message that is not a result, such as
+// that of a killed process.
 func ParseResult(message string) (*Result, error) {
 	var w wireResult
 	if err := json.Unmarshal([]byte(message), &w); err != nil {
-		return nil, fmt.Errorf("read the result of a Job: %w", err)
+		return nil, fmt.Errorf("decode the Job's result: %w", err)
 	}
 	r := &Result{OK: w.OK, Reason: word(w.Reason), Message: shortened(w.Message), Revision: w.Revision}
 	if w.OK {
 		r.Reason = ""
 	}
-	if w.Manifest != nil { // a deletion has none
+	if w.Manifest != nil { // the delete command reports no manifest
 		r.Manifest, r.CreatedAt = w.Manifest.api(), w.Manifest.CreatedAt
 	}
 	if u := w.Until; u != nil {
@@ -112,10 +112,10 @@ func (m *wireManifest) api() *v1alpha1.BackupManifest {
 	}
 }
 
-// signed converts a count to the API's int64; no log gets that long.
+// clampToInt64 converts a Raft index or term to the API's int64. Real values never reach the limit.
 func signed(n uint64) int64 { return int64(min(n, math.MaxInt64)) }
 
-// word turns a reason into one that conditions accept.
+// sanitizeReason strips all but letters from a reason, so that it is valid in a condition.
 func word(reason string) string {
 	out := strings.Map(func(r rune) rune {
 		if r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' {

@@ -9,51 +9,51 @@ import (
 	"time"
 )
 
-// ScheduleWorld holds all facts for a decision about a MetaStoreBackupSchedule.
+// ScheduleState is the observed state from which NextForSchedule decides.
 type ScheduleWorld struct {
 	Name           string
 	Now, CreatedAt time.Time
 	Table          Timetable
 	Suspended      bool
-	// Replace deletes a running backup when another one is due. Otherwise the new one waits.
+	// Replace is true if a running backup is deleted when the next one is due. Otherwise the next one waits.
 	Replace bool
-	// StartingDeadline is how late a backup may begin; 0 for no limit.
+	// StartingDeadline is how late a backup may start, or 0 for no limit.
 	StartingDeadline time.Duration
-	// Deadline is how long a backup of the template may take.
+	// Deadline is how long each backup may take.
 	Deadline time.Duration
-	// LastScheduled is when the last backup was due, as the status reports it.
+	// LastScheduled is the scheduled time of the last backup, according to the status.
 	LastScheduled time.Time
 	// BackupNow is the value of the annotation that requests an immediate backup.
 	// HandledBackupNow is the last value that the operator has handled.
 	BackupNow, HandledBackupNow string
-	// LastGap is when the archive of changes last had a gap; zero if it never had. GapBackup is the last
-	// backup that was made because of a gap.
+	// LastGap is the time of the last gap in the change archive, or zero if there was none. GapBackup names
+	// the last backup that was created because of a gap.
 	LastGap   time.Time
 	GapBackup string
 	// Retention is nil if every complete backup is kept.
 	Retention *Retention
-	// Backups are the existing ones that the schedule has made.
+	// Backups are the existing backups that the schedule has created.
 	Backups []ScheduledBackup
 }
 
-// ScheduledBackup is a backup that a schedule has made.
+// ScheduledBackup is a backup that a schedule has created.
 type ScheduledBackup struct {
 	Name, UID string
 	CreatedAt time.Time
-	// ScheduledAt is when the backup was due; zero if it was requested at once.
+	// ScheduledAt is the backup's scheduled time, or zero for an on-demand backup.
 	ScheduledAt time.Time
 	Outcome     Outcome
-	// Reason is why it failed.
+	// Reason is the failure reason of a failed backup.
 	Reason   string
 	Deleting bool
-	// ClusterID identifies the cluster that a complete backup was taken from. A cluster that is made
-	// again under the same name has another ID.
+	// ClusterID identifies the cluster that a complete backup was taken from. A cluster that is recreated
+	// under the same name has a different ID.
 	ClusterID string
-	// InUse says that a restore still has to read it.
+	// InUse is true if an unfinished restore still needs the backup.
 	InUse bool
 }
 
-// at is the time by which retention sorts a backup.
+// effectiveTime returns the time by which retention orders the backup.
 func (m ScheduledBackup) at() time.Time {
 	if m.ScheduledAt.IsZero() {
 		return m.CreatedAt
@@ -63,41 +63,43 @@ func (m ScheduledBackup) at() time.Time {
 
 func (m ScheduledBackup) running() bool { return m.Outcome == "" && !m.Deleting }
 
-// Retention says which complete backups are kept; see v1alpha1.BackupRetention.
+// Retention selects the complete backups to keep; see v1alpha1.BackupRetention.
 type Retention struct {
 	KeepLast, Daily, Weekly, Monthly, MinKeep int
 }
 
-// keepFailed is how many failed backups a schedule keeps.
+// maxFailedBackups is how many failed backups a schedule keeps.
 const keepFailed = 3
 
-// ScheduleAction is the kind of a schedule's step.
+// ScheduleAction is a step that the controller takes for a schedule.
 type ScheduleAction string
 
 const (
-	// MakeBackup makes the backup called Name.
+	// CreateBackup creates the backup named by ScheduleDecision.Name.
 	MakeBackup ScheduleAction = "MakeBackup"
-	// RemoveBackup deletes the backup called Name.
+	// RemoveBackup deletes the backup named by ScheduleDecision.Name.
 	RemoveBackup ScheduleAction = "RemoveBackup"
 )
 
-// ScheduleDecision is the outcome of NextOfSchedule.
+// ScheduleDecision is the result of NextForSchedule.
 type ScheduleDecision struct {
-	// Action is empty when there is nothing to do before Wake.
+	// Action is empty if there is nothing to do before RequeueAt.
 	Action ScheduleAction
-	// Name is the backup to make or to remove. UID identifies the one to remove, since its name may be reused.
+	// Name is the backup to create or delete. UID identifies the backup to delete, because names can be
+	// reused.
 	Name, UID string
-	// Due is when the backup to make was due; zero if it was requested at once.
+	// ScheduledAt is the scheduled time of the backup to create, or zero for an on-demand backup.
 	Due             time.Time
 	Reason, Message string
-	// LastScheduled, HandledBackupNow and GapBackup have to be stored once the step is taken.
+	// LastScheduled, HandledBackupNow and GapBackup must be written to the status once the step has
+	// succeeded.
 	LastScheduled               time.Time
 	HandledBackupNow, GapBackup string
-	// Wake is when to look again at the latest; zero for when something changes.
+	// RequeueAt is the latest time for the next reconcile. If it is zero, only a change triggers one.
 	Wake time.Time
 }
 
-// NextOfSchedule decides what a schedule does next.
+// NextForSchedule returns the next step for a MetaStoreBackupSchedule.
 func NextOfSchedule(w ScheduleWorld) ScheduleDecision {
 	d := ScheduleDecision{LastScheduled: w.lastScheduled(), HandledBackupNow: w.HandledBackupNow, GapBackup: w.GapBackup}
 	if !w.Suspended {
@@ -106,7 +108,7 @@ func NextOfSchedule(w ScheduleWorld) ScheduleDecision {
 	if w.BackupNow != "" && w.BackupNow != w.HandledBackupNow {
 		name := fmt.Sprintf("%s-now-%s", w.Name, hashed(w.BackupNow))
 		if !w.has(name) {
-			if d = w.start(d, name, "BackupNow", "a backup was requested at once"); d.Action == MakeBackup {
+			if d = w.start(d, name, "BackupNow", "An on-demand backup was requested"); d.Action == MakeBackup {
 				d.HandledBackupNow = w.BackupNow
 			}
 			return d
@@ -115,7 +117,7 @@ func NextOfSchedule(w ScheduleWorld) ScheduleDecision {
 	}
 	if due := w.due(); !due.IsZero() {
 		if name := w.nameAt(due); !w.has(name) {
-			if d = w.start(d, name, "Scheduled", fmt.Sprintf("a backup has been due since %s", due.Format(time.RFC3339))); d.Action == MakeBackup {
+			if d = w.start(d, name, "Scheduled", fmt.Sprintf("A backup was scheduled for %s", due.Format(time.RFC3339))); d.Action == MakeBackup {
 				d.Due, d.LastScheduled = due, due
 			}
 			return d
@@ -129,8 +131,8 @@ func NextOfSchedule(w ScheduleWorld) ScheduleDecision {
 	return w.afterGap(d)
 }
 
-// afterGap makes the backup for the last gap. Gaps can come faster than backups end. So this step is
-// the last one, and never replaces a running backup.
+// planGapBackup creates a backup for the last gap in the change archive. Gaps can occur faster than backups
+// finish, so this step has the lowest priority and never replaces a running backup.
 func (w ScheduleWorld) afterGap(d ScheduleDecision) ScheduleDecision {
 	name := w.nameAfterGap()
 	if name == "" || name == w.GapBackup {
@@ -138,7 +140,7 @@ func (w ScheduleWorld) afterGap(d ScheduleDecision) ScheduleDecision {
 	}
 	if !w.has(name) {
 		w.Replace = false
-		if d = w.start(d, name, "Gap", "the archive of changes has a gap, so a backup is due at once"); d.Action != MakeBackup {
+		if d = w.start(d, name, "Gap", "The change archive has a gap, so an immediate backup is needed"); d.Action != MakeBackup {
 			return d
 		}
 	}
@@ -146,9 +148,9 @@ func (w ScheduleWorld) afterGap(d ScheduleDecision) ScheduleDecision {
 	return d
 }
 
-// lastScheduled is when the newest backup was due, judging by the status and by the
-// backups themselves. Times in the future come from a clock that was wrong. They do
-// not count, since they would stop the schedule until then.
+// lastScheduled returns the scheduled time of the newest backup, according to the status and the backups
+// themselves. Times in the future come from a wrong clock, and are ignored because they would stall the
+// schedule.
 func (w *ScheduleWorld) lastScheduled() time.Time {
 	var last time.Time
 	note := func(t time.Time) {
@@ -163,8 +165,8 @@ func (w *ScheduleWorld) lastScheduled() time.Time {
 	return last
 }
 
-// due returns the time of the last scheduled backup that was not made yet; zero if there is
-// none. If several were missed, only the last one counts.
+// pendingTime returns the latest scheduled time for which no backup has been created, or zero if there is
+// none. Earlier missed times are skipped.
 func (w *ScheduleWorld) due() time.Time {
 	if w.Suspended {
 		return time.Time{}
@@ -179,16 +181,16 @@ func (w *ScheduleWorld) due() time.Time {
 	return w.Table.Latest(after, w.Now)
 }
 
-// nameAt is the name of the backup that is due at a time. It is always the same, so
-// that a repeated attempt makes no second backup.
+// nameAt returns the name of the backup for a scheduled time. The name is deterministic, so that a retry does
+// not create a second backup.
 func (w *ScheduleWorld) nameAt(due time.Time) string {
 	return w.Name + "-" + due.UTC().Format("200601021504")
 }
 
-// gapMark follows the schedule's name in the name of a backup for a gap.
+// gapInfix follows the schedule's name in the name of a backup that was created because of a gap.
 const gapMark = "-gap-"
 
-// nameAfterGap is the name of the backup for the last gap; empty if there was none.
+// gapBackupName returns the name of the backup for the last gap, or "" if there was no gap.
 func (w *ScheduleWorld) nameAfterGap() string {
 	if w.LastGap.IsZero() {
 		return ""
@@ -205,16 +207,16 @@ func (w *ScheduleWorld) has(name string) bool {
 	return slices.ContainsFunc(w.Backups, func(m ScheduledBackup) bool { return m.Name == name })
 }
 
-// start makes a backup, once no other one of the schedule is running.
+// start creates a backup once no other backup of the schedule is running.
 func (w *ScheduleWorld) start(d ScheduleDecision, name, reason, why string) ScheduleDecision {
 	for _, m := range w.Backups {
 		switch {
 		case !m.running():
 		case w.Replace:
-			d.Action, d.Name, d.UID, d.Reason, d.Message = RemoveBackup, m.Name, m.UID, "Replaced", fmt.Sprintf("%s, and replaces backup %s, which is still running", why, m.Name)
+			d.Action, d.Name, d.UID, d.Reason, d.Message = RemoveBackup, m.Name, m.UID, "Replaced", fmt.Sprintf("%s; replacing backup %s, which is still running", why, m.Name)
 			return d
 		default:
-			d.Reason, d.Message = "Forbidden", fmt.Sprintf("%s, and waits for backup %s to end", why, m.Name)
+			d.Reason, d.Message = "Forbidden", fmt.Sprintf("%s; waiting for backup %s to finish", why, m.Name)
 			return d
 		}
 	}
@@ -222,11 +224,12 @@ func (w *ScheduleWorld) start(d ScheduleDecision, name, reason, why string) Sche
 	return d
 }
 
-// superfluous returns the oldest backup that need not be kept; nil if there is none.
+// nextToPrune returns the oldest backup that retention does not keep, and the reason. It returns nil if there
+// is none.
 func (w *ScheduleWorld) superfluous() (*ScheduledBackup, string) {
 	complete, broken := w.past(Complete), w.past(Failed)
 	if len(broken) > keepFailed {
-		return &broken[len(broken)-1], fmt.Sprintf("only the last %d failed backups are kept", keepFailed)
+		return &broken[len(broken)-1], fmt.Sprintf("Deleting the backup, because only the last %d failed backups are kept", keepFailed)
 	}
 	if w.Retention == nil {
 		return nil, ""
@@ -234,15 +237,15 @@ func (w *ScheduleWorld) superfluous() (*ScheduledBackup, string) {
 	kept := w.kept(complete)
 	for _, m := range slices.Backward(complete) {
 		if !kept[m.Name] && !m.InUse {
-			return &m, "no rule of the retention keeps it"
+			return &m, "Deleting the backup, because no retention rule keeps it"
 		}
 	}
 	return nil, ""
 }
 
-// past returns the backups with an outcome, newest first, but none whose time is in the future. For
-// those, a clock was wrong when they were made, or is wrong now. They are kept until their time has
-// come, but do not count: otherwise each new backup would be older than they are, and superfluous.
+// pastBackups returns the backups with the given outcome, newest first, except those dated in the future by a
+// wrong clock. Those are kept until their time has passed, but retention ignores them: otherwise every new
+// backup would look older than they are, and be pruned.
 func (w *ScheduleWorld) past(o Outcome) []ScheduledBackup {
 	return slices.DeleteFunc(w.newestFirst(o), func(m ScheduledBackup) bool { return m.at().After(w.Now) })
 }
@@ -263,13 +266,14 @@ func (w *ScheduleWorld) newestFirst(o Outcome) []ScheduledBackup {
 	return out
 }
 
-// keptClusters limits how many clusters of the same name, one after the other, always keep their
-// newest backup.
+// maxRetainedClusters limits how many successive clusters with the same name always keep their newest backup.
 const keptClusters = 4
 
-// kept returns the names of the complete backups that a rule keeps. complete is sorted, newest
-// first. Invariant: the newest backup of the present cluster, and of each of the last ones before
-// it, is always kept. After a cluster was lost and made again, its data are left nowhere else.
+// retained returns the names of the complete backups that a retention rule keeps. complete must be sorted
+// newest first.
+//
+// Invariant: the newest backup of the current cluster, and of each of its recent predecessors, is always
+// kept. After a cluster was lost and recreated, that backup is the only copy of its data.
 func (w *ScheduleWorld) kept(complete []ScheduledBackup) map[string]bool {
 	r, kept := w.Retention, map[string]bool{}
 	last := lastOfEach(complete)
@@ -299,7 +303,7 @@ func (w *ScheduleWorld) kept(complete []ScheduledBackup) map[string]bool {
 	return kept
 }
 
-// lastOfEach returns the newest backup of each cluster. complete is sorted, newest first.
+// newestPerCluster returns the newest backup for each cluster ID. complete must be sorted newest first.
 func lastOfEach(complete []ScheduledBackup) []ScheduledBackup {
 	var out []ScheduledBackup
 	for _, m := range complete {
@@ -310,41 +314,42 @@ func lastOfEach(complete []ScheduledBackup) []ScheduledBackup {
 	return out
 }
 
-// Currency says whether the newest complete backup is as recent as the schedule
-// promises. A backup that is due may be running for as long as its deadline allows.
+// Freshness describes whether the newest complete backup is as recent as the schedule requires. A scheduled
+// backup does not count as missing until its deadline has passed.
 type Currency struct {
-	// Judged is false if nothing is promised: the schedule is suspended, or no backup
-	// was due yet.
+	// Applicable is false if no backup is expected, because the schedule is suspended or its first scheduled
+	// time has not come.
 	Judged, Current bool
 	Reason, Message string
 }
 
-// ClusterChanged is the reason while the retention keeps a backup of an earlier cluster of the same
+// ClusterChanged is the condition reason while retention keeps a backup of a previous cluster with the same
 // name.
 const ClusterChanged = "ClusterChanged"
 
-// CurrencyOf judges the backups of a schedule.
+// CheckFreshness evaluates whether the backups of a schedule are up to date.
 func CurrencyOf(w ScheduleWorld) Currency {
 	if w.Suspended {
-		return Currency{Reason: "Suspended", Message: fmt.Sprintf("schedule %s is suspended", w.Name)}
+		return Currency{Reason: "Suspended", Message: fmt.Sprintf("Schedule %s is suspended", w.Name)}
 	}
 	complete := w.past(Complete)
 	due := w.Table.Latest(w.CreatedAt, w.Now)
 	if !due.IsZero() && w.Now.Before(due.Add(w.Deadline)) && (len(complete) == 0 || complete[0].at().Before(due)) {
-		due = w.Table.Latest(w.CreatedAt, due.Add(-time.Second)) // the backup that is due now has time left
+		due = w.Table.Latest(w.CreatedAt, due.Add(-time.Second)) // the latest scheduled backup is still within its deadline
 	}
 	last := lastOfEach(complete)
 	switch {
 	case len(last) > 1 && !last[0].at().Before(due) && w.Retention != nil:
 		return Currency{Judged: true, Current: true, Reason: ClusterChanged, Message: fmt.Sprintf(
-			"backup %s of schedule %s is complete; backup %s is the last one from before the cluster was made anew or restored, and stays until you delete it",
+			"Backup %s of schedule %s is complete; backup %s is the last one from before the cluster was recreated or restored, and is "+
+				"kept until you delete it",
 			last[0].Name, w.Name, last[1].Name)}
 	case len(complete) > 0 && !complete[0].at().Before(due):
-		return Currency{Judged: true, Current: true, Reason: "Current", Message: fmt.Sprintf("backup %s of schedule %s is complete", complete[0].Name, w.Name)}
+		return Currency{Judged: true, Current: true, Reason: "Current", Message: fmt.Sprintf("Backup %s of schedule %s is complete", complete[0].Name, w.Name)}
 	case due.IsZero():
-		return Currency{Reason: "NotDueYet", Message: fmt.Sprintf("no backup of schedule %s was due yet", w.Name)}
+		return Currency{Reason: "NotDueYet", Message: fmt.Sprintf("No backup of schedule %s is due yet", w.Name)}
 	}
-	c := Currency{Judged: true, Reason: "BackupMissing", Message: fmt.Sprintf("schedule %s has not completed the backup that was due at %s", w.Name, due.UTC().Format(time.RFC3339))}
+	c := Currency{Judged: true, Reason: "BackupMissing", Message: fmt.Sprintf("Schedule %s has not completed the backup that was due at %s", w.Name, due.UTC().Format(time.RFC3339))}
 	if broken := w.past(Failed); len(broken) > 0 && !broken[0].at().Before(due) {
 		c.Reason = "BackupFailed"
 		c.Message += fmt.Sprintf("; backup %s failed: %s", broken[0].Name, broken[0].Reason)

@@ -7,7 +7,7 @@ import (
 	"github.com/robfig/cron/v3"
 )
 
-// Timetable is a cron line in a time zone.
+// CronSchedule is a cron expression in a time zone.
 type Timetable struct {
 	schedule cron.Schedule
 	zone     *time.Location
@@ -15,33 +15,33 @@ type Timetable struct {
 
 var parser = cron.NewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor)
 
-// ParseTimetable reads a cron line and the name of a time zone, UTC if that is
-// empty. A line whose time never comes is an error, too.
+// ParseCronSchedule parses a cron expression and a time zone name, which defaults to UTC. An expression that
+// never fires is an error.
 func ParseTimetable(line, zone string) (Timetable, error) {
 	if zone == "" {
 		zone = "UTC"
 	}
 	location, err := time.LoadLocation(zone)
 	if err != nil {
-		return Timetable{}, fmt.Errorf("spec.timeZone is %s, which is not in the IANA database; allowed is a name such as UTC or Europe/Berlin", zone)
+		return Timetable{}, fmt.Errorf("spec.timeZone is %s, which is not an IANA time zone; use a name such as UTC or Europe/Berlin", zone)
 	}
 	schedule, err := parser.Parse(line)
 	if err != nil {
-		return Timetable{}, fmt.Errorf("spec.schedule is %s, which is no line of cron: %w; allowed is a line such as 30 2 * * * for half past two each day", line, err)
+		return Timetable{}, fmt.Errorf("spec.schedule is %s, which is not a valid cron expression: %w; use an expression such as 30 "+
+			"2 * * * for 02:30 every day", line, err)
 	}
 	t := Timetable{schedule: schedule, zone: location}
 	if t.Next(time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)).IsZero() {
-		return Timetable{}, fmt.Errorf("spec.schedule is %s, a time that never comes", line)
+		return Timetable{}, fmt.Errorf("spec.schedule is %s, which never matches any date", line)
 	}
 	return t, nil
 }
 
-// Next is the first scheduled time after another time; zero if there is none.
+// Next returns the first scheduled time after the given time, or zero if there is none.
 func (t Timetable) Next(after time.Time) time.Time { return t.schedule.Next(after.In(t.zone)) }
 
-// Latest is the last scheduled time in (after, until]; zero if there is none. It
-// searches backwards from until in growing steps: with a schedule of every minute,
-// walking through a whole year would take too long.
+// Latest returns the last scheduled time in (after, until], or zero if there is none. It searches backwards
+// from until in growing windows, because iterating over a year of a per-minute schedule would take too long.
 func (t Timetable) Latest(after, until time.Time) time.Time {
 	for back := time.Hour; ; back *= 4 {
 		from := until.Add(-back)
@@ -63,7 +63,7 @@ func (t Timetable) walk(after, until time.Time) time.Time {
 	return found
 }
 
-// The names of the day, the week and the month of a time in the time zone.
+// day, week and month return a key for the calendar period that contains a time, in the schedule's time zone.
 func (t Timetable) day(at time.Time) string { return at.In(t.zone).Format(time.DateOnly) }
 func (t Timetable) week(at time.Time) string {
 	year, week := at.In(t.zone).ISOWeek()

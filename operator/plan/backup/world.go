@@ -1,10 +1,10 @@
-// Package backup decides what happens to MetaStoreBackups and to their schedules. It
-// owns their deadlines, their time to live, cron and retention, and when a schedule stores changes.
+// Package backup plans the reconciliation of MetaStoreBackups and MetaStoreBackupSchedules. It implements
+// deadlines, TTLs, cron schedules and retention, and decides when a schedule's archiver runs.
 //
-// Next, NextOfSchedule and NextOfChanges are pure: the same world gives the same decision. That is one step
-// with its reason, an end, or a wait. The package remembers nothing: everything is in the
-// world. So an operator that stops between any two steps can later continue. The controller
-// makes the world, takes the step, and reports.
+// Next, NextForSchedule and NextForArchiver are pure functions of the observed state. Each returns one
+// decision: a step with its reason, a final outcome, or a wait. The package keeps no state, so the operator
+// can restart between any two steps. The controller observes the state, executes the step, and writes the
+// status.
 package backup
 
 import (
@@ -13,78 +13,75 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// World holds all facts for a decision about a MetaStoreBackup, observed at the same time.
+// State is the observed state from which Next decides about a MetaStoreBackup.
 type World struct {
-	// Now is when the world was observed. Decisions read no other clock.
+	// Now is the time of the observation. Decisions read no other clock.
 	Now    time.Time
 	Limits Limits
 
 	CreatedAt time.Time
-	// Deadline is how long the backup may take, counted from its creation.
+	// Deadline is how long the backup may take, measured from its creation.
 	Deadline time.Duration
-	// Outcome is the end that was reported, and FinishedAt when it came.
+	// Outcome is the outcome recorded in the status, and FinishedAt is when the backup finished.
 	Outcome    Outcome
 	FinishedAt time.Time
-	// TTL is how long a finished backup is kept; nil for ever.
+	// TTL is how long a finished backup is kept, or nil to keep it forever.
 	TTL *time.Duration
-	// InUse says that a restore still has to read the finished backup.
+	// InUse is true if an unfinished restore still needs the backup.
 	InUse bool
 
 	Deleting   bool
 	DeletingAt time.Time
-	// DeleteArtifact says that the artifact is to be deleted with the object. Finalizer says
-	// that the object has the finalizer for this.
+	// DeleteArtifact is true if the artifact should be deleted with the object, and HasFinalizer if the
+	// object has the finalizer for that.
 	DeleteArtifact, Finalizer bool
 
-	// Hindrance is why the backup cannot start; nil if it can.
+	// Blocker, if not nil, is why the backup cannot start.
 	Hindrance *Hindrance
-	// ClaimMissing says that the destination's claim has to be made first.
+	// PVCMissing is true if the destination PVC has to be created first.
 	ClaimMissing bool
-	// ClaimGone says that the destination's claim does not exist any more, and so
-	// neither does the artifact.
+	// PVCGone is true if the destination PVC, and with it the artifact, no longer exists.
 	ClaimGone bool
 
-	// OtherStays says that the same cluster has another complete backup that nobody is
-	// deleting. It is observed before Delete is made.
+	// OtherBackupRemains is true if the same cluster has another complete backup that is not being deleted.
+	// It is observed before DeleteJob is created.
 	OtherStays bool
-	// Foreign says that the artifact may belong to a cluster with the same names in another
-	// Kubernetes cluster. Older operators stored both in the same place, and took what they
-	// found there for their own. It is observed with OtherStays.
+	// MaybeForeign is true if the artifact may belong to a cluster with the same namespace and name in
+	// another Kubernetes cluster. Older operators stored both under the same path, and treated an existing
+	// artifact as their own. It is observed together with OtherBackupRemains.
 	Foreign bool
-	// Leftovers says that the Job of a backup is gone without a known result, and may have left
-	// something in the backup's own place. The deletion keeps it if it is a complete backup.
+	// MayHavePartialOutput is true if the backup Job is gone without a known result, and may have left files
+	// under the backup's unique path. The deletion keeps them if they form a complete backup.
 	Leftovers bool
 
-	// Take is the Job that makes the artifact, and Delete is the Job that deletes it; nil:
-	// there is no such Job.
+	// BackupJob writes the artifact, and DeleteJob deletes it. Each is nil if the Job does not exist.
 	Take, Delete *Job
-	// OwnPlace says that no other backup can have the name of the artifact that Take makes.
+	// UniquePath is true if no other backup can use the artifact path that BackupJob writes to.
 	OwnPlace bool
-	// AppliedBefore is the last Raft entry that a member had applied when Take was made; 0
-	// if it is not known.
+	// AppliedIndexAtStart is the highest applied index of any member when BackupJob was created, or 0 if
+	// unknown.
 	AppliedBefore int64
 }
 
-// Limits are the timeouts that no spec sets.
+// Limits holds the timeouts that are not configurable in the spec.
 type Limits struct {
-	// Inputs is how long something that the spec names may be missing, such as a Secret.
+	// MissingInputTimeout is how long an object that the spec references, such as a Secret, may be missing.
 	Inputs time.Duration
-	// Deletion is how long an artifact's deletion may take.
+	// DeletionTimeout is how long the deletion of an artifact may take.
 	Deletion time.Duration
-	// Together is how long a command may take to delete many backups. Until then, nobody
-	// knows which others stay.
+	// BulkDeleteWindow is how long a command may take to delete many backups. Until it has passed, the
+	// operator cannot know which other backups remain.
 	Together time.Duration
-	// Overtime is how long after its deadline a Job may take to report that it has
-	// failed.
+	// DeadlineGrace is how long after its deadline a Job may take to report its failure.
 	Overtime time.Duration
 }
 
-// DefaultLimits are the limits used in production.
+// DefaultLimits returns the limits used in production.
 func DefaultLimits() Limits {
 	return Limits{Inputs: 5 * time.Minute, Deletion: 15 * time.Minute, Together: 10 * time.Second, Overtime: time.Minute}
 }
 
-// Outcome is how a backup ended; empty while it has not.
+// Outcome is the result of a finished backup. It is empty while the backup is unfinished.
 type Outcome string
 
 const (
@@ -92,64 +89,64 @@ const (
 	Failed   Outcome = "Failed"
 )
 
-// Hindrance is why a backup cannot start.
+// Blocker is a reason why a backup or an archiver cannot start.
 type Hindrance struct {
 	Reason, Message string
-	// Input says that an object named in the spec is missing, and that only a person can
-	// create it. Other hindrances may pass until the deadline.
+	// NeedsUser is true if an object that the spec references is missing, and only the user can create it.
+	// Other blockers may clear by themselves before the deadline.
 	Input bool
 }
 
-// Job holds the observed facts about a Job and its pods.
+// Job is the observed state of a Job and its pods.
 type Job struct {
-	// Complete and Failed are the Job's own conditions. FailedReason is the reason of Failed.
+	// Complete and Failed mirror the Job's conditions. FailedReason is the reason of the Failed condition.
 	Complete, Failed bool
 	FailedReason     string
 	Terminating      bool
-	// Running says that its newest pod runs.
+	// Running is true if the newest pod is running.
 	Running bool
-	// Result is the result of the newest finished pod; nil if there is none.
+	// Result is the result of the newest finished pod, or nil.
 	Result *Result
-	// Trouble is why the newest pod does not run; empty if it does. TroubleReason is one
-	// word for it.
+	// PodProblem explains why the newest pod is not running, and PodProblemReason is the matching condition
+	// reason. Both are empty if there is no problem.
 	Trouble, TroubleReason string
 }
 
 func (j *Job) ended() bool { return j != nil && (j.Complete || j.Failed) }
 
-// Action is the kind of a step. Each is one call that changes something, and
-// safe to repeat.
+// Action is a step that the controller takes for a backup. Each is a single idempotent API call. The values
+// appear in events and logs.
 type Action string
 
 const (
-	// Nothing: the decision is a wait, an end, or there is nothing left to do.
+	// Nothing means that the decision is a wait or a final outcome, or that no work is left.
 	Nothing Action = ""
-	// AddFinalizer makes the deletion of the object wait until its artifact is deleted.
+	// AddFinalizer delays the deletion of the object until its artifact is deleted.
 	AddFinalizer Action = "AddFinalizer"
-	// DropFinalizer lets the object go.
+	// RemoveFinalizer allows the deletion of the object to complete.
 	DropFinalizer Action = "DropFinalizer"
-	// CreateClaim makes the destination's claim.
+	// CreatePVC creates the destination PVC.
 	CreateClaim Action = "CreateClaim"
-	// CreateTake makes the Job that makes the artifact, DropTake deletes it.
+	// StartBackupJob creates the Job that writes the artifact, and RemoveBackupJob deletes that Job.
 	CreateTake Action = "CreateTake"
 	DropTake   Action = "DropTake"
-	// CreateDelete makes the Job that deletes the artifact.
+	// StartDeleteJob creates the Job that deletes the artifact.
 	CreateDelete Action = "CreateDelete"
 	// DeleteBackup deletes the MetaStoreBackup.
 	DeleteBackup Action = "DeleteBackup"
 )
 
-// Decision is the outcome of Next.
+// Decision is the result of Next.
 type Decision struct {
 	Action Action
-	// Reason is one word for programs, Message one sentence for people.
+	// Reason and Message are used in conditions and events.
 	Reason, Message string
-	// Outcome is the end to report; empty if there is none yet.
+	// Outcome is the final outcome to report. It is empty while the backup is unfinished.
 	Outcome Outcome
 	// Manifest describes the artifact once it is complete.
 	Manifest *v1alpha1.BackupManifest
-	// Warning says that the message is worth an event of type Warning.
+	// Warning is true if the event should have the type Warning.
 	Warning bool
-	// Wake is when to look again at the latest; zero for when something changes.
+	// RequeueAt is the latest time for the next reconcile. If it is zero, only a change triggers one.
 	Wake time.Time
 }

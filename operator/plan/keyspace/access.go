@@ -10,17 +10,18 @@ import (
 	"metastore.io/metastore/operator/pki"
 )
 
-// The keys of the Secret. Clients know the keys of the type kubernetes.io/tls. HyperShift reads the
-// same certificate under names of its own.
+// The keys of the keyspace's Secret. Most clients expect the keys of the kubernetes.io/tls type. HyperShift
+// reads the same certificate under its own key names.
 const (
 	keyEndpoint    = "endpoint"
 	keyAuthorities = "ca.crt"
 	keyAuthority   = "ca.key"
 	keyCertificate = "tls.crt"
 	keyPrivate     = "tls.key"
-	// keyTrusted has the authorities whose certificates open the keyspace, the present one first.
+	// keyTrustedCAs holds the CAs whose client certificates the keyspace accepts, starting with the current
+	// CA.
 	keyTrusted = "trusted-ca.crt"
-	// keyNext and keyNextPrivate have the authority that replaces the present one.
+	// keyNextCACert and keyNextCAKey hold the CA that will replace the current one.
 	keyNext        = "next-ca.crt"
 	keyNextPrivate = "next-ca.key"
 
@@ -29,26 +30,26 @@ const (
 	keyHyperShiftPrivate     = "etcd-client.key"
 )
 
-// clientName is the common name of the client's certificate. If the tenant switches users on in the
-// keyspace, it is the user who may do everything there. No other keyspace accepts the certificate.
+// clientName is the common name of the client certificate. If the tenant enables authentication in the
+// keyspace, the certificate authenticates as its root user. No other keyspace accepts the certificate.
 const clientName = "root"
 
-// Access is the content of a Secret that opens a keyspace.
+// Credentials is the content of the Secret with which clients connect to a keyspace.
 type Access struct {
 	// Endpoint is the URL of the keyspace.
 	Endpoint string
-	// Members are the authorities of the members' certificates; empty if they have no TLS for
-	// clients. Then all that follows is empty, too.
+	// ServerCAs is the CA bundle for the members' serving certificates. If client TLS is disabled, it is
+	// empty, and so are all following fields.
 	Members []byte
-	// Authority signs the certificates of clients. Next replaces it before it expires.
+	// CA signs client certificates. NextCA replaces it before it expires.
 	Authority, Next pki.Pair
-	// Trusted are all authorities whose certificates open the keyspace, as PEM.
+	// TrustedCAs is the PEM bundle of all CAs whose client certificates the keyspace accepts.
 	Trusted []byte
-	// Client is the certificate of the client.
+	// Client is the client certificate with its key.
 	Client pki.Pair
 }
 
-// ReadAccess reads back what Into has written.
+// ReadCredentials parses the Secret data that MergeInto has written.
 func ReadAccess(data map[string][]byte) Access {
 	return Access{
 		Endpoint:  string(data[keyEndpoint]),
@@ -59,10 +60,11 @@ func ReadAccess(data map[string][]byte) Access {
 	}
 }
 
-// Into returns the data of a Secret with the access in it. Keys that somebody has added stay.
+// MergeInto returns a copy of the Secret data with the credentials written into it. Keys that others have
+// added are preserved.
 //
-// ca.crt begins with the authority that ca.key belongs to: Kamaji signs with that one, and trusts
-// all.
+// ca.crt starts with the CA that ca.key belongs to, because Kamaji signs with the first CA and trusts all of
+// them.
 func (a Access) Into(data map[string][]byte) map[string][]byte {
 	all := pki.Bundle(a.Authority.Cert, a.Members)
 	out := maps.Clone(data)
@@ -83,7 +85,7 @@ func (a Access) Into(data map[string][]byte) map[string][]byte {
 	return out
 }
 
-// Holds says that the data of a Secret have the access in them.
+// StoredIn reports whether the Secret data already contains these credentials.
 func (a Access) Holds(data map[string][]byte) bool {
 	return maps.EqualFunc(a.Into(data), data, bytes.Equal)
 }
@@ -94,14 +96,13 @@ func (a Access) TrustedBy(trusted []byte, now time.Time) bool {
 	return usable(a.Authority, now) && pki.SignedBy(a.Authority.Cert, trusted)
 }
 
-// Renewed returns what the Secret of a keyspace is to have. members are the authorities of the
-// members' certificates, and trusted those that the keyspace trusts at present.
+// Renewed returns the desired credentials of a keyspace. serverCAs is the CA bundle for the members'
+// certificates, and trusted is the bundle that the keyspace currently trusts.
 //
-// Another authority comes in two steps, so that no client has a certificate that the keyspace does
-// not know: first the keyspace trusts both, then the client's certificate changes. The keyspace goes
-// on trusting the old authority until that expires, because clients may have signed certificates
-// with it. If there is no usable authority, somebody has deleted or damaged the Secret. Then only
-// the new authority counts.
+// The CA is rotated in two steps, so that no client ever holds a certificate that the keyspace rejects: first
+// the keyspace trusts both CAs, then the client certificate is reissued. The old CA stays trusted until it
+// expires, because clients may have signed their own certificates with it. If there is no usable CA, the
+// Secret was deleted or corrupted, and only the new CA is trusted.
 func (a Access) Renewed(keyspace, endpoint string, members, trusted []byte, l pki.Lifetimes, now time.Time) (Access, error) {
 	a.Endpoint, a.Members = endpoint, members
 	if len(members) == 0 {
@@ -120,7 +121,7 @@ func (a Access) Renewed(keyspace, endpoint string, members, trusted []byte, l pk
 		a.Authority, a.Next = a.Next, pki.Pair{}
 	}
 	if err != nil {
-		return a, fmt.Errorf("make the authority of the keyspace: %w", err)
+		return a, fmt.Errorf("create the keyspace's CA: %w", err)
 	}
 	a.Trusted = pki.Unexpired(pki.Bundle(a.Authority.Cert, a.Next.Cert, a.Trusted), now)
 	if a.Client.Matches() && pki.SignedBy(a.Client.Cert, a.Authority.Cert) && !pki.Due(a.Client.Cert, now) {
@@ -128,12 +129,12 @@ func (a Access) Renewed(keyspace, endpoint string, members, trusted []byte, l pk
 	}
 	a.Client, err = pki.Issue(a.Authority, pki.Request{CommonName: clientName, Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}, l.Certificate, now)
 	if err != nil {
-		return a, fmt.Errorf("issue the certificate of the keyspace's clients: %w", err)
+		return a, fmt.Errorf("issue the keyspace's client certificate: %w", err)
 	}
 	return a, nil
 }
 
-// usable says that a pair can sign certificates.
+// canSign reports whether a pair is a valid CA that can sign certificates.
 func usable(p pki.Pair, now time.Time) bool {
 	return len(p.Cert) <= maxCABytes && p.Matches() && pki.SignedBy(p.Cert, p.Cert) && now.Before(pki.NotAfter(p.Cert))
 }

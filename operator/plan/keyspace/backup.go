@@ -5,21 +5,21 @@ import (
 	"time"
 )
 
-// Backup is the last backup of a keyspace that is being deleted.
+// Backup is the final backup of a keyspace that is being deleted.
 type Backup struct {
 	Name  string
 	State BackupState
-	// Why says how it is going, or why it has failed.
+	// Message describes the backup's progress or failure.
 	Why string
-	// Outdated says that the keyspace has changed since a complete backup began, and CompletedAt when
-	// that backup ended.
+	// Outdated is true if the keyspace has changed since a complete backup started. CompletedAt is when that
+	// backup finished.
 	Outdated    bool
 	CompletedAt time.Time
-	// Last says that no further backup is taken by itself, since there were too many.
+	// LastAttempt is true if the retry limit is reached, so that no further backup is taken automatically.
 	Last bool
 }
 
-// BackupState is how far a backup is.
+// BackupState is the progress of a final backup.
 type BackupState string
 
 const (
@@ -29,13 +29,14 @@ const (
 	BackupFailed   BackupState = "Failed"
 )
 
-// The reasons of Ready while a keyspace is backed up for the last time. It can be read then.
+// Reasons of the Ready condition during the final backup. The keyspace is still readable in both cases.
 const (
 	ReasonLastBackup       = "LastBackup"
 	ReasonLastBackupFailed = "LastBackupFailed"
 )
 
-// releaseFirst lets the Secret go before the object, since nobody would do it afterwards.
+// releaseSecretFirst removes the Secret's finalizer before the object's, because no reconcile would remove it
+// afterwards.
 func (w *World) releaseFirst(d Decision) Decision {
 	if w.SecretHeld && d.Action == DropFinalizer {
 		d.Action = ReleaseSecret
@@ -43,17 +44,18 @@ func (w *World) releaseFirst(d Decision) Decision {
 	return d
 }
 
-// warnOfClusterDeletion qualifies the advice of a wait to keep the data with Retain. This object may be all
-// that keeps the cluster's PVCs.
+// warnOfClusterDeletion adds a caveat to the advice to keep the data with Retain. This object may be the only
+// thing that delays the deletion of the cluster's PVCs.
 func (w *World) warnOfClusterDeletion(d Decision) Decision {
 	if w.ClusterDeleting && w.BackupOwed && d.Reason != ReasonLastBackup {
-		d.Message += "; but the cluster is being deleted too, so Retain keeps the data only if its volumes are kept: read its Ready condition first"
+		d.Message += "; but the cluster is being deleted too, so Retain keeps the data only if the cluster's volumes are kept: read " +
+			"its Ready condition first"
 	}
 	return d
 }
 
-// lastBackup has the keyspace backed up before its data are deleted. done says that the last backup has
-// everything, or that none is asked for.
+// planFinalBackup backs up the keyspace before its data is deleted. done is true if the final backup contains
+// all changes, or if none is required.
 func (w *World) lastBackup() (d Decision, done bool) {
 	b := w.LastBackup
 	switch p := w.Present; {
@@ -62,46 +64,47 @@ func (w *World) lastBackup() (d Decision, done bool) {
 	case p.Revision == 0:
 		return Decision{
 			Reason: "ContentsUnknown",
-			Message: fmt.Sprintf("the keyspace %s is not deleted yet, since it is being made, moved or imported; to keep the data and let the object go, "+
-				"set spec.deletionPolicy to Retain", w.Name),
+			Message: fmt.Sprintf("Waiting to delete keyspace %s, because it is being created, moved or imported; to delete this object "+
+				"and keep the data, set spec.deletionPolicy to Retain", w.Name),
 		}, false
 	case p.UsersRevision == 0:
 		return Decision{
 			Reason: "VersionTooOld", Stalled: true,
-			Message: fmt.Sprintf("the keyspace %s is not deleted, since the version of its cluster does not tell whether a backup has all users; upgrade the cluster, "+
-				"or set spec.deletionPolicy to Retain or Delete", w.Name),
+			Message: fmt.Sprintf("Cannot delete keyspace %s, because the cluster's version cannot confirm that a backup contains all "+
+				"users; upgrade the cluster, or set spec.deletionPolicy to Retain or Delete", w.Name),
 		}, false
 	case b.State == BackupComplete && !b.Outdated:
 		return d, true
 	case w.NamespaceDeleting:
 		return Decision{
 			Reason: "NamespaceDeleted", Stalled: true,
-			Message: fmt.Sprintf("the namespace is being deleted, so no last backup can be made; set spec.deletionPolicy to Retain to let the deletion go on, "+
-				"and the cluster keeps the keyspace %s with its data", w.Name),
+			Message: fmt.Sprintf("Cannot take the final backup, because the namespace is being deleted; set spec.deletionPolicy to "+
+				"Retain to unblock the deletion and keep keyspace %s with its data in the cluster", w.Name),
 		}, false
 	case w.NoAccess:
 		return Decision{
 			Reason: "NoSecret", Stalled: true,
-			Message: fmt.Sprintf("the keyspace %s is not deleted, since this object has no Secret for a last backup; set spec.deletionPolicy to Retain to keep the data "+
-				"for a new object of this name, or to Delete to delete them without a backup", w.Name),
+			Message: fmt.Sprintf("Cannot delete keyspace %s, because this object has no Secret for the final backup; set "+
+				"spec.deletionPolicy to Retain to keep the data for a new object with this name, or to Delete to delete it without a backup", w.Name),
 		}, false
 	case b.State == BackupMissing:
-		return Decision{Action: BackUp, Reason: ReasonLastBackup, Message: fmt.Sprintf("the keyspace %s is backed up before it is deleted", w.Name)}, false
+		return Decision{Action: BackUp, Reason: ReasonLastBackup, Message: fmt.Sprintf("Taking a final backup of keyspace %s before deleting it", w.Name)}, false
 	case b.State == BackupRunning:
-		return Decision{Reason: ReasonLastBackup, Message: fmt.Sprintf("the keyspace %s is deleted after MetaStoreBackup %s: %s", w.Name, b.Name, b.Why)}, false
+		return Decision{Reason: ReasonLastBackup, Message: fmt.Sprintf("Keyspace %s will be deleted after MetaStoreBackup %s completes: %s", w.Name, b.Name, b.Why)}, false
 	case b.State == BackupComplete:
-		next := "stop all clients; another backup is taken within ten minutes, or at once if you delete that MetaStoreBackup"
+		next := "stop all clients; another backup starts within ten minutes, or immediately if you delete that MetaStoreBackup"
 		if b.Last {
-			next = "no further backup is taken; stop all clients, then delete that MetaStoreBackup"
+			next = "no further backup will be taken automatically; stop all clients, then delete that MetaStoreBackup"
 		}
 		return Decision{
 			Reason: ReasonLastBackupFailed, Stalled: true,
-			Message: fmt.Sprintf("the keyspace %s is not deleted yet, since its last backup %s lacks later changes; %s; or set spec.deletionPolicy to Retain or Delete", w.Name, b.Name, next),
+			Message: fmt.Sprintf("Cannot delete keyspace %s yet, because it has changed since its final backup %s; %s; or set "+
+				"spec.deletionPolicy to Retain or Delete", w.Name, b.Name, next),
 		}, false
 	}
 	return Decision{
 		Reason: ReasonLastBackupFailed, Stalled: true,
-		Message: fmt.Sprintf("the keyspace %s is not deleted, since its last backup %s failed: %s; delete that MetaStoreBackup to try again, "+
-			"or set spec.deletionPolicy to Retain to keep the data, or to Delete to delete them without a backup", w.Name, b.Name, b.Why),
+		Message: fmt.Sprintf("Cannot delete keyspace %s, because its final backup %s failed: %s; delete that MetaStoreBackup to "+
+			"retry, or set spec.deletionPolicy to Retain to keep the data, or to Delete to delete it without a backup", w.Name, b.Name, b.Why),
 	}, false
 }

@@ -13,11 +13,11 @@ const (
 	maxCABytes = maxBundleBytes / 4
 )
 
-// ClientCA returns the bundle that the members are to trust, given the one that they trust now.
-// tooLarge says that it lacks CAs of the Secret.
+// ClientCA returns the bundle that the members should trust, given the one that they currently trust.
+// tooLarge is true if some of the Secret's CAs were left out.
 //
-// From an oversized bundle, the members get no new CAs except the current and the next one, so
-// rotation continues. CAs that they already trust stay while the Secret has them.
+// If the Secret's bundle is oversized, the only new CAs that the members get are the current and the next
+// one, so rotation continues. CAs that they already trust are kept as long as the Secret contains them.
 func (a Access) ClientCA(present []byte) (bundle []byte, tooLarge bool) {
 	if len(a.Trusted) <= maxBundleBytes {
 		return a.Trusted, false

@@ -10,44 +10,44 @@ import (
 	"metastore.io/metastore/operator/member"
 )
 
-// The defaults that members have for the limits of a keyspace. The default quota is a share of the
-// members' own.
+// The server's default limits for a keyspace. The default quota is the members' quota divided by
+// defaultQuotaDivisor.
 const (
 	defaultQuotaShare        = 4
 	defaultRequestsPerSecond = 2000
 	defaultWatchers          = 10_000
 )
 
-// Limits are the most that the owner of a cluster gives each keyspace. 0: there is no such limit.
+// Limits are the maximums that the cluster's owner allows for each keyspace. 0 means no maximum.
 type Limits struct {
 	QuotaBytes, RequestsPerSecond, Watchers int64
-	// MembersQuotaBytes is the quota of the members, from which the default quota follows; 0: it is not
-	// known.
+	// MembersQuotaBytes is the members' backend quota, from which the default quota is derived, or 0 if
+	// unknown.
 	MembersQuotaBytes int64
 }
 
-// Apply returns the settings that a keyspace gets. lowered names what its object asks for in vain, with
-// both values; empty: nothing.
+// Apply caps the requested settings at the limits. lowered lists each setting that was capped, with its
+// effective and requested values, and is empty if none was.
 func (l Limits) Apply(asked member.KeyspaceSettings) (gets member.KeyspaceSettings, lowered string) {
 	gets = asked
 	var all []string
 	for _, limit := range []struct {
-		name           string
-		value          *int64
-		most, standard int64
-		text           func(int64) string
+		name                  string
+		value                 *int64
+		maximum, defaultValue int64
+		text                  func(int64) string
 	}{
 		{"quota", &gets.QuotaBytes, l.QuotaBytes, l.MembersQuotaBytes / defaultQuotaShare, bytesText},
 		{"requestsPerSecond", &gets.RequestsPerSecond, l.RequestsPerSecond, defaultRequestsPerSecond, decimal},
 		{"watchers", &gets.Watchers, l.Watchers, defaultWatchers, decimal},
 	} {
 		switch {
-		case limit.most == 0:
-		case *limit.value > limit.most:
-			all = append(all, fmt.Sprintf("%s %s instead of %s", limit.name, limit.text(limit.most), limit.text(*limit.value)))
-			*limit.value = limit.most
-		case *limit.value == 0 && (limit.standard == 0 || limit.standard > limit.most):
-			*limit.value = limit.most
+		case limit.maximum == 0:
+		case *limit.value > limit.maximum:
+			all = append(all, fmt.Sprintf("%s %s instead of %s", limit.name, limit.text(limit.maximum), limit.text(*limit.value)))
+			*limit.value = limit.maximum
+		case *limit.value == 0 && (limit.defaultValue == 0 || limit.defaultValue > limit.maximum):
+			*limit.value = limit.maximum
 		}
 	}
 	return gets, strings.Join(all, ", ")

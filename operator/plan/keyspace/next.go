@@ -2,22 +2,24 @@ package keyspace
 
 import "fmt"
 
-// Next decides what to do about a MetaStoreKeyspace.
+// Next returns the next step for a MetaStoreKeyspace.
 func Next(w World) Decision {
 	switch {
 	case w.Deleting:
 		return w.releaseFirst(deleting(&w))
 	case w.DeleteData && !w.Finalizer && !w.NeverServed:
-		return Decision{Action: AddFinalizer, Reason: "DataOwned", Message: "the data will be deleted with the MetaStoreKeyspace"}
+		return Decision{Action: AddFinalizer, Reason: "DataOwned", Message: "Adding a finalizer, so that the data is deleted with the MetaStoreKeyspace"}
 	case !w.DeleteData && w.Finalizer:
-		return w.releaseFirst(Decision{Action: DropFinalizer, Reason: "DataKept", Message: "the data will stay when the MetaStoreKeyspace is deleted"})
-	case w.Limited != nil && (w.SecretTaken || w.SecretDiffers || w.Refused != nil): // or a tenant could block its Secret to keep its limits
-		return Decision{Action: Limit, Reason: "LimitsDiffer", Message: fmt.Sprintf("the keyspace %s gets its limits", w.Name)}
+		return w.releaseFirst(Decision{Action: DropFinalizer, Reason: "DataKept", Message: "Removing the finalizer, so that the data is kept " +
+			"when the MetaStoreKeyspace is deleted"})
+	case w.Limited != nil && (w.SecretTaken || w.SecretDiffers || w.Refused != nil): // otherwise a tenant could evade new limits by blocking its Secret
+		return Decision{Action: Limit, Reason: "LimitsDiffer", Message: fmt.Sprintf("Updating the limits of keyspace %s", w.Name)}
 	case w.SecretAbandoned:
-		return Decision{Action: ReleaseSecret, Reason: "SecretLeftOver", Message: fmt.Sprintf("Secret %s of an earlier object of this name is released for deletion", w.SecretName)}
+		return Decision{Action: ReleaseSecret, Reason: "SecretLeftOver", Message: fmt.Sprintf("Removing the finalizer from Secret %s, which "+
+			"belongs to a previous object with this name", w.SecretName)}
 	}
 	hindrances := []*Hindrance{w.Refused, w.Silent}
-	if !w.Created { // its members may not be ready for keyspaces
+	if !w.Created { // the members may not be ready for keyspaces
 		hindrances = append(hindrances, w.Unnamed)
 	}
 	for _, h := range hindrances {
@@ -32,16 +34,17 @@ func (h *Hindrance) wait() Decision {
 	return Decision{Reason: h.Reason, Message: h.Message, Stalled: h.Input}
 }
 
-// serving makes the Secret before the keyspace, so that the keyspace is never open to others, and
-// so that a Secret which cannot be made is found out first.
+// planServing converges a keyspace that is not being deleted. The Secret is created before the keyspace, so
+// that the keyspace is never open to other clients, and so that a Secret that cannot be created is noticed
+// first.
 func serving(w *World) Decision {
 	switch p := w.Present; {
 	case w.ContentsUnknown():
-		return Decision{Reason: "ContentsUnknown", Message: fmt.Sprintf("the members do not tell yet whether the keyspace %s has data", w.Name)}
+		return Decision{Reason: "ContentsUnknown", Message: fmt.Sprintf("Waiting for the members to report whether keyspace %s contains data", w.Name)}
 	case w.FoundData():
 		return Decision{
 			Action: Begin, Reason: "DataFound", Warning: true,
-			Message: fmt.Sprintf("the keyspace %s has data already, perhaps of an earlier object of this name; the restore in spec.bootstrap does not replace them", w.Name),
+			Message: fmt.Sprintf("Keyspace %s already contains data, possibly from a previous object with this name; skipping the restore in spec.bootstrap", w.Name),
 		}
 	case w.SecretUntrusted:
 		return Decision{
@@ -52,51 +55,53 @@ func serving(w *World) Decision {
 	case w.SecretTaken:
 		return Decision{
 			Reason: "SecretTaken", Stalled: true,
-			Message: fmt.Sprintf("Secret %s exists and is not this object's; delete the Secret if nothing needs it; "+
-				"otherwise delete this object with spec.deletionPolicy Retain, and make it again with another spec.secretName", w.SecretName),
+			Message: fmt.Sprintf("Secret %s already exists and does not belong to this object; delete the Secret if it is unused, or "+
+				"delete this object with spec.deletionPolicy Retain and recreate it with another spec.secretName", w.SecretName),
 		}
 	case w.SecretDiffers:
-		return Decision{Action: WriteSecret, Reason: "SecretDiffers", Message: fmt.Sprintf("Secret %s gets what opens the keyspace", w.SecretName)}
+		return Decision{Action: WriteSecret, Reason: "SecretDiffers", Message: fmt.Sprintf("Writing the keyspace's endpoint and credentials to Secret %s", w.SecretName)}
 	case p == nil && w.Created:
 		return Decision{
 			Action: Create, Reason: "KeyspaceMissing", Warning: true,
-			Message: fmt.Sprintf("the cluster had the keyspace %s and has it no more; it is made again, and is empty", w.Name),
+			Message: fmt.Sprintf("Keyspace %s has disappeared from the cluster; recreating it empty", w.Name),
 		}
 	case p == nil && w.Recoverable:
 		return Decision{
 			Action: Create, Reason: "DeletedKeyspaceFound", Warning: true,
-			Message: fmt.Sprintf("the keyspace %[1]s starts empty; a deleted keyspace of this name can be recovered for up to a day: metastore keyspace undelete %[1]s --as NEW-NAME", w.Name),
+			Message: fmt.Sprintf("Keyspace %[1]s starts empty; a deleted keyspace with this name can be recovered for up to a day: "+
+				"metastore keyspace undelete %[1]s --as NEW-NAME", w.Name),
 		}
 	case p == nil:
-		return Decision{Action: Create, Reason: "KeyspaceMissing", Message: fmt.Sprintf("the cluster gets the keyspace %s", w.Name)}
+		return Decision{Action: Create, Reason: "KeyspaceMissing", Message: fmt.Sprintf("Creating keyspace %s", w.Name)}
 	case p.Importing:
-		return Decision{Reason: "Importing", Message: fmt.Sprintf("the keyspace %s is being imported; nobody can use it before the end", w.Name)}
+		return Decision{Reason: "Importing", Message: fmt.Sprintf("Keyspace %s is being imported, and is unavailable until the import finishes", w.Name)}
 	case p.Corrupt:
 		return Decision{
 			Reason: "Corrupt", Stalled: true,
-			Message: "the members have different data of the keyspace, and refuse its clients; restore it, or replace the member that is wrong and end the alarm",
+			Message: "The keyspace's data differs between members, so its requests are rejected; restore the keyspace, or replace the " +
+				"corrupt member and disarm the alarm",
 		}
 	case !p.Settings.Equal(w.Wanted):
-		return Decision{Action: Change, Reason: "SettingsDiffer", Message: fmt.Sprintf("the keyspace %s gets the settings of the spec", w.Name)}
-	case p.Full && p.SizeBytes < p.QuotaBytes/10*9: // well below, so that it is not full again at once
-		return Decision{Action: Disarm, Reason: "RoomAgain", Message: fmt.Sprintf("the keyspace %s has room again, and takes puts", w.Name)}
+		return Decision{Action: Change, Reason: "SettingsDiffer", Message: fmt.Sprintf("Updating the settings of keyspace %s", w.Name)}
+	case p.Full && p.SizeBytes < p.QuotaBytes/10*9: // leave a margin, so that the alarm is not raised again immediately
+		return Decision{Action: Disarm, Reason: "RoomAgain", Message: fmt.Sprintf("Keyspace %s is below its quota again; disarming the NOSPACE alarm", w.Name)}
 	case p.Full:
 		help := "raise spec.quota, or delete data"
 		if w.MostQuota {
-			help = "delete data; the owner of the cluster can allow a larger quota in spec.keyspaces.limits"
+			help = "delete data, or ask the cluster's owner to allow a larger quota in spec.keyspaces.limits"
 		}
 		return Decision{
 			Reason: "Full", Stalled: true,
-			Message: fmt.Sprintf("the keyspace has reached its quota of %d bytes, and puts are refused; %s", p.QuotaBytes, help),
+			Message: fmt.Sprintf("The keyspace has reached its quota of %d bytes, so puts are rejected; %s", p.QuotaBytes, help),
 		}
 	case w.Unnamed != nil:
 		return w.Unnamed.wait()
 	case w.Awaits != nil:
 		return w.Awaits.wait()
 	}
-	message := fmt.Sprintf("clients can use the keyspace with Secret %s", w.SecretName)
+	message := fmt.Sprintf("Clients can connect to the keyspace with Secret %s", w.SecretName)
 	if w.Lowered != "" {
-		message += "; the limits of the cluster give it " + w.Lowered
+		message += "; the cluster's limits cap it at " + w.Lowered
 	}
 	if w.BundleTooLarge {
 		message += fmt.Sprintf("; CAs added to its %s are not trusted, because the bundle exceeds %s", keyTrusted, bytesText(maxBundleBytes))
@@ -104,31 +109,32 @@ func serving(w *World) Decision {
 	return Decision{Ready: true, Reason: "Serving", Message: message}
 }
 
-// deleting deletes the data before the object goes. If the cluster has served the object, it does not
-// matter whether it still admits the namespace: the data belong to this object all the same.
+// planDeletion deletes the data before the finalizer is removed. If the cluster has ever served the object,
+// the data belongs to the object even if the cluster no longer allows its namespace.
 func deleting(w *World) Decision {
 	switch {
 	case !w.Finalizer:
-		return Decision{Reason: "Deleting", Message: "the MetaStoreKeyspace is being deleted"}
+		return Decision{Reason: "Deleting", Message: "The MetaStoreKeyspace is being deleted"}
 	case w.NeverServed:
-		return Decision{Action: DropFinalizer, Reason: "NeverServed", Message: "no cluster has served this MetaStoreKeyspace, so there are no data to delete"}
+		return Decision{Action: DropFinalizer, Reason: "NeverServed", Message: "No cluster has served this MetaStoreKeyspace, so there is no data to delete"}
 	case !w.DeleteData:
-		return Decision{Action: DropFinalizer, Reason: "DataKept", Message: fmt.Sprintf("the cluster keeps the keyspace %s with its data", w.Name)}
+		return Decision{Action: DropFinalizer, Reason: "DataKept", Message: fmt.Sprintf("Keeping keyspace %s and its data in the cluster", w.Name)}
 	case w.ClusterGone && w.BackupOwed:
 		return Decision{
 			Reason: "ClusterMissing", Stalled: true,
-			Message: fmt.Sprintf("the keyspace %s has no final backup, because its cluster no longer exists; recreate the cluster on its PVCs to take the backup, "+
-				"or set spec.deletionPolicy to Retain to delete this object without one", w.Name),
+			Message: fmt.Sprintf("Keyspace %s has no final backup, because its cluster no longer exists; recreate the cluster on its "+
+				"PVCs to take the backup, or set spec.deletionPolicy to Retain to delete this object without one", w.Name),
 		}
 	case w.ClusterGone:
-		return Decision{Action: DropFinalizer, Reason: "ClusterGone", Message: "there is no cluster that has the keyspace"}
+		return Decision{Action: DropFinalizer, Reason: "ClusterGone", Message: "No cluster holds the keyspace, so there is no data to delete"}
 	case w.Silent != nil:
-		return w.warnOfClusterDeletion(Decision{Reason: w.Silent.Reason, Message: w.Silent.Message + "; to keep the data and let the object go, set spec.deletionPolicy to Retain"})
+		return w.warnOfClusterDeletion(Decision{Reason: w.Silent.Reason, Message: w.Silent.Message + "; to delete this object and keep the data, set " +
+			"spec.deletionPolicy to Retain"})
 	case w.Present != nil:
 		if d, done := w.lastBackup(); !done {
 			return w.warnOfClusterDeletion(d)
 		}
-		return Decision{Action: Delete, Reason: "Deleting", Message: fmt.Sprintf("the keyspace %s is deleted with its data", w.Name)}
+		return Decision{Action: Delete, Reason: "Deleting", Message: fmt.Sprintf("Deleting keyspace %s and its data", w.Name)}
 	}
-	return Decision{Action: DropFinalizer, Reason: "DataDeleted", Message: fmt.Sprintf("the cluster has no keyspace %s any more", w.Name)}
+	return Decision{Action: DropFinalizer, Reason: "DataDeleted", Message: fmt.Sprintf("Keyspace %s no longer exists in the cluster", w.Name)}
 }

@@ -1,136 +1,143 @@
-// Package keyspace decides what happens to a MetaStoreKeyspace, and what its Secret has.
+// Package keyspace plans the reconciliation of a MetaStoreKeyspace, and computes the contents of its Secret.
 //
-// Next is pure: the same world gives the same decision, which is one step with its reason, or a
-// wait. It remembers nothing, so an operator that stops between any two steps can go on later. The
-// controller makes the world, takes the step, and reports.
+// Next is a pure function of the observed State. It returns one Decision: a step with its reason, or a wait.
+// The package keeps no state, so the operator can restart between any two steps. The controller observes the
+// state, executes the step, and writes the status.
 package keyspace
 
 import "metastore.io/metastore/operator/member"
 
-// World holds all facts for a decision, observed at the same time.
+// State is the observed state from which Next decides.
 type World struct {
-	// Name is the keyspace's name in the cluster. No other object ever has the same.
+	// Name is the keyspace's name in the cluster. It is unique to the object's namespace and name.
 	Name string
-	// SecretName is the Secret that opens it.
+	// SecretName is the name of the Secret with the keyspace's credentials.
 	SecretName string
-	// LastBackup has to be complete before the data are deleted; nil: none is asked for.
+	// FinalBackup must complete before the data is deleted. It is nil if no final backup is required.
 	LastBackup *Backup
-	// BackupOwed is true if the spec asks for a final backup, and clients may have written data.
+	// FinalBackupRequired is true if the spec asks for a final backup, and clients may have written data.
 	BackupOwed bool
-	// NamespaceDeleting says that the object's namespace is being deleted, so that no backup can be
-	// made in it. It is observed while a last backup is missing.
+	// NamespaceDeleting is true if the object's namespace is being deleted, so that no backup can be created
+	// in it. It is observed only while the final backup is outstanding.
 	NamespaceDeleting bool
-	// NoAccess says that no Secret of this object opens the keyspace, so that no last backup can be made.
+	// NoCredentials is true if the object has no Secret for the keyspace, so that no final backup can be
+	// taken.
 	NoAccess bool
-	// SecretHeld says that the Secret has a finalizer for the last backup, and may be needed no more.
+	// SecretHasFinalizer is true if the Secret still has the finalizer that keeps it for the final backup,
+	// and may no longer be needed.
 	SecretHeld bool
-	// DeleteData says that the data are to be deleted with the object. Finalizer says that the
-	// object has the finalizer for this.
+	// DeleteData is true if the data should be deleted with the object, and HasFinalizer if the object has
+	// the finalizer for that.
 	DeleteData, Finalizer bool
 	Deleting              bool
-	// Created says that the cluster had the keyspace before.
+	// Created is true if the keyspace has existed in the cluster before.
 	Created bool
 
-	// ClusterGone says that the cluster does not exist, or cannot have keyspaces. So there is
-	// nothing to delete either.
+	// ClusterGone is true if the cluster does not exist or does not support keyspaces, so that there is no
+	// data to delete.
 	ClusterGone bool
 	// ClusterDeleting is true while the cluster is being deleted, perhaps with its PVCs.
 	ClusterDeleting bool
-	// NeverServed says that the cluster does not serve this object, and never did. So nothing in the
-	// cluster is this object's, and nobody asks the members about it.
+	// NeverServed is true if the cluster rejects this object and has never served it. The object then owns
+	// nothing in the cluster, and the members are not queried.
 	NeverServed bool
-	// Silent is why the members cannot be asked now; nil if they can. Everything below is known
-	// only then.
+	// Unreachable, if not nil, is why the members cannot be queried now. The following fields are valid only
+	// if it is nil.
 	Silent *Hindrance
-	// Refused is why the cluster does not serve this object; nil if it does.
+	// Rejected, if not nil, is why the cluster does not serve this object.
 	Refused *Hindrance
-	// Unnamed is why clients do not find the keyspace by its name; nil if they do.
+	// Unroutable, if not nil, is why clients cannot reach the keyspace by its DNS name.
 	Unnamed *Hindrance
-	// Awaits says how the restore is going that the keyspace begins with; nil if there is none, or if it
-	// is over. Until then SecretName is the Secret for that restore, and clients have none.
+	// PendingRestore describes the progress of the bootstrap restore. It is nil if there is no such restore,
+	// or if it has completed. Until then, SecretName is the restore's Secret, and clients have none.
 	Awaits *Hindrance
-	// Loading says that this restore has started its Job, and has not failed.
+	// Loading is true if the bootstrap restore has started its Job and has not failed.
 	Loading bool
-	// Present is the keyspace as the members have it; nil: they have none.
+	// Current is the keyspace as the members report it, or nil if it does not exist.
 	Present *member.Keyspace
-	// Recoverable says that the members have a deleted keyspace of this name that can still be undeleted.
+	// Recoverable is true if the cluster has a soft-deleted keyspace with this name.
 	Recoverable bool
-	// BundleTooLarge says that Wanted lacks CAs of the Secret, because its bundle exceeds the size limit.
+	// BundleTooLarge is true if Desired omits some of the Secret's CAs, because the bundle exceeds the size
+	// limit.
 	BundleTooLarge bool
-	// Wanted are the settings that it is to have. Lowered names the limits that are lower than the object
-	// asks for, since the cluster allows no more; empty: there are none.
+	// Desired holds the settings that the keyspace should have. Lowered lists the settings that the cluster's
+	// limits have capped, and is empty if there are none.
 	Wanted  member.KeyspaceSettings
 	Lowered string
-	// Limited has the limits of Wanted and the authority of Present; nil if the keyspace has these limits already.
+	// LimitsUpdate combines the limits of Desired with the client CA of Current. It is nil if the keyspace
+	// already has these limits.
 	Limited *member.KeyspaceSettings
-	// MostQuota says that Wanted has the largest quota that the cluster allows.
+	// AtMaxQuota is true if Desired has the largest quota that the cluster allows.
 	MostQuota bool
-	// SecretTaken says that the Secret's name belongs to a Secret that is not this object's.
+	// SecretTaken is true if a Secret with this name exists and does not belong to this object.
 	SecretTaken bool
 	// SecretUntrusted narrows SecretTaken: the Secret was written for this keyspace, which no longer trusts its CA.
 	SecretUntrusted bool
 	// SecretAbandoned is true if the Secret of an earlier object is left over and still has the finalizer,
 	// which only this object can remove.
 	SecretAbandoned bool
-	// SecretDiffers says that the Secret has to be written.
+	// SecretDiffers is true if the Secret has to be created or updated.
 	SecretDiffers bool
 }
 
-// FoundData says that the keyspace was to begin with a restore, but already has data. They come from an earlier
-// object of this name, or were written while it waited. The restore must not replace them.
+// HasUnexpectedData reports whether a keyspace that waits for its bootstrap restore already contains data.
+// Such data comes from a previous object with this name, or was written during the wait, and the restore must
+// not replace it.
 func (w *World) FoundData() bool { return w.expectsNoData() && w.Present.Keys > 0 }
 
-// ContentsUnknown says that the members do not tell whether there are such data. They do not while the keyspace is
-// being made, moved or imported.
+// ContentsUnknown reports whether the members cannot tell yet if there is unexpected data. This is the case
+// while the keyspace is being created, moved or imported.
 func (w *World) ContentsUnknown() bool { return w.expectsNoData() && w.Present.Revision == 0 }
 
-// expectsNoData says that the keyspace waits for its restore, and that this cannot have written to it yet.
+// expectsNoData reports whether the keyspace waits for a bootstrap restore that cannot have written to it
+// yet.
 func (w *World) expectsNoData() bool {
 	return w.Awaits != nil && w.Present != nil && (!w.Created || !w.Loading)
 }
 
-// Hindrance is why nothing can be done now.
+// Blocker is a reason why reconciliation cannot make progress now.
 type Hindrance struct {
 	Reason, Message string
-	// Input says that only a person can end it.
+	// NeedsUser is true if only the user can resolve the blocker.
 	Input bool
 }
 
-// Action is the kind of a step. Each is one call that changes something, and safe to repeat.
+// Action is a step that the controller takes. Each is a single idempotent API call. The values appear in
+// events and logs.
 type Action string
 
 const (
-	// Nothing: the decision is a wait, or nothing is left to do.
+	// Nothing means that the decision is a wait, or that no work is left.
 	Nothing Action = ""
-	// AddFinalizer makes the deletion of the object wait until its data are deleted, and
-	// DropFinalizer lets the object go.
+	// AddFinalizer delays the deletion of the object until its data is deleted, and RemoveFinalizer allows
+	// the deletion to complete.
 	AddFinalizer  Action = "AddFinalizer"
 	DropFinalizer Action = "DropFinalizer"
 	WriteSecret   Action = "WriteSecret"
 	Create        Action = "CreateKeyspace"
 	Change        Action = "ChangeKeyspace"
-	// Limit changes the limits alone, and leaves the authority as it is.
+	// UpdateLimits changes only the limits, and leaves the client CA unchanged.
 	Limit Action = "LimitKeyspace"
-	// Disarm lets a keyspace take puts again that was full.
+	// Disarm clears the NOSPACE alarm, so that the keyspace accepts puts again.
 	Disarm Action = "DisarmKeyspace"
 	Delete Action = "DeleteKeyspace"
-	// Begin gives up the restore that the keyspace was to begin with.
+	// SkipBootstrap marks the keyspace as bootstrapped without running its restore.
 	Begin Action = "BeginKeyspace"
-	// BackUp makes LastBackup.
+	// BackUp creates State.FinalBackup.
 	BackUp Action = "BackUpKeyspace"
-	// ReleaseSecret takes the finalizer for the last backup from the Secret.
+	// ReleaseSecret removes the finalizer that keeps the Secret for the final backup.
 	ReleaseSecret Action = "ReleaseSecret"
 )
 
-// Decision is the outcome of Next.
+// Decision is the result of Next.
 type Decision struct {
 	Action Action
-	// Reason is one word for programs, Message one sentence for people.
+	// Reason and Message are used in conditions and events.
 	Reason, Message string
-	// Ready says that clients can use the keyspace, and nothing is left to do.
+	// Ready is true if clients can use the keyspace and no work is left.
 	Ready bool
-	// Stalled says that a person has to change something.
+	// Stalled is true if progress requires a change by the user.
 	Stalled bool
-	// Warning says that the step is worth an event of type Warning.
+	// Warning is true if the event should have the type Warning.
 	Warning bool
 }

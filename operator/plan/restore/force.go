@@ -2,31 +2,33 @@ package restore
 
 import "metastore.io/metastore/api/v1alpha1"
 
-// forceNewCluster allows the cluster to recover its quorum, as the annotation would,
-// and follows what becomes of that.
+// forceNewCluster authorizes quorum recovery, as the recover-quorum annotation would, and tracks its
+// progress.
 func (w *World) forceNewCluster() Decision {
 	const step = v1alpha1.RestoreStepRecover
 	c := w.Cluster
 	switch {
 	case c == nil:
-		return w.wait(v1alpha1.RestoreStepPrepare, w.Limits.MissingTimeout, "ClusterMissing", "the cluster does not exist yet")
+		return w.wait(v1alpha1.RestoreStepPrepare, w.Limits.MissingTimeout, "ClusterMissing", "Waiting for the MetaStoreCluster to be created")
 	case c.Recovering:
-		return w.wait(step, w.Limits.ServeTimeout, "Recovering", "the cluster begins anew: %s", c.Message)
+		return w.wait(step, w.Limits.ServeTimeout, "Recovering", "Forcing a new cluster: %s", c.Message)
 	case c.Available && w.Step != step:
-		return failed(step, Failure{"QuorumServes", "a quorum of the cluster serves; there is nothing to begin anew"})
+		return failed(step, Failure{"QuorumServes", "The cluster has a quorum, so there is no need to force a new cluster"})
 	case c.Available && c.Recovered:
-		return Decision{Step: step, Outcome: Complete, Reason: "Recovered", Message: "the cluster has begun anew and serves"}
+		return Decision{Step: step, Outcome: Complete, Reason: "Recovered", Message: "A new cluster was forced and is serving"}
 	case c.Available:
-		return Decision{Step: step, Outcome: Complete, Reason: "QuorumServes", Message: "a quorum of the cluster serves again"}
+		return Decision{Step: step, Outcome: Complete, Reason: "QuorumServes", Message: "The cluster has regained its quorum"}
 	case c.Paused:
-		return w.wait(v1alpha1.RestoreStepPrepare, 0, "Paused", "the cluster is paused")
+		return w.wait(v1alpha1.RestoreStepPrepare, 0, "Paused", "Waiting for the cluster to be unpaused")
 	case w.CarriedOut && w.Step != step:
-		return failed(step, Failure{"CarriedOut", "a restore of this name has allowed the cluster to begin anew already, and is not repeated; to allow it again, make the restore with another name"})
+		return failed(step, Failure{"CarriedOut", "A restore with this name has already allowed forcing a new cluster, and is not " +
+			"repeated; to allow it again, create a restore with another name"})
 	case !c.RecoveryAllowed && c.Unreported && !c.DataLost:
-		return w.wait(v1alpha1.RestoreStepPrepare, w.Limits.ServeTimeout, "ClusterUnknown", "%s; to begin anew without the members that are silent, set the cluster's annotation %s to %s",
+		return w.wait(v1alpha1.RestoreStepPrepare, w.Limits.ServeTimeout, "ClusterUnknown", "%s; to force a new cluster without the "+
+			"unreachable members, set the cluster's annotation %s to %s",
 			w.unknownCluster(), v1alpha1.AnnotationRecoverQuorum, c.NextPermission)
-	case !c.RecoveryAllowed && !c.Recovered && !w.CarriedOut: // once
-		return act(Allow, step, "Confirmed", "the cluster may begin anew from the best member that is left")
+	case !c.RecoveryAllowed && !c.Recovered && !w.CarriedOut: // authorize only once
+		return act(Allow, step, "Confirmed", "Allowing the operator to force a new cluster from the most up-to-date surviving member")
 	}
-	return w.wait(step, w.Limits.ServeTimeout, "Recovering", "the cluster looks for a member to begin anew from: %s", c.Message)
+	return w.wait(step, w.Limits.ServeTimeout, "Recovering", "Looking for a surviving member to force a new cluster from: %s", c.Message)
 }

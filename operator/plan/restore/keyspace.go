@@ -2,11 +2,12 @@ package restore
 
 import "metastore.io/metastore/api/v1alpha1"
 
-// restoreKeyspace replaces the contents of a keyspace. A single Job does that: it verifies the artifact
-// first, and the keyspace is as it was until all new contents are there. So there is nothing to undo.
+// restoreKeyspace replaces the contents of a keyspace with a single Job. The Job verifies the artifact first,
+// and the keyspace is unchanged until all new contents are loaded, so there is nothing to roll back.
 //
-// Before the restore is complete, the keyspace notes it. A restore that somebody makes again is then
-// not repeated, and a keyspace that begins with it lets its clients in.
+// The restore is recorded on the MetaStoreKeyspace before it completes. The record keeps a recreated
+// MetaStoreRestore from running again, and opens a keyspace that is bootstrapped from this restore to its
+// clients.
 func (w *World) restoreKeyspace() Decision {
 	const step = v1alpha1.RestoreStepLoad
 	switch j, begun := w.Jobs[Load]; {
@@ -15,25 +16,25 @@ func (w *World) restoreKeyspace() Decision {
 			return *d
 		}
 	case w.Keyspace != nil && w.Keyspace.IsNew && !j.Terminating:
-		d := act(StopJob, step, "KeyspaceChanged", "somebody has made the MetaStoreKeyspace anew; the restore begins again")
+		d := act(StopJob, step, "KeyspaceChanged", "The MetaStoreKeyspace was recreated; restarting the restore")
 		d.Task = Load
 		return d
 	case j.Terminating:
-		return w.wait(step, w.Limits.StopTimeout, "JobStopping", "an earlier Job of the restore stops")
+		return w.wait(step, w.Limits.StopTimeout, "JobStopping", "Waiting for the previous restore Job to stop")
 	}
-	loaded, d := w.job(Load, step, "the keyspace gets the contents of the artifact")
+	loaded, d := w.job(Load, step, "Loading the backup into the keyspace")
 	switch {
 	case d != nil:
 		return *d
 	case loaded.Failure != nil:
 		return failed(step, *loaded.Failure)
 	case w.Keyspace != nil && !w.Keyspace.Noted:
-		return act(NoteDone, step, "Loaded", "the keyspace has the contents of the artifact")
+		return act(NoteDone, step, "Loaded", "The keyspace was restored from the backup")
 	}
-	return Decision{Step: step, Outcome: Complete, Reason: "Restored", Message: "the keyspace has the contents of the artifact"}
+	return Decision{Step: step, Outcome: Complete, Reason: "Restored", Message: "The keyspace was restored from the backup"}
 }
 
-// keyspacePrecondition returns the wait or the failure that keeps the Job from starting; nil: it can
+// keyspacePrecondition returns the wait or failure that keeps the Job from starting, or nil if the Job can
 // start.
 func (w *World) keyspacePrecondition() *Decision {
 	const step = v1alpha1.RestoreStepPrepare
@@ -41,19 +42,22 @@ func (w *World) keyspacePrecondition() *Decision {
 	var d Decision
 	switch {
 	case k == nil:
-		d = w.wait(step, w.Limits.MissingTimeout, "KeyspaceMissing", "the MetaStoreKeyspace does not exist yet")
+		d = w.wait(step, w.Limits.MissingTimeout, "KeyspaceMissing", "Waiting for the MetaStoreKeyspace to be created")
 	case k.Deleting:
-		d = w.wait(step, w.Limits.MissingTimeout, "KeyspaceDeleting", "the MetaStoreKeyspace is being deleted")
+		d = w.wait(step, w.Limits.MissingTimeout, "KeyspaceDeleting", "The MetaStoreKeyspace is being deleted")
 	case w.CarriedOut && k.Awaits:
-		d = failed(step, Failure{"CarriedOut", "the keyspace has begun already, and keeps what it has; to lose all writes since then, make a restore with another name, and confirm the keyspace's"})
+		d = failed(step, Failure{"CarriedOut", "The keyspace is already bootstrapped and keeps its data; to discard all writes " +
+			"since then, create a restore with another name and set spec.confirmKeyspaceName"})
 	case w.CarriedOut:
-		d = failed(step, Failure{"CarriedOut", "a restore of this name and source has replaced the keyspace's data already, and is not repeated; to lose all writes since then, make it with another name"})
+		d = failed(step, Failure{"CarriedOut", "A restore with this name and source has already replaced the keyspace's data, and " +
+			"is not repeated; to discard all writes since then, create a restore with another name"})
 	case !k.Awaits && !w.Confirmed:
-		d = failed(step, Failure{"NotConfirmed", "the keyspace does not begin with this restore, and its data would be lost; to replace them, make a restore that repeats the keyspace's name in spec.confirmKeyspaceName"})
+		d = failed(step, Failure{"NotConfirmed", "The keyspace is not bootstrapped from this restore, so its data would be lost; to " +
+			"replace the data, create a restore with the keyspace's name in spec.confirmKeyspaceName"})
 	case w.Missing != nil:
 		d = w.wait(step, w.Limits.MissingTimeout, w.Missing.Reason, "%s", w.Missing.Message)
 	case !k.Usable:
-		d = w.wait(step, w.Limits.MissingTimeout, "KeyspaceNotReady", "the keyspace cannot be restored yet: %s", k.Message)
+		d = w.wait(step, w.Limits.MissingTimeout, "KeyspaceNotReady", "The keyspace cannot be restored yet: %s", k.Message)
 	default:
 		return nil
 	}

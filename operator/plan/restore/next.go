@@ -9,7 +9,7 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
-// Next decides what to do.
+// Next returns the next step for a MetaStoreRestore.
 func Next(w World) Decision {
 	switch {
 	case w.Finished:
@@ -19,7 +19,7 @@ func Next(w World) Decision {
 	case w.Deleting:
 		return w.abandon()
 	case !w.HasFinalizer:
-		return act(Hold, v1alpha1.RestoreStepPrepare, "Begun", "the restore begins")
+		return act(Hold, v1alpha1.RestoreStepPrepare, "Begun", "Starting the restore")
 	case w.Mode == v1alpha1.RestoreForceNewCluster:
 		return w.forceNewCluster()
 	case w.Mode == v1alpha1.RestoreKeyspace:
@@ -28,18 +28,19 @@ func Next(w World) Decision {
 	return w.proceed()
 }
 
-// proceed takes the next step, judging by the mark.
+// proceed returns the next step of a cluster restore, based on the phase in the marker.
 func (w *World) proceed() Decision {
 	_, filling := w.Jobs[Fill]
 	switch {
 	case w.Mark == nil && filling:
-		return failed(v1alpha1.RestoreStepFill, Failure{"MarkLost", "the first member's claim, or the restore's annotation on it, was deleted during the restore"})
+		return failed(v1alpha1.RestoreStepFill, Failure{"MarkLost", "The first member's PVC, or its restore annotation, was deleted during the restore"})
 	case w.Mark == nil:
 		return w.prepare()
 	case w.Cluster == nil:
-		return w.wait(v1alpha1.RestoreStepPrepare, w.Limits.MissingTimeout, "ClusterMissing", "the cluster was deleted; the restore goes on when it is back")
+		return w.wait(v1alpha1.RestoreStepPrepare, w.Limits.MissingTimeout, "ClusterMissing", "The MetaStoreCluster was deleted; the restore "+
+			"continues when it is recreated")
 	case w.Cluster.Paused:
-		return w.wait(w.Step, 0, "Paused", "the cluster is paused")
+		return w.wait(w.Step, 0, "Paused", "Waiting for the cluster to be unpaused")
 	case w.Mark.Undo != nil:
 		return w.undo()
 	}
@@ -51,29 +52,29 @@ func (w *World) proceed() Decision {
 	case plan.RestoreServing:
 		return w.finish()
 	}
-	return w.wait(v1alpha1.RestoreStepStop, w.Limits.StopTimeout, "MembersStopping", "every member of the cluster stops: %s", w.Cluster.Message)
+	return w.wait(v1alpha1.RestoreStepStop, w.Limits.StopTimeout, "MembersStopping", "Stopping all members: %s", w.Cluster.Message)
 }
 
-// prepare takes the steps that come before any change.
+// prepare returns the steps that precede any change to the cluster.
 func (w *World) prepare() Decision {
 	if d := w.precondition(); d != nil {
 		return *d
 	}
-	verified, d := w.job(Verify, v1alpha1.RestoreStepVerify, "the artifact is verified")
+	verified, d := w.job(Verify, v1alpha1.RestoreStepVerify, "Verifying the backup")
 	switch {
 	case d != nil:
 		return *d
 	case verified.Failure != nil:
 		return failed(v1alpha1.RestoreStepVerify, *verified.Failure)
 	case w.Mode == v1alpha1.RestoreNewCluster:
-		out := act(MakeClaim, v1alpha1.RestoreStepFill, "Verified", "the artifact is whole; the first member gets a volume")
+		out := act(MakeClaim, v1alpha1.RestoreStepFill, "Verified", "The backup passed verification; creating the first member's PVC")
 		out.Phase = plan.RestoreStopped
 		return out
 	}
 	return w.prepareInPlace(verified)
 }
 
-// prepareInPlace makes sure that no revision goes back, backs up the cluster, and stops the members.
+// prepareInPlace checks that no revision will go backwards, backs up the cluster, and stops the members.
 func (w *World) prepareInPlace(verified Job) Decision {
 	const step = v1alpha1.RestoreStepStop
 	c := w.Cluster
@@ -81,7 +82,7 @@ func (w *World) prepareInPlace(verified Job) Decision {
 	bump := w.inPlaceBump(lead)
 	if bump <= lead {
 		return failed(v1alpha1.RestoreStepVerify, Failure{"RevisionBehind", fmt.Sprintf(
-			"the artifact has revision %d and revisionBump is %d, but the cluster is at revision %d; allowed is a revisionBump above %d",
+			"The backup is at revision %d and revisionBump is %d, but the cluster is at revision %d; use a revisionBump above %d",
 			verified.Revision, w.Bump, c.Revision, lead)})
 	}
 	if w.BackupFirst {
@@ -89,13 +90,13 @@ func (w *World) prepareInPlace(verified Job) Decision {
 			return *d
 		}
 	}
-	if c.KeyspacesUnknown != "" && c.Available { // a broken cluster must remain restorable, so the wait is limited
-		d := w.wait(step, w.Limits.MissingTimeout, "KeyspacesUnknown", "the members do not report the revisions of their keyspaces: %s", c.KeyspacesUnknown)
+	if c.KeyspacesUnknown != "" && c.Available { // a broken cluster must remain restorable, so the wait is bounded
+		d := w.wait(step, w.Limits.MissingTimeout, "KeyspacesUnknown", "Waiting for the members to report the revisions of their keyspaces: %s", c.KeyspacesUnknown)
 		if !d.Overdue(w.Now) {
 			return d
 		}
 	}
-	out := act(MakeClaim, step, "Verified", "the artifact is whole; the members stop")
+	out := act(MakeClaim, step, "Verified", "The backup passed verification; stopping the members")
 	out.Phase = plan.RestoreStopping
 	if w.Claim {
 		out.Action = MarkClaim
@@ -105,16 +106,16 @@ func (w *World) prepareInPlace(verified Job) Decision {
 		out.Message += fmt.Sprintf("; the revision bump is raised to %d, because a keyspace is at revision %d", bump, c.KeyspaceRevision)
 	}
 	if bump < c.KeyspaceRevision {
-		out.Message += "; the highest revision of a keyspace is beyond the limit of the bump, and may go back"
+		out.Message += "; the highest keyspace revision exceeds the limit of the bump, and may go backwards"
 	}
 	if c.KeyspacesUnknown != "" {
-		out.Message += "; the revisions of keyspaces are taken from the MetaStoreKeyspaces only: " + c.KeyspacesUnknown
+		out.Message += "; keyspace revisions were read only from the MetaStoreKeyspaces: " + c.KeyspacesUnknown
 	}
 	return out
 }
 
-// precondition returns the wait or the failure that keeps the restore from beginning; nil: it
-// can begin.
+// precondition returns the wait or failure that keeps the restore from starting, or nil if the restore can
+// start.
 func (w *World) precondition() *Decision {
 	const step = v1alpha1.RestoreStepPrepare
 	c := w.Cluster
@@ -128,158 +129,161 @@ func (w *World) precondition() *Decision {
 	}
 	switch {
 	case c == nil:
-		return wait(w.Limits.MissingTimeout, "ClusterMissing", "the cluster does not exist yet")
+		return wait(w.Limits.MissingTimeout, "ClusterMissing", "Waiting for the MetaStoreCluster to be created")
 	case c.Deleting:
-		return wait(w.Limits.MissingTimeout, "ClusterDeleting", "the cluster is being deleted")
+		return wait(w.Limits.MissingTimeout, "ClusterDeleting", "The cluster is being deleted")
 	case w.Mode == v1alpha1.RestoreNewCluster && c.BootstrapRestore != w.Name:
-		return fail("ClusterNotWaiting", "the cluster does not name this restore in spec.bootstrap.restore; make a new one that does, or use mode InPlace")
+		return fail("ClusterNotWaiting", "The cluster does not reference this restore in spec.bootstrap.restore; create a new "+
+			"cluster that does, or use mode InPlace")
 	case w.Mode == v1alpha1.RestoreNewCluster && c.ClaimsEnding && !c.HasServed:
-		return wait(w.Limits.MissingTimeout, "EarlierCluster", "volumes of an earlier cluster of this name are being deleted; the restore begins once they are gone")
+		return wait(w.Limits.MissingTimeout, "EarlierCluster", "Waiting for the PVCs of a previous cluster with this name to be deleted")
 	case w.Mode == v1alpha1.RestoreNewCluster && w.CarriedOut:
-		return fail("CarriedOut", "a restore of this name and source has filled the cluster already, and is not repeated: the cluster goes on with its "+
-			"volumes; to lose all writes since then, use mode InPlace")
+		return fail("CarriedOut", "A restore with this name and source has already bootstrapped the cluster, and is not repeated: "+
+			"the cluster continues with its volumes; to discard all writes since then, use mode InPlace")
 	case w.Mode == v1alpha1.RestoreNewCluster && c.HasServed:
-		return fail("ClusterHasData", "the cluster has begun already; use mode InPlace")
+		return fail("ClusterHasData", "The cluster is already bootstrapped; use mode InPlace")
 	case w.Mode == v1alpha1.RestoreNewCluster && c.Unreported:
-		return fail("ClusterHasData", "there are volumes of an earlier cluster of this name; the condition Ready of the cluster says how to go on with them; delete their claims only if nobody needs what they hold")
+		return fail("ClusterHasData", "PVCs of a previous cluster with this name exist; the cluster's Ready condition explains how "+
+			"to reuse them; delete them only if their data is not needed")
 	case w.CarriedOut:
-		return fail("CarriedOut", "a restore of this name and source has replaced the cluster's data already, and is not repeated; to lose all "+
-			"writes since then, make it with another name")
+		return fail("CarriedOut", "A restore with this name and source has already replaced the cluster's data, and is not "+
+			"repeated; to discard all writes since then, create a restore with another name")
 	case w.OtherMark != "":
-		return wait(0, "OtherRestore", "restore "+w.OtherMark+" of the same cluster goes on")
+		return wait(0, "OtherRestore", "Waiting for restore "+w.OtherMark+" of the same cluster to finish")
 	case w.Mode == v1alpha1.RestoreInPlace && c.BootstrapRestore != "" && !c.HasServed && !w.Claim: // GitOps applies old restores along with the new one
-		return wait(w.Limits.MissingTimeout, "OtherRestore", "the cluster is first bootstrapped by restore "+c.BootstrapRestore+", which spec.bootstrap names; "+
-			"if that restore is gone or has failed, recreate it with mode NewCluster and the backup that you want")
+		return wait(w.Limits.MissingTimeout, "OtherRestore", "Waiting for the cluster to be bootstrapped by restore "+c.BootstrapRestore+", which spec.bootstrap references; if that "+
+			"restore is gone or has failed, recreate it with mode NewCluster and the backup that you want")
 	case w.Mode == v1alpha1.RestoreNewCluster && w.Claim:
-		return fail("ClusterHasData", "the volume of the first member exists already; delete its claim if nobody needs what it holds, or use mode InPlace")
+		return fail("ClusterHasData", "The first member's PVC already exists; delete it if its data is not needed, or use mode InPlace")
 	case c.Paused:
-		return wait(0, "Paused", "the cluster is paused")
+		return wait(0, "Paused", "Waiting for the cluster to be unpaused")
 	case c.Hibernated && w.Mode == v1alpha1.RestoreInPlace:
-		return wait(0, "Hibernated", "the cluster sleeps; set its spec.hibernated to false")
+		return wait(0, "Hibernated", "The cluster is hibernated; set its spec.hibernated to false")
 	case c.Invalid != "": // the restored member would not get the settings that it needs
-		return wait(0, plan.ReasonConfigInvalid, "the spec of the cluster cannot be carried out: "+c.Invalid)
+		return wait(0, plan.ReasonConfigInvalid, "The cluster's spec is invalid: "+c.Invalid)
 	case w.Mode == v1alpha1.RestoreInPlace && c.Unreported && !c.DataLost:
-		return wait(w.Limits.ServeTimeout, "ClusterUnknown", w.unknownCluster()+"; to restore all the same, remove the annotation "+plan.AnnotationCluster+" from the claims")
+		return wait(w.Limits.ServeTimeout, "ClusterUnknown", w.unknownCluster()+"; to restore anyway, remove the annotation "+plan.AnnotationCluster+" from the PVCs")
 	case w.ClaimEnding:
-		return wait(w.Limits.MissingTimeout, "ClaimDeleted", "somebody has deleted the claim of the first member, and its data are lost when its pod ends; "+
-			"if nobody needs them, delete that pod, and the restore begins on a new volume")
+		return wait(w.Limits.MissingTimeout, "ClaimDeleted", "The first member's PVC was deleted, and its data will be lost when "+
+			"its pod terminates; if the data is not needed, delete that pod, and the restore starts on a new volume")
 	case w.Missing != nil:
 		return wait(w.Limits.MissingTimeout, w.Missing.Reason, w.Missing.Message)
 	}
 	return nil
 }
 
-// unknownCluster is why nothing may replace the data of a cluster that was made anew.
+// unknownClusterMessage explains why the data of a recreated MetaStoreCluster must not be replaced yet.
 func (w *World) unknownCluster() string {
-	return "the cluster was made anew, and its volumes have data; the restore waits until it serves, or until it is certain that the data are lost: " + w.Cluster.Message
+	return "The MetaStoreCluster was recreated, and its volumes contain data; waiting until it serves, or until the data is known to be lost: " + w.Cluster.Message
 }
 
-// preRestoreBackup backs up the present data; nil once that is complete.
+// preRestoreBackup backs up the current data. It returns nil once that backup is complete.
 func (w *World) preRestoreBackup() *Decision {
 	const step = v1alpha1.RestoreStepBackup
 	var d Decision
 	switch {
 	case w.Backup == nil:
-		d = act(StartBackup, step, "Verified", "the artifact is whole; the cluster is backed up before its data are replaced")
+		d = act(StartBackup, step, "Verified", "The backup passed verification; backing up the cluster before replacing its data")
 	case w.Backup.Failure != nil:
-		d = failed(step, Failure{"PreRestoreBackupFailed", "the backup before the restore has failed, so nothing was changed: " + w.Backup.Failure.Message})
+		d = failed(step, Failure{"PreRestoreBackupFailed", "The pre-restore backup failed, so nothing was changed: " + w.Backup.Failure.Message})
 	case !w.Backup.Complete:
-		d = w.wait(step, w.Limits.JobTimeout, "BackupRuns", "the cluster is backed up before its data are replaced")
+		d = w.wait(step, w.Limits.JobTimeout, "BackupRuns", "Backing up the cluster before replacing its data")
 	default:
 		return nil
 	}
 	return &d
 }
 
-// fill fills the first member's volume, which no member uses any more.
+// restoreVolume writes the backup to the first member's volume. All members have stopped at this point.
 func (w *World) fill() Decision {
 	const step = v1alpha1.RestoreStepFill
-	filled, d := w.job(Fill, step, "the volume of the first member is to be filled")
+	filled, d := w.job(Fill, step, "Restoring the backup to the first member's volume")
 	switch {
-	case d != nil && d.Action == StartJob && w.Missing != nil: // it went away after the artifact was verified
+	case d != nil && d.Action == StartJob && w.Missing != nil: // an input was deleted after the verification
 		if d := w.wait(step, w.Limits.StartTimeout, w.Missing.Reason, "%s", w.Missing.Message); !d.Overdue(w.Now) {
 			return d
 		}
 		return w.startUndo(step, *w.Missing)
 	case d != nil && d.Reason == jobHindered && d.Overdue(w.Now):
-		return w.startUndo(step, Failure{jobHindered, fmt.Sprintf("%s, for %s; the first member's node has to reach the volume with the backups", d.Message, w.Limits.StartTimeout)})
+		return w.startUndo(step, Failure{jobHindered, fmt.Sprintf("%s; gave up after %s; the volume with the backups must be "+
+			"reachable from the first member's node", d.Message, w.Limits.StartTimeout)})
 	case d != nil:
 		return *d
 	case filled.Failure != nil:
 		return w.startUndo(step, *filled.Failure)
 	case filled.Revision <= w.Mark.RevisionBefore:
-		return w.startUndo(step, Failure{"RevisionBehind", fmt.Sprintf("the restored revision is %d, and the cluster was at %d; give a larger revisionBump", filled.Revision, w.Mark.RevisionBefore)})
+		return w.startUndo(step, Failure{"RevisionBehind", fmt.Sprintf("The restored revision is %d, but the cluster was at "+
+			"revision %d; use a larger revisionBump", filled.Revision, w.Mark.RevisionBefore)})
 	}
-	out := act(MarkClaim, v1alpha1.RestoreStepStart, "Filled", "the volume is filled; the first member starts from it")
+	out := act(MarkClaim, v1alpha1.RestoreStepStart, "Filled", "The first member's volume is restored; starting the member")
 	out.Phase = plan.RestoreStarting
 	return out
 }
 
-// awaitServing waits for the restored member to serve. If it does not serve in time, the old data
-// are put back, unless clients may have written to the restored data, perhaps while the operator
-// was away. Only a person may give up such writes. While there is no pod that could serve,
-// nothing is known about them.
+// awaitServing waits for the restored member to serve. On timeout the restore is rolled back, unless clients
+// may have written to the restored data, perhaps while the operator was down. Only the user may discard such
+// writes. While there is no pod that could serve, the operator cannot tell whether there were any.
 func (w *World) awaitServing() Decision {
 	const step = v1alpha1.RestoreStepStart
 	if w.Cluster.SeedServed && !w.Mark.Served {
-		return act(MarkServed, step, "MemberServed", "the restored member has served")
+		return act(MarkServed, step, "MemberServed", "The restored member has started serving")
 	}
 	since := w.Mark.PhaseAt
 	if w.Cluster.SeedStartedAt.After(since) {
 		since = w.Cluster.SeedStartedAt
 	}
-	d := act(Nothing, step, "MemberStarting", "the first member starts: %s", w.Cluster.Message)
+	d := act(Nothing, step, "MemberStarting", "Starting the first member: %s", w.Cluster.Message)
 	d.Deadline = since.Add(w.Limits.ServeTimeout)
 	switch late := d.Overdue(w.Now); {
 	case !late:
 	case w.Mark.Served && w.Cluster.PasswordRefused:
-		d.Reason, d.Message = "PasswordUnknown", "the restored member serves, but refuses the operator: its users and passwords are those of the "+
-			"backup, and the operator does not know the password that root had then; write that one into the Secret of "+
+		d.Reason, d.Message = "PasswordUnknown", "The restored member is serving, but rejects the operator's credentials: its users "+
+			"and passwords come from the backup; put the root password from the time of the backup into the Secret of "+
 			"spec.auth.rootCredentialsSecretRef, and change the password afterwards; "+w.ifDeleted()
 	case w.Mark.Served:
-		d.Reason, d.Message = "NotConfirmed", fmt.Sprintf("the restored member has served, but the cluster does not confirm that: %s; %s", w.Cluster.Message, w.ifDeleted())
+		d.Reason, d.Message = "NotConfirmed", fmt.Sprintf("The restored member has served, but the cluster has not confirmed it: %s; %s", w.Cluster.Message, w.ifDeleted())
 	case w.Cluster.SeedStartedAt.IsZero():
-		d.Reason, d.Message = "PodMissing", fmt.Sprintf("the restored member has no pod that can start: %s; %s", w.Cluster.Message, w.ifDeleted())
+		d.Reason, d.Message = "PodMissing", fmt.Sprintf("The restored member has no pod that can start: %s; %s", w.Cluster.Message, w.ifDeleted())
 	default:
-		return w.startUndo(step, Failure{"NotServing", fmt.Sprintf("the restored member did not serve within %s: %s", w.Limits.ServeTimeout, w.Cluster.Message)})
+		return w.startUndo(step, Failure{"NotServing", fmt.Sprintf("The restored member did not start serving within %s: %s", w.Limits.ServeTimeout, w.Cluster.Message)})
 	}
 	return d
 }
 
-// ifDeleted explains what happens to the data if the user deletes the MetaStoreRestore after
-// clients may have written to the restored data.
+// deletionHint explains what happens to the data if the user deletes the MetaStoreRestore after clients may
+// have written to the restored data.
 func (w *World) ifDeleted() string {
 	if w.Mode == v1alpha1.RestoreNewCluster {
 		return "if you delete this MetaStoreRestore, a cluster that has served keeps its data"
 	}
-	return "to have the old data back without the writes since then, delete this MetaStoreRestore"
+	return "to roll back to the previous data and discard all writes since the restore, delete this MetaStoreRestore"
 }
 
-// finish deletes the old data. If this fails, or if there is no room for its Job, the restore
-// still counts as complete, because the other members join only afterwards.
+// finish deletes the previous data. The restore completes even if that Job fails or cannot be scheduled,
+// because the other members cannot join until it does.
 func (w *World) finish() Decision {
 	const step = v1alpha1.RestoreStepFinish
-	message := "the cluster serves what was restored"
+	message := "The cluster is serving the restored data"
 	if w.Mode == v1alpha1.RestoreInPlace {
-		finished, d := w.job(Finish, step, "the old data are deleted from the volume of the first member")
+		finished, d := w.job(Finish, step, "Deleting the previous data from the first member's volume")
 		switch {
 		case d != nil && d.Reason == jobHindered && d.Overdue(w.Now):
-			finished.Failure = &Failure{jobHindered, cmp.Or(finished.Trouble, "the pod of its Job does not start")}
+			finished.Failure = &Failure{jobHindered, cmp.Or(finished.Trouble, "the Job's pod did not start")}
 		case d != nil:
 			return *d
 		}
 		if finished.Failure != nil {
-			message += fmt.Sprintf("; the old data could not be deleted from the first member's volume: %s; to delete them, run %s in its pod", finished.Failure.Message, w.FinishCommand)
+			message += fmt.Sprintf("; the previous data could not be deleted from the first member's volume: %s; to delete it, run %s in the member's pod", finished.Failure.Message, w.FinishCommand)
 		}
 	}
 	return Decision{Step: step, Outcome: Complete, Reason: "Restored", Message: message}
 }
 
-// startUndo begins to undo the restore.
+// startUndo starts to roll back the restore.
 func (w *World) startUndo(step v1alpha1.RestoreStepName, why Failure) Decision {
-	next := "the old data come back"
+	next := "rolling back to the previous data"
 	if w.Mode == v1alpha1.RestoreNewCluster {
-		next = "the volume is deleted if nobody has written to it"
+		next = "deleting the volume unless clients have written to it"
 	}
 	d := act(MarkClaim, step, why.Reason, "%s; %s", why.Message, next)
 	d.Phase, d.Undo = plan.RestoreStopping, &why
@@ -287,74 +291,75 @@ func (w *World) startUndo(step v1alpha1.RestoreStepName, why Failure) Decision {
 	return d
 }
 
-// undo restores the old data once nobody uses the volume. If the old data were not replaced
-// yet, its Job does nothing.
+// undo moves the previous data back once the volume is unused. Its Job does nothing if the previous data was
+// never replaced.
 func (w *World) undo() Decision {
 	const step = v1alpha1.RestoreStepUndo
 	fill, begun := w.Jobs[Fill]
 	switch {
 	case w.Mark.Phase != plan.RestoreStopped:
-		return w.wait(step, w.Limits.StopTimeout, "MembersStopping", "every member stops, so that the old data can come back")
+		return w.wait(step, w.Limits.StopTimeout, "MembersStopping", "Stopping all members to roll back the restore")
 	case begun && !fill.Done && !fill.Terminating:
-		d := act(StopJob, step, w.Mark.Undo.Reason, "the volume is not filled any further")
+		d := act(StopJob, step, w.Mark.Undo.Reason, "Canceling the Job that restores the volume")
 		d.Task = Fill
 		return d
 	case fill.Terminating:
-		return w.wait(step, w.Limits.StopTimeout, "JobStopping", "the Job that fills the volume stops")
+		return w.wait(step, w.Limits.StopTimeout, "JobStopping", "Waiting for the Job that restores the volume to stop")
 	case w.Mode == v1alpha1.RestoreNewCluster:
 		return w.undoNew()
 	}
-	undone, d := w.job(Undo, step, "the old data come back")
+	undone, d := w.job(Undo, step, "Rolling back to the previous data")
 	switch {
 	case d != nil:
 		return *d
 	case undone.Failure != nil:
-		return failed(step, Failure{w.Mark.Undo.Reason, fmt.Sprintf("%s; the Job that puts the old data back has failed; if the first member's volume has a folder data.before-…, they are still there, and data.written-… is the restored copy: %s", w.Mark.Undo.Message, undone.Failure.Message)})
+		return failed(step, Failure{w.Mark.Undo.Reason, fmt.Sprintf("%s; the rollback Job failed; if the first member's volume has "+
+			"a directory data.before-…, it contains the previous data, and data.written-… contains the restored data: %s", w.Mark.Undo.Message, undone.Failure.Message)})
 	}
-	message := w.Mark.Undo.Message + "; the cluster starts again from what it had"
+	message := w.Mark.Undo.Message + "; the cluster is restarting with its previous data"
 	if undone.Message != "" {
-		message += "; " + undone.Message + " in the pod of the first member"
+		message += "; " + undone.Message + " in the first member's pod"
 	}
 	return failed(step, Failure{w.Mark.Undo.Reason, message})
 }
 
-// undoNew looks whether anybody has written to the restored data of a new cluster. Its member may
-// have served while the operator was away, and there is no other copy of those writes.
+// undoNewCluster checks whether clients have written to the restored data of a new cluster. The member may
+// have served while the operator was down, and there is no other copy of those writes.
 func (w *World) undoNew() Decision {
 	const step = v1alpha1.RestoreStepUndo
 	if w.Mark.Unwritten {
 		return failed(step, *w.Mark.Undo)
 	}
-	searched, d := w.job(Undo, step, "the volume is searched for new writes")
+	searched, d := w.job(Undo, step, "Checking the volume for new writes")
 	switch {
 	case d != nil && !(d.Reason == jobHindered && d.Overdue(w.Now)):
 		return *d
 	case d == nil && searched.Failure == nil && searched.Message == "":
-		out := act(MarkClaim, step, w.Mark.Undo.Reason, "nobody has written to the volume")
+		out := act(MarkClaim, step, w.Mark.Undo.Reason, "No client has written to the volume")
 		out.Phase, out.Undo, out.Unwritten = w.Mark.Phase, w.Mark.Undo, true
 		return out
 	}
-	message := w.Mark.Undo.Message + "; the volume of the first member stays, since clients may have written to it: " +
-		"look at it, and delete its claim if nobody needs the data"
+	message := w.Mark.Undo.Message + "; the first member's volume is kept, because clients may have written to it: inspect it, " +
+		"and delete its PVC if the data is not needed"
 	if searched.Message != "" {
 		message += "; " + searched.Message
 	}
 	return failed(step, Failure{w.Mark.Undo.Reason, message})
 }
 
-// cleanUp removes everything that the restore has made, once its end is reported.
-// The cluster goes on when the mark is gone. The Jobs have to go because their pods,
-// even finished ones, keep their claims from being deleted.
+// cleanUp removes everything that the restore has created, once the outcome is in the status. Normal
+// reconciliation of the cluster resumes when the marker is gone. The Jobs must be deleted because their pods,
+// even finished ones, block the deletion of their PVCs.
 func (w *World) cleanUp() Decision {
 	given := w.Mark != nil && w.Mark.Undo != nil && w.Mark.Unwritten && w.Mode == v1alpha1.RestoreNewCluster
 	if w.Mark != nil && !given {
-		return act(EndMark, "", "Finished", "the cluster goes on")
+		return act(EndMark, "", "Finished", "Resuming normal reconciliation of the cluster")
 	}
 	ending := false
 	for _, t := range []Task{Verify, Fill, Undo, Finish, Load} {
 		switch j, ok := w.Jobs[t]; {
 		case ok && !j.Terminating:
-			d := act(StopJob, "", "Finished", "the Job has done its part")
+			d := act(StopJob, "", "Finished", "Deleting a Job that is no longer needed")
 			d.Task = t
 			return d
 		case ok:
@@ -363,34 +368,34 @@ func (w *World) cleanUp() Decision {
 	}
 	switch {
 	case ending, given && w.ClaimEnding:
-		return act(Nothing, "", "Ending", "Jobs and claim are being deleted")
+		return act(Nothing, "", "Ending", "Waiting for the Jobs and the PVC to be deleted")
 	case given:
-		return act(DropClaim, "", "Failed", "the volume that was to be filled is deleted")
+		return act(DropClaim, "", "Failed", "Deleting the PVC that the restore created")
 	case w.HasFinalizer:
-		return act(Release, "", "Finished", "the restore has finished")
+		return act(Release, "", "Finished", "The restore has finished")
 	}
 	return Decision{}
 }
 
-// abandon handles a restore that is deleted before it has finished. It is undone, unless the
-// cluster already serves the restored data.
+// abandon handles a MetaStoreRestore that is deleted before it has finished. The restore is rolled back,
+// unless the cluster is already serving the restored data.
 func (w *World) abandon() Decision {
 	switch {
 	case w.Mode == v1alpha1.RestoreForceNewCluster && w.Cluster != nil && w.Cluster.RecoveryAllowed && !w.Cluster.Recovering:
-		return act(Disallow, "", "Deleted", "the restore is deleted; the permission to begin anew is taken back")
+		return act(Disallow, "", "Deleted", "The restore was deleted; revoking the permission to force a new cluster")
 	case w.keepsRestored():
-		return act(EndMark, "", "Deleted", "the restore is deleted; the restored data stay, since clients may have written to them")
+		return act(EndMark, "", "Deleted", "The restore was deleted; keeping the restored data, because clients may have written to it")
 	case w.Mark == nil, w.Cluster == nil:
-		return act(Release, "", "Deleted", "the restore is deleted")
+		return act(Release, "", "Deleted", "The restore was deleted")
 	case w.Mark.Phase != plan.RestoreServing && w.Mark.Undo == nil:
-		return w.startUndo(w.Step, Failure{"Deleted", "the restore was deleted before it had finished"})
+		return w.startUndo(w.Step, Failure{"Deleted", "The restore was deleted before it finished"})
 	}
 	return w.proceed()
 }
 
-// keepsRestored says that the restored data stay when the restore is deleted. They do if they
-// have served, and there are no old data to put back, or there is no cluster. They also stay if a
-// new cluster has no pod now, since it may have served while the operator was away.
+// keepsRestoredData reports whether the restored data is kept when the MetaStoreRestore is deleted. The data
+// is kept if it has been served, and there is either no previous data to roll back to or no cluster. It is
+// also kept if a new cluster has no pod, because a pod may have served while the operator was down.
 func (w *World) keepsRestored() bool {
 	c, isNew := w.Cluster, w.Mode == v1alpha1.RestoreNewCluster
 	switch {
@@ -402,11 +407,11 @@ func (w *World) keepsRestored() bool {
 	return isNew && w.Mark.Phase == plan.RestoreStarting && (c == nil || c.SeedStartedAt.IsZero())
 }
 
-// jobHindered is the reason when the pod of a Job does not start.
+// reasonJobBlocked is the condition reason while a Job's pod does not start.
 const jobHindered = "JobHindered"
 
-// job makes the Job of a task and waits for it. The decision is nil once the Job is
-// done.
+// runJob creates the Job for a task and waits for it. activity describes the task in progress, as in
+// "Verifying the backup". The decision is nil once the Job has finished.
 func (w *World) job(t Task, step v1alpha1.RestoreStepName, what string) (Job, *Decision) {
 	j, ok := w.Jobs[t]
 	switch {
@@ -415,18 +420,18 @@ func (w *World) job(t Task, step v1alpha1.RestoreStepName, what string) (Job, *D
 		d.Task = t
 		return j, &d
 	case !j.Done && j.Trouble != "" && j.Outdated && !j.Terminating:
-		d := act(StopJob, step, "ImageChanged", "%s, with another image than its Job has, whose pod does not start", what)
+		d := act(StopJob, step, "ImageChanged", "%s: recreating the Job with the current image, because its pod does not start", what)
 		d.Task = t
 		return j, &d
 	case !j.Done && j.TooSmall && !j.Terminating:
-		d := act(StopJob, step, "PodForbidden", "%s, by a Job that requests as much as a member: %s", what, j.Trouble)
+		d := act(StopJob, step, "PodForbidden", "%s: recreating the Job with a member's resource requests, because %s", what, j.Trouble)
 		d.Task = t
 		return j, &d
 	case !j.Done && j.Trouble != "":
-		d := w.wait(step, w.Limits.StartTimeout, jobHindered, "%s, but %s", what, j.Trouble)
+		d := w.wait(step, w.Limits.StartTimeout, jobHindered, "%s is blocked: %s", what, j.Trouble)
 		return j, &d
 	case !j.Done && j.Waiting:
-		d := w.wait(step, w.Limits.StartTimeout, jobHindered, "%s, once its Job's pod starts", what)
+		d := w.wait(step, w.Limits.StartTimeout, jobHindered, "%s: waiting for the Job's pod to start", what)
 		return j, &d
 	case !j.Done:
 		d := w.wait(step, w.Limits.JobTimeout, "JobRuns", "%s", what)
@@ -435,8 +440,8 @@ func (w *World) job(t Task, step v1alpha1.RestoreStepName, what string) (Job, *D
 	return j, nil
 }
 
-// wait waits until limit after the step was first reported; with limit 0 for any
-// time.
+// wait returns a wait whose deadline is limit after the step was first reported. A limit of 0 means no
+// deadline.
 func (w *World) wait(step v1alpha1.RestoreStepName, limit time.Duration, reason, format string, args ...any) Decision {
 	d := act(Nothing, step, reason, format, args...)
 	since := w.Now

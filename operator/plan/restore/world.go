@@ -1,12 +1,11 @@
-// Package restore decides what a MetaStoreRestore does next. It owns the order of
-// its steps, when it gives up, and how it is undone.
+// Package restore plans the reconciliation of a MetaStoreRestore: the order of its steps, its timeouts, and
+// its rollback.
 //
-// Next is pure: the same World gives the same Decision. That is one step, a wait
-// with its reason and its deadline, or the end. The world shows what was done
-// before: the Jobs, the finalizer, and the mark, which is an annotation at the first
-// member's claim. Through the mark the restore and the cluster's own planner tell
-// each other how far they are, since only that planner starts and stops members: see
-// plan.RestorePhase. The controller makes the World, takes the step, and reports.
+// Next is a pure function of the observed State. It returns one Decision: a step, a wait with its reason and
+// deadline, or the final outcome. Progress is derived from the Jobs, the finalizer and the Marker, an
+// annotation on the first member's PVC. Only the cluster's planner starts and stops members, so the two
+// planners coordinate through the marker; see plan.RestorePhase. The controller observes the state, executes
+// the step, and writes the status.
 package restore
 
 import (
@@ -16,71 +15,66 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
-// World is everything that a decision may depend on, observed at one time.
+// State is the observed state from which Next decides.
 type World struct {
 	Now    time.Time
 	Limits Limits
-	// Name and Mode are the name and the mode of the MetaStoreRestore.
+	// Name and Mode come from the MetaStoreRestore.
 	Name string
 	Mode v1alpha1.RestoreMode
-	// FinishCommand deletes the old data if a person runs it in the first member's pod.
+	// FinishCommand is the command that a user can run in the first member's pod to delete the previous data.
 	FinishCommand string
-	// Deleting says that the MetaStoreRestore is being deleted. HasFinalizer says that its
-	// finalizer keeps it until the operator is done.
+	// Deleting is true if the MetaStoreRestore is being deleted, and HasFinalizer if it has the operator's
+	// finalizer.
 	Deleting, HasFinalizer bool
-	// Finished says that it is Complete or Failed for good.
+	// Finished is true if the restore has reached the final state Complete or Failed.
 	Finished bool
 	// Bump is added to the revision of the backup.
 	Bump int64
-	// BackupFirst asks for a backup of the present data. Backup is that backup; nil if
-	// there is none yet.
+	// BackupFirst is true if the spec requests a pre-restore backup. Backup is that backup, or nil if it does
+	// not exist yet.
 	BackupFirst bool
 	Backup      *Backup
-	// Missing is a missing object that a person has to create for the restore; nil: nothing is
-	// missing.
+	// MissingInput, if not nil, describes a missing object that the user has to create.
 	Missing *Failure
-	// Cluster is nil if there is none.
+	// Cluster is nil if the MetaStoreCluster does not exist.
 	Cluster *Cluster
-	// Keyspace is the keyspace of mode Keyspace; nil if there is none. Confirmed says that the restore
-	// repeats its name.
+	// Keyspace is the target in mode Keyspace, or nil if it does not exist. Confirmed is true if
+	// spec.confirmKeyspaceName is set.
 	Keyspace  *Keyspace
 	Confirmed bool
 	Jobs      map[Task]Job
-	// Claim says that the first member's claim exists. ClaimEnding says that it is being
-	// deleted.
+	// PVCExists is true if the first member's PVC exists, and PVCTerminating if that PVC is being deleted.
 	Claim, ClaimEnding bool
-	// Mark is this restore's mark at that claim. OtherMark is the name of another
-	// restore that has its mark there; empty if there is none.
+	// Marker is this restore's marker on the first member's PVC. OtherRestore names another restore whose
+	// marker is on that PVC, or is empty.
 	Mark      *Mark
 	OtherMark string
-	// CarriedOut says that the same restore has filled the cluster or replaced its data before,
-	// or has allowed it to begin anew. The same goes for a keyspace.
+	// AlreadyApplied is true if the same restore has previously bootstrapped the cluster or keyspace,
+	// replaced its data, or authorized forcing a new cluster.
 	CarriedOut bool
-	// Step is the step that was last reported, and StepStartedAt when it was first
-	// reported.
+	// Step is the current step in the status, and StepStartedAt is when it started.
 	Step          v1alpha1.RestoreStepName
 	StepStartedAt time.Time
 }
 
-// Limits are the timeouts that no spec sets.
+// Limits holds the timeouts that are not configurable in the spec.
 type Limits struct {
-	// MissingTimeout is how long something may be missing before the wait is reported as
-	// stalled.
+	// MissingTimeout is how long a required object may be missing before the restore is reported as stalled.
 	MissingTimeout time.Duration
-	// StopTimeout is how long members may take to stop before the wait is reported as
-	// stalled.
+	// StopTimeout is how long the members may take to stop before the restore is reported as stalled.
 	StopTimeout time.Duration
-	// ServeTimeout is how long the restored member may take to serve before the old data
-	// are put back.
+	// ServeTimeout is how long the restored member may take to start serving before the restore is rolled
+	// back.
 	ServeTimeout time.Duration
-	// StartTimeout is how long a Job's pod may take to start. A restore whose filling
-	// Job does not start by then is undone, since the members have stopped for it.
+	// StartTimeout is how long a Job's pod may take to start. If the RestoreVolume Job misses it, the restore
+	// is rolled back, because the members are stopped while they wait for that Job.
 	StartTimeout time.Duration
 	// JobTimeout is how long one Job may take.
 	JobTimeout time.Duration
 }
 
-// DefaultLimits are the limits used in production.
+// DefaultLimits returns the limits used in production.
 func DefaultLimits() Limits {
 	return Limits{
 		MissingTimeout: time.Minute, StopTimeout: 2 * time.Minute,
@@ -88,77 +82,78 @@ func DefaultLimits() Limits {
 	}
 }
 
-// Cluster holds the observed facts about the cluster.
+// Cluster is the observed state of the MetaStoreCluster.
 type Cluster struct {
-	// BootstrapRestore is the restore that the new cluster waits for.
+	// BootstrapRestore is the restore that spec.bootstrap references.
 	BootstrapRestore string
-	// HasServed says that the cluster has served at some time.
+	// HasServed is true if the cluster has ever served requests.
 	HasServed bool
-	// Unreported says that claims record members of the cluster, but its object has not
-	// reported any. The object was made anew, and the members may still come up with their
-	// data. DataLost says that they cannot.
+	// HasUnadoptedData is true if PVCs record members, but the MetaStoreCluster's status has never reported
+	// any. The object was recreated, and the members may still start with their data. DataLost is true if
+	// they cannot.
 	Unreported, DataLost bool
-	// ClaimsEnding says that claims of members are being deleted. They may belong to an earlier
-	// cluster of this name.
+	// PVCsTerminating is true if member PVCs are being deleted. They may belong to a previous cluster with
+	// this name.
 	ClaimsEnding                 bool
 	Paused, Hibernated, Deleting bool
-	// Available says that a quorum serves. Message is the cluster's own message.
+	// Available is true if a quorum is serving. Message is the message of the cluster's Ready condition.
 	Available bool
 	Message   string
-	// Invalid says in one sentence why the cluster's spec cannot be carried out; empty if it can.
+	// SpecError explains why the cluster's spec is invalid. It is empty if the spec is valid.
 	Invalid string
-	// PasswordRefused says that the members refuse all root passwords that the operator knows.
+	// PasswordRejected is true if the members reject every root password that the operator knows.
 	PasswordRefused bool
-	// SeedStartedAt is when the first member's pod got its volume, so that the member could
-	// start. It is zero while there is no such pod. SeedServed says that this pod is ready, or
-	// was: clients may have written to it.
+	// SeedStartedAt is when the first member's pod got its volume and could start, or zero if there is no
+	// such pod. SeedServed is true if that pod is or was ready, so that clients may have written to it.
 	SeedStartedAt time.Time
 	SeedServed    bool
 	// Revision is the newest revision that the members have reported.
 	Revision int64
-	// KeyspaceRevision is the highest known revision of any other keyspace; 0 if there is none.
-	// KeyspacesUnknown is why the members have not reported theirs; empty if they have. Both are
-	// observed only between the verification and the first mark.
+	// KeyspaceRevision is the highest known revision of any non-default keyspace, or 0 if there is none.
+	// KeyspaceRevisionError is why the members have not reported their revisions, or empty if they have. Both
+	// are observed only after the verification and before the first marker is written.
 	KeyspaceRevision int64
 	KeyspacesUnknown string
-	// RecoveryAllowed says that the cluster may start anew from a survivor. Recovering says
-	// that it does so now. Recovered says that it has done so since this restore was created.
+	// RecoveryAllowed is true if forcing a new cluster from a surviving member is authorized. Recovering is
+	// true while that is in progress, and Recovered if it has happened since this restore was created.
 	RecoveryAllowed, Recovering, Recovered bool
-	// NextPermission is the value of AnnotationRecoverQuorum that allows it.
+	// NextPermission is the value of AnnotationRecoverQuorum that would authorize the next recovery.
 	NextPermission string
 }
 
-// Keyspace holds the observed facts about the keyspace that is restored.
+// Keyspace is the observed state of the MetaStoreKeyspace to restore.
 type Keyspace struct {
-	// Awaits says that the keyspace begins with this restore.
+	// BootstrapsFromRestore is true if the keyspace's spec.bootstrap references this restore.
 	Awaits bool
-	// Noted says that the MetaStoreKeyspace lists this restore as carried out. The claims of its cluster do so first.
+	// RestoreRecorded is true if the MetaStoreKeyspace lists this restore as applied. The cluster's PVCs are
+	// annotated first.
 	Noted bool
-	// Usable says that a Job can reach it. Message is the keyspace's own message.
+	// Usable is true if a Job can connect to the keyspace. Message is the message of the keyspace's Ready
+	// condition.
 	Usable  bool
 	Message string
-	// Deleting says that the MetaStoreKeyspace is being deleted. IsNew says that it was made after the
-	// Job, which was for an earlier one of this name.
+	// Deleting is true if the MetaStoreKeyspace is being deleted. Recreated is true if the Job was created
+	// for a previous MetaStoreKeyspace with this name.
 	Deleting, IsNew bool
 }
 
-// Backup is the backup that is made before the restore.
+// Backup is the observed state of the pre-restore backup.
 type Backup struct {
 	Complete bool
-	// Failure is nil unless it has failed.
+	// Failure is nil unless the backup has failed.
 	Failure *Failure
 }
 
-// Failure has one word for programs and one sentence for people.
+// Failure is the reason and message for a condition that reports a failure.
 type Failure struct {
 	Reason  string `json:"reason"`
 	Message string `json:"message"`
 }
 
-// Task is the task of a Job. It is also the end of the Job's name.
+// Task identifies a restore Job. Its value is the suffix of the Job's name.
 type Task string
 
-// The tasks.
+// The tasks of a restore.
 const (
 	Verify Task = "verify"
 	Fill   Task = "fill"
@@ -168,86 +163,86 @@ const (
 	Load Task = "load"
 )
 
-// Job is one observed Job.
+// Job is the observed state of a restore Job.
 type Job struct {
 	Done bool
-	// Failure is nil unless the Job has failed for good.
+	// Failure is nil unless the Job has failed permanently.
 	Failure *Failure
-	// Message is a message for people from a successful Job.
+	// Message is a note for the user from a successful Job.
 	Message string
-	// Revision is the revision in the backup, from Verify, or the revision of the filled
-	// volume.
+	// Revision is the revision of the backup for Verify, and otherwise the revision of the restored data.
 	Revision int64
-	// Waiting says that none of its pods has started. Trouble says why; empty if the
-	// reason is not known.
+	// Waiting is true if no pod of the Job has started. PodProblem is the cause, or empty if unknown.
 	Waiting bool
 	Trouble string
-	// Outdated says that the Job has another image than it would get now.
+	// ImageOutdated is true if the Job would be created with a different image now.
 	Outdated bool
-	// TooSmall says that its pod is refused, but may be accepted with a member's requests.
+	// RequestsTooSmall is true if the Job's pod was rejected, but may be admitted with a member's resource
+	// requests.
 	TooSmall bool
-	// Terminating says that it is being deleted.
+	// Terminating is true if the Job is being deleted.
 	Terminating bool
 }
 
-// Mark is the annotation at the first member's claim.
+// Marker records the progress of a restore. It is stored as JSON in an annotation on the first member's PVC.
 type Mark struct {
 	// Restore and UID are the name and the UID of the MetaStoreRestore.
 	Restore string `json:"restore"`
 	UID     string `json:"uid"`
-	// Phase is how far the restore is, and PhaseAt since when.
+	// Phase is the current phase of the restore, and PhaseAt is when that phase started.
 	Phase   plan.RestorePhase `json:"phase"`
 	PhaseAt time.Time         `json:"phaseAt"`
 	// RevisionBefore is the highest revision that was seen before the restore.
 	RevisionBefore int64 `json:"above,omitempty"`
 	// Bump replaces the spec's revision bump if keyspaces need a larger one; 0 if they do not.
 	Bump int64 `json:"bump,omitempty"`
-	// PinnableImage is the image of the Verify Job if that accepts a time together with a revision.
+	// PinnableImage is the image of the Verify Job, if that image accepts a target time together with a
+	// revision.
 	PinnableImage string `json:"pinnableImage,omitempty"`
 	// Token is the restored cluster's token.
 	Token string `json:"token"`
-	// Served says that the restored member has served, perhaps in a pod that is gone.
+	// Served is true if the restored member has served, perhaps in a pod that no longer exists.
 	Served bool `json:"served,omitempty"`
-	// Undo is why the old data are being put back; nil if they are not.
+	// Undo, if not nil, is why the restore is being rolled back.
 	Undo *Failure `json:"undo,omitempty"`
-	// Unwritten says that certainly no client has written to the restored data. This was found
-	// out before the undo, or during its search. Only then may they be deleted with the claim.
+	// Unwritten is true if it is certain that no client has written to the restored data, either from the
+	// phase in which the rollback started or from the Undo Job's check. Only then may the PVC be deleted.
 	Unwritten bool `json:"unwritten,omitempty"`
 }
 
-// Action is the kind of a step. Each is one call that changes something, and is
-// safe to repeat.
+// Action is a step that the controller takes. Each is a single idempotent API call. The values appear in
+// events and logs.
 type Action string
 
 const (
-	// Nothing: the decision is a wait, or the restore has ended.
+	// Nothing means that the decision is a wait, or that the restore has finished.
 	Nothing Action = ""
-	// Hold adds the finalizer, Release removes it.
+	// AddFinalizer and RemoveFinalizer change the finalizer of the MetaStoreRestore.
 	Hold    Action = "Hold"
 	Release Action = "Release"
-	// StartJob makes the Job of Decision.Task, StopJob deletes it with its pod.
+	// StartJob creates the Job for Decision.Task, and StopJob deletes that Job with its pod.
 	StartJob Action = "StartJob"
 	StopJob  Action = "StopJob"
-	// StartBackup makes a MetaStoreBackup of the cluster's present data.
+	// StartBackup creates a MetaStoreBackup of the cluster's current data.
 	StartBackup Action = "StartBackup"
-	// MakeClaim makes the first member's claim, with a mark that has Decision.Phase.
+	// CreatePVC creates the first member's PVC, with a marker in Decision.Phase.
 	MakeClaim Action = "MakeClaim"
-	// MarkClaim writes a mark with Decision.Phase, Decision.Undo and Decision.Unwritten.
-	// MarkServed notes in the mark that the restored member has served.
+	// WriteMarker writes a marker with Decision.Phase, Decision.Undo and Decision.Unwritten. MarkServed
+	// records in the marker that the restored member has served.
 	MarkClaim  Action = "MarkClaim"
 	MarkServed Action = "MarkServed"
-	// EndMark removes the mark. DropClaim deletes the claim that this restore made.
+	// RemoveMarker removes the marker. DeletePVC deletes the PVC that this restore created.
 	EndMark   Action = "EndMark"
 	DropClaim Action = "DropClaim"
-	// Allow gives the cluster permission to start anew from a survivor, Disallow takes
-	// it back.
+	// AllowRecovery authorizes forcing a new cluster from a surviving member, and RevokeRecovery withdraws
+	// that authorization.
 	Allow    Action = "Allow"
 	Disallow Action = "Disallow"
-	// NoteDone notes at the keyspace that this restore was carried out.
+	// RecordRestore records on the MetaStoreKeyspace that this restore was applied.
 	NoteDone Action = "NoteDone"
 )
 
-// Outcome is how a restore has ended; Open while it has not.
+// Outcome is the result of a restore. It is InProgress until the restore has finished.
 type Outcome string
 
 const (
@@ -256,25 +251,25 @@ const (
 	Failed   Outcome = "Failed"
 )
 
-// Decision is the outcome of Next.
+// Decision is the result of Next.
 type Decision struct {
 	Action Action
 	Task   Task
 	Phase  plan.RestorePhase
 	Undo   *Failure
-	// Unwritten goes into the mark, and Bump into the first one.
+	// Unwritten is written to every marker, and Bump to the first one.
 	Unwritten bool
 	Bump      int64
-	// Step is the part of the restore that this belongs to; empty if there is none.
+	// Step is the step to report in the status, or empty if the status does not change.
 	Step    v1alpha1.RestoreStepName
 	Outcome Outcome
-	// Reason is one word for programs, Message one sentence for people.
+	// Reason and Message are used in conditions and events.
 	Reason, Message string
-	// Deadline is when a wait has taken too long; zero if it may take any time.
+	// Deadline is when a wait becomes overdue, or zero if it has no deadline.
 	Deadline time.Time
 }
 
-// Overdue says that the deadline of a wait has passed.
+// Overdue reports whether the decision is a wait whose deadline has passed.
 func (d Decision) Overdue(now time.Time) bool {
 	return d.Action == Nothing && !d.Deadline.IsZero() && !now.Before(d.Deadline)
 }
