@@ -14,9 +14,9 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// CacheOptions limits the memory of the operator's caches: for most kinds, they hold only
-// objects with the operator's labels, and of all kinds only the metadata that the operator reads.
-// namespace is the one to watch; empty for all.
+// CacheOptions returns cache options that limit the operator's memory use. For most built-in kinds, only
+// objects with the operator's labels are cached, and metadata that the operator does not read is stripped
+// from all objects. namespace is the namespace to watch, or empty for all.
 func CacheOptions(namespace string) cache.Options {
 	ours := cache.ByObject{Label: component(resources.ComponentMember)}
 	jobs := cache.ByObject{Label: component(resources.ComponentBackup)}
@@ -35,14 +35,14 @@ func CacheOptions(namespace string) cache.Options {
 	return o
 }
 
-// component selects the objects that the operator has made for one of these components.
+// componentSelector selects the objects that the operator has created for any of the given components.
 func component(names ...string) labels.Selector {
 	common := resources.SelectorLabels("")
 	delete(common, kube.LabelInstance)
 	delete(common, kube.LabelComponent)
 	oneOf, err := labels.NewRequirement(kube.LabelComponent, selection.In, names)
 	if err != nil {
-		panic("select objects: " + err.Error()) // only a mistake in the code can cause this
+		panic("build label selector: " + err.Error()) // only a programming error can cause this
 	}
 	return labels.SelectorFromSet(common).Add(*oneOf)
 }

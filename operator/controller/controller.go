@@ -1,10 +1,10 @@
-// Package controller holds what the operator's main needs to set up the controllers of its
-// manager: the reconciler of each kind, how often they look, and what their manager caches.
+// Package controller exports what the operator's main package needs to set up its manager: the reconciler for
+// each custom resource, the requeue intervals, and the cache options.
 //
-// Each kind has a package of its own below this one. They share the packages kube and inputs,
-// and use one another in one direction only: restore and keyspace use cluster, which uses schedule
-// and backup. Importing this package also registers the metrics of all of them. The tests of all
-// kinds are one suite, in controllertest.
+// Each custom resource has its own subpackage. All of them share the packages kube and inputs, and their
+// imports point in one direction: restore and keyspace import cluster, which imports schedule and backup.
+// Importing this package also registers all of their metrics. The envtest suite for all controllers is in
+// controllertest.
 package controller
 
 import (
@@ -29,11 +29,11 @@ type (
 	RestoreReconciler = restore.Reconciler
 	// KeyspaceReconciler reconciles MetaStoreKeyspaces.
 	KeyspaceReconciler = keyspace.Reconciler
-	// Pace says how soon a reconciler looks at an object again.
+	// RequeueIntervals configures how soon a reconciler revisits an object.
 	Pace = kube.Pace
 )
 
-// DefaultPace is the pace used in production.
+// DefaultRequeueIntervals returns the intervals used in production.
 func DefaultPace() Pace {
 	return Pace{
 		Step: 50 * time.Millisecond, Busy: 2 * time.Second, Steady: 15 * time.Second,
@@ -41,7 +41,8 @@ func DefaultPace() Pace {
 	}
 }
 
-// KeyspacePace is the pace of keyspaces in production. There may be thousands.
+// KeyspaceRequeueIntervals returns the production intervals for keyspaces. They are longer, because there may
+// be thousands of keyspaces.
 func KeyspacePace() Pace {
 	p := DefaultPace()
 	p.Busy, p.Steady = 15*time.Second, 5*time.Minute

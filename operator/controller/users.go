@@ -10,10 +10,11 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// openShiftSecurity is the API group of OpenShift's rules for pods.
+// openShiftSecurityGroup is the API group of OpenShift's security context constraints.
 const openShiftSecurity = "security.openshift.io"
 
-// WhoChoosesUsers finds out who chooses the users of pods.
+// DetectUIDPolicy uses API discovery to find out whether the operator or the platform assigns the user and
+// group IDs of pods.
 func WhoChoosesUsers(api discovery.ServerGroupsInterface) (resources.Users, error) {
 	groups, err := api.ServerGroups()
 	if err != nil {

@@ -19,8 +19,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// act takes the decision's step, which is one call that changes something, and sends an
-// event about it.
+// act executes the decision's step and emits an event for it.
 func (r *Reconciler) act(ctx context.Context, o *observation, d backup.Decision) error {
 	if d.Action == backup.Nothing {
 		return nil
@@ -31,7 +30,7 @@ func (r *Reconciler) act(ctx context.Context, o *observation, d backup.Decision)
 	err := r.take(ctx, o, d.Action)
 	if d.Action == backup.CreateDelete && apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
 		d.Warning, d.Reason = true, "ArtifactLeft"
-		d.Message = "the artifact stays where it is: the namespace is being deleted, and no Job can be made in it"
+		d.Message = "Keeping the artifact, because the namespace is being deleted and no Job can be created in it"
 		err = r.take(ctx, o, backup.DropFinalizer)
 	}
 	if err != nil {
@@ -44,7 +43,7 @@ func (r *Reconciler) act(ctx context.Context, o *observation, d backup.Decision)
 	if d.Reason == "ArtifactLeft" {
 		message = fmt.Sprintf("%s (%s)", d.Message, o.backup.Status.Location)
 	}
-	ctrl.LoggerFrom(ctx).Info("step taken", "step", string(d.Action), "reason", d.Reason, "message", message)
+	ctrl.LoggerFrom(ctx).Info("executed step", "step", string(d.Action), "reason", d.Reason, "message", message)
 	if bookkeeping := d.Action == backup.AddFinalizer || d.Action == backup.DropTake && o.world.Outcome != ""; !bookkeeping {
 		r.Events.Eventf(o.backup, nil, eventType(d.Warning), d.Reason, string(d.Action), "%s", message)
 	}
@@ -71,7 +70,7 @@ func (r *Reconciler) take(ctx context.Context, o *observation, a backup.Action) 
 		}
 		left := int64(o.world.CreatedAt.Add(o.world.Deadline).Sub(o.world.Now) / time.Second)
 		job := resources.TakeJob(b, o.cluster, o.image, r.Users, resources.ArchitecturesBeside(o.cluster, r.Architectures), o.members, max(1, left))
-		if b.Status.StartedAt == nil && o.cluster != nil { // a repeated Job finds the artifact of the first one
+		if b.Status.StartedAt == nil && o.cluster != nil { // a recreated Job may find the first Job's artifact
 			job.Annotations = map[string]string{annotationApplied: strconv.FormatInt(applied(o.cluster), 10)}
 		}
 		if err := r.createJob(ctx, job); err != nil {
@@ -86,12 +85,11 @@ func (r *Reconciler) take(ctx context.Context, o *observation, a backup.Action) 
 	case backup.DeleteBackup:
 		return kube.DeleteObserved(ctx, r.Client, b)
 	}
-	return fmt.Errorf("no such action: %s", a)
+	return fmt.Errorf("unknown action: %s", a)
 }
 
-// checkCurrent fails while the cache lacks the newest state of a backup. If this operator has
-// just begun to lead, its cache may not show yet that the backup has ended, although the Job is
-// gone already.
+// checkCacheFresh returns kube.ErrStale if the cached backup is out of date. Right after a leader election,
+// the cache may not show yet that the backup has finished, although its Job is already gone.
 func (r *Reconciler) checkCurrent(ctx context.Context, b *v1alpha1.MetaStoreBackup) error {
 	now, err := kube.Fetch(ctx, r.Live, b, b.Name, &v1alpha1.MetaStoreBackup{})
 	if err == nil && (now == nil || now.ResourceVersion != b.ResourceVersion) {
@@ -100,10 +98,10 @@ func (r *Reconciler) checkCurrent(ctx context.Context, b *v1alpha1.MetaStoreBack
 	return err
 }
 
-// annotationApplied, on the Job that takes a backup, holds World.AppliedBefore.
+// annotationAppliedIndex stores State.AppliedIndexAtStart on the backup Job.
 const annotationApplied = "metastore.io/applied-index"
 
-// applied is the last Raft entry that a member has applied.
+// maxAppliedIndex returns the highest applied index of any member.
 func applied(c *v1alpha1.MetaStoreCluster) (index int64) {
 	for _, m := range c.Status.Members {
 		index = max(index, m.AppliedIndex)
@@ -118,8 +116,8 @@ func (r *Reconciler) createJob(ctx context.Context, job *batchv1.Job) error {
 	return r.create(ctx, job)
 }
 
-// create makes an object. If that exists already, an earlier pass has made it, and the cache
-// does not have it yet.
+// create creates an object. It returns kube.ErrStale if the object exists, because an earlier reconcile has
+// then created it and the cache has not caught up.
 func (r *Reconciler) create(ctx context.Context, o client.Object) error {
 	if err := r.Client.Create(ctx, o, client.FieldOwner(resources.FieldManager)); err != nil {
 		if apierrors.IsAlreadyExists(err) && !apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
@@ -130,8 +128,8 @@ func (r *Reconciler) create(ctx context.Context, o client.Object) error {
 	return nil
 }
 
-// startedAt is when the first attempt began, if that is known. It comes from the API server's
-// clock, like the creation time of a claim; see kube.LostArtifact.
+// startedAt returns when the first attempt started, or nil if unknown. The time comes from the API server's
+// clock, so that kube.LostArtifact can compare it with the creation time of a PVC.
 func (o *observation) startedAt() *metav1.Time {
 	switch {
 	case o.backup.Status.StartedAt != nil:
@@ -142,7 +140,7 @@ func (o *observation) startedAt() *metav1.Time {
 	return nil
 }
 
-// jobImage is the image that a Job runs.
+// jobImage returns the image of a Job's container, or "" if there is no Job.
 func jobImage(j *batchv1.Job) string {
 	if j == nil || len(j.Spec.Template.Spec.Containers) == 0 {
 		return ""

@@ -20,13 +20,13 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// observation is a backup as it is at one time. observe makes it, and then it is only read.
+// observation holds a backup and its related objects, as read at the start of a reconcile.
 type observation struct {
 	backup *v1alpha1.MetaStoreBackup
-	// cluster is nil when it does not exist, and for a backup of a keyspace.
+	// cluster is nil if the cluster does not exist, and for a keyspace backup.
 	cluster *v1alpha1.MetaStoreCluster
 	image   string
-	// members is how the Job reaches the members; empty when it needs none.
+	// members describes how the Job connects to the members. It is empty if the Job does not connect.
 	members      resources.Members
 	take, delete *batchv1.Job
 	world        backup.World
@@ -68,7 +68,7 @@ func (r *Reconciler) observe(ctx context.Context, b *v1alpha1.MetaStoreBackup) (
 	}
 	if b.Spec.KeyspaceRef == nil {
 		from := client.Reader(r.Client)
-		if w.Deleting { // a cache may still have an earlier cluster of this name
+		if w.Deleting { // the cache may still hold a previous cluster with this name
 			from = r.Live
 		}
 		var err error
@@ -88,7 +88,7 @@ func (r *Reconciler) observe(ctx context.Context, b *v1alpha1.MetaStoreBackup) (
 	return o, r.observeClaim(ctx, o)
 }
 
-// observeInputs looks for everything that an attempt needs.
+// observeInputs resolves everything that the backup Job needs.
 func (r *Reconciler) observeInputs(ctx context.Context, o *observation) error {
 	found, err := r.search(o).Find(ctx)
 	o.members, o.world.Hindrance = found.Members, found.Hindrance
@@ -96,7 +96,7 @@ func (r *Reconciler) observeInputs(ctx context.Context, o *observation) error {
 	return err
 }
 
-// observeClaim looks for the claim that an artifact is deleted from.
+// observePVC looks up the PVC from which the artifact is deleted.
 func (r *Reconciler) observeClaim(ctx context.Context, o *observation) error {
 	found, err := r.search(o).FindClaim(ctx)
 	o.world.Hindrance, o.world.ClaimGone = found.Hindrance, found.ClaimGone
@@ -107,13 +107,13 @@ func (r *Reconciler) search(o *observation) inputs.Search {
 	return inputs.Search{Cached: r.Client, Live: r.Live, Owner: o.backup, Spec: &o.backup.Spec, Path: "spec", Cluster: o.cluster}
 }
 
-// observeOthers finds out which cluster made the artifact, and whether another backup of the same
-// cluster or keyspace stays. It asks the API server instead of a cache. So if two backups are deleted at the
-// same time, at least one of them sees that the other is being deleted.
+// observeOtherBackups determines which cluster the artifact came from, and whether another backup of the same
+// cluster or keyspace remains. It bypasses the cache, so that if two backups are deleted concurrently, at
+// least one of them sees the other's deletion.
 func (r *Reconciler) observeOthers(ctx context.Context, o *observation) error {
 	m := o.backup.Status.Manifest
 	if m == nil && o.world.Take != nil && o.world.Take.Result != nil {
-		m = o.world.Take.Result.Manifest // it was complete when it was deleted
+		m = o.world.Take.Result.Manifest // the Job had completed when the backup was deleted
 	}
 	if m == nil {
 		return nil
@@ -130,10 +130,10 @@ func (r *Reconciler) observeOthers(ctx context.Context, o *observation) error {
 	return nil
 }
 
-// imageOf is the image for the next Job. A cluster's backup uses the cluster's image. A keyspace's backup
-// uses the operator's default image. A deletion uses the image that made the backup.
-// The cluster's and the backup's image may be too old to check whose an artifact is, or whether it is
-// complete. A deletion that depends on this uses the operator's default image.
+// imageForJob returns the image for the next Job. A cluster backup uses the cluster's image, a keyspace
+// backup uses the operator's default image, and a deletion uses the image that took the backup. That image
+// may be too old to check an artifact's origin or completeness, so a deletion that needs these checks uses
+// the default image.
 func (r *Reconciler) imageOf(o *observation) string {
 	switch {
 	case o.world.Deleting && (o.world.Leftovers || !resources.HasOwnPlace(o.backup)):
@@ -155,7 +155,7 @@ func (r *Reconciler) observeJobs(ctx context.Context, o *observation) error {
 	if o.world.Take, err = r.facts(ctx, o.take); err != nil {
 		return err
 	}
-	if o.take != nil { // the Jobs of older operators do not have it
+	if o.take != nil { // Jobs created by older operators lack the annotation
 		o.world.AppliedBefore, _ = strconv.ParseInt(o.take.Annotations[annotationApplied], 10, 64)
 		o.world.OwnPlace = resources.HasOwnPlace(o.backup) && resources.TakenArtifact(o.take) == resources.BackupArtifact(o.backup)
 	}
@@ -163,8 +163,8 @@ func (r *Reconciler) observeJobs(ctx context.Context, o *observation) error {
 	return err
 }
 
-// facts returns the state of a Job. If it has ended without a result, its pods are read again
-// from the API server, since the cache may not show their end yet.
+// jobState returns the state of a Job. If the Job has finished without a result, its pods are read again from
+// the API server, because the cache may not show their termination yet.
 func (r *Reconciler) facts(ctx context.Context, j *batchv1.Job) (*backup.Job, error) {
 	f, err := kube.JobFacts(ctx, r.Client, r.Live, j)
 	if err != nil || f == nil || f.Result != nil || !f.Complete && !f.Failed {
@@ -173,11 +173,11 @@ func (r *Reconciler) facts(ctx context.Context, j *batchv1.Job) (*backup.Job, er
 	return kube.JobFacts(ctx, r.Live, r.Live, j)
 }
 
-// job is a Job of this very backup; nil when there is none. The Job of an earlier backup of
-// the same name does not count: it is about to be deleted.
+// getJob returns the named Job if this backup owns it, and otherwise nil. A Job of a previous backup with the
+// same name is about to be garbage-collected.
 func (r *Reconciler) job(ctx context.Context, o *observation, name string) (*batchv1.Job, error) {
 	from := client.Reader(r.Client)
-	if o.world.Deleting { // a cache may lack a new Job, and the backup would go without stopping it
+	if o.world.Deleting { // the cache may miss a new Job, which would then not be stopped
 		from = r.Live
 	}
 	j := &batchv1.Job{}

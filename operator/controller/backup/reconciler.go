@@ -1,9 +1,9 @@
-// Package backup reconciles a MetaStoreBackup: it runs the Job that takes the backup, and
-// the one that deletes its artifact, and reports the result that their pods leave. Each pass
-// observes, has operator/plan/backup decide on one step, takes it, and writes the status.
+// Package backup reconciles MetaStoreBackups. It runs the Jobs that take a backup and delete its artifact,
+// and reports the results from their pods' termination messages. Each reconcile observes the state, gets one
+// step from operator/plan/backup, executes it, and writes the status.
 //
-// Package controller hands the Reconciler to the operator's main. Package cluster begins and
-// ends the metrics of a cluster's backups.
+// Package controller exports the Reconciler to the operator's main package. Package cluster initializes and
+// deletes the backup metrics of each cluster.
 package backup
 
 import (
@@ -30,29 +30,29 @@ import (
 // +kubebuilder:rbac:groups=batch,resources=jobs,verbs=get;list;watch;create;delete
 // +kubebuilder:rbac:groups="",resources=persistentvolumeclaims,verbs=create
 
-// Reconciler reconciles MetaStoreBackups. All fields are set before SetupWithManager and
-// never change.
+// Reconciler reconciles MetaStoreBackups. All fields must be set before SetupWithManager, and must not change
+// afterwards.
 type Reconciler struct {
-	// Client reads from caches and writes to the API server; Live reads from the API server.
+	// Client reads from the cache and writes to the API server. Live reads directly from the API server.
 	Client client.Client
 	Live   client.Reader
 	Events events.EventRecorder
-	// ServerImage is the image of Jobs when the cluster's image is not known.
+	// ServerImage is the image for Jobs if the cluster's image is unknown.
 	ServerImage string
 	// Architectures are the node architectures that ServerImage supports; see
 	// resources.Architectures.
 	Architectures []string
-	// Users says who chooses the user and the groups of pods.
+	// UIDPolicy determines who assigns the user and group IDs of pods.
 	Users  resources.Users
 	Limits backup.Limits
 	Pace   kube.Pace
-	// Now is the clock.
+	// Now returns the current time. Tests replace it.
 	Now func() time.Time
-	// Concurrency is how many backups are reconciled at a time.
+	// Concurrency is the maximum number of concurrent reconciles.
 	Concurrency int
 }
 
-// SetupWithManager registers the reconciler and what wakes it.
+// SetupWithManager registers the reconciler and its watches.
 func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
 	r.Events = kube.ShortenNotes(r.Events)
 	return ctrl.NewControllerManagedBy(mgr).
@@ -63,7 +63,7 @@ func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
 		Complete(r)
 }
 
-// Reconcile makes one pass.
+// Reconcile executes at most one step for a backup, and updates its status.
 func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Result, error) {
 	b := &v1alpha1.MetaStoreBackup{}
 	if err := r.Client.Get(ctx, req.NamespacedName, b); err != nil {
@@ -72,7 +72,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	kube.WarnOfInvalidValues(r.Events, b)
 	o, err := r.observe(ctx, b)
 	if err != nil {
-		return ctrl.Result{}, fmt.Errorf("observe: %w", err)
+		return ctrl.Result{}, fmt.Errorf("observe state: %w", err)
 	}
 	d := backup.Next(o.world)
 	actErr := r.act(ctx, o, d)
@@ -81,14 +81,14 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 			if kube.IsOutdated(err) {
 				return ctrl.Result{RequeueAfter: r.Pace.Step}, nil
 			}
-			return ctrl.Result{}, fmt.Errorf("report: %w", err)
+			return ctrl.Result{}, fmt.Errorf("update status: %w", err)
 		}
 	}
 	return r.again(o, d, actErr)
 }
 
-// again says when the next pass is due. Nothing wakes the controller when a pod of a Job
-// changes, so it looks again and again while a Job runs.
+// requeue returns when to reconcile next. The controller does not watch the pods of Jobs, so it polls while a
+// Job is running.
 func (r *Reconciler) again(o *observation, d backup.Decision, actErr error) (ctrl.Result, error) {
 	var next time.Duration
 	switch {

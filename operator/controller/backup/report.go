@@ -17,9 +17,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// report writes the status that follows from the observation, the decision and the result of
-// the step, if it has changed. The patch fails when somebody else has changed the object, so
-// that the end of a backup is reported and counted once.
+// updateStatus writes the status if it has changed. The patch uses optimistic locking, so that the outcome of
+// a backup is reported and counted only once.
 func (r *Reconciler) report(ctx context.Context, o *observation, d backup.Decision, actErr error) error {
 	updated := o.backup.DeepCopy()
 	s := &updated.Status
@@ -49,19 +48,19 @@ func (r *Reconciler) report(ctx context.Context, o *observation, d backup.Decisi
 	return nil
 }
 
-// setConditions follows kstatus: Reconciling and Stalled are absent when they do not hold,
-// and there is at most one of them.
+// setConditions follows the kstatus conventions: Reconciling and Stalled are present only while true, and
+// never both.
 func (o *observation) setConditions(s *v1alpha1.MetaStoreBackupStatus, d backup.Decision, actErr error) {
 	set := func(conditionType string, c metav1.Condition) {
 		kube.SetCondition(&s.Conditions, o.backup, o.world.Now, conditionType, c)
 	}
 	reason, message := d.Reason, d.Message
 	if actErr != nil {
-		reason, message = "ActionFailed", fmt.Sprintf("%s, but: %v", d.Message, actErr)
+		reason, message = "ActionFailed", fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)
 	}
 	switch {
 	case o.world.Outcome != "":
-		return // the conditions of a backup that has ended never change
+		return // the conditions of a finished backup never change
 	case d.Outcome == backup.Complete:
 		set(v1alpha1.ConditionComplete, kube.True(reason, message))
 		set(v1alpha1.ConditionReady, kube.True(reason, message))
@@ -78,14 +77,14 @@ func (o *observation) setConditions(s *v1alpha1.MetaStoreBackupStatus, d backup.
 	set(v1alpha1.ConditionReady, kube.False(reason, message))
 	present, absent := v1alpha1.ConditionReconciling, v1alpha1.ConditionStalled
 	if h := o.world.Hindrance; h != nil && h.Input && d.Reason == h.Reason {
-		present, absent = absent, present // a person has to change something
+		present, absent = absent, present // the user has to act
 	}
 	set(present, kube.True(reason, message))
 	meta.RemoveStatusCondition(&s.Conditions, absent)
 }
 
-// notify sends an event when the reason of Ready changes without a step, and counts a backup
-// that has ended. Each step sends an event of its own.
+// notify emits an event if the reason of Ready changes without a step, and updates the metrics for a finished
+// backup. Steps emit their own events.
 func (r *Reconciler) notify(o *observation, updated *v1alpha1.MetaStoreBackup, d backup.Decision) {
 	was := meta.FindStatusCondition(o.backup.Status.Conditions, v1alpha1.ConditionReady)
 	is := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionReady)

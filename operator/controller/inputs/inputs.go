@@ -1,9 +1,8 @@
-// Package inputs looks for everything that a pod needs to back up a cluster or a keyspace: the
-// destination's claim, Secrets, and the addresses and credentials of the members. Without this
-// search, the pod would wait for a Secret or a claim, and only its own events would say so.
+// Package inputs resolves everything that a pod needs to back up a cluster or a keyspace: the destination
+// PVC, the referenced Secrets, and the members' endpoints and credentials. Without this check, a pod with a
+// missing input would stay pending, with the cause visible only in its events.
 //
-// It only reads. Package backup calls it for Jobs, and package schedule for the pod that stores
-// changes.
+// The package only reads. Package backup uses it for Jobs, and package schedule for the archiver.
 package inputs
 
 import (
@@ -22,55 +21,54 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// Search says whose inputs are looked for.
+// Query describes the backup or schedule whose inputs are resolved.
 type Search struct {
-	// Cached reads from caches, and Live from the API server.
+	// Cached reads from the cache, and Live directly from the API server.
 	Cached, Live client.Reader
-	// Owner is the object that has Spec. Path is where it has it, for messages.
+	// Owner is the object that contains Spec. Path is the field path of Spec, for use in messages.
 	Owner client.Object
 	Spec  *v1alpha1.MetaStoreBackupSpec
 	Path  string
-	// Cluster is nil when it does not exist, and for a keyspace.
+	// Cluster is nil if the cluster does not exist, and for a keyspace.
 	Cluster *v1alpha1.MetaStoreCluster
-	// Lasting is for a pod that runs all the time. It gets addresses that rarely change, and needs
-	// no age identity.
+	// LongRunning is true for an archiver. It gets endpoints that rarely change, and needs no age identity.
 	Lasting bool
 }
 
-// Found is the result of a Search.
+// Result holds the inputs that a Query has resolved.
 type Found struct {
-	// Hindrance is the first reason why no pod can work now; nil if one can.
+	// Blocker, if not nil, is the first reason why the pod cannot work now.
 	Hindrance *backup.Hindrance
-	// Members is how the pod reaches the members. It is complete only without a hindrance.
+	// Members describes how the pod connects to the members. It is complete only if Blocker is nil.
 	Members resources.Members
-	// Keyspace is nil when it was not found, and for a cluster.
+	// Keyspace is nil if the keyspace does not exist, and for a cluster.
 	Keyspace *v1alpha1.MetaStoreKeyspace
-	// Claim is the destination's claim; nil if there is none. Then ClaimMissing says that it has to
-	// be made, and ClaimGone that nobody will make it.
+	// PVC is the destination PVC, or nil. If it does not exist, PVCMissing is true if the operator should
+	// create it, and PVCGone otherwise.
 	Claim                   *corev1.PersistentVolumeClaim
 	ClaimMissing, ClaimGone bool
-	// Version changes with the passwords, keys and authorities that a pod reads only at its start.
+	// SecretsHash changes with the passwords, keys and CAs that a pod reads only at startup.
 	Version string
-	// RecipientsHash identifies the age recipients, which are public keys. It is set whenever their
-	// Secret exists, also with a hindrance.
+	// RecipientsHash identifies the age recipients, which are public keys. It is set whenever their Secret
+	// exists, even if there is a blocker.
 	RecipientsHash string
 }
 
-// Find looks for all inputs.
+// Find resolves all inputs.
 func (s Search) Find(ctx context.Context) (Found, error) {
 	f := &finder{Search: s}
 	err := f.findAll(ctx)
 	return f.Found, err
 }
 
-// FindClaim looks for the destination's claim alone.
+// FindPVC resolves only the destination PVC.
 func (s Search) FindClaim(ctx context.Context) (Found, error) {
 	f := &finder{Search: s}
 	err := f.findClaim(ctx)
 	return f.Found, err
 }
 
-// finder is one Search while it runs.
+// finder accumulates the Result of one Query.
 type finder struct {
 	Search
 	Found
@@ -79,7 +77,7 @@ type finder struct {
 func (f *finder) findAll(ctx context.Context) error {
 	keyspace := f.Spec.KeyspaceRef
 	if f.Cluster == nil && keyspace == nil {
-		f.hinder(true, "ClusterMissing", "MetaStoreCluster %s does not exist; make it, or name another in %s.clusterRef", f.Spec.ClusterRef.Name, f.Path)
+		f.hinder(true, "ClusterMissing", "MetaStoreCluster %s does not exist; create it, or reference another one in %s.clusterRef", f.Spec.ClusterRef.Name, f.Path)
 	}
 	if err := f.findClaim(ctx); err != nil {
 		return err
@@ -91,17 +89,17 @@ func (f *finder) findAll(ctx context.Context) error {
 		return f.findKeyspace(ctx, keyspace.Name)
 	}
 	if c := meta.FindStatusCondition(f.Cluster.Status.Conditions, v1alpha1.ConditionAvailable); c == nil || c.Status == metav1.ConditionFalse {
-		why := "it has not served yet"
+		why := "it has not started serving yet"
 		if c != nil {
 			why = c.Message
 		}
-		f.hinder(false, "ClusterNotAvailable", "cluster %s cannot be backed up now: %s", f.Cluster.Name, why)
+		f.hinder(false, "ClusterNotAvailable", "Cluster %s cannot be backed up now: %s", f.Cluster.Name, why)
 		return nil
 	}
 	return f.findMembers(ctx)
 }
 
-// hinder notes the first reason why no pod can work.
+// block records why the pod cannot work, unless a reason is already recorded.
 func (f *finder) hinder(input bool, reason, format string, args ...any) {
 	if f.Hindrance == nil {
 		f.Hindrance = &backup.Hindrance{Reason: reason, Message: fmt.Sprintf(format, args...), Input: input}
@@ -118,20 +116,21 @@ func (f *finder) findClaim(ctx context.Context) (err error) {
 	case err != nil:
 		return err
 	case claim != nil && claim.DeletionTimestamp != nil:
-		f.hinder(true, "ClaimDeleting", "PersistentVolumeClaim %s is being deleted; name another in %s.destination.pvc", d.ClaimName, f.Path)
+		f.hinder(true, "ClaimDeleting", "PersistentVolumeClaim %s is being deleted; reference another one in %s.destination.pvc", d.ClaimName, f.Path)
 	case claim != nil && claim.Status.Phase == corev1.ClaimLost:
-		f.hinder(true, "ClaimLost", "PersistentVolumeClaim %s has lost its volume; name another in %s.destination.pvc", d.ClaimName, f.Path)
+		f.hinder(true, "ClaimLost", "PersistentVolumeClaim %s has lost its volume; reference another one in %s.destination.pvc", d.ClaimName, f.Path)
 	case claim != nil:
 	case d.Create != nil && f.Owner.GetDeletionTimestamp() == nil:
 		f.ClaimMissing = true
 	default:
 		f.ClaimGone = true
-		f.hinder(true, "ClaimMissing", "PersistentVolumeClaim %s does not exist; make it, name another in %s.destination.pvc, or have it made by create", d.ClaimName, f.Path)
+		f.hinder(true, "ClaimMissing", "PersistentVolumeClaim %s does not exist; create it, reference another one in "+
+			"%s.destination.pvc, or set that field's create option", d.ClaimName, f.Path)
 	}
 	return nil
 }
 
-// wantedSecret is a Secret named in the spec, with its required keys.
+// requiredSecret is a Secret that the spec references, with the keys that it must have.
 type wantedSecret struct {
 	field, name string
 	keys        []string
@@ -168,7 +167,7 @@ func (f *finder) findSecrets(ctx context.Context) error {
 			return err
 		}
 		if s == nil {
-			f.hinder(true, "SecretMissing", "%s names Secret %s, which does not exist; make it, or name another", wanted.field, wanted.name)
+			f.hinder(true, "SecretMissing", "%s references Secret %s, which does not exist; create it, or reference another one", wanted.field, wanted.name)
 			continue
 		}
 		f.noteSecret(s)
@@ -177,24 +176,24 @@ func (f *finder) findSecrets(ctx context.Context) error {
 				f.RecipientsHash = fmt.Sprintf("%.8x", sha256.Sum256(s.Data[key]))
 			}
 			if len(s.Data[key]) == 0 {
-				f.hinder(true, "SecretInvalid", "Secret %s of %s has no %s; add it under that key", wanted.name, wanted.field, key)
+				f.hinder(true, "SecretInvalid", "Secret %s, referenced by %s, has no key %s; add it", wanted.name, wanted.field, key)
 			}
 		}
 	}
 	return nil
 }
 
-// secret reads a Secret from the API server, since no cache holds its content; nil when there
-// is none.
+// getSecret reads a Secret from the API server, because Secret data is never cached. It returns nil if the
+// Secret does not exist.
 func (f *finder) secret(ctx context.Context, name string) (*corev1.Secret, error) {
 	return kube.Fetch(ctx, f.Live, f.Owner, name, &corev1.Secret{})
 }
 
-// noteSecret makes Version depend on a Secret, but not on its content. Everybody who can read pods
-// sees Version, and could guess a password from its hash.
+// hashSecretVersion mixes a Secret's resource version into SecretsHash. The content is not hashed, because
+// anyone who can read pods sees the hash and could guess a password from it.
 func (f *finder) noteSecret(s *corev1.Secret) { f.notePublic([]byte(s.ResourceVersion)) }
 
-// notePublic makes Version depend on something that everybody may know.
+// hashPublicData mixes non-confidential data into SecretsHash.
 func (f *finder) notePublic(content []byte) {
 	f.Version = fmt.Sprintf("%.8x", sha256.Sum256(append([]byte(f.Version), content...)))
 }

@@ -13,8 +13,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// findMembers finds the endpoints for the Job. The Job calls all members with TLS, or
-// none.
+// findMembers resolves the members' endpoints. The pod uses TLS either for all members or for none.
 func (f *finder) findMembers(ctx context.Context) error {
 	c := f.Cluster
 	list := &corev1.PodList{}
@@ -37,7 +36,7 @@ func (f *finder) findMembers(ctx context.Context) error {
 		members = lastingMembers(c)
 	}
 	if len(members) == 0 {
-		f.hinder(false, "ClusterNotAvailable", "cluster %s cannot be backed up now: it has no member with data that could be trusted", c.Name)
+		f.hinder(false, "ClusterNotAvailable", "Cluster %s cannot be backed up now: it has no voting member with trustworthy data", c.Name)
 		return nil
 	}
 	slices.Sort(members)
@@ -49,9 +48,9 @@ func (f *finder) findMembers(ctx context.Context) error {
 	return f.findCredentials(ctx, secure)
 }
 
-// lastingMembers are the first members by the spec, whether they run or not. They are just so many
-// that every quorum has one of them, and at least three. So a pod that names them need not restart
-// when members restart, or when the cluster changes between three and five members.
+// stableMembers returns the lowest ordinals according to the spec, whether or not their pods are running. It
+// returns just enough to intersect every quorum, but at least three. An archiver with these endpoints does
+// not have to restart when members restart, or when the cluster scales between three and five members.
 func lastingMembers(c *v1alpha1.MetaStoreCluster) (ordinals []int) {
 	replicas := int(c.Spec.Replicas)
 	for ordinal := range replicas {
@@ -62,8 +61,8 @@ func lastingMembers(c *v1alpha1.MetaStoreCluster) (ordinals []int) {
 	return ordinals
 }
 
-// isCorrupt tells whether the CORRUPT alarm names the member of a pod. The data of such a
-// member differ from the data of the others.
+// isCorrupt reports whether the member in a pod has a CORRUPT alarm, which means that its data differs from
+// the other members'.
 func isCorrupt(c *v1alpha1.MetaStoreCluster, pod string) bool {
 	return slices.ContainsFunc(c.Status.Alarms, func(a v1alpha1.AlarmStatus) bool { return a.Type == v1alpha1.AlarmCorrupt && a.Member == pod })
 }
@@ -72,8 +71,8 @@ func isLearner(c *v1alpha1.MetaStoreCluster, pod string) bool {
 	return slices.ContainsFunc(c.Status.Members, func(m v1alpha1.MemberStatus) bool { return m.Name == pod && m.Role == v1alpha1.RoleLearner })
 }
 
-// findCredentials finds the certificates and the password for the Job. The operator itself
-// uses the same ones.
+// findCredentials resolves the certificates and the password for the pod. They are the same ones that the
+// operator uses.
 func (f *finder) findCredentials(ctx context.Context, secure bool) error {
 	c, m := f.Cluster, &f.Members
 	if secure {
@@ -82,7 +81,7 @@ func (f *finder) findCredentials(ctx context.Context, secure bool) error {
 			return err
 		}
 		if m.AuthoritySecret = name; ca == nil || len(ca.Data[resources.EndClient.AuthorityKey()]) == 0 {
-			f.hinder(false, "CertificatesMissing", "Secret %s has no certificate authority for clients yet", name)
+			f.hinder(false, "CertificatesMissing", "Secret %s does not contain the client CA yet", name)
 		} else {
 			f.notePublic(ca.Data[resources.EndClient.AuthorityKey()])
 		}
@@ -100,7 +99,7 @@ func (f *finder) findCredentials(ctx context.Context, secure bool) error {
 			return err
 		}
 		if password == nil || len(password.Data[corev1.BasicAuthPasswordKey]) == 0 {
-			f.hinder(false, "CredentialsMissing", "members of cluster %s check users, and the operator has no password of root", c.Name)
+			f.hinder(false, "CredentialsMissing", "Authentication is enabled on cluster %s, but the operator has no root password", c.Name)
 		} else {
 			f.noteSecret(password)
 		}

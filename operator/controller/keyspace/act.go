@@ -19,18 +19,17 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// component is the label of the Secrets.
+// component is the value of the component label on keyspace Secrets.
 const component = "keyspace"
 
-// act takes the decision's step, which is one call that changes something, and sends an event
-// about it.
+// act executes the decision's step and emits an event for it.
 func (r *Reconciler) act(ctx context.Context, o *observation, d keyspace.Decision) error {
 	if d.Action == keyspace.Nothing {
 		return nil
 	}
 	if err := r.take(ctx, o, d.Action); err != nil {
 		if !kube.IsOutdated(err) {
-			r.Events.Eventf(o.object, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s, but: %v", d.Message, err)
+			r.Events.Eventf(o.object, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s; this step failed: %v", d.Message, err)
 		}
 		return fmt.Errorf("%s: %w", d.Action, err)
 	}
@@ -38,7 +37,7 @@ func (r *Reconciler) act(ctx context.Context, o *observation, d keyspace.Decisio
 	if d.Warning {
 		kind = corev1.EventTypeWarning
 	}
-	ctrl.LoggerFrom(ctx).Info("step taken", "step", string(d.Action), "reason", d.Reason, "message", d.Message)
+	ctrl.LoggerFrom(ctx).Info("executed step", "step", string(d.Action), "reason", d.Reason, "message", d.Message)
 	r.Events.Eventf(o.object, nil, kind, d.Reason, string(d.Action), "%s", d.Message)
 	return nil
 }
@@ -76,11 +75,11 @@ func (r *Reconciler) take(ctx context.Context, o *observation, a keyspace.Action
 		}
 		return m.members.DeleteKeyspace(ctx, m.Endpoints, w.Name)
 	}
-	return fmt.Errorf("no such action: %q", a)
+	return fmt.Errorf("unknown action: %q", a)
 }
 
-// checkCurrent fails while the cache lacks the newest state of an object. Somebody may have set its
-// deletionPolicy to Retain just now.
+// checkCacheFresh returns kube.ErrStale if the cached object is out of date. The user may have just set its
+// deletionPolicy to Retain.
 func (r *Reconciler) checkCurrent(ctx context.Context, k *v1alpha1.MetaStoreKeyspace) error {
 	now, err := kube.Fetch(ctx, r.Live, k, k.Name, &v1alpha1.MetaStoreKeyspace{})
 	if err == nil && (now == nil || now.UID != k.UID || now.Generation != k.Generation) {
@@ -93,12 +92,12 @@ func held(k *v1alpha1.MetaStoreKeyspace) bool {
 	return slices.Contains(k.Finalizers, v1alpha1.FinalizerKeyspace)
 }
 
-// writeSecret makes the Secret, or changes the very one that was observed. It is no server-side
-// apply, which would take over a Secret that somebody has made meanwhile.
+// writeSecret creates the Secret, or patches the observed version of it. Server-side apply is not used,
+// because it would take over a Secret that someone else has created in the meantime.
 func (r *Reconciler) writeSecret(ctx context.Context, o *observation) error {
 	if o.secret != nil {
 		adopt := !metav1.IsControlledBy(o.secret, o.object)
-		if adopt || o.secret.DeletionTimestamp != nil { // perhaps the object is being deleted, which the cache may not know yet
+		if adopt || o.secret.DeletionTimestamp != nil { // the cache may not show yet that the object is being deleted
 			if err := r.checkCurrent(ctx, o.object); err != nil {
 				return err
 			}
@@ -123,8 +122,8 @@ func (r *Reconciler) writeSecret(ctx context.Context, o *observation) error {
 	return err
 }
 
-// newSecret is the Secret that opens the keyspace. It is deleted with the object. Its type is
-// Opaque, since it has no certificate where members have no TLS, and a type cannot change.
+// newSecret builds the keyspace's Secret, which is garbage-collected with the object. Its type is Opaque,
+// because it has no certificate while client TLS is disabled, and a Secret's type is immutable.
 func newSecret(o *observation) *corev1.Secret {
 	labels := resources.Labels(o.world.Name)
 	labels[kube.LabelComponent] = component

@@ -13,7 +13,7 @@ import (
 // Tools such as Velero restore a Secret with its labels and finalizers, but without its owner. The
 // MetaStoreKeyspace adopts such a Secret, so that the certificates of its clients stay valid.
 
-// isPredecessors reports whether the operator wrote a Secret for an earlier MetaStoreKeyspace with this
+// isFromPredecessor reports whether the operator wrote a Secret for a previous MetaStoreKeyspace with this
 // namespace and name. The instance label holds the name of the keyspace, which is a hash of both.
 func (o *observation) isPredecessors(s *corev1.Secret) bool {
 	if owner := metav1.GetControllerOf(s); owner != nil {
@@ -38,9 +38,9 @@ func (o *observation) observeOwnership() bool {
 		return true
 	case !o.isPredecessors(s):
 		w.SecretTaken = true
-	case s.DeletionTimestamp != nil || metav1.GetControllerOf(s) != nil: // the garbage collector deletes it
+	case s.DeletionTimestamp != nil || metav1.GetControllerOf(s) != nil: // the garbage collector will delete it
 		w.SecretAbandoned = isHeld(s)
-		o.refuse(false, "SecretLeftOver", "Secret %s of an earlier object of this name is being deleted", s.Name)
+		o.refuse(false, "SecretLeftOver", "Waiting for Secret %s of a previous object with this name to be deleted", s.Name)
 	case o.trusts(s):
 		return true
 	default:
@@ -49,7 +49,7 @@ func (o *observation) observeOwnership() bool {
 	return false
 }
 
-// controllerRef makes a MetaStoreKeyspace the owner of its Secret.
+// controllerRef returns the owner reference from a Secret to its MetaStoreKeyspace.
 func controllerRef(k *v1alpha1.MetaStoreKeyspace) metav1.OwnerReference {
 	return *metav1.NewControllerRef(k, v1alpha1.GroupVersion.WithKind(v1alpha1.KindMetaStoreKeyspace))
 }

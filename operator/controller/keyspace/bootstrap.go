@@ -14,9 +14,9 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// observeBootstrap finds out whether the keyspace still waits for the restore that it begins with. The
-// restore notes its end at the MetaStoreKeyspace. Until then, only the restore gets a Secret, which opens
-// nothing any more once clients have theirs.
+// observeBootstrap determines whether the keyspace is still waiting for its bootstrap restore, which
+// annotates the MetaStoreKeyspace when it completes. Until then, only the restore gets a Secret. Its
+// credentials stop working once clients get their own Secret.
 func (r *Reconciler) observeBootstrap(ctx context.Context, o *observation) error {
 	k := o.object
 	if cluster.HasBegun(k) || k.DeletionTimestamp != nil {
@@ -34,28 +34,28 @@ func (r *Reconciler) observeBootstrap(ctx context.Context, o *observation) error
 	return nil
 }
 
-// awaited says how a restore is going; found is nil if it does not exist.
+// bootstrapProgress describes the progress of the bootstrap restore. restore is nil if it does not exist.
 func awaited(k *v1alpha1.MetaStoreKeyspace, name string, found *v1alpha1.MetaStoreRestore) *keyspace.Hindrance {
 	wait := func(person bool, format string, args ...any) *keyspace.Hindrance {
 		return &keyspace.Hindrance{
 			Reason: v1alpha1.ReasonAwaitingRestore, Input: person,
-			Message: fmt.Sprintf("clients can use the keyspace once MetaStoreRestore %s is complete; ", name) + fmt.Sprintf(format, args...),
+			Message: fmt.Sprintf("Clients can use the keyspace once MetaStoreRestore %s completes: ", name) + fmt.Sprintf(format, args...),
 		}
 	}
 	switch {
 	case found == nil:
-		return wait(false, "it does not exist yet")
+		return wait(false, "the restore does not exist yet")
 	case found.Spec.KeyspaceName != k.Name:
-		return wait(true, "it is not for this keyspace: make it again with mode Keyspace and keyspaceName %s", k.Name)
+		return wait(true, "the restore is not for this keyspace; recreate it with mode Keyspace and keyspaceName %s", k.Name)
 	}
 	if at := found.Status.CompletedAt; at.Before(&k.CreationTimestamp) && meta.IsStatusConditionTrue(found.Status.Conditions, v1alpha1.ConditionComplete) {
-		return wait(true, "it was for an earlier keyspace; delete it and make it again")
+		return wait(true, "the restore ran for a previous keyspace; delete and recreate it")
 	}
 	if failed := meta.FindStatusCondition(found.Status.Conditions, v1alpha1.ConditionFailed); failed != nil && failed.Status == "True" {
-		return wait(true, "it has failed, so delete it and make it again: %s", failed.Message)
+		return wait(true, "the restore failed, so delete and recreate it: %s", failed.Message)
 	}
 	if ready := meta.FindStatusCondition(found.Status.Conditions, v1alpha1.ConditionReady); ready != nil {
 		return wait(false, "%s", ready.Message)
 	}
-	return wait(false, "it has not begun yet")
+	return wait(false, "the restore has not started yet")
 }

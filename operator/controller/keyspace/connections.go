@@ -13,29 +13,29 @@ import (
 	"metastore.io/metastore/operator/member"
 )
 
-// connections remember for a short time, Pace.Busy, how to reach the members of clusters. So the
-// keyspaces of a cluster do not all read its Secrets, and members that do not answer cost one timeout
-// and not one for each keyspace. The zero value is ready for use, by several goroutines.
+// connectionCache caches the endpoints and credentials of each cluster for RequeueIntervals.Waiting. This
+// keeps the keyspaces of a cluster from all reading its Secrets, and makes unresponsive members cost one
+// timeout instead of one per keyspace. The zero value is ready for concurrent use.
 type connections struct {
 	mu sync.Mutex
-	// all is guarded by mu, and the connections are immutable.
+	// entries is guarded by mu. Its values are immutable.
 	all map[types.NamespacedName]connection
-	// changed is guarded by mu. It says when clusters last changed, for those that did so within
-	// longestLookup.
+	// invalidatedAt is guarded by mu. It records when each cluster last changed, for changes within
+	// maxLookupDuration.
 	changed map[types.NamespacedName]time.Time
 }
 
-// longestLookup is more than it takes to find out how to reach the members, and to ask them.
+// maxLookupDuration is an upper bound on the time to resolve a connection and query the members.
 const longestLookup = 10 * time.Minute
 
 type connection struct {
 	*cluster.Connection
 	members member.Keyspaces
-	// of is the cluster, and looked when somebody began to find out how to reach it.
+	// clusterUID identifies the cluster, and lookupStartedAt is when the lookup of this connection started.
 	of     types.UID
 	looked time.Time
 	until  time.Time
-	// failed is why the members do not answer; nil if they do.
+	// lastErr, if not nil, is why the members did not respond.
 	failed error
 }
 
@@ -66,7 +66,7 @@ func (s *connections) to(c *v1alpha1.MetaStoreCluster, now time.Time) (connectio
 	return known, ok && known.of == c.UID
 }
 
-// keep remembers a connection, unless the cluster has changed since it was looked up.
+// put caches a connection, unless the cluster has changed since its lookup started.
 func (s *connections) keep(c *v1alpha1.MetaStoreCluster, next connection) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -80,7 +80,7 @@ func (s *connections) keep(c *v1alpha1.MetaStoreCluster, next connection) {
 	s.all[key] = next
 }
 
-// forget makes the next pass find out anew how to reach a cluster, because it has changed.
+// invalidate drops the cached connection of a cluster that has changed.
 func (s *connections) forget(cluster types.NamespacedName, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -96,7 +96,7 @@ func (s *connections) forget(cluster types.NamespacedName, now time.Time) {
 	delete(s.all, cluster)
 }
 
-// failed notes that the members of a cluster do not answer.
+// markUnreachable caches the error of a cluster whose members did not respond.
 func (r *Reconciler) failed(c *v1alpha1.MetaStoreCluster, of connection, err error) {
 	of.failed, of.until = err, r.Now().Add(r.Pace.Busy)
 	r.connections.keep(c, of)

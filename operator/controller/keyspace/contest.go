@@ -8,17 +8,16 @@ import (
 )
 
 const (
-	// mostWrites is how often the operator writes a Secret within contestWindow.
+	// maxSecretWrites is how often the operator writes a Secret within secretWriteWindow.
 	mostWrites    = 5
 	contestWindow = 5 * time.Minute
 )
 
-// writes counts how often the Secrets of objects are written. A program or an admission policy may
-// undo each write, and the operator must not answer as fast as it can. The zero value is ready for
-// use, by several goroutines.
+// writeLimiter limits how often each object's Secret is written. Another controller or an admission policy
+// may revert every write, which must not cause a hot loop. The zero value is ready for concurrent use.
 type writes struct {
 	mu sync.Mutex
-	// of is guarded by mu. It has the objects whose Secrets were written lately.
+	// bursts is guarded by mu. It holds the objects whose Secrets were written recently.
 	of map[types.UID]burst
 }
 
@@ -29,7 +28,7 @@ type burst struct {
 
 func (b burst) over(now time.Time) bool { return !now.Before(b.since.Add(contestWindow)) }
 
-// contested says that the Secret of an object has to wait.
+// exceeded reports whether an object's Secret has reached its write limit.
 func (w *writes) contested(object types.UID, now time.Time) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -37,7 +36,7 @@ func (w *writes) contested(object types.UID, now time.Time) bool {
 	return b.count >= mostWrites && !b.over(now)
 }
 
-// note counts a write.
+// record counts a write.
 func (w *writes) note(object types.UID, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -9,14 +9,14 @@ import (
 	"metastore.io/metastore/operator/controller/kube"
 )
 
-// observeDeleted handles a keyspace that is deleted but still recoverable. An empty keyspace must not
+// observeSoftDeleted handles a keyspace that is deleted but still recoverable. An empty keyspace must not
 // take its name while clients expect the data.
 //
-// An object without status is either new or restored from a backup of Kubernetes objects. A restored
-// object comes with its Secret, which then has no owner. Without that evidence the object counts as new,
-// because deleting and recreating an object is the documented way to get an empty keyspace.
+// An object without status is either new or restored from a backup of Kubernetes objects. A restored object
+// comes with its Secret, which then has no owner. Without that evidence the object counts as new, because
+// deleting and recreating an object is the documented way to get an empty keyspace.
 func (r *Reconciler) observeDeleted(ctx context.Context, o *observation) error {
-	const recoverable = "the keyspace %[1]s was deleted, and can be recovered for a day: metastore keyspace undelete %[1]s; to start with an empty one, "
+	const recoverable = "Keyspace %[1]s was deleted, and can be recovered for a day: metastore keyspace undelete %[1]s; to start with an empty one, "
 	w := &o.world
 	w.Recoverable = true
 	if w.Deleting {

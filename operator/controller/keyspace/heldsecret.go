@@ -12,12 +12,12 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// The last backup of a keyspace needs its Secret. A deletion in the foreground deletes the Secret before
-// the MetaStoreKeyspace, and deleting the namespace deletes both at once. So the Secret has a finalizer as
-// long as a last backup is wanted.
+// The final backup of a keyspace needs its Secret. Foreground deletion deletes the Secret before the
+// MetaStoreKeyspace, and deleting the namespace deletes both at once. So the Secret has a finalizer for as
+// long as the spec requests a final backup.
 
-// holdsSecret says that the Secret is to have the finalizer. If somebody deletes only the Secret, it may go,
-// and is made anew.
+// secretNeedsFinalizer reports whether the Secret should have the finalizer. If only the Secret is deleted,
+// the deletion is allowed and the Secret is recreated.
 func (o *observation) holdsSecret() bool {
 	return wantsLastBackup(o.object) && o.world.SecretName == resources.KeyspaceSecretName(o.object) &&
 		(o.secret == nil || o.secret.DeletionTimestamp == nil)
@@ -25,10 +25,10 @@ func (o *observation) holdsSecret() bool {
 
 func isHeld(s *corev1.Secret) bool { return slices.Contains(s.Finalizers, v1alpha1.FinalizerKeyspace) }
 
-// observeHold finds out whether the finalizer of the Secret has to be set or removed.
+// observeSecretFinalizer determines whether the Secret's finalizer has to be added or removed.
 func (r *Reconciler) observeHold(ctx context.Context, o *observation) error {
 	w := &o.world
-	if w.Finalizer && (w.Deleting || !w.DeleteData) { // the object may go soon, and then the Secret has to
+	if w.Finalizer && (w.Deleting || !w.DeleteData) { // the object may be gone soon, so the Secret must be released first
 		s, err := kube.Fetch(ctx, r.Live, o.object, resources.KeyspaceSecretName(o.object), &corev1.Secret{})
 		if err != nil || s == nil || !isHeld(s) {
 			return err

@@ -20,8 +20,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// The limits for backups that are made before the deletion of a keyspace whose clients go on writing. The
-// first ones follow at once, the others after a pause.
+// Limits for repeating the final backup while clients keep writing. The first few attempts run back to back,
+// and the others after a delay.
 const (
 	maxLastBackups   = 12
 	quickLastBackups = 3
@@ -29,9 +29,10 @@ const (
 )
 
 const (
-	// purposeDeletion is the value of LabelPurpose.
+	// purposeDeletion is the value of LabelPurpose on final backups.
 	purposeDeletion = "deletion"
-	// annotationUsers, on a last backup, has the UsersRevision of right before.
+	// annotationUsersRevision records, on a final backup, the keyspace's UsersRevision just before the
+	// backup.
 	annotationUsers = "metastore.io/users-revision"
 )
 
@@ -39,15 +40,15 @@ func wantsLastBackup(k *v1alpha1.MetaStoreKeyspace) bool {
 	return k.Spec.DeletionPolicy == v1alpha1.KeyspaceBackup && k.Spec.DeletionBackup != nil
 }
 
-// observeLastBackup finds the newest backup for the deletion of a keyspace. If the keyspace has changed since
-// then, the last backup is one that is still to be made.
+// observeFinalBackup finds the newest final backup of a keyspace that is being deleted. If the keyspace has
+// changed since that backup, the result is the next attempt, which does not exist yet.
 func (r *Reconciler) observeLastBackup(ctx context.Context, o *observation) error {
 	w := &o.world
 	if !w.Deleting || w.Present == nil || !wantsLastBackup(o.object) {
 		return nil
 	}
 	begun := cluster.HasBegun(o.object)
-	if !begun && w.Present.Revision != 0 && w.Present.Keys == 0 { // it is empty, and has had no clients
+	if !begun && w.Present.Revision != 0 && w.Present.Keys == 0 { // the keyspace is empty and has never had clients
 		return nil
 	}
 	secret, err := kube.Fetch(ctx, r.Live, o.object, w.SecretName, &corev1.Secret{})
@@ -81,7 +82,7 @@ func (r *Reconciler) observeLastBackup(ctx context.Context, o *observation) erro
 	return err
 }
 
-// findBackup returns the state of a last backup by its name.
+// findBackup returns the state of the final backup with the given name.
 func (r *Reconciler) findBackup(ctx context.Context, o *observation, all []v1alpha1.MetaStoreBackup, name string) (*keyspace.Backup, error) {
 	out := &keyspace.Backup{Name: name}
 	i := slices.IndexFunc(all, func(b v1alpha1.MetaStoreBackup) bool {
@@ -91,13 +92,13 @@ func (r *Reconciler) findBackup(ctx context.Context, o *observation, all []v1alp
 		return out, nil
 	}
 	b := &all[i]
-	out.State, out.Why = keyspace.BackupRunning, "it begins"
+	out.State, out.Why = keyspace.BackupRunning, "the backup is starting"
 	if ready := meta.FindStatusCondition(b.Status.Conditions, v1alpha1.ConditionReady); ready != nil {
 		out.Why = ready.Message
 	}
 	switch {
 	case b.DeletionTimestamp != nil:
-		out.Why = "it is being deleted, and made anew"
+		out.Why = "the backup is being deleted and will be recreated"
 	case meta.IsStatusConditionTrue(b.Status.Conditions, v1alpha1.ConditionFailed):
 		out.State = keyspace.BackupFailed
 	case meta.IsStatusConditionTrue(b.Status.Conditions, v1alpha1.ConditionComplete):
@@ -123,7 +124,7 @@ func (o *observation) usersRevision() string {
 	return strconv.FormatUint(o.world.Present.UsersRevision, 10)
 }
 
-// backUp makes the last backup. It has no owner, since it has to outlive the keyspace.
+// createFinalBackup creates the final backup. It has no owner, because it must outlive the keyspace.
 func (r *Reconciler) backUp(ctx context.Context, o *observation) error {
 	err := r.Client.Create(ctx, &v1alpha1.MetaStoreBackup{
 		ObjectMeta: metav1.ObjectMeta{

@@ -10,8 +10,8 @@ import (
 	"metastore.io/metastore/operator/plan/keyspace"
 )
 
-// observeLimits finds the limits that the keyspace is to have. They do not depend on the Secret, which a tenant
-// can change.
+// observeLimits computes the desired limits of the keyspace. They do not depend on the Secret, which a tenant
+// can modify.
 func observeLimits(_ context.Context, o *observation) error {
 	w := &o.world
 	if w.Silent != nil || w.Refused != nil || w.Deleting {
@@ -34,7 +34,7 @@ func observeLimits(_ context.Context, o *observation) error {
 	return nil
 }
 
-// settings are the limits that the spec asks for. What it leaves out gets its default, which is 0.
+// requestedSettings returns the settings in the spec. Omitted ones are 0, which selects the server's default.
 func settings(s *v1alpha1.MetaStoreKeyspaceSpec) (out member.KeyspaceSettings, err error) {
 	if s.Quota != nil {
 		out.QuotaBytes = s.Quota.Value()
@@ -48,14 +48,14 @@ func settings(s *v1alpha1.MetaStoreKeyspaceSpec) (out member.KeyspaceSettings, e
 	if s.History != "" {
 		kept, err := time.ParseDuration(s.History)
 		if err != nil {
-			return out, fmt.Errorf("read spec.history: %w", err)
+			return out, fmt.Errorf("parse spec.history: %w", err)
 		}
 		out.HistorySeconds = int64(kept / time.Second)
 	}
 	return out, nil
 }
 
-// limits are the most that the cluster gives a keyspace.
+// limits returns the maximums that the cluster allows for each keyspace.
 func (o *observation) limits() (out keyspace.Limits) {
 	if t := o.cluster.Status.EffectiveTuning; t != nil {
 		out.MembersQuotaBytes = t.QuotaBackendBytes

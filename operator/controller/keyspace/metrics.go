@@ -12,13 +12,13 @@ import (
 // notReady has a series only for keyspaces with problems, since there may be thousands.
 var notReady = prometheus.NewGaugeVec(prometheus.GaugeOpts{
 	Name: "metastore_operator_keyspace_not_ready_since_timestamp_seconds",
-	Help: "Since when a MetaStoreKeyspace is not ready, in seconds since 1970; absent while it is, or while its cluster is hibernated.",
+	Help: "Unix timestamp since which a MetaStoreKeyspace has not been ready. Absent while it is ready or its cluster is hibernated.",
 }, []string{"namespace", "keyspace"})
 
 func init() { metrics.Registry.MustRegister(notReady) }
 
-// setMetrics follows the status of a MetaStoreKeyspace. c is its cluster, or nil. An alert cannot
-// leave out hibernated clusters by itself, since the series does not name the cluster.
+// setMetrics updates the metrics from the status of a MetaStoreKeyspace. c is its cluster, or nil. Hibernated
+// clusters are excluded here because the series has no cluster label by which an alert could exclude them.
 func setMetrics(k *v1alpha1.MetaStoreKeyspace, c *v1alpha1.MetaStoreCluster) {
 	ready := meta.FindStatusCondition(k.Status.Conditions, v1alpha1.ConditionReady)
 	if ready == nil || meta.IsStatusConditionTrue(k.Status.Conditions, v1alpha1.ConditionReady) || c != nil && c.Spec.Hibernated {
@@ -28,5 +28,5 @@ func setMetrics(k *v1alpha1.MetaStoreKeyspace, c *v1alpha1.MetaStoreCluster) {
 	notReady.WithLabelValues(k.Namespace, k.Name).Set(float64(ready.LastTransitionTime.Unix()))
 }
 
-// forgetMetrics deletes the series of a MetaStoreKeyspace.
+// deleteMetrics deletes the time series of a MetaStoreKeyspace.
 func forgetMetrics(k types.NamespacedName) { notReady.DeleteLabelValues(k.Namespace, k.Name) }

@@ -20,15 +20,16 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// observation is a MetaStoreKeyspace, and everything that it depends on, as they are at one time.
+// observation holds a MetaStoreKeyspace and everything that it depends on, as read at the start of a
+// reconcile.
 type observation struct {
 	now    time.Time
 	object *v1alpha1.MetaStoreKeyspace
-	// cluster is nil if it does not exist, or is not known.
+	// cluster is nil if the cluster does not exist or is not watched.
 	cluster *v1alpha1.MetaStoreCluster
-	// members is how to reach the cluster's members; it is empty while world.Silent is set.
+	// conn is the connection to the cluster's members. It is empty if the cluster is unavailable.
 	members connection
-	// secret is nil while it does not exist, and access is what it is to have.
+	// secret is nil if the Secret does not exist. credentials is its desired content.
 	secret *corev1.Secret
 	access keyspace.Access
 	world  keyspace.World
@@ -49,27 +50,27 @@ func (r *Reconciler) observe(ctx context.Context, k *v1alpha1.MetaStoreKeyspace)
 	return o, nil
 }
 
-// refuse notes the first reason why the cluster does not serve the object. person says that only a
-// person can end this.
+// reject records why the cluster does not serve the object, unless a reason is already recorded. needsUser is
+// true if only the user can resolve it.
 func (o *observation) refuse(person bool, reason, format string, args ...any) {
 	if o.world.Refused == nil {
 		o.world.Refused = &keyspace.Hindrance{Reason: reason, Message: fmt.Sprintf(format, args...), Input: person}
 	}
 }
 
-// silent notes the first reason why the members cannot be asked.
+// setUnreachable records why the members cannot be queried, unless a reason is already recorded.
 func (o *observation) silent(reason, format string, args ...any) {
 	if o.world.Silent == nil {
 		o.world.Silent = &keyspace.Hindrance{Reason: reason, Message: fmt.Sprintf(format, args...)}
 	}
 }
 
-// observeCluster finds the cluster, and whether its members can be asked.
+// observeCluster reads the cluster, and determines whether its members can be queried.
 func (r *Reconciler) observeCluster(ctx context.Context, o *observation) error {
 	key := cluster.KeyOf(o.object)
 	if r.Namespace != "" && key.Namespace != r.Namespace {
-		o.refuse(true, "ClusterNotWatched", "the operator looks after namespace %s only, and not after MetaStoreCluster %s", r.Namespace, key)
-		o.silent("ClusterNotWatched", "the operator does not look after MetaStoreCluster %s", key)
+		o.refuse(true, "ClusterNotWatched", "The operator watches only namespace %s, so it does not manage MetaStoreCluster %s", r.Namespace, key)
+		o.silent("ClusterNotWatched", "The operator does not manage MetaStoreCluster %s", key)
 		return nil
 	}
 	for _, reader := range []client.Reader{r.Client, r.Live} { // the cache may not have a new cluster yet
@@ -85,7 +86,7 @@ func (r *Reconciler) observeCluster(ctx context.Context, o *observation) error {
 	}
 	if o.cluster == nil {
 		o.world.ClusterGone = true
-		o.refuse(true, "ClusterMissing", "MetaStoreCluster %s does not exist; make it, or make this object with another spec.clusterRef", key)
+		o.refuse(true, "ClusterMissing", "MetaStoreCluster %s does not exist; create it, or recreate this object with another spec.clusterRef", key)
 		o.silent("ClusterMissing", "MetaStoreCluster %s does not exist", key)
 		return nil
 	}
@@ -93,12 +94,12 @@ func (r *Reconciler) observeCluster(ctx context.Context, o *observation) error {
 	available := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionAvailable)
 	o.world.ClusterDeleting = c.DeletionTimestamp != nil
 	switch {
-	case o.world.ClusterDeleting && !(o.world.Deleting && wantsLastBackup(o.object)): // it waits for those backups, then may take its own
+	case o.world.ClusterDeleting && !(o.world.Deleting && wantsLastBackup(o.object)): // the cluster waits for final keyspace backups before it takes its own
 		o.silent("ClusterDeleting", "MetaStoreCluster %s is being deleted", key)
-	case restoring(c): // what is written to a half restored cluster may be lost, or keep the restore from being undone
+	case restoring(c): // writes to a partially restored cluster may be lost, or prevent a rollback
 		o.silent("ClusterRestoring", "MetaStoreCluster %s is being restored", key)
 	case available == nil:
-		o.silent("ClusterUnavailable", "MetaStoreCluster %s has not reported yet", key)
+		o.silent("ClusterUnavailable", "MetaStoreCluster %s has not reported a status yet", key)
 	case available.Status != metav1.ConditionTrue:
 		o.silent("ClusterUnavailable", "MetaStoreCluster %s is not available: %s", key, available.Message)
 	}
@@ -109,22 +110,23 @@ func restoring(c *v1alpha1.MetaStoreCluster) bool {
 	return c.Status.Operation != nil && c.Status.Operation.Type == v1alpha1.OperationRestore
 }
 
-// observeAdmission finds out whether the cluster serves this object. An object that was served before
-// may delete its data in any case.
+// observeAdmission determines whether the cluster accepts this object. An object that was served before may
+// always delete its data.
 func (r *Reconciler) observeAdmission(ctx context.Context, o *observation) error {
 	c, key := o.cluster, cluster.KeyOf(o.object)
 	if c == nil || o.world.Deleting && o.world.Created {
 		return nil
 	}
 	if c.Spec.Keyspaces == nil {
-		o.refuse(true, "KeyspacesDisabled", "MetaStoreCluster %s has no keyspaces; set its spec.keyspaces", key)
+		o.refuse(true, "KeyspacesDisabled", "Keyspaces are not enabled in MetaStoreCluster %s; set its spec.keyspaces", key)
 		return nil
 	}
 	namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: o.object.Namespace}}
 	if resources.AdmitsByLabels(c) {
 		err := r.Live.Get(ctx, client.ObjectKey{Name: o.object.Namespace}, namespace)
 		if apierrors.IsForbidden(err) {
-			o.refuse(true, "NamespaceUnreadable", "the operator may not read the labels of namespace %s, by which MetaStoreCluster %s allows it: %v", o.object.Namespace, key, err)
+			o.refuse(true, "NamespaceUnreadable", "The operator is not permitted to read the labels of namespace %s, which "+
+				"MetaStoreCluster %s uses to select allowed namespaces: %v", o.object.Namespace, key, err)
 			return nil
 		}
 		if err != nil {
@@ -139,22 +141,23 @@ func (r *Reconciler) observeAdmission(ctx context.Context, o *observation) error
 	return nil
 }
 
-// unnamed is why the name of the keyspace may not lead to its cluster; nil if it does. While others
-// get their names, the condition may be False for a moment, which does not matter to a keyspace that
-// has one.
+// routingBlocker returns why the keyspace's DNS name may not route to its cluster, or nil if it does. The
+// cluster's condition may be False briefly while other keyspaces get their names, which does not affect an
+// existing keyspace.
 func (o *observation) unnamed() *keyspace.Hindrance {
 	c, key := o.cluster, cluster.KeyOf(o.object)
 	ready := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionKeyspacesReady)
 	switch {
 	case ready == nil || !o.world.Created && ready.ObservedGeneration != c.Generation:
-		return &keyspace.Hindrance{Reason: "ClusterNotReady", Message: fmt.Sprintf("the members of MetaStoreCluster %s learn the names of keyspaces", key)}
+		return &keyspace.Hindrance{Reason: "ClusterNotReady", Message: fmt.Sprintf("Waiting for the members of MetaStoreCluster %s to "+
+			"be configured with the keyspace domains", key)}
 	case ready.Status == metav1.ConditionTrue, o.world.Created && o.now.Before(ready.LastTransitionTime.Add(time.Minute)):
 		return nil
 	}
-	return &keyspace.Hindrance{Reason: ready.Reason, Message: fmt.Sprintf("MetaStoreCluster %s does not lead clients to its keyspaces: %s", key, ready.Message)}
+	return &keyspace.Hindrance{Reason: ready.Reason, Message: fmt.Sprintf("MetaStoreCluster %s cannot route clients to its keyspaces: %s", key, ready.Message)}
 }
 
-// observeKeyspace asks the members what they have.
+// observeKeyspace queries the members for the keyspace's current state.
 func (r *Reconciler) observeKeyspace(ctx context.Context, o *observation) error {
 	w := &o.world
 	w.NeverServed = w.Refused != nil && !w.Created
@@ -167,10 +170,10 @@ func (r *Reconciler) observeKeyspace(ctx context.Context, o *observation) error 
 		return fmt.Errorf("connect to MetaStoreCluster %s: %w", key, err)
 	}
 	if o.lacksCertificates() {
-		o.refuse(false, "MembersChanging", "not all members of MetaStoreCluster %s have certificates yet", key)
+		o.refuse(false, "MembersChanging", "Waiting for all members of MetaStoreCluster %s to have certificates", key)
 	}
 	if err := o.members.failed; err != nil {
-		o.silent("MembersUnreachable", "the members of MetaStoreCluster %s cannot be asked: %v", key, err)
+		o.silent("MembersUnreachable", "The members of MetaStoreCluster %s are unreachable: %v", key, err)
 		return nil
 	}
 	present, err := o.members.members.Keyspace(ctx, o.members.Endpoints, o.world.Name)
@@ -182,17 +185,17 @@ func (r *Reconciler) observeKeyspace(ctx context.Context, o *observation) error 
 	case errors.Is(err, member.ErrNoKeyspace):
 	case errors.Is(err, member.ErrNoKeyspaces):
 		o.world.ClusterGone = true
-		o.refuse(true, "VersionTooOld", "the version of MetaStoreCluster %s has no keyspaces; upgrade it", key)
+		o.refuse(true, "VersionTooOld", "The version of MetaStoreCluster %s does not support keyspaces; upgrade it", key)
 	default:
 		r.failed(o.cluster, o.members, err)
-		o.silent("MembersUnreachable", "the members of MetaStoreCluster %s cannot be asked: %v", key, err)
+		o.silent("MembersUnreachable", "The members of MetaStoreCluster %s are unreachable: %v", key, err)
 	}
 	return nil
 }
 
-// lacksCertificates says that members are to have TLS for clients, and not all of them have it. The
-// keyspace then stays as it is. Otherwise a lost Secret of the cluster would open its keyspaces to
-// everybody.
+// lacksCertificates reports whether client TLS is configured but not yet in effect on all members. The
+// keyspace is then left unchanged. Otherwise, losing the cluster's Secret would open its keyspaces to
+// everyone.
 func (o *observation) lacksCertificates() bool {
 	if o.members.ClientTLS != v1alpha1.TLSDisabled {
 		return len(o.members.Authorities) == 0
@@ -201,7 +204,7 @@ func (o *observation) lacksCertificates() bool {
 	return tls != nil && tls.Client != nil && tls.Client.Mode != v1alpha1.TLSDisabled
 }
 
-// observeSecret compares the Secret with what it is to have.
+// observeSecret compares the Secret with its desired content.
 func (r *Reconciler) observeSecret(ctx context.Context, o *observation) (err error) {
 	w := &o.world
 	if w.Silent != nil || w.Refused != nil || w.Deleting {
@@ -228,7 +231,7 @@ func (r *Reconciler) observeSecret(ctx context.Context, o *observation) (err err
 	}
 	w.SecretDiffers = o.secret == nil || !metav1.IsControlledBy(o.secret, o.object) || !o.access.Holds(data)
 	if w.SecretDiffers && r.writes.contested(o.object.UID, o.now) {
-		o.refuse(true, "SecretContested", "something changes Secret %s as often as the operator writes it; find out what does, and stop it", w.SecretName)
+		o.refuse(true, "SecretContested", "Another client keeps reverting the operator's changes to Secret %s; find and stop it", w.SecretName)
 	}
 	if o.closes() {
 		w.Wanted.ClientCA, w.BundleTooLarge = o.access.ClientCA(trusted)
@@ -236,10 +239,10 @@ func (r *Reconciler) observeSecret(ctx context.Context, o *observation) (err err
 	return nil
 }
 
-// closes says that only clients with a certificate of the keyspace's authority are to be let in.
+// requiresClientCert reports whether the keyspace should accept only clients with a certificate from its CA.
 //
-// While the members accept clients with and without TLS, a keyspace that was open stays so. The
-// clients of a cluster that gets TLS can then change one after the other.
+// While the members accept both TLS and plaintext, an open keyspace stays open. This lets clients migrate one
+// at a time when TLS is enabled on a cluster.
 func (o *observation) closes() bool {
 	switch o.members.ClientTLS {
 	case v1alpha1.TLSRequired:

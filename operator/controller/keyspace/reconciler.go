@@ -1,9 +1,9 @@
-// Package keyspace reconciles a MetaStoreKeyspace: it makes the keyspace in its cluster, keeps its
-// settings as the spec says, and writes the Secret that opens it. Each pass observes, has
-// operator/plan/keyspace decide on one step, takes it, and writes the status.
+// Package keyspace reconciles MetaStoreKeyspaces. It creates the keyspace in its cluster, keeps its settings
+// in line with the spec, and writes the Secret with the client credentials. Each reconcile observes the
+// state, gets one step from operator/plan/keyspace, executes it, and writes the status.
 //
-// The cluster's own reconciler gives the keyspace its DNS name. Package controller hands the
-// Reconciler to the operator's main, which is the only caller.
+// The keyspace's DNS name is managed by the cluster's reconciler. Package controller exports the Reconciler
+// to the operator's main package.
 package keyspace
 
 import (
@@ -44,36 +44,36 @@ import (
 // +kubebuilder:rbac:groups="",resources=configmaps,verbs=create
 // +kubebuilder:rbac:groups=metastore.io,resources=metastorebackups,verbs=list;create
 
-// Reconciler reconciles MetaStoreKeyspaces. All exported fields are set before SetupWithManager
-// and never change.
+// Reconciler reconciles MetaStoreKeyspaces. All exported fields must be set before SetupWithManager, and must
+// not change afterwards.
 type Reconciler struct {
-	// Client reads from caches and writes to the API server; Live reads from the API server.
+	// Client reads from the cache and writes to the API server. Live reads directly from the API server.
 	Client client.Client
 	Live   client.Reader
-	// Connect finds out how to reach the members of a cluster.
+	// Connect returns the endpoints and credentials for a cluster's members.
 	Connect func(context.Context, *v1alpha1.MetaStoreCluster) (*cluster.Connection, error)
-	// Members gives the access to them.
+	// Members returns a keyspace client that uses the given credentials.
 	Members func(member.Credentials) member.Keyspaces
-	// Certificates are the lifetimes of the certificates that the operator makes.
+	// Certificates holds the lifetimes of the certificates that the operator issues.
 	Certificates pki.Lifetimes
 	// Namespace is the only namespace that the operator watches; empty for all.
 	Namespace string
 	Events    events.EventRecorder
-	// Pace says how soon to look again. There may be thousands of keyspaces, whose objects and
-	// clusters wake the reconciler when they change, so Busy and Steady are longer than elsewhere.
+	// Requeue holds the requeue intervals. There may be thousands of keyspaces, and watches cover changes to
+	// them and their clusters, so Waiting and Idle are longer than for other controllers.
 	Pace kube.Pace
-	// Now is the clock.
+	// Now returns the current time. Tests replace it.
 	Now func() time.Time
-	// Concurrency is how many keyspaces are reconciled at a time.
+	// Concurrency is the maximum number of concurrent reconciles.
 	Concurrency int
 
 	connections connections
 	writes      writes
-	// late has the MetaStoreKeyspaces; nil without a manager.
+	// optionalCache caches the MetaStoreKeyspaces. It is nil without a manager.
 	late *kube.LateCache
 }
 
-// SetupWithManager registers the reconciler and what wakes it.
+// SetupWithManager registers the reconciler and its watches.
 func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
 	r.Events = kube.ShortenNotes(r.Events)
 	var err error
@@ -95,7 +95,8 @@ func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
 		Complete(r)
 }
 
-// changes selects some changes of clusters. Others come every few seconds.
+// clusterUpdates returns a predicate that passes only the matching cluster updates. Other updates occur every
+// few seconds.
 func changes(which func(was, is *v1alpha1.MetaStoreCluster) bool) predicate.Predicate {
 	return predicate.Funcs{UpdateFunc: func(e event.UpdateEvent) bool {
 		was, ok := e.ObjectOld.(*v1alpha1.MetaStoreCluster)
@@ -104,14 +105,14 @@ func changes(which func(was, is *v1alpha1.MetaStoreCluster) bool) predicate.Pred
 	}}
 }
 
-// matters says that a change concerns all keyspaces of the cluster.
+// affectsAllKeyspaces reports whether an update concerns every keyspace of the cluster.
 func matters(was, is *v1alpha1.MetaStoreCluster) bool {
 	return was.Generation != is.Generation || was.Status.ClusterID != is.Status.ClusterID || restoring(was) != restoring(is) ||
 		differ(was, is, v1alpha1.ConditionAvailable) || differ(was, is, v1alpha1.ConditionTLSReady)
 }
 
-// getsReady says that a change may be what some keyspaces wait for. In a cluster that gets many
-// keyspaces, there are many such changes.
+// mayUnblockKeyspaces reports whether an update may be what an unready keyspace is waiting for. Such updates
+// are frequent while many keyspaces are being created.
 func getsReady(was, is *v1alpha1.MetaStoreCluster) bool {
 	return differ(was, is, v1alpha1.ConditionKeyspacesReady) || differ(was, is, v1alpha1.ConditionUpToDate)
 }
@@ -120,9 +121,9 @@ func differ(a, b *v1alpha1.MetaStoreCluster, conditionType string) bool {
 	return meta.IsStatusConditionTrue(a.Status.Conditions, conditionType) != meta.IsStatusConditionTrue(b.Status.Conditions, conditionType)
 }
 
-// trusting maps the Secret with the certificates of a cluster's members to the keyspaces of the
-// cluster. The members get a new authority minutes after it is in this Secret, and the clients of
-// keyspaces have to trust it by then.
+// mapCertificateSecret maps the Secret with a cluster's member certificates to the cluster's keyspaces. The
+// members switch to a new CA minutes after it appears in this Secret, and keyspace clients must trust it by
+// then.
 func (r *Reconciler) trusting(ctx context.Context, s client.Object) []reconcile.Request {
 	of := s.GetLabels()[kube.LabelInstance]
 	first := resources.CertificatesName(of)
@@ -132,14 +133,14 @@ func (r *Reconciler) trusting(ctx context.Context, s client.Object) []reconcile.
 	return r.keyspacesOf(ctx, &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: s.GetNamespace(), Name: of}})
 }
 
-// keyspacesOf returns the MetaStoreKeyspaces of a cluster that has changed. It also forgets how to reach the
-// members, since that may have changed, too.
+// mapToAllKeyspaces maps a changed cluster to all of its MetaStoreKeyspaces. It also invalidates the cached
+// connection, which may have changed too.
 func (r *Reconciler) keyspacesOf(ctx context.Context, c client.Object) []reconcile.Request {
 	r.connections.forget(client.ObjectKeyFromObject(c), r.Now())
 	return r.requests(ctx, c, func(*v1alpha1.MetaStoreKeyspace) bool { return true })
 }
 
-// waitingFor maps a cluster to those that are not ready.
+// mapToUnreadyKeyspaces maps a cluster to its MetaStoreKeyspaces that are not ready.
 func (r *Reconciler) waitingFor(ctx context.Context, c client.Object) []reconcile.Request {
 	return r.requests(ctx, c, func(k *v1alpha1.MetaStoreKeyspace) bool {
 		return !meta.IsStatusConditionTrue(k.Status.Conditions, v1alpha1.ConditionReady)
@@ -150,11 +151,11 @@ func (r *Reconciler) requests(ctx context.Context, c client.Object, which func(*
 	list := &v1alpha1.MetaStoreKeyspaceList{}
 	err := r.keyspaces(ctx).List(ctx, list, client.InNamespace(r.Namespace), client.UnsafeDisableDeepCopy)
 	if meta.IsNoMatchError(err) || apierrors.IsForbidden(err) {
-		return nil // the definitions or the role are older than the operator
+		return nil // the CRDs or RBAC rules are older than the operator
 	}
 	if err != nil {
-		ctrl.LoggerFrom(ctx).Error(err, "list the keyspaces of a cluster", "cluster", c.GetName())
-		return nil // they are reconciled from time to time anyway
+		ctrl.LoggerFrom(ctx).Error(err, "failed to list the keyspaces of a cluster", "cluster", c.GetName())
+		return nil // keyspaces are also reconciled periodically
 	}
 	var out []reconcile.Request
 	for i := range list.Items {
@@ -165,12 +166,12 @@ func (r *Reconciler) requests(ctx context.Context, c client.Object, which func(*
 	return out
 }
 
-// keyspaces reads MetaStoreKeyspaces.
+// keyspaceReader returns the reader to use for MetaStoreKeyspaces.
 func (r *Reconciler) keyspaces(ctx context.Context) client.Reader {
 	return r.late.Reader(ctx, &v1alpha1.MetaStoreKeyspace{}, r.Live)
 }
 
-// Reconcile makes one pass.
+// Reconcile executes at most one step for a keyspace, and updates its status.
 func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Result, error) {
 	k := &v1alpha1.MetaStoreKeyspace{}
 	if err := r.keyspaces(ctx).Get(ctx, req.NamespacedName, k); err != nil {
@@ -180,7 +181,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	kube.WarnOfInvalidValues(r.Events, k)
 	o, err := r.observe(ctx, k)
 	if err != nil {
-		return ctrl.Result{}, fmt.Errorf("observe: %w", err)
+		return ctrl.Result{}, fmt.Errorf("observe state: %w", err)
 	}
 	d := keyspace.Next(o.world)
 	actErr := r.act(ctx, o, d)
@@ -188,14 +189,14 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 		return ctrl.Result{}, nil // the object is gone
 	}
 	if err := r.report(ctx, o, d, actErr); err != nil {
-		return ctrl.Result{}, fmt.Errorf("report: %w", err)
+		return ctrl.Result{}, fmt.Errorf("update status: %w", err)
 	}
 	switch {
 	case kube.IsOutdated(actErr), actErr == nil && d.Action != keyspace.Nothing:
 		return ctrl.Result{RequeueAfter: r.Pace.Step}, nil
 	case actErr != nil:
 		return ctrl.Result{}, actErr
-	case d.Ready: // keyspaces with work left go first
+	case d.Ready: // prioritize keyspaces that have work left
 		return ctrl.Result{RequeueAfter: r.Pace.Steady, Priority: ptr.To(handler.LowPriority)}, nil
 	}
 	return ctrl.Result{RequeueAfter: r.Pace.Busy}, nil

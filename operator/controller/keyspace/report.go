@@ -22,17 +22,16 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// report writes the status that follows from the observation, the decision and the result of the
-// step, if it has changed.
+// updateStatus computes the status, and writes it if it has changed.
 func (r *Reconciler) report(ctx context.Context, o *observation, d keyspace.Decision, actErr error) error {
 	if kube.IsOutdated(actErr) {
-		return nil // the next pass tries again
+		return nil // the next reconcile retries
 	}
 	updated := o.object.DeepCopy()
 	s := &updated.Status
 	s.ObservedGeneration = o.object.Generation
 	has := o.world.Present != nil && d.Action != keyspace.Delete || d.Action == keyspace.Create && actErr == nil
-	if has && !o.world.FoundData() && !o.world.ContentsUnknown() { // until the restore is given up, the data must not look like this object's
+	if has && !o.world.FoundData() && !o.world.ContentsUnknown() { // until the bootstrap is skipped, existing data must not look like this object's
 		s.Keyspace = o.world.Name
 		s.SecretName = o.secretToReport()
 	}
@@ -56,7 +55,7 @@ func (r *Reconciler) report(ctx context.Context, o *observation, d keyspace.Deci
 	}
 	if p := o.world.Present; p != nil && p.Revision > 1 && !o.world.Created && s.Keyspace != "" && o.world.Awaits == nil {
 		r.Events.Eventf(o.object, nil, corev1.EventTypeWarning, "DataFound", "Continue",
-			"the cluster had the keyspace %s before this object, which continues with its data; if they are not yours, delete this object with deletionPolicy Delete and make it again", o.world.Name)
+			"Adopted the existing keyspace %s and its data; if the data is not yours, delete this object with deletionPolicy Delete and recreate it", o.world.Name)
 	}
 	was, is := meta.FindStatusCondition(o.object.Status.Conditions, v1alpha1.ConditionStalled), meta.FindStatusCondition(s.Conditions, v1alpha1.ConditionStalled)
 	if is != nil && (was == nil || was.Reason != is.Reason) {
@@ -65,10 +64,10 @@ func (r *Reconciler) report(ctx context.Context, o *observation, d keyspace.Deci
 	return nil
 }
 
-// secretToReport is the Secret for clients; empty if they have none.
+// secretToReport returns the name of the clients' Secret for the status, or "" if they have none.
 func (o *observation) secretToReport() string {
 	switch w := &o.world; {
-	case w.SecretTaken && o.object.Spec.Bootstrap == nil: // with a restore, the name also records that it is over
+	case w.SecretTaken && o.object.Spec.Bootstrap == nil: // with a bootstrap restore, the name also records its completion
 		return ""
 	case w.SecretTaken, w.Awaits != nil, w.Deleting && !cluster.HasBegun(o.object):
 		return o.object.Status.SecretName
@@ -76,11 +75,11 @@ func (o *observation) secretToReport() string {
 	return o.world.SecretName
 }
 
-// revisionPause is how long a revision stays in the status while nothing else changes. It is a bit
-// less than the time between two regular passes, so that each of them may report the revision.
+// revisionUpdateInterval is how long status.revision stays unchanged if nothing else changes. It is slightly
+// shorter than the periodic reconcile interval, so that each periodic reconcile can update it.
 const revisionPause = 5*time.Minute - 10*time.Second
 
-// lastReport is when the operator last changed a status, as the API server has noted it.
+// lastStatusUpdate returns when the operator last changed the status, according to managedFields.
 func lastReport(k *v1alpha1.MetaStoreKeyspace) time.Time {
 	var last time.Time
 	for _, m := range k.ManagedFields {
@@ -91,8 +90,8 @@ func lastReport(k *v1alpha1.MetaStoreKeyspace) time.Time {
 	return last
 }
 
-// sizeToReport returns the reported size until the real one differs by a hundredth of the quota.
-// Thousands of keyspaces change all the time, and each report is a write to the API server.
+// sizeToReport returns the previously reported size until the actual size differs by 1% of the quota, or at
+// least 1 MiB. Thousands of keyspaces change constantly, and each update is a write to the API server.
 func sizeToReport(reported int64, p *member.Keyspace) int64 {
 	const least = 1 << 20
 	if reported != 0 && max(reported-p.SizeBytes, p.SizeBytes-reported) < max(least, p.QuotaBytes/100) {
@@ -101,8 +100,8 @@ func sizeToReport(reported int64, p *member.Keyspace) int64 {
 	return p.SizeBytes
 }
 
-// endpoints are the URLs for clients. A further domain is not told before all members know it: they
-// would lead its clients to the keyspace default.
+// endpoints returns the client URLs. An additional domain is not published until all members are configured
+// with it, because the others would route its clients to the default keyspace.
 func (o *observation) endpoints() []string {
 	out := []string{o.access.Endpoint}
 	c := o.cluster
@@ -117,15 +116,15 @@ func (o *observation) endpoints() []string {
 	return out
 }
 
-// setConditions follows kstatus: Reconciling and Stalled are absent when they do not hold, and
-// there is at most one of them.
+// setConditions follows the kstatus conventions: Reconciling and Stalled are present only while true, and
+// never both.
 func (o *observation) setConditions(s *v1alpha1.MetaStoreKeyspaceStatus, d keyspace.Decision, actErr error) {
 	set := func(conditionType string, c metav1.Condition) {
 		kube.SetCondition(&s.Conditions, o.object, o.now, conditionType, c)
 	}
 	reason, message, stalled := d.Reason, d.Message, d.Stalled
 	if actErr != nil {
-		reason, message = "ActionFailed", fmt.Sprintf("%s, but: %v", d.Message, actErr)
+		reason, message = "ActionFailed", fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)
 		stalled = apierrors.IsInvalid(actErr) || apierrors.IsForbidden(actErr)
 	}
 	if c, known := o.isolated(); known {
@@ -146,8 +145,8 @@ func (o *observation) setConditions(s *v1alpha1.MetaStoreKeyspaceStatus, d keysp
 	meta.RemoveStatusCondition(&s.Conditions, absent)
 }
 
-// isolated is the condition Isolated; known is false while the keyspace is not there, or cannot be
-// seen.
+// isolatedCondition computes the Isolated condition. known is false if the keyspace does not exist or could
+// not be read.
 func (o *observation) isolated() (c metav1.Condition, known bool) {
 	if o.world.Present == nil || o.access.Endpoint == "" {
 		return c, false
@@ -158,16 +157,21 @@ func (o *observation) isolated() (c metav1.Condition, known bool) {
 	defaultOpen := !certificates && (status.Auth == nil || !status.Auth.Enabled)
 	switch {
 	case o.members.ClientTLS == v1alpha1.TLSDisabled:
-		return kube.False("NoTLS", fmt.Sprintf("whoever reaches the members can use the keyspace, since MetaStoreCluster %s has no TLS for clients; its owner can set spec.tls.client", of)), true
+		return kube.False("NoTLS", fmt.Sprintf("Anyone who can reach the members can use the keyspace, because MetaStoreCluster %s "+
+			"has no client TLS; its owner can set spec.tls.client", of)), true
 	case len(o.world.Present.Settings.ClientCA) == 0:
-		return kube.False("OpenDuringChange", fmt.Sprintf("whoever reaches the members can use the keyspace until spec.tls.client.mode of MetaStoreCluster %s is Required", of)), true
+		return kube.False("OpenDuringChange", fmt.Sprintf("Anyone who can reach the members can use the keyspace until "+
+			"spec.tls.client.mode of MetaStoreCluster %s is Required", of)), true
 	case defaultOpen && (status.TLS == nil || !status.TLS.Administrators):
-		return kube.False("AdministrationOpen", fmt.Sprintf("whoever reaches the members can administer all keyspaces of MetaStoreCluster %s; its owner can set spec.auth", of)), true
+		return kube.False("AdministrationOpen", fmt.Sprintf("Anyone who can reach the members can administer all keyspaces of "+
+			"MetaStoreCluster %s; its owner can set spec.auth", of)), true
 	case defaultOpen:
-		return kube.False("DefaultOpen", fmt.Sprintf("whoever reaches the members of MetaStoreCluster %s can remove them or fill their quota, through the keyspace default; "+
-			"its owner can set spec.auth, or set spec.tls.client.mode and clientCertificates to Required", of)), true
+		return kube.False("DefaultOpen", fmt.Sprintf("Anyone who can reach the members of MetaStoreCluster %s can remove them or "+
+			"exhaust their quota through the default keyspace; its owner can set spec.auth, or set spec.tls.client.mode and "+
+			"clientCertificates to Required", of)), true
 	case (status.TLS == nil || status.TLS.Modes.Peer != v1alpha1.TLSRequired) && !meta.IsStatusConditionTrue(status.Conditions, v1alpha1.ConditionNetworkPolicyReady):
-		return kube.False("PeersOpen", fmt.Sprintf("whoever reaches port %d can act as a member of MetaStoreCluster %s; its owner can set spec.tls.peer or spec.networkPolicy", resources.PeerPort, of)), true
+		return kube.False("PeersOpen", fmt.Sprintf("Anyone who can reach port %d can impersonate a member of MetaStoreCluster %s; "+
+			"its owner can set spec.tls.peer or spec.networkPolicy", resources.PeerPort, of)), true
 	}
-	return kube.True("ClientCertificates", fmt.Sprintf("only clients with a certificate of Secret %s get in", o.world.SecretName)), true
+	return kube.True("ClientCertificates", fmt.Sprintf("Only clients with a certificate from Secret %s can connect", o.world.SecretName)), true
 }

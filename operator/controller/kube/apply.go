@@ -19,14 +19,13 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// annotationApplied, on every applied object, is the hash of what was applied. It
-// distinguishes changed wishes of the operator from fields that the API server has
-// added.
+// annotationAppliedHash holds the hash of the desired object that was last applied. It distinguishes changes
+// in the desired state from fields that the API server has defaulted.
 const annotationApplied = "metastore.io/applied-hash"
 
-// Stamp adds the hash of an object to its annotations, which Contests.Differs and Apply
-// need. The hash leaves out a StatefulSet's replicas, which change with every step of
-// scaling, and its claim templates, which cannot be changed.
+// WithAppliedHash adds the hash of an object to its annotations, as ApplyBackoff.NeedsApply and Apply
+// require. The hash excludes a StatefulSet's replicas, which change with every scaling step, and its volume
+// claim templates, which are immutable.
 func Stamp[T client.Object](o T) T {
 	hashed := o.DeepCopyObject()
 	if set, ok := hashed.(*appsv1.StatefulSet); ok {
@@ -46,13 +45,12 @@ func Stamp[T client.Object](o T) T {
 	return o
 }
 
-// differs says whether a stamped object has to be applied: it is missing, it was never
-// applied like this, or somebody else has changed or removed one of its fields. Fields
-// that others have added do not count.
+// differs reports whether a desired object has to be applied: the live object is missing, was applied with a
+// different hash, or has a field that another manager changed or removed. Fields that others have added are
+// ignored.
 //
-// Values are not compared. The operator may still own a field although the value has changed
-// since it was applied. Then the API server or an admission policy has changed the value, and
-// would do so again.
+// Ownership is compared instead of values. If the operator still owns a field whose value differs, the API
+// server or an admission policy changed the value, and would do so again.
 func differs(wanted, live client.Object) bool {
 	if isNil(live) {
 		return true
@@ -60,20 +58,20 @@ func differs(wanted, live client.Object) bool {
 	return live.GetAnnotations()[annotationApplied] != wanted.GetAnnotations()[annotationApplied] || LostField(wanted, live) != ""
 }
 
-// WasApplied says that the operator has applied an object.
+// WasApplied reports whether the operator has applied an object with server-side apply.
 func WasApplied(live client.Object) bool { return ownedFields(live) != nil }
 
-// isNil says that there is no object; a nil pointer in the interface counts as none.
+// isNil reports whether o is nil or holds a nil pointer.
 func isNil(o client.Object) bool { return o == nil || reflect.ValueOf(o).IsNil() }
 
-// Apply applies a stamped object, by server-side apply. With a resource version, the API
-// server refuses it if the object has changed since it was observed.
+// Apply applies an object from WithAppliedHash with server-side apply. If resourceVersion is set, the API
+// server rejects the request if the object has changed since it was observed.
 func Apply(ctx context.Context, c client.Client, live client.Reader, o client.Object, resourceVersion string) error {
 	body, err := applyBody(o, resourceVersion)
 	if err != nil {
 		return fmt.Errorf("marshal %s: %w", o.GetName(), err)
 	}
-	// The answer goes into a new object, so that the observed object stays unchanged.
+	// Decode the response into a new object, so that o is not modified.
 	into := &unstructured.Unstructured{}
 	into.SetGroupVersionKind(o.GetObjectKind().GroupVersionKind())
 	into.SetNamespace(o.GetNamespace())
@@ -89,7 +87,7 @@ func Apply(ctx context.Context, c client.Client, live client.Reader, o client.Ob
 	return err
 }
 
-// applyBody is the body of a server-side apply.
+// applyBody returns the request body for a server-side apply.
 func applyBody(o client.Object, resourceVersion string) ([]byte, error) {
 	fields := fieldsOf(o)
 	if resourceVersion != "" {
@@ -98,11 +96,11 @@ func applyBody(o client.Object, resourceVersion string) ([]byte, error) {
 	return json.Marshal(fields)
 }
 
-// fieldsOf returns an object's fields. It leaves out fields that typed objects always have,
-// but that the operator must not own.
+// ownableFields converts an object to unstructured form, without the fields that typed objects always
+// serialize but that the operator must not own.
 func fieldsOf(o client.Object) map[string]any {
 	if u, ok := o.(*unstructured.Unstructured); ok {
-		o = u.DeepCopy() // it is converted to its own fields
+		o = u.DeepCopy() // the converter would return the original map
 	}
 	fields, err := runtime.DefaultUnstructuredConverter.ToUnstructured(o)
 	if err != nil {
@@ -117,7 +115,7 @@ func fieldsOf(o client.Object) map[string]any {
 		unstructured.RemoveNestedField(c.(map[string]any), "metadata", "creationTimestamp")
 	}
 	if len(claims) > 0 {
-		_ = unstructured.SetNestedSlice(fields, claims, "spec", "volumeClaimTemplates") // they came from there
+		_ = unstructured.SetNestedSlice(fields, claims, "spec", "volumeClaimTemplates") // cannot fail: the slice was read from this path
 	}
 	return fields
 }

@@ -13,9 +13,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// PlaceBesideArchiver lets a Job mount a destination's claim that an archiver holds all the time. If
-// only one node at a time can mount the claim, the Job has to run on the archiver's node. Other Jobs
-// stay as they are.
+// ColocateWithArchiver schedules a Job on the archiver's node if it needs a destination PVC that an archiver
+// keeps mounted, and that only one node at a time can mount. Other Jobs are left unchanged.
 func PlaceBesideArchiver(ctx context.Context, live client.Reader, job *batchv1.Job) error {
 	name := resources.DestinationClaimOf(&job.Spec.Template.Spec)
 	if name == "" {

@@ -8,7 +8,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// True returns a condition with the status True. It is complete once SetCondition has set it.
+// True returns a condition with the status True. SetCondition fills in the remaining fields.
 func True(reason, message string) metav1.Condition {
 	return metav1.Condition{Status: metav1.ConditionTrue, Reason: reason, Message: message}
 }
@@ -23,8 +23,8 @@ func Unknown(reason, message string) metav1.Condition {
 	return metav1.Condition{Status: metav1.ConditionUnknown, Reason: reason, Message: message}
 }
 
-// SetCondition sets one condition in all, which are the conditions of the object of.
-// now is the time of the observation.
+// SetCondition adds or updates a condition in conditions, which belong to owner. now is the time of the
+// observation.
 func SetCondition(all *[]metav1.Condition, of client.Object, now time.Time, conditionType string, c metav1.Condition) {
 	c.Type, c.ObservedGeneration = conditionType, of.GetGeneration()
 	c.LastTransitionTime = metav1.NewTime(now.Truncate(time.Second))

@@ -11,27 +11,26 @@ import (
 )
 
 const (
-	// promptApplies is how often an object is put back at once.
+	// maxImmediateApplies is how often an object is reapplied without delay.
 	promptApplies = 5
-	// firstPause and longestPause bound the pauses after that, which double.
+	// initialBackoff and maxBackoff bound the exponential backoff that follows.
 	firstPause   = time.Second
 	longestPause = 5 * time.Minute
 )
 
-// Contests remember which objects of clusters somebody else changes back each time the
-// operator applies them. Such an object is applied less and less often, and the operator
-// does everything else in the pauses. The zero value is ready for use, by several
-// goroutines.
+// ApplyBackoff tracks the objects that another client reverts each time the operator applies them. Such an
+// object is reapplied with exponential backoff, so that the operator can do its other work in between. The
+// zero value is ready for concurrent use.
 type Contests struct {
 	mu sync.Mutex
 	// applied is guarded by mu.
 	applied map[string]application
 }
 
-// application is the last time that an object was applied.
+// applyRecord describes the last apply of an object.
 type application struct {
 	hash string
-	// times is how often the same was applied with at most longestPause between.
+	// count is how many times in a row the same hash was applied, less than 2*maxBackoff apart.
 	times int
 	at    time.Time
 }
@@ -40,9 +39,8 @@ func contestKey(cluster client.ObjectKey, name string) string {
 	return cluster.String() + "/" + name
 }
 
-// Differs says whether a cluster's stamped object has to be applied now. name is its
-// "Kind/name". If an object differs but has to wait for the end of a pause, contest says
-// who changes it.
+// NeedsApply reports whether a cluster's desired object has to be applied now. name has the form "Kind/name".
+// If the object differs but is in backoff, conflict is a message that says who keeps changing it.
 func (c *Contests) Differs(cluster client.ObjectKey, name string, wanted, live client.Object, now time.Time) (apply bool, contest string) {
 	switch {
 	case !differs(wanted, live):
@@ -64,7 +62,7 @@ func (c *Contests) due(key string, wanted client.Object, now time.Time) bool {
 	return !now.Before(last.at.Add(pause))
 }
 
-// Applied notes that a differing object was applied.
+// RecordApply records that an object was applied because it differed.
 func (c *Contests) Applied(cluster client.ObjectKey, name string, wanted client.Object, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -79,7 +77,7 @@ func (c *Contests) Applied(cluster client.ObjectKey, name string, wanted client.
 	c.applied[key] = next
 }
 
-// Forget drops all notes about a deleted cluster.
+// Forget drops all records of a deleted cluster.
 func (c *Contests) Forget(cluster client.ObjectKey) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -90,12 +88,12 @@ func (c *Contests) Forget(cluster client.ObjectKey) {
 	}
 }
 
-// describeContest says in one sentence who undoes what the operator applies.
+// describeConflict returns a message that says who reverts the operator's changes.
 func describeContest(name string, wanted, live client.Object) string {
 	if isNil(live) {
-		return fmt.Sprintf("something deletes %s as often as the operator makes it; find out what does, and stop it", name)
+		return fmt.Sprintf("Another client keeps deleting %s; find and stop it", name)
 	}
 	field := LostField(wanted, live)
-	return fmt.Sprintf("%s changes %s of %s as often as the operator puts it back; stop that, or set what you want in the spec of the cluster",
+	return fmt.Sprintf("%s keeps reverting %s of %s; stop that, or set the value that you want in the cluster's spec",
 		cmp.Or(lastWriter(live), "something"), cmp.Or(field, "metadata.annotations"), name)
 }

@@ -14,13 +14,11 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// maxNoteBytes is the longest note of an event that the API server accepts. It refuses
-// the whole event when its note is longer.
+// maxNoteBytes is the API server's size limit for an event's note. An event with a longer note is rejected.
 const maxNoteBytes = 1024
 
-// ShortenNotes returns a recorder that cuts the notes of events to the length that the
-// API server accepts. The whole text is in the operator's log and, where it describes a
-// state, in the object's status.
+// TruncateNotes returns a recorder that truncates event notes to maxNoteBytes. The full text is in the
+// operator's log and, if it describes a state, in the object's status.
 func ShortenNotes(r events.EventRecorder) events.EventRecorder { return shortNotes{r} }
 
 type shortNotes struct{ events.EventRecorder }
@@ -29,7 +27,7 @@ func (r shortNotes) Eventf(regarding, related runtime.Object, eventType, reason,
 	r.EventRecorder.Eventf(regarding, related, eventType, reason, action, "%s", shorten(fmt.Sprintf(note, args...), maxNoteBytes))
 }
 
-// shorten cuts a text to at most that many bytes, between two characters.
+// truncate shortens text to at most maxBytes, without splitting a UTF-8 sequence.
 func shorten(text string, bytes int) string {
 	const more = "..."
 	if len(text) <= bytes {
@@ -42,7 +40,7 @@ func shorten(text string, bytes int) string {
 	return text[:end] + more
 }
 
-// Reasons of the events that controllers of Kubernetes send about the pods they make.
+// Reasons of the events that the built-in controllers emit when they create pods.
 const (
 	podCreated = "SuccessfulCreate"
 	podRefused = "FailedCreate"
@@ -50,10 +48,10 @@ const (
 
 // +kubebuilder:rbac:groups="",resources=events,verbs=list
 
-// RefusedPod says why the API server refuses a pod to its owner, a StatefulSet or a Job,
-// and what to do about it: a quota may be used up. It is empty when the pod was made, or
-// nothing is known because events may not be read. Only events tell of a refusal; about
-// selects the events of this pod by their message.
+// PodRejection explains why the API server rejects a pod of a StatefulSet or a Job, for example because of a
+// quota, and what to do about it. It returns "" if the pod was created, or if the operator may not read
+// events. Rejections are visible only in the owner's events, and match selects this pod's events by their
+// message.
 func RefusedPod(ctx context.Context, live client.Reader, namespace, ownerKind, owner, pod string, about func(message string) bool) (string, error) {
 	list := &corev1.EventList{}
 	err := live.List(ctx, list, client.InNamespace(namespace), client.MatchingFields{"involvedObject.kind": ownerKind, "involvedObject.name": owner})
@@ -86,18 +84,18 @@ func eventTime(e *corev1.Event) time.Time {
 	return e.EventTime.Time
 }
 
-// explainRefusal turns an event about a refused pod into one sentence, and adds what to do.
+// explainRejection turns a FailedCreate event into a message with advice.
 func explainRefusal(pod, event string) string {
 	if _, why, ok := strings.Cut(event, "failed error: "); ok {
 		event = why
 	}
 	event = strings.TrimPrefix(event, "Error creating: ")
-	next := "change what forbids it"
+	next := "change the policy that forbids it"
 	switch {
 	case strings.Contains(event, "exceeded quota"):
-		next = "raise that ResourceQuota, or delete what uses it up"
-	case strings.Contains(event, "must specify"): // a quota for which every pod has to have requests or limits
-		next = "name these in the resources of the spec"
+		next = "raise that ResourceQuota, or delete workloads that consume it"
+	case strings.Contains(event, "must specify"): // a quota that requires requests or limits on every pod
+		next = "set these in the resources field of the spec"
 	}
-	return fmt.Sprintf("%s is not made: %s; %s", pod, strings.TrimSuffix(event, "."), next)
+	return fmt.Sprintf("%s could not be created: %s; %s", pod, strings.TrimSuffix(event, "."), next)
 }

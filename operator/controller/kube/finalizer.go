@@ -9,7 +9,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// SetFinalizer adds a finalizer to an object, or removes it. It does nothing if the object is gone.
+// SetFinalizer adds or removes a finalizer. It does nothing if the object no longer exists.
 func SetFinalizer(ctx context.Context, c client.Client, o client.Object, finalizer string, on bool) error {
 	updated := o.DeepCopyObject().(client.Object) // a copy has the same type
 	if on {
@@ -17,7 +17,7 @@ func SetFinalizer(ctx context.Context, c client.Client, o client.Object, finaliz
 	} else {
 		controllerutil.RemoveFinalizer(updated, finalizer)
 	}
-	// The list is replaced as a whole, so it must not have changed since.
+	// A merge patch replaces the whole list, so use optimistic locking.
 	patch := client.MergeFromWithOptions(o, client.MergeFromWithOptimisticLock{})
 	return client.IgnoreNotFound(c.Patch(ctx, updated, patch, client.FieldOwner(resources.FieldManager)))
 }

@@ -15,7 +15,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// BackupOutcome is how a backup has ended, as its status reports; empty while it has not.
+// BackupOutcome returns the outcome in a backup's status, or "" if the backup has not finished.
 func BackupOutcome(b *v1alpha1.MetaStoreBackup) backup.Outcome {
 	switch {
 	case meta.IsStatusConditionTrue(b.Status.Conditions, v1alpha1.ConditionComplete):
@@ -26,9 +26,8 @@ func BackupOutcome(b *v1alpha1.MetaStoreBackup) backup.Outcome {
 	return ""
 }
 
-// JobFacts returns the state of a Job for a backup or a restore, with the result from its newest
-// pods; nil without a Job. Pods are read from the reader pods, and the events of a Job without a
-// pod from live.
+// JobState returns the state of a backup or restore Job, with the result of its newest pods, or nil if j is
+// nil. Pods are read from pods. If the Job has no pod, its events are read from live.
 func JobFacts(ctx context.Context, pods, live client.Reader, j *batchv1.Job) (*backup.Job, error) {
 	if j == nil {
 		return nil, nil
@@ -64,11 +63,12 @@ func JobFacts(ctx context.Context, pods, live client.Reader, j *batchv1.Job) (*b
 		}
 		if claim != "" {
 			f.TroubleReason = "StorageClassMissing"
-			f.Trouble = fmt.Sprintf("there is no volume for claim %s: it names no storage class, and Kubernetes has no default one; make one the default, or make the claim anew with a class", claim)
+			f.Trouble = fmt.Sprintf("PVC %s cannot be provisioned: it specifies no StorageClass, and there is no default one; set a "+
+				"default StorageClass, or recreate the PVC with a class", claim)
 		}
 	}
 	if newest == nil && !f.Complete && !f.Failed && !f.Terminating {
-		refusal, err := RefusedPod(ctx, live, j.Namespace, "Job", j.Name, "the pod of Job "+j.Name, func(string) bool { return true })
+		refusal, err := RefusedPod(ctx, live, j.Namespace, "Job", j.Name, "The pod of Job "+j.Name, func(string) bool { return true })
 		if err != nil {
 			return nil, err
 		}
@@ -79,8 +79,8 @@ func JobFacts(ctx context.Context, pods, live client.Reader, j *batchv1.Job) (*b
 	return f, nil
 }
 
-// newestPods are the newest of a Job's pods that has left a result, and the newest
-// of all; nil when there is none.
+// newestPods returns the newest of a Job's pods that has reported a result, and the newest pod overall. Each
+// may be nil.
 func newestPods(j *batchv1.Job, pods []corev1.Pod) (ended, newest *corev1.Pod) {
 	for i := range pods {
 		p := &pods[i]
@@ -97,7 +97,7 @@ func newestPods(j *batchv1.Job, pods []corev1.Pod) (ended, newest *corev1.Pod) {
 	return ended, newest
 }
 
-// resultOf is the result that a pod's container has left; nil when there is none.
+// podResult returns the result in a pod's termination message, or nil.
 func resultOf(p *corev1.Pod) *backup.Result {
 	for _, s := range p.Status.ContainerStatuses {
 		if s.Name != resources.Container || s.State.Terminated == nil {
@@ -110,11 +110,11 @@ func resultOf(p *corev1.Pod) *backup.Result {
 	return nil
 }
 
-// unschedulable is the reason of PodTrouble for a pod that no node takes.
+// reasonUnschedulable is the reason that PodProblem returns for a pod that cannot be scheduled.
 const unschedulable = "Unschedulable"
 
-// claimWithoutClass is a claim of a pod that gets no volume, since it has no storage class; empty
-// for none.
+// pvcWithoutStorageClass returns the name of a PVC of the pod that is pending because it has no StorageClass,
+// or "".
 func claimWithoutClass(ctx context.Context, live client.Reader, p *corev1.Pod) (string, error) {
 	for _, v := range p.Spec.Volumes {
 		if v.PersistentVolumeClaim == nil {
@@ -123,7 +123,7 @@ func claimWithoutClass(ctx context.Context, live client.Reader, p *corev1.Pod) (
 		claim := &corev1.PersistentVolumeClaim{}
 		err := live.Get(ctx, client.ObjectKey{Namespace: p.Namespace, Name: v.PersistentVolumeClaim.ClaimName}, claim)
 		if client.IgnoreNotFound(err) != nil {
-			return "", fmt.Errorf("get claim %s: %w", v.PersistentVolumeClaim.ClaimName, err)
+			return "", fmt.Errorf("get PVC %s: %w", v.PersistentVolumeClaim.ClaimName, err)
 		}
 		if err == nil && claim.Status.Phase == corev1.ClaimPending && claim.Spec.VolumeName == "" && claim.Spec.StorageClassName == nil {
 			return claim.Name, nil
@@ -132,23 +132,23 @@ func claimWithoutClass(ctx context.Context, live client.Reader, p *corev1.Pod) (
 	return "", nil
 }
 
-// PodTrouble explains why a pod does not run; empty if it runs.
+// PodProblem explains why a pod is not running. It returns empty strings if there is no problem.
 func PodTrouble(p *corev1.Pod) (reason, message string) {
 	if c := PodCondition(p, corev1.PodScheduled); c != nil && c.Status == corev1.ConditionFalse {
-		return unschedulable, fmt.Sprintf("pod %s cannot be scheduled: %s", p.Name, c.Message)
+		return unschedulable, fmt.Sprintf("Pod %s cannot be scheduled: %s", p.Name, c.Message)
 	}
 	for _, s := range p.Status.ContainerStatuses {
 		switch {
 		case s.State.Waiting != nil && s.State.Waiting.Reason != "" && s.State.Waiting.Reason != "ContainerCreating" && s.State.Waiting.Reason != "PodInitializing":
-			return s.State.Waiting.Reason, fmt.Sprintf("pod %s does not start: %s", p.Name, s.State.Waiting.Message)
+			return s.State.Waiting.Reason, fmt.Sprintf("Pod %s cannot start: %s", p.Name, s.State.Waiting.Message)
 		case s.State.Terminated != nil && s.State.Terminated.ExitCode != 0:
-			return "PodFailed", fmt.Sprintf("pod %s ended with %s, exit code %d, and left no result", p.Name, s.State.Terminated.Reason, s.State.Terminated.ExitCode)
+			return "PodFailed", fmt.Sprintf("Pod %s terminated with %s (exit code %d) and reported no result", p.Name, s.State.Terminated.Reason, s.State.Terminated.ExitCode)
 		}
 	}
 	return "", ""
 }
 
-// PodCondition finds a condition of a pod; nil when it has none of that type.
+// PodCondition returns a pod's condition of the given type, or nil.
 func PodCondition(p *corev1.Pod, t corev1.PodConditionType) *corev1.PodCondition {
 	for i := range p.Status.Conditions {
 		if p.Status.Conditions[i].Type == t {

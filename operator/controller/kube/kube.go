@@ -1,10 +1,9 @@
-// Package kube is how the controllers of all kinds work with the Kubernetes API. It
-// applies objects whose fields others may write too, deletes and patches the very
-// object that was observed, sets conditions, sends events, and reads what Jobs, pods
-// and volumes report.
+// Package kube contains the Kubernetes API helpers that all controllers share. It applies objects with
+// server-side apply, deletes and patches objects with UID preconditions, sets conditions, emits events, and
+// interprets the status of Jobs, pods and volumes.
 //
-// It decides nothing and keeps no state, except for Contests and LateCache. The packages of all
-// kinds call it; package controller re-exports Pace.
+// The package makes no decisions, and keeps no state except in ApplyBackoff and OptionalCache. Package
+// controller re-exports RequeueIntervals.
 package kube
 
 import (
@@ -24,27 +23,26 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// Labels of the objects that the operator makes.
+// Labels on the objects that the operator creates.
 const (
 	LabelInstance  = "app.kubernetes.io/instance"
 	LabelComponent = "app.kubernetes.io/component"
 	LabelManagedBy = "app.kubernetes.io/managed-by"
 )
 
-// Pace says how soon an object is looked at again when the API server reports no
-// change.
+// RequeueIntervals configures how soon an object is reconciled again if no watch event arrives.
 type Pace struct {
-	// Step is the time after a step, so that the caches see it.
+	// AfterStep is the delay after a step, which lets the caches catch up.
 	Step time.Duration
-	// Busy is the time between two looks while something is waited for.
+	// Waiting is the polling interval while the reconciler is waiting for something.
 	Busy time.Duration
-	// Steady is the time between two looks while there is nothing to wait for.
+	// Idle is the polling interval while there is nothing to wait for.
 	Steady time.Duration
-	// Retry and MaxRetry bound the growing pauses after failures.
+	// Retry and MaxRetry bound the exponential backoff after errors.
 	Retry, MaxRetry time.Duration
 }
 
-// Options are the options of every controller.
+// Options returns the controller options that all controllers use.
 func (p Pace) Options(concurrency int) controller.Options {
 	return controller.Options{
 		MaxConcurrentReconciles: max(1, concurrency),
@@ -52,16 +50,16 @@ func (p Pace) Options(concurrency int) controller.Options {
 	}
 }
 
-// ErrOutdated says that an action was based on an observation that no longer holds.
+// ErrStale means that an action was based on an observation that is out of date.
 var ErrOutdated = errors.New("the object has changed since it was observed")
 
-// IsOutdated says that an action failed only because an object has changed since it was
-// observed. The next pass sees the change, so nobody has to hear of the failure.
+// IsStale reports whether an action failed only because an object has changed since it was observed. The next
+// reconcile sees the change, so such a failure is not reported to the user.
 func IsOutdated(err error) bool {
 	return err != nil && (apierrors.IsConflict(err) || errors.Is(err, ErrOutdated))
 }
 
-// Fetch gets an object from the namespace of another one; nil when there is none.
+// Fetch gets the named object from the namespace of sibling. It returns nil if the object does not exist.
 func Fetch[T client.Object](ctx context.Context, c client.Reader, beside client.Object, name string, into T) (T, error) {
 	var nothing T
 	err := c.Get(ctx, client.ObjectKey{Namespace: beside.GetNamespace(), Name: name}, into)
@@ -74,8 +72,8 @@ func Fetch[T client.Object](ctx context.Context, c client.Reader, beside client.
 	return nothing, fmt.Errorf("get %T %s: %w", into, name, err)
 }
 
-// DeleteObserved deletes the very object that was observed, not a later one of the same
-// name. It succeeds when that object is gone already.
+// DeleteObserved deletes an object with a UID precondition, so that a newer object with the same name is
+// never deleted. It succeeds if the object is already gone.
 func DeleteObserved(ctx context.Context, c client.Client, o client.Object, opts ...client.DeleteOption) error {
 	uid := o.GetUID()
 	opts = append(opts, client.Preconditions{UID: &uid})
@@ -85,8 +83,8 @@ func DeleteObserved(ctx context.Context, c client.Client, o client.Object, opts 
 	return nil
 }
 
-// PatchObserved merges a patch into the very object that was observed, not into a later
-// one of the same name. The object itself stays as it is.
+// PatchObserved sends a merge patch with a UID precondition, so that a newer object with the same name is
+// never patched. It does not modify o.
 func PatchObserved(ctx context.Context, c client.Client, o client.Object, patch map[string]any) error {
 	metadata, _ := patch["metadata"].(map[string]any)
 	if metadata == nil {
@@ -101,7 +99,7 @@ func PatchObserved(ctx context.Context, c client.Client, o client.Object, patch 
 	return c.Patch(ctx, o.DeepCopyObject().(client.Object), client.RawPatch(types.MergePatchType, body), client.FieldOwner(resources.FieldManager))
 }
 
-// AnnotationPatch is a merge patch that sets one annotation; a nil value removes it.
+// AnnotationPatch returns a merge patch that sets one annotation, or removes it if value is nil.
 func AnnotationPatch(name string, value any) map[string]any {
 	return map[string]any{"metadata": map[string]any{"annotations": map[string]any{name: value}}}
 }

@@ -19,18 +19,18 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// kindPause is the time between two looks for a kind that does not exist yet.
+// crdPollInterval is how often the operator checks for a CRD that is not installed yet.
 const kindPause = 30 * time.Second
 
-// LateCache has the kinds that the operator came to read after its first release.
+// OptionalCache caches the kinds that the operator started to watch after its first release.
 //
-// The manager's own cache would not do: if somebody upgrades the operator but neither its role nor
-// the definitions, it may not read these kinds. That cache would then never be complete, and no
-// controller would start. The methods may run concurrently.
+// The manager's cache is unsuitable for them. If the operator is upgraded without its RBAC rules or CRDs, it
+// cannot list these kinds, so that cache would never sync and no controller would start. The methods are safe
+// for concurrent use.
 type LateCache struct{ cache cache.Cache }
 
-// NewLateCache makes the cache, which the manager runs. It has all objects of a kind, but only the
-// operator's own of the kinds in own. namespace is the only one to look at; empty for all.
+// NewOptionalCache creates the cache and adds it to the manager. For the kinds in managedOnly, it holds only
+// the objects that the operator manages. namespace is the namespace to watch, or empty for all.
 func NewLateCache(mgr ctrl.Manager, namespace string, own ...client.Object) (*LateCache, error) {
 	options := cache.Options{
 		HTTPClient: mgr.GetHTTPClient(), Scheme: mgr.GetScheme(), Mapper: mgr.GetRESTMapper(), ByObject: map[client.Object]cache.ByObject{},
@@ -44,16 +44,16 @@ func NewLateCache(mgr ctrl.Manager, namespace string, own ...client.Object) (*La
 	}
 	c, err := cache.New(mgr.GetConfig(), options)
 	if err != nil {
-		return nil, fmt.Errorf("make the cache of later kinds: %w", err)
+		return nil, fmt.Errorf("create the cache for optional kinds: %w", err)
 	}
 	if err := mgr.Add(c); err != nil {
-		return nil, fmt.Errorf("add the cache of later kinds: %w", err)
+		return nil, fmt.Errorf("add the cache for optional kinds to the manager: %w", err)
 	}
 	return &LateCache{cache: c}, nil
 }
 
-// Source starts reconciles when an object of a kind changes. If the definitions are older than the
-// operator, it does so as soon as the kind exists.
+// Source returns an event source for a kind. If the kind's CRD is not installed yet, the watch starts as soon
+// as it is.
 func (c *LateCache) Source(kind client.Object, wakes handler.MapFunc, when ...predicate.Predicate) source.Source {
 	return source.Func(func(ctx context.Context, queue workqueue.TypedRateLimitingInterface[reconcile.Request]) error {
 		start := func() error {
@@ -68,7 +68,7 @@ func (c *LateCache) Source(kind client.Object, wakes handler.MapFunc, when ...pr
 		if !meta.IsNoMatchError(err) {
 			return err
 		}
-		go func() { // it ends with the controller
+		go func() { // exits when the controller stops
 			for err != nil {
 				select {
 				case <-ctx.Done():
@@ -82,8 +82,8 @@ func (c *LateCache) Source(kind client.Object, wakes handler.MapFunc, when ...pr
 	})
 }
 
-// Reader reads objects of a kind: from the cache, or from the API server while the cache does not
-// have all of them. A nil LateCache has none.
+// Reader returns the cache once it has synced the given kind, and live until then. A nil OptionalCache always
+// returns live.
 func (c *LateCache) Reader(ctx context.Context, kind client.Object, live client.Reader) client.Reader {
 	if c == nil {
 		return live
@@ -94,7 +94,7 @@ func (c *LateCache) Reader(ctx context.Context, kind client.Object, live client.
 	return c.cache
 }
 
-// informer does not wait until the informer knows all objects.
+// informer returns the informer for a kind without waiting for it to sync.
 func (c *LateCache) informer(ctx context.Context, kind client.Object) (cache.Informer, error) {
 	return c.cache.GetInformer(ctx, kind, cache.BlockUntilSynced(false))
 }

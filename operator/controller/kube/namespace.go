@@ -9,15 +9,15 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// NamespaceDeleting tells whether the namespace of an object is being deleted. The operator may not have
-// the right to read the namespace, so it asks the API server whether it would accept a new object there.
+// NamespaceDeleting reports whether the namespace of an object is being deleted. The operator may lack
+// permission to read namespaces, so it creates an object there in dry-run mode instead.
 func NamespaceDeleting(ctx context.Context, c client.Client, beside client.Object) (bool, error) {
 	probe := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: beside.GetNamespace(), GenerateName: beside.GetName() + "-"}}
 	err := c.Create(ctx, probe, client.DryRunAll)
 	if apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
 		return true, nil
 	}
-	if apierrors.IsForbidden(err) { // a quota forbids it too
+	if apierrors.IsForbidden(err) { // for example by a quota
 		return false, nil
 	}
 	return false, err

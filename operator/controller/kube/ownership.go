@@ -15,14 +15,13 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// fieldSet is a set of fields in the form of managedFields: "f:name" is a field,
-// `k:{"name":"x"}` the list item with that key, and "." the field or item itself, without
-// its content. An empty set stands for a value that can have one owner only.
+// fieldSet is a set of fields in the managedFields format: "f:name" is a field, `k:{"name":"x"}` is the list
+// item with that key, and "." is the field or item itself without its content. An empty set stands for an
+// atomic value, which can have only one owner.
 type fieldSet map[string]any
 
-// ownedFields returns the fields that the operator has applied, except those that somebody
-// else has changed or removed since. A changed field gets another owner, and a removed field
-// has none.
+// ownedFields returns the fields that the operator has applied and still owns. A field that another client
+// changes gets a new owner, and a removed field has none.
 func ownedFields(o client.Object) fieldSet {
 	for _, entry := range o.GetManagedFields() {
 		if isOwnApply(entry) {
@@ -45,20 +44,19 @@ func fieldsOfEntry(entry metav1.ManagedFieldsEntry) fieldSet {
 	return set
 }
 
-// below is the part of the set inside a field or an item; ok is false when the set has
-// nothing of it.
+// child returns the subset for a field or list item. ok is false if the set does not contain it.
 func (s fieldSet) below(element string) (below fieldSet, ok bool) {
 	fields, ok := s[element].(map[string]any)
 	return fields, ok
 }
 
-// whole says that the value cannot have several owners.
+// isAtomic reports whether the value is owned as a whole.
 func (s fieldSet) whole() bool {
 	_, itself := s["."]
 	return len(s) == 0 || len(s) == 1 && itself
 }
 
-// missing names a field of wanted that is not in the set; empty: there is none.
+// firstMissing returns the path of a field of desired that is not in the set, or "" if there is none.
 func (s fieldSet) missing(wanted any) string {
 	switch w := wanted.(type) {
 	case map[string]any:
@@ -67,7 +65,7 @@ func (s fieldSet) missing(wanted any) string {
 		}
 		for _, name := range slices.Sorted(maps.Keys(w)) {
 			if list, ok := w[name].([]any); w[name] == nil || ok && len(list) == 0 {
-				continue // nothing that could have an owner
+				continue // an empty value has no owner
 			}
 			below, ok := s.below("f:" + name)
 			if !ok {
@@ -94,7 +92,7 @@ func (s fieldSet) missing(wanted any) string {
 	return ""
 }
 
-// elementOf finds the element of the set for an item of a list; empty when there is none.
+// elementForItem returns the set's key for a list item, or "" if there is none.
 func (s fieldSet) elementOf(item any) string {
 	for element := range s {
 		if text, keyed := strings.CutPrefix(element, "k:"); keyed && hasKey(item, text) {
@@ -107,8 +105,8 @@ func (s fieldSet) elementOf(item any) string {
 	return ""
 }
 
-// hasKey says that a list item has a key: the fields that tell the items apart. A field
-// that the item leaves out has its default, and counts as equal.
+// hasKey reports whether a list item matches a list map key. A key field that the item omits has its default
+// value, and counts as matching.
 func hasKey(item any, key string) bool {
 	fields, ok := item.(map[string]any)
 	var values map[string]json.RawMessage
@@ -131,7 +129,7 @@ func asJSON(value any) string {
 	return string(text)
 }
 
-// OwnedSecret are the data and annotations of a Secret that the operator still owns.
+// OwnedSecret returns the data and annotations of a Secret that the operator still owns.
 func OwnedSecret(s *corev1.Secret) (data map[string][]byte, annotations map[string]string) {
 	owned := ownedFields(s)
 	metadata, _ := owned.below("f:metadata")
@@ -140,7 +138,7 @@ func OwnedSecret(s *corev1.Secret) (data map[string][]byte, annotations map[stri
 	return entriesIn(ownedData, s.Data), entriesIn(ownedAnnotations, s.Annotations)
 }
 
-// entriesIn are the entries of a map that are in a set.
+// entriesIn returns the entries of a map whose keys are in a field set.
 func entriesIn[V any](set fieldSet, entries map[string]V) map[string]V {
 	out := map[string]V{}
 	for key, value := range entries {
@@ -151,28 +149,28 @@ func entriesIn[V any](set fieldSet, entries map[string]V) map[string]V {
 	return out
 }
 
-// LostField names a field of a wanted object that the operator no longer owns in the live
-// one, by its path; empty when it owns all.
+// LostField returns the path of a field of desired that the operator no longer owns in live, or "" if it owns
+// them all.
 func LostField(wanted, live client.Object) string {
 	owned := ownedFields(live)
 	if owned == nil {
 		return "metadata.managedFields"
 	}
 	if s, ok := wanted.(*discoveryv1.EndpointSlice); ok && len(s.Endpoints) > 1 {
-		short := *s // the list has one owner, and may have hundreds of endpoints
+		short := *s // the list is atomic, and may have hundreds of endpoints
 		short.Endpoints = s.Endpoints[:1]
 		wanted = &short
 	}
 	w := fieldsOf(wanted)
 	for _, name := range []string{"apiVersion", "kind"} {
-		delete(w, name) // nobody owns them
+		delete(w, name) // these fields have no owner
 	}
 	metadata, _ := w["metadata"].(map[string]any)
 	for _, name := range []string{"name", "namespace", "resourceVersion"} {
 		delete(metadata, name)
 	}
 	if spec, ok := w["spec"].(map[string]any); ok && wanted.GetObjectKind().GroupVersionKind().Kind == "StatefulSet" {
-		// The controller of clusters compares their values.
+		// The cluster controller compares these two fields by value.
 		delete(spec, "replicas")
 		delete(spec, "volumeClaimTemplates")
 	}

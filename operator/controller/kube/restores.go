@@ -13,14 +13,14 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// RestoreFinished says that a restore has ended, well or not.
+// RestoreFinished reports whether a restore has completed or failed.
 func RestoreFinished(r *v1alpha1.MetaStoreRestore) bool {
 	return meta.IsStatusConditionTrue(r.Status.Conditions, v1alpha1.ConditionComplete) ||
 		meta.IsStatusConditionTrue(r.Status.Conditions, v1alpha1.ConditionFailed)
 }
 
-// BackupsInUse are the names of the MetaStoreBackups that restores of a namespace still have
-// to read. A restore may name the stored backup instead.
+// BackupsInUse returns the names of the MetaStoreBackups that unfinished restores in a namespace reference,
+// either directly or by artifact path.
 func BackupsInUse(ctx context.Context, c client.Reader, namespace string) (map[string]bool, error) {
 	restores := &v1alpha1.MetaStoreRestoreList{}
 	if err := c.List(ctx, restores, client.InNamespace(namespace)); err != nil {
@@ -46,7 +46,7 @@ func BackupsInUse(ctx context.Context, c client.Reader, namespace string) (map[s
 	}
 	for i := range backups.Items {
 		b := &backups.Items[i]
-		if slices.ContainsFunc(artifacts, func(name string) bool { // it may lack the ID
+		if slices.ContainsFunc(artifacts, func(name string) bool { // the path may omit the trailing UID
 			return strings.HasPrefix(resources.BackupArtifact(b)+"/", name+"/")
 		}) {
 			out[b.Name] = true

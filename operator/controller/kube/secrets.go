@@ -12,9 +12,9 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// ClusterSecret returns a Secret that the operator writes for a cluster; nil if there is none. If
-// the name already belongs to another cluster, the Secret gets a second name, and keeps it after
-// the other cluster is gone. used is the present or future name of the Secret.
+// ClusterSecret returns a Secret that the operator writes for a cluster, or nil if it does not exist. If the
+// name already belongs to another cluster, the Secret uses a fallback name, and keeps that name after the
+// other cluster is gone. actualName is the name that the Secret has or will have.
 func ClusterSecret(ctx context.Context, live client.Reader, c *v1alpha1.MetaStoreCluster, name string) (s *corev1.Secret, used string, err error) {
 	first, err := Fetch(ctx, live, c, name, &corev1.Secret{})
 	if err != nil || first != nil && !ofOtherCluster(first, c) {
@@ -28,11 +28,11 @@ func ClusterSecret(ctx context.Context, live client.Reader, c *v1alpha1.MetaStor
 	return second, used, err
 }
 
-// IsSecretOf tells whether the operator has written a Secret for this very MetaStoreKeyspace. A name does
-// not prove that: two objects may name the same Secret.
+// IsKeyspaceSecret reports whether the operator wrote a Secret for this particular MetaStoreKeyspace. The
+// name is not enough, because two objects may specify the same Secret.
 //
-// A deletion with --cascade=orphan removes the owner before the last backup is made. The Secret then still
-// has the finalizer for this backup, and the name of the keyspace as a label.
+// Deleting with --cascade=orphan removes the owner reference before the final backup is taken. The Secret is
+// then recognized by its finalizer and by the keyspace name in its instance label.
 func IsSecretOf(s *corev1.Secret, k *v1alpha1.MetaStoreKeyspace) bool {
 	if owner := metav1.GetControllerOf(s); owner != nil {
 		return owner.UID == k.UID
@@ -41,9 +41,9 @@ func IsSecretOf(s *corev1.Secret, k *v1alpha1.MetaStoreKeyspace) bool {
 		s.Labels[LabelInstance] == resources.KeyspaceName(k.Namespace, k.Name)
 }
 
-// ofOtherCluster tells whether an object belongs to another cluster. It first looks at the owner. A
-// Secret that has outlived its cluster, or that was restored from a backup, has no owner. Then it
-// looks at the label. Other programs may have changed the label, so it also has to fit the Secret's
+// belongsToOtherCluster reports whether an object belongs to a cluster other than c, according to its owner
+// reference. A Secret that has outlived its cluster or was restored from a backup has no owner, so its
+// instance label is used instead. Other tools may have changed that label, so it must also match the Secret's
 // name.
 func ofOtherCluster(o client.Object, c *v1alpha1.MetaStoreCluster) bool {
 	owner := metav1.GetControllerOf(o)

@@ -44,7 +44,7 @@ func cachedAnnotations(o metav1.Object) map[string]string {
 func cachedManagedFields(o metav1.Object) []metav1.ManagedFieldsEntry {
 	switch o.(type) {
 	case *v1alpha1.MetaStoreBackup, *v1alpha1.MetaStoreBackupSchedule, *corev1.Pod, *corev1.Namespace, *metav1.PartialObjectMetadata:
-		return nil // there may be thousands of these, and nothing asks who wrote them
+		return nil // there may be thousands of these, and their managedFields are never read
 	}
 	entries := o.GetManagedFields()
 	for i := range entries {

@@ -16,21 +16,21 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// takeOver resolves conflicts between the operator's fields and those that others have
-// added to the same object: a second source for an environment variable, a second port of
-// the same name, a parameter of another update strategy. The API server refuses such an
-// object. An apply removes only fields that its manager owned before. So the operator
-// becomes the owner of the whole spec, and its next apply removes what it does not want.
+// takeOver resolves conflicts between the operator's fields and fields that others have added to the same
+// object, such as a second source for an environment variable, a duplicate port name, or a parameter of
+// another update strategy. The API server rejects the merged object as invalid, and an apply removes only
+// fields that its manager already owns. So the operator takes ownership of the whole spec, and its next apply
+// removes the unwanted fields.
 //
-// If the API server refuses the wanted object even without the fields of others, there is no
-// conflict to resolve. The live object then stays unchanged.
+// If the API server rejects the desired object even on its own, there is no conflict to resolve, and the live
+// object is left unchanged.
 func takeOver(ctx context.Context, c client.Client, reader client.Reader, wanted client.Object, refused error) error {
 	live := &unstructured.Unstructured{}
 	live.SetGroupVersionKind(wanted.GetObjectKind().GroupVersionKind())
 	if err := reader.Get(ctx, client.ObjectKeyFromObject(wanted), live); err != nil {
 		return refused
 	}
-	if live.Object["immutable"] == true { // somebody has set that for a ConfigMap, and nobody can undo it
+	if live.Object["immutable"] == true { // an immutable ConfigMap can only be recreated
 		if err := DeleteObserved(ctx, c, live); err != nil {
 			return err
 		}
@@ -38,7 +38,7 @@ func takeOver(ctx context.Context, c client.Client, reader client.Reader, wanted
 	}
 	_, hasSpec := live.Object["spec"]
 	if _, applied := live.GetAnnotations()[annotationApplied]; !hasSpec || !applied {
-		return refused // without the annotation, it was taken over before
+		return refused // a missing annotation means that a takeover was already tried
 	}
 	alone := wanted.DeepCopyObject().(client.Object)
 	alone.SetGenerateName(wanted.GetName() + "-")
@@ -50,7 +50,7 @@ func takeOver(ctx context.Context, c client.Client, reader client.Reader, wanted
 	body, err := json.Marshal(map[string]any{"metadata": map[string]any{
 		"resourceVersion": live.GetResourceVersion(),
 		"managedFields":   ownedByOperator(live),
-		"annotations":     map[string]any{annotationApplied: nil}, // so that it is applied again
+		"annotations":     map[string]any{annotationApplied: nil}, // force another apply
 	}})
 	if err != nil {
 		return fmt.Errorf("take over %s: %w", wanted.GetName(), err)
@@ -58,13 +58,13 @@ func takeOver(ctx context.Context, c client.Client, reader client.Reader, wanted
 	if err := c.Patch(ctx, live, client.RawPatch(types.MergePatchType, body), client.FieldOwner(resources.FieldManager)); err != nil {
 		return fmt.Errorf("take over %s: %w", wanted.GetName(), err)
 	}
-	ctrl.LoggerFrom(ctx).Info("remove what others have added to an object, since it conflicts with the operator's fields",
+	ctrl.LoggerFrom(ctx).Info("removing fields that other managers added, because they conflict with the operator's fields",
 		"kind", live.GetKind(), "name", live.GetName(), "refusal", refused.Error())
 	return fmt.Errorf("%w: %w", ErrOutdated, refused)
 }
 
-// ownedByOperator are an object's managedFields with the operator as the owner of its
-// whole spec.
+// managedFieldsAfterTakeover returns an object's managedFields with the operator as the owner of the whole
+// spec.
 func ownedByOperator(live *unstructured.Unstructured) []metav1.ManagedFieldsEntry {
 	var others []metav1.ManagedFieldsEntry
 	var specs []fieldSet
@@ -93,8 +93,8 @@ func ownedByOperator(live *unstructured.Unstructured) []metav1.ManagedFieldsEntr
 	})
 }
 
-// everything is the set of all fields of a value, including those without an owner, such
-// as defaults. The owners' sets show which lists have an owner for each item.
+// allFields returns the set of all fields of a value, including unowned ones such as defaults. The owners'
+// sets show which lists are owned per item.
 func everything(value any, owners []fieldSet) map[string]any {
 	out := map[string]any{}
 	if !slices.ContainsFunc(owners, func(s fieldSet) bool { return !s.whole() }) {
@@ -129,8 +129,7 @@ func allBelow(sets []fieldSet, element string) []fieldSet {
 	return out
 }
 
-// lastWriter is the field manager, other than the operator, that has written to an object
-// last.
+// lastWriter returns the field manager, other than the operator, that most recently wrote to an object.
 func lastWriter(live client.Object) string {
 	name, at := "", metav1.Time{}
 	for _, entry := range live.GetManagedFields() {

@@ -13,8 +13,8 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// VolumeOf is the volume that a claim is bound to; nil where it is not bound, or volumes
-// may not be read.
+// BoundVolume returns the PersistentVolume that a PVC is bound to. It returns nil if the PVC is unbound, or
+// if the operator may not read volumes.
 func VolumeOf(ctx context.Context, live client.Reader, claim *corev1.PersistentVolumeClaim) (*corev1.PersistentVolume, error) {
 	if claim.Spec.VolumeName == "" {
 		return nil, nil
@@ -29,9 +29,9 @@ func VolumeOf(ctx context.Context, live client.Reader, claim *corev1.PersistentV
 	return pv, nil
 }
 
-// LostArtifact says in one sentence why a complete backup is lost; empty if it is not.
-// Somebody may have deleted the claim that it is stored on, and made a new one. The old
-// claim lasts until the backup's Job is gone.
+// LostArtifact returns a message if the artifact of a complete backup is lost, and otherwise "". The
+// destination PVC may have been deleted, and perhaps recreated. A deleted PVC remains Terminating until the
+// backup's Job is gone.
 func LostArtifact(ctx context.Context, live client.Reader, b *v1alpha1.MetaStoreBackup) (string, error) {
 	to := b.Spec.Destination.PVC
 	if to == nil {
@@ -41,11 +41,11 @@ func LostArtifact(ctx context.Context, live client.Reader, b *v1alpha1.MetaStore
 	if err != nil || claim != nil && claim.DeletionTimestamp == nil && !b.Status.StartedAt.Before(&claim.CreationTimestamp) {
 		return "", err
 	}
-	return fmt.Sprintf("somebody has deleted claim %s, and the backup with it", to.ClaimName), nil
+	return fmt.Sprintf("PVC %s was deleted, and the backup with it", to.ClaimName), nil
 }
 
-// Nodes are the names and labels of the nodes that a selector matches; known is false
-// where nodes may not be read.
+// Nodes returns the metadata of the nodes that match a selector. known is false if the operator may not list
+// nodes.
 func Nodes(ctx context.Context, live client.Reader, selector labels.Selector) (nodes []metav1.PartialObjectMetadata, known bool, err error) {
 	list := &metav1.PartialObjectMetadataList{}
 	list.SetGroupVersionKind(corev1.SchemeGroupVersion.WithKind("NodeList"))

@@ -23,8 +23,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// act takes the decision's step, which is one call that changes something, and sends an
-// event about it.
+// act executes the decision's step and emits an event for it.
 func (r *Reconciler) act(ctx context.Context, o *observation, d restore.Decision) error {
 	if d.Action == restore.Nothing {
 		return nil
@@ -35,7 +34,7 @@ func (r *Reconciler) act(ctx context.Context, o *observation, d restore.Decision
 		}
 		return fmt.Errorf("%s: %w", d.Action, err)
 	}
-	ctrl.LoggerFrom(ctx).Info("step taken", "action", d.Action, "task", d.Task, "reason", d.Reason, "message", d.Message)
+	ctrl.LoggerFrom(ctx).Info("executed step", "action", d.Action, "task", d.Task, "reason", d.Reason, "message", d.Message)
 	r.Events.Eventf(o.restore, nil, corev1.EventTypeNormal, d.Reason, string(d.Action), "%s", d.Message)
 	return nil
 }
@@ -67,10 +66,10 @@ func (r *Reconciler) take(ctx context.Context, o *observation, d restore.Decisio
 	case restore.NoteDone:
 		return r.noteDone(ctx, o)
 	}
-	return fmt.Errorf("no such action: %q", d.Action)
+	return fmt.Errorf("unknown action: %q", d.Action)
 }
 
-// hold adds the finalizer, or removes it.
+// setFinalizer adds or removes the restore's finalizer.
 func (r *Reconciler) hold(ctx context.Context, o *observation, on bool) error {
 	changed := o.restore.DeepCopy()
 	if on {
@@ -78,15 +77,15 @@ func (r *Reconciler) hold(ctx context.Context, o *observation, on bool) error {
 	} else {
 		controllerutil.RemoveFinalizer(changed, v1alpha1.FinalizerRestore)
 	}
-	// The list is replaced as a whole, so it must not have changed since.
+	// A merge patch replaces the whole list, so use optimistic locking.
 	patch := map[string]any{"metadata": map[string]any{"finalizers": changed.Finalizers, "resourceVersion": o.restore.ResourceVersion}}
 	return client.IgnoreNotFound(r.patch(ctx, o.restore, patch))
 }
 
-// annotationImage, on a Job, is the image that it was made with.
+// annotationImage records the image with which the operator created a Job.
 const annotationImage = "metastore.io/image"
 
-// jobs builds the Jobs of a restore.
+// jobBuilder returns the builder for a restore's Jobs.
 func (r *Reconciler) jobs(o *observation) resources.RestoreJobs {
 	return resources.RestoreJobs{Builder: r.builder(o), Restore: o.restore, DeadlineSeconds: int64(r.Limits.JobTimeout.Seconds())}
 }
@@ -96,15 +95,17 @@ func (r *Reconciler) builder(o *observation) resources.Builder {
 		WithArchitectures(resources.ArchitecturesBeside(o.cluster, r.Architectures))
 }
 
-// image is the image of the cluster's members, which Jobs run too.
+// image returns the image of the cluster's members, which Jobs use too.
 func (r *Reconciler) image(c *v1alpha1.MetaStoreCluster) string {
 	return cluster.Image(c, r.ServerImage)
 }
 
-// jobImage is the image of a task's Job. A new cluster is searched for writes with the operator's
-// default image, since the first release's command would delete those writes. A keyspace is loaded with
-// it, too, since its cluster may have an image that its namespace cannot pull, or one without the command.
-// The exception is a newer cluster in the same namespace, whose backups the default image may not read.
+// jobImage returns the image for a task's Job, which is normally the members' image.
+//
+// The check of a new cluster for writes uses the operator's default image, because the first release's
+// command would delete those writes. A keyspace is also loaded with the default image, because its namespace
+// may be unable to pull the cluster's image, or that image may lack the command. The exception is a newer
+// cluster in the same namespace, whose backups the default image may be unable to read.
 func (r *Reconciler) jobImage(o *observation, t restore.Task) string {
 	if s := &o.cluster.Status; t == restore.Load && s.Image != "" && resources.AtLeast(r.ServerImage, s.Version) != r.ServerImage {
 		return s.Image
@@ -145,7 +146,7 @@ func (r *Reconciler) startJob(ctx context.Context, o *observation, task restore.
 	case restore.Load:
 		job = r.loadJob(o, jobs, name)
 	default:
-		return fmt.Errorf("no such task: %q", task)
+		return fmt.Errorf("unknown task: %q", task)
 	}
 	if task == restore.Fill || task == restore.Undo {
 		if err := r.checkNoMemberRuns(ctx, o); err != nil {
@@ -160,17 +161,17 @@ func (r *Reconciler) startJob(ctx context.Context, o *observation, task restore.
 	return r.Client.Create(ctx, job, client.FieldOwner(resources.FieldManager))
 }
 
-// refusesSmall says that a rule of Kubernetes has refused the Job's pod, perhaps because it
-// requests too little. A quota does not count, since a larger pod would not fit into it either. Nor
-// does a webhook that did not answer.
+// rejectedForSmallRequests reports whether admission control has rejected the Job's pod, possibly because its
+// resource requests are too small. An exceeded quota does not count, because a larger pod would not fit
+// either. Neither does a webhook that did not respond.
 func (r *Reconciler) refusesSmall(ctx context.Context, o *observation, job string) (bool, error) {
 	why, err := kube.RefusedPod(ctx, r.Live, o.restore.Namespace, "Job", job, "its pod", func(string) bool { return true })
 	refused := strings.Contains(why, "forbidden") || strings.Contains(why, "denied the request")
 	return refused && !strings.Contains(why, "exceeded quota"), err
 }
 
-// checkNoMemberRuns fails while the API server has pods of members. The cluster's reconciler
-// has reported that they have stopped, but it reads pods from a cache.
+// checkNoMemberRuns returns kube.ErrStale while any member pod exists. The cluster's reconciler has reported
+// that the members have stopped, but it reads pods from a cache.
 func (r *Reconciler) checkNoMemberRuns(ctx context.Context, o *observation) error {
 	list := &corev1.PodList{}
 	err := r.Live.List(ctx, list, client.InNamespace(o.restore.Namespace), client.MatchingLabels(resources.SelectorLabels(o.restore.Spec.ClusterName)))
@@ -192,8 +193,8 @@ func preRestoreBackupName(r *v1alpha1.MetaStoreRestore) string {
 	return fmt.Sprintf("%s-before-%.8s", r.Name, r.UID)
 }
 
-// preRestoreBackup is the backup of the cluster as it is before the restore. It has no owner,
-// since it has to outlive the restore. It is encrypted like the backup that is restored.
+// preRestoreBackup builds the backup that is taken before the restore. It has no owner, because it must
+// outlive the restore, and uses the same encryption as the backup that is restored.
 func preRestoreBackup(o *observation) *v1alpha1.MetaStoreBackup {
 	r := o.restore
 	return &v1alpha1.MetaStoreBackup{
@@ -205,7 +206,7 @@ func preRestoreBackup(o *observation) *v1alpha1.MetaStoreBackup {
 	}
 }
 
-// firstMark is the mark that the restore begins with.
+// initialMarker returns the first marker that the restore writes.
 func (o *observation) firstMark(d restore.Decision) restore.Mark {
 	m := restore.Mark{
 		Restore: o.restore.Name, UID: string(o.restore.UID), Bump: d.Bump, PinnableImage: o.pinnableImage,
@@ -222,7 +223,7 @@ func (r *Reconciler) makeClaim(ctx context.Context, o *observation, d restore.De
 	m.Phase, m.PhaseAt = d.Phase, o.world.Now
 	text, err := json.Marshal(m)
 	if err != nil {
-		return fmt.Errorf("mark the claim: %w", err)
+		return fmt.Errorf("encode the restore marker: %w", err)
 	}
 	return r.Client.Create(ctx, r.builder(o).SeedClaim(map[string]string{plan.AnnotationRestore: string(text)}), client.FieldOwner(resources.FieldManager))
 }
@@ -238,7 +239,7 @@ func (r *Reconciler) markClaim(ctx context.Context, o *observation, d restore.De
 		return err
 	}
 	if o.world.Mark == nil && o.claim.Annotations[resources.AnnotationToken] == "" {
-		// The settings are about to get another token, and undoing the restore needs the old one.
+		// The members' ConfigMap is about to get a new cluster token, and a rollback needs the old one.
 		token := string(o.cluster.UID)
 		if o.settings != nil {
 			token = cluster.SettingsToken(o.settings)
@@ -258,8 +259,8 @@ func (r *Reconciler) markServed(ctx context.Context, o *observation) error {
 	return r.patch(ctx, o.claim, patch)
 }
 
-// endMark removes the mark, so that the cluster goes on with the restored data, or with its
-// old data after the restore was undone.
+// removeMarker removes the marker, so that the cluster resumes with the restored data, or with its previous
+// data after a rollback.
 func (r *Reconciler) endMark(ctx context.Context, o *observation) error {
 	annotations := map[string]any{plan.AnnotationRestore: nil}
 	if o.world.Mark.Undo == nil {
@@ -271,7 +272,7 @@ func (r *Reconciler) endMark(ctx context.Context, o *observation) error {
 	}})
 }
 
-// patch changes the very object that was observed.
+// patch patches the observed object, and never a newer object with the same name.
 func (r *Reconciler) patch(ctx context.Context, object client.Object, patch map[string]any) error {
 	if err := kube.PatchObserved(ctx, r.Client, object, patch); err != nil {
 		return fmt.Errorf("patch %s: %w", object.GetName(), err)

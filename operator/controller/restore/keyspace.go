@@ -16,24 +16,24 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// annotationKeyspaceUID, on a Job, is the MetaStoreKeyspace that it was made for.
+// annotationKeyspaceUID records the UID of the MetaStoreKeyspace that a Job was created for.
 const annotationKeyspaceUID = "metastore.io/keyspace-uid"
 
-// restorable are the reasons for which a keyspace is not ready and can be restored all the same.
+// restorableReasons are the Ready=False reasons with which a keyspace can still be restored.
 var restorable = []string{v1alpha1.ReasonAwaitingRestore, v1alpha1.ReasonKeyspaceFull, v1alpha1.ReasonKeyspaceCorrupt}
 
-// observeKeyspace finds the keyspace of mode Keyspace, and the Secret that opens it.
+// observeKeyspace reads the target MetaStoreKeyspace and its Secret, in mode Keyspace.
 func (r *Reconciler) observeKeyspace(ctx context.Context, o *observation) (err error) {
 	s := &o.restore.Spec
 	if o.keyspace, err = kube.Fetch(ctx, r.Live, o.restore, s.KeyspaceName, &v1alpha1.MetaStoreKeyspace{}); err != nil || o.keyspace == nil {
 		return err
 	}
 	k := o.keyspace
-	f := &restore.Keyspace{Awaits: k.Spec.Bootstrap != nil && k.Spec.Bootstrap.Restore == o.restore.Name, Deleting: k.DeletionTimestamp != nil, Message: "it has not reported yet"}
+	f := &restore.Keyspace{Awaits: k.Spec.Bootstrap != nil && k.Spec.Bootstrap.Restore == o.restore.Name, Deleting: k.DeletionTimestamp != nil, Message: "it has not reported a status yet"}
 	o.world.Keyspace, o.world.Confirmed = f, s.ConfirmKeyspaceName != ""
 	f.Noted = slices.Contains(cluster.Requests(k), cluster.RestoreRequest(o.restore))
 	o.world.CarriedOut = f.Noted || f.Awaits && cluster.HasBegun(k)
-	if !f.Awaits { // a new keyspace may begin with the same restore again
+	if !f.Awaits { // a recreated keyspace may be bootstrapped from the same restore again
 		if o.claims, err = r.claimsOf(ctx, cluster.KeyOf(k)); err != nil {
 			return err
 		}
@@ -48,7 +48,7 @@ func (r *Reconciler) observeKeyspace(ctx context.Context, o *observation) (err e
 	}
 	f.Message = ready.Message
 	secret := k.Status.SecretName
-	if ready.Reason == v1alpha1.ReasonAwaitingRestore { // its message quotes this restore's message
+	if ready.Reason == v1alpha1.ReasonAwaitingRestore { // the keyspace's message would quote this restore's message
 		secret, f.Message = resources.BootstrapSecretName(k), "it has no Secret yet"
 	}
 	if secret == "" || ready.Status != metav1.ConditionTrue && !slices.Contains(restorable, ready.Reason) {
@@ -62,8 +62,8 @@ func (r *Reconciler) observeKeyspace(ctx context.Context, o *observation) (err e
 	return err
 }
 
-// clusterOf returns the cluster that has the keyspace. Jobs run like its members if they are in the same
-// namespace. The settings of another namespace's pods mean nothing here.
+// keyspaceCluster returns the cluster that hosts the keyspace. Jobs inherit the members' pod settings only
+// within the same namespace, so a cluster in another namespace is replaced by an empty one.
 func (r *Reconciler) clusterOf(ctx context.Context, o *observation) (*v1alpha1.MetaStoreCluster, error) {
 	key := cluster.KeyOf(o.keyspace)
 	if key.Namespace == o.restore.Namespace {
@@ -72,8 +72,8 @@ func (r *Reconciler) clusterOf(ctx context.Context, o *observation) (*v1alpha1.M
 	return &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: o.restore.Namespace, Name: key.Name}}, nil
 }
 
-// sourceKeyspace is the keyspace of a backup that is restored. The backup of a whole cluster has several,
-// and must not give a tenant what belongs to somebody else.
+// sourceKeyspace returns which keyspace of the backup to restore. A cluster backup contains several, and a
+// tenant must not receive another tenant's data.
 func sourceKeyspace(o *observation, b *v1alpha1.MetaStoreBackupSpec) string {
 	if name := o.restore.Spec.SourceKeyspace; name != "" || b.ClusterRef.Name == "" {
 		return name
@@ -88,8 +88,9 @@ func (r *Reconciler) loadJob(o *observation, jobs resources.RestoreJobs, name st
 	return job
 }
 
-// noteDone writes into the MetaStoreKeyspace that this restore was carried out, and first into the claims of its
-// cluster. Somebody may make the MetaStoreKeyspace and the restore again, while the data are still there.
+// recordKeyspaceRestore records that this restore was applied, first on the cluster's PVCs and then on the
+// MetaStoreKeyspace. The PVCs are needed because both custom resources may be recreated while the data
+// remains.
 func (r *Reconciler) noteDone(ctx context.Context, o *observation) error {
 	for _, claim := range o.claims {
 		annotations := map[string]any{}
@@ -100,7 +101,7 @@ func (r *Reconciler) noteDone(ctx context.Context, o *observation) error {
 	}
 	annotations := map[string]any{}
 	cluster.NoteRequests(annotations, append(cluster.Requests(o.keyspace), cluster.RestoreRequest(o.restore)))
-	if o.keyspace.Spec.Bootstrap != nil { // also after another restore, whose data must not be replaced
+	if o.keyspace.Spec.Bootstrap != nil { // also after a different restore, whose data the bootstrap must not replace
 		cluster.NoteBegun(annotations, o.keyspace)
 	}
 	return r.patch(ctx, o.keyspace, map[string]any{"metadata": map[string]any{"annotations": annotations, "resourceVersion": o.keyspace.ResourceVersion}})

@@ -22,32 +22,34 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// observation is a restore, and everything that it depends on, as they are at one time.
+// observation holds a restore and everything that it depends on, as read at the start of a reconcile.
 type observation struct {
 	restore *v1alpha1.MetaStoreRestore
-	// cluster and the seed's claim are nil while they do not exist.
+	// cluster and seedPVC, the first member's PVC, are nil if they do not exist.
 	cluster *v1alpha1.MetaStoreCluster
 	claim   *corev1.PersistentVolumeClaim
-	// settings of the members; nil while there are none.
+	// memberConfig is the members' ConfigMap, or nil if it does not exist.
 	settings *corev1.ConfigMap
-	// claims are the claims of all members.
+	// pvcs are the PVCs of all members.
 	claims   []*corev1.PersistentVolumeClaim
 	source   resources.Source
 	jobs     map[restore.Task]*batchv1.Job
 	manifest *v1alpha1.BackupManifest
-	// moment was chosen from an archive of changes; nil until it is verified, and for other sources.
+	// recoveryPoint is the point that was selected from a change archive. It is nil before the verification,
+	// and for other sources.
 	moment *v1alpha1.Moment
-	// archivedUntil is the newest point that the source's schedule reports; nil unless the latest point is restored.
+	// archivedUntil is the end of the recovery window according to the source schedule. It is nil unless the
+	// latest point is restored.
 	archivedUntil *metav1.Time
-	// pinnableImage is for Mark.PinnableImage.
+	// pinnableImage is the value for Marker.PinnableImage.
 	pinnableImage string
-	// keyspace and secret, which opens it, are of mode Keyspace; nil while they do not exist.
+	// keyspace and its secret are set in mode Keyspace, if they exist.
 	keyspace *v1alpha1.MetaStoreKeyspace
 	secret   *corev1.Secret
 	world    restore.World
 }
 
-// tasksOf returns the tasks of a mode.
+// tasksForMode returns the tasks that a restore mode can run.
 func tasksOf(mode v1alpha1.RestoreMode) []restore.Task {
 	if mode == v1alpha1.RestoreKeyspace {
 		return []restore.Task{restore.Load}
@@ -93,7 +95,7 @@ func (r *Reconciler) observeCluster(ctx context.Context, o *observation) (err er
 	f := &restore.Cluster{
 		HasServed: c.Status.ClusterID != "", Paused: c.Spec.Paused, Hibernated: c.Spec.Hibernated, Deleting: c.DeletionTimestamp != nil,
 		Available: meta.IsStatusConditionTrue(c.Status.Conditions, v1alpha1.ConditionAvailable), Revision: c.Status.Revision,
-		RecoveryAllowed: cluster.RecoveryAllowed(c, requests), NextPermission: cluster.NextPermission(c, requests), Message: "it has not reported yet",
+		RecoveryAllowed: cluster.RecoveryAllowed(c, requests), NextPermission: cluster.NextPermission(c, requests), Message: "it has not reported a status yet",
 	}
 	if b := c.Spec.Bootstrap; b != nil {
 		f.BootstrapRestore = b.Restore
@@ -148,7 +150,7 @@ func (r *Reconciler) claimsOf(ctx context.Context, of client.ObjectKey) (all []*
 	return all, err
 }
 
-// recordedCluster is the ID of the cluster whose data the claims hold; empty if none has any.
+// recordedClusterID returns the ID of the cluster whose data the PVCs hold, or "" if none records one.
 func (o *observation) recordedCluster() string {
 	for _, claim := range o.claims {
 		if id := cluster.RecordedCluster(claim); id != "" {
@@ -171,7 +173,7 @@ func (r *Reconciler) observeClaim(ctx context.Context, o *observation) (err erro
 	case m.UID == string(o.restore.UID):
 		o.world.Mark = m
 		return r.observeSeed(ctx, o)
-	default: // the mark counts only while its restore exists
+	default: // a marker is valid only while its restore exists
 		other, err := kube.Fetch(ctx, r.Live, o.restore, m.Restore, &v1alpha1.MetaStoreRestore{})
 		if err != nil {
 			return err
@@ -179,14 +181,14 @@ func (r *Reconciler) observeClaim(ctx context.Context, o *observation) (err erro
 		switch {
 		case other != nil && string(other.UID) == m.UID:
 			o.world.OtherMark = m.Restore
-		case o.cluster != nil: // it is half restored, and does not come up without another restore
+		case o.cluster != nil: // a partially restored cluster cannot start without another restore
 			o.world.Cluster.Unreported = false
 		}
 	}
 	return nil
 }
 
-// observeSeed finds out since when the restored member runs, and whether it has served.
+// observeSeed determines when the restored member could start, and whether it has served.
 func (r *Reconciler) observeSeed(ctx context.Context, o *observation) error {
 	if o.cluster == nil || o.world.Mark.Phase != plan.RestoreStarting {
 		return nil
@@ -199,8 +201,8 @@ func (r *Reconciler) observeSeed(ctx context.Context, o *observation) error {
 	return nil
 }
 
-// canStartSince is when a pod got its volume and its network; zero if it has not. Kubernetes
-// before version 1.29 does not report that condition.
+// sandboxReadyTime returns when a pod got its volumes and network, or zero if it has not. Kubernetes before
+// 1.29 does not report that condition, so the pod's start time is used instead.
 func canStartSince(pod *corev1.Pod) time.Time {
 	c := kube.PodCondition(pod, corev1.PodReadyToStartContainers)
 	switch {
@@ -212,8 +214,8 @@ func canStartSince(pod *corev1.Pod) time.Time {
 	return pod.Status.StartTime.Time
 }
 
-// hasServed says that a pod is ready, or was: it begins as not ready, and only one that was
-// ready can become so again later.
+// hasServed reports whether a pod is or was ready. A pod starts as unready, so a later transition to unready
+// implies that it was ready in between.
 func hasServed(pod *corev1.Pod) bool {
 	c := kube.PodCondition(pod, corev1.PodReady)
 	if c == nil || pod.Status.StartTime == nil {
@@ -222,7 +224,7 @@ func hasServed(pod *corev1.Pod) bool {
 	return c.Status == corev1.ConditionTrue || c.LastTransitionTime.After(pod.Status.StartTime.Add(firstStatus))
 }
 
-// firstStatus is the time within which the kubelet reports a new pod's first conditions.
+// initialStatusDelay is the time within which the kubelet reports a new pod's first conditions.
 const firstStatus = 5 * time.Second
 
 func (r *Reconciler) observeBackup(ctx context.Context, o *observation) error {
@@ -254,7 +256,7 @@ func (r *Reconciler) observeJobs(ctx context.Context, o *observation) error {
 			return err
 		}
 		if job == nil || !metav1.IsControlledBy(job, o.restore) {
-			continue // the Job of an earlier restore of this name is about to be deleted
+			continue // a Job of a previous restore with this name is about to be garbage-collected
 		}
 		if task == restore.Load && o.keyspace != nil {
 			o.world.Keyspace.IsNew = job.Annotations[annotationKeyspaceUID] != string(o.keyspace.UID)
@@ -267,8 +269,8 @@ func (r *Reconciler) observeJobs(ctx context.Context, o *observation) error {
 	return nil
 }
 
-// taskFacts returns the state of a task's Job. A Job counts as done only when its pods have
-// ended: a failing Job may have a pod that still writes.
+// jobState returns the state of a task's Job. The Job is done only when its pods have terminated, because a
+// failing Job may have a pod that is still writing.
 func (r *Reconciler) taskFacts(ctx context.Context, o *observation, task restore.Task, job *batchv1.Job) (restore.Job, error) {
 	f := restore.Job{Terminating: job.DeletionTimestamp != nil}
 	told, err := kube.JobFacts(ctx, r.Live, r.Live, job)
@@ -291,9 +293,9 @@ func (r *Reconciler) taskFacts(ctx context.Context, o *observation, task restore
 	result := told.Result
 	switch {
 	case result == nil && task == restore.Load && ended.Type == batchv1.JobComplete:
-		return f, nil // somebody has deleted its pod; the keyspace has its new contents all the same
+		return f, nil // the pod was deleted, but the keyspace has its new contents
 	case result == nil:
-		f.Failure = &restore.Failure{Reason: ended.Reason, Message: fmt.Sprintf("Job %s ended without a result: %s %s", job.Name, ended.Message, told.Trouble)}
+		f.Failure = &restore.Failure{Reason: ended.Reason, Message: fmt.Sprintf("Job %s finished without a result: %s %s", job.Name, ended.Message, told.Trouble)}
 		return f, nil
 	case !result.OK:
 		f.Failure = &restore.Failure{Reason: result.Reason, Message: result.Message}
@@ -307,7 +309,7 @@ func (r *Reconciler) taskFacts(ctx context.Context, o *observation, task restore
 	if f.Failure == nil {
 		f.Message = result.Message
 	}
-	if f.Failure == nil && result.Until != nil { // Fill is observed after Verify, and has the last word
+	if f.Failure == nil && result.Until != nil { // RestoreVolume is observed after Verify, so its result wins
 		o.moment = result.Until
 	}
 	if task == restore.Verify && result.Pinnable {
@@ -318,11 +320,11 @@ func (r *Reconciler) taskFacts(ctx context.Context, o *observation, task restore
 	}
 	if task == restore.Verify && result.Manifest != nil {
 		f.Revision = result.Manifest.Revision
-		if !o.source.EtcdSnapshot { // a bare file has none
+		if !o.source.EtcdSnapshot { // an etcd snapshot file has no manifest
 			o.manifest = result.Manifest
 		}
 		if result.Manifest.Encryption != "" && o.source.Encryption == nil && f.Failure == nil {
-			f.Failure = &restore.Failure{Reason: "WrongKey", Message: "the artifact is encrypted; name the Secret with its identity in spec.encryption"}
+			f.Failure = &restore.Failure{Reason: "WrongKey", Message: "The backup is encrypted; set spec.encryption to the Secret with its age identity"}
 		}
 	}
 	return f, nil

@@ -1,10 +1,10 @@
-// Package restore reconciles a MetaStoreRestore: it runs the Jobs that check an artifact, fill
-// the first member's volume and clean up, and undoes everything when that fails. Each pass
-// observes, has operator/plan/restore decide on one step, takes it, and writes the status.
+// Package restore reconciles MetaStoreRestores. It runs the Jobs that verify a backup, restore it to the
+// first member's volume and clean up, and rolls back if that fails. Each reconcile observes the state, gets
+// one step from operator/plan/restore, executes it, and writes the status.
 //
-// The cluster's own reconciler starts and stops members. The two take turns through a mark at
-// the first member's claim (cluster.RestoreMark). Package controller hands the Reconciler to
-// the operator's main, which is the only caller.
+// Only the cluster's reconciler starts and stops members. The two reconcilers coordinate through a marker
+// annotation on the first member's PVC. Package controller exports the Reconciler to the operator's main
+// package.
 package restore
 
 import (
@@ -38,39 +38,40 @@ import (
 // +kubebuilder:rbac:groups="",resources=persistentvolumes,verbs=get
 // +kubebuilder:rbac:groups="",resources=nodes,verbs=list
 
-// Reconciler reconciles MetaStoreRestores. All fields are set before SetupWithManager and
-// never change.
+// Reconciler reconciles MetaStoreRestores. All fields must be set before SetupWithManager, and must not
+// change afterwards.
 type Reconciler struct {
-	// Client writes to the API server. It reads from caches, only to find out whether there is
-	// something to do.
+	// Client writes to the API server. Its cached reads are used only to find out whether there is work to
+	// do.
 	Client client.Client
-	// Live reads from the API server. A restore replaces data and runs rarely, so all its
-	// decisions rely on this reader.
+	// Live reads directly from the API server. Restores are destructive and rare, so all decisions use live
+	// reads.
 	Live client.Reader
-	// Events receives one event an action.
+	// Events receives one event per action.
 	Events events.EventRecorder
-	// HighestKeyspaceRevision asks the members of a cluster for the highest revision of their keyspaces.
+	// HighestKeyspaceRevision queries the members of a cluster for the highest revision of any keyspace.
 	HighestKeyspaceRevision func(context.Context, *v1alpha1.MetaStoreCluster) (int64, error)
-	// Connect finds out how to reach the members of a cluster, and Records accesses their restore records.
+	// Connect returns the endpoints and credentials for a cluster's members. Records returns a client for
+	// their restore records.
 	Connect func(context.Context, *v1alpha1.MetaStoreCluster) (*cluster.Connection, error)
 	Records func(member.Credentials) member.RestoreRecords
-	// ServerImage is the image of Jobs where the cluster has none.
+	// ServerImage is the image for Jobs if the cluster specifies none.
 	ServerImage string
 	// Architectures are the node architectures that ServerImage supports; see
 	// resources.Architectures.
 	Architectures []string
-	// Users says who chooses the user and the groups of pods.
+	// UIDPolicy determines who assigns the user and group IDs of pods.
 	Users  resources.Users
 	Limits restore.Limits
 	Pace   kube.Pace
-	// Now is the clock.
+	// Now returns the current time. Tests replace it.
 	Now func() time.Time
-	// Concurrency is how many restores are reconciled at a time.
+	// Concurrency is the maximum number of concurrent reconciles.
 	Concurrency int
 }
 
-// SetupWithManager registers the reconciler. Jobs and clusters do not wake it: it looks at
-// them again and again while a restore runs.
+// SetupWithManager registers the reconciler. It does not watch Jobs or clusters, but polls them while a
+// restore is running.
 func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
 	r.Events = kube.ShortenNotes(r.Events)
 	return ctrl.NewControllerManagedBy(mgr).
@@ -80,7 +81,7 @@ func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
 		Complete(r)
 }
 
-// Reconcile makes one pass.
+// Reconcile executes at most one step for a restore, and updates its status.
 func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Result, error) {
 	object := &v1alpha1.MetaStoreRestore{}
 	if err := r.Client.Get(ctx, req.NamespacedName, object); err != nil {
@@ -94,12 +95,12 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	}
 	o, err := r.observe(ctx, object)
 	if err != nil {
-		return ctrl.Result{}, fmt.Errorf("observe: %w", err)
+		return ctrl.Result{}, fmt.Errorf("observe state: %w", err)
 	}
 	d := restore.Next(o.world)
 	actErr := r.act(ctx, o, d)
 	if err := r.report(ctx, o, d, actErr); err != nil {
-		return ctrl.Result{}, fmt.Errorf("report: %w", err)
+		return ctrl.Result{}, fmt.Errorf("update status: %w", err)
 	}
 	switch {
 	case kube.IsOutdated(actErr) || apierrors.IsAlreadyExists(actErr):

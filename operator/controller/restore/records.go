@@ -18,17 +18,18 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// The PVCs list the restores that were carried out, but disaster recovery begins with new PVCs while the old
-// MetaStoreRestores are still in Git. So the list is copied into the data; see member.RestoreRecords.
+// Annotations on the PVCs list the restores that were applied. Disaster recovery, however, starts with new
+// PVCs while the old MetaStoreRestores are still in Git, so the list is also stored in the cluster's data;
+// see member.RestoreRecords.
 //
-// Clusters without keyspaces get no records, because their one client may expect to own all keys. They
-// need none: the revision bump of an in-place restore makes its repetition fail with RevisionBehind.
+// Clusters without keyspaces get no records, because their only client may expect to own all keys. They need
+// none: the revision bump of an in-place restore makes a repetition fail with RevisionBehind.
 
 // recordInterval is how often the record of a finished restore is checked. An in-place restore of the
 // cluster may have removed it.
 const recordInterval = time.Hour
 
-// recordedAs returns the keyspace under which a restore is recorded.
+// recordKeyspace returns the keyspace name under which a restore is recorded.
 func recordedAs(r *v1alpha1.MetaStoreRestore) string {
 	if r.Spec.Mode == v1alpha1.RestoreKeyspace {
 		return resources.KeyspaceName(r.Namespace, r.Spec.KeyspaceName)
@@ -36,7 +37,7 @@ func recordedAs(r *v1alpha1.MetaStoreRestore) string {
 	return "default"
 }
 
-// isRecorded reports whether the data of a cluster record a restore.
+// isRecorded reports whether a cluster's data contains a record of the restore.
 func (r *Reconciler) isRecorded(ctx context.Context, c *v1alpha1.MetaStoreCluster, object *v1alpha1.MetaStoreRestore) (bool, error) {
 	to, err := r.Connect(ctx, c)
 	if err != nil {
@@ -58,13 +59,13 @@ func (r *Reconciler) observeKeyspaceRecord(ctx context.Context, o *observation) 
 		w.CarriedOut, err = r.isRecorded(ctx, c, o.restore)
 	}
 	if err != nil {
-		k.Usable, k.Message = false, "it is unknown whether this restore was carried out before: "+err.Error()
+		k.Usable, k.Message = false, "cannot determine whether this restore was already applied: "+err.Error()
 	}
 	return nil
 }
 
-// keepRecord records a finished restore, and schedules the next check. That also covers restores that
-// finished under an operator that wrote no records.
+// ensureRecord records a finished restore, and schedules the next check. This also covers restores that
+// finished under an older operator, which wrote no records.
 func (r *Reconciler) keepRecord(ctx context.Context, object *v1alpha1.MetaStoreRestore) (ctrl.Result, error) {
 	if mode := object.Spec.Mode; mode != v1alpha1.RestoreKeyspace && mode != v1alpha1.RestoreInPlace {
 		return ctrl.Result{}, nil
@@ -116,7 +117,7 @@ func (r *Reconciler) restoredCluster(ctx context.Context, object *v1alpha1.MetaS
 	return c, nil
 }
 
-// isListed reports whether a cluster's PVCs list a restore as carried out.
+// isListedOnPVCs reports whether a cluster's PVCs list a restore as applied.
 func isListed(r *v1alpha1.MetaStoreRestore, claims []*corev1.PersistentVolumeClaim) bool {
 	if r.Spec.Mode == v1alpha1.RestoreKeyspace {
 		return cluster.KeyspaceRestored(r, claims)

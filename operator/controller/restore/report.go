@@ -17,14 +17,13 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// report writes the status that follows from the observation, the decision and the result of
-// the step, if it has changed. The status of a restore that has ended never changes.
+// updateStatus writes the status if it has changed. The status of a finished restore never changes.
 func (r *Reconciler) report(ctx context.Context, o *observation, d restore.Decision, actErr error) error {
 	if o.world.Finished || d.Step == "" {
 		return nil
 	}
 	if kube.IsOutdated(actErr) || apierrors.IsAlreadyExists(actErr) {
-		actErr = nil // the next pass tries again
+		actErr = nil // the next reconcile retries
 	}
 	updated := o.restore.DeepCopy()
 	s := &updated.Status
@@ -58,7 +57,7 @@ func (r *Reconciler) report(ctx context.Context, o *observation, d restore.Decis
 	return nil
 }
 
-// stepsWith adds a step that begins now, unless it has begun before, and ends the previous one.
+// advanceSteps appends the named step and completes the previous one, unless the step is already listed.
 func stepsWith(steps []v1alpha1.RestoreStep, name v1alpha1.RestoreStepName, now metav1.Time) []v1alpha1.RestoreStep {
 	for i := range steps {
 		if steps[i].Name == name {
@@ -71,15 +70,14 @@ func stepsWith(steps []v1alpha1.RestoreStep, name v1alpha1.RestoreStepName, now 
 	return append(steps, v1alpha1.RestoreStep{Name: name, StartedAt: now})
 }
 
-// setConditions follows kstatus: Reconciling and Stalled are absent when they do
-// not hold.
+// setConditions follows the kstatus conventions: Reconciling and Stalled are present only while true.
 func (o *observation) setConditions(s *v1alpha1.MetaStoreRestoreStatus, d restore.Decision, actErr error) {
 	set := func(conditionType string, c metav1.Condition) {
 		kube.SetCondition(&s.Conditions, o.restore, o.world.Now, conditionType, c)
 	}
 	reason, message := d.Reason, d.Message
 	if actErr != nil {
-		reason, message = "ActionFailed", fmt.Sprintf("%s, but: %v", d.Message, actErr)
+		reason, message = "ActionFailed", fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)
 	}
 	stalled := d.Outcome == restore.Failed || d.Overdue(o.world.Now) || apierrors.IsInvalid(actErr) || apierrors.IsForbidden(actErr)
 	ready := kube.False(reason, message)
@@ -92,7 +90,7 @@ func (o *observation) setConditions(s *v1alpha1.MetaStoreRestoreStatus, d restor
 	}
 	if d.Outcome == restore.Open && !stalled {
 		set(v1alpha1.ConditionReconciling, kube.True(reason, message))
-	} else { // to kstatus, an object with both conditions is in progress
+	} else { // kstatus treats an object with both conditions as in progress
 		meta.RemoveStatusCondition(&s.Conditions, v1alpha1.ConditionReconciling)
 	}
 	if stalled {
@@ -102,7 +100,7 @@ func (o *observation) setConditions(s *v1alpha1.MetaStoreRestoreStatus, d restor
 	}
 }
 
-// notify sends an event when a restore ends, and a warning when it begins to be stalled.
+// notify emits an event when a restore completes, and a Warning event when it becomes stalled.
 func (r *Reconciler) notify(o *observation, updated *v1alpha1.MetaStoreRestore) {
 	ready := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionReady)
 	was, is := meta.FindStatusCondition(o.restore.Status.Conditions, v1alpha1.ConditionStalled), meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionStalled)

@@ -12,9 +12,9 @@ import (
 )
 
 // observeKeyspaceRevisions finds the highest keyspace revision before an in-place restore stops the members.
-// The members also know keyspaces without a MetaStoreKeyspace, and the MetaStoreKeyspaces remember revisions
-// that the members have lost. It also looks for the record of the restore, because raising the bump for
-// keyspaces would let a repetition pass.
+// It uses two sources: the members also know keyspaces that have no MetaStoreKeyspace, and the
+// MetaStoreKeyspaces remember revisions that the members have lost. It also checks for a record of this
+// restore, because the raised bump would let a repetition pass the revision check.
 func (r *Reconciler) observeKeyspaceRevisions(ctx context.Context, o *observation) error {
 	w := &o.world
 	if w.Mode != v1alpha1.RestoreInPlace || w.Finished || w.Mark != nil || !w.Jobs[restore.Verify].Done || o.cluster == nil || o.cluster.Spec.Keyspaces == nil {

@@ -18,7 +18,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// observeSource finds the artifact to restore, and what is missing to read it.
+// observeSource resolves the artifact to restore, and checks that everything needed to read it exists.
 func (r *Reconciler) observeSource(ctx context.Context, o *observation) error {
 	s := &o.restore.Spec
 	if s.Source == nil {
@@ -57,11 +57,12 @@ func (r *Reconciler) sourceOfBackup(ctx context.Context, o *observation, name st
 		return nil
 	}
 	if c := meta.FindStatusCondition(b.Status.Conditions, v1alpha1.ConditionFailed); c != nil && c.Status == "True" {
-		o.world.Missing = &restore.Failure{Reason: "BackupFailed", Message: fmt.Sprintf("MetaStoreBackup %s has failed, there is no artifact; make a restore of another one", name)}
+		o.world.Missing = &restore.Failure{Reason: "BackupFailed", Message: fmt.Sprintf("MetaStoreBackup %s failed and has no artifact; "+
+			"restore from another backup", name)}
 		return nil
 	}
 	if !meta.IsStatusConditionTrue(b.Status.Conditions, v1alpha1.ConditionComplete) {
-		o.world.Missing = &restore.Failure{Reason: "BackupIncomplete", Message: fmt.Sprintf("MetaStoreBackup %s is not Complete yet", name)}
+		o.world.Missing = &restore.Failure{Reason: "BackupIncomplete", Message: fmt.Sprintf("Waiting for MetaStoreBackup %s to complete", name)}
 		return nil
 	}
 	o.read(resources.BackupArtifact(b), &b.Spec)
@@ -75,10 +76,10 @@ func (r *Reconciler) sourceOfSchedule(ctx context.Context, o *observation, name 
 		return err
 	case s == nil:
 		o.world.Missing = &restore.Failure{Reason: "ScheduleMissing", Message: fmt.Sprintf(
-			"MetaStoreBackupSchedule %s does not exist; to restore the archive of a deleted schedule, name it in source.artifact", name)}
+			"MetaStoreBackupSchedule %s does not exist; to restore from the archive of a deleted schedule, use source.artifact", name)}
 	case s.Spec.Changes == nil:
 		o.world.Missing = &restore.Failure{Reason: "ChangesMissing", Message: fmt.Sprintf(
-			"MetaStoreBackupSchedule %s has no spec.changes; make a restore of one of its backups, with source.backupRef", name)}
+			"MetaStoreBackupSchedule %s has no spec.changes; restore one of its backups with source.backupRef", name)}
 	default:
 		o.read(resources.ChangesArtifact(s), &s.Spec.Template.Spec)
 		o.source.Until = cmp.Or(o.source.Until, &v1alpha1.RestoreUntil{Time: v1alpha1.UntilLatest})
@@ -89,22 +90,23 @@ func (r *Reconciler) sourceOfSchedule(ctx context.Context, o *observation, name 
 	return nil
 }
 
-// annotationArchivedUntil, on a Verify Job, is observation.archivedUntil at the Job's creation.
+// annotationArchivedUntil records observation.archivedUntil on a Verify Job when the Job is created.
 const annotationArchivedUntil = "metastore.io/archived-until"
 
-// checkLatest refuses a latest point that is older than what the archiver had already stored. An image that is
-// older than the archiver's may see only the part of an archive that has an earlier format.
+// checkLatest rejects a "latest" recovery point that is older than what the archiver has already stored. An
+// image that is older than the archiver's may see only the part of the archive that uses an earlier format.
 func checkLatest(job *batchv1.Job, found *v1alpha1.Moment) *restore.Failure {
 	stored, err := time.Parse(time.RFC3339, job.Annotations[annotationArchivedUntil])
 	if err != nil || !found.Time.Time.Before(stored) {
 		return nil
 	}
 	return &restore.Failure{Reason: "MomentUnreachable", Message: fmt.Sprintf(
-		"the schedule has archived changes until %s, but image %s finds none after %s; give the cluster a version that is at least the archiver's, or set spec.until.time",
+		"The schedule has archived changes until %s, but image %s finds none after %s; use a cluster version that is at least the "+
+			"archiver's, or set spec.until.time",
 		stored.Format(time.RFC3339), job.Annotations[annotationImage], found.Time.UTC().Format(time.RFC3339Nano))}
 }
 
-// read makes an artifact the source. It was stored with the settings in spec.
+// setSource selects an artifact that was stored with the settings in spec as the source.
 func (o *observation) read(artifact string, spec *v1alpha1.MetaStoreBackupSpec) {
 	o.source.Destination, o.source.Name = spec.Destination, artifact
 	o.source.Encryption = cmp.Or(o.source.Encryption, spec.Encryption)
@@ -114,8 +116,8 @@ func (o *observation) read(artifact string, spec *v1alpha1.MetaStoreBackupSpec) 
 }
 
 // verifiedSource pins the source to the point that was verified, for a Job with the given image. While the
-// archive grows, latest, a time and a revision can all resolve to a later point. Older images refuse a
-// time together with a revision, so they get the revision alone.
+// archive grows, "latest", a time and a revision can all resolve to a later point. Older images reject a time
+// together with a revision, so they get only the revision.
 func (o *observation) verifiedSource(image string) resources.Source {
 	s := o.source
 	if s.Until != nil && o.moment != nil && (s.Until.Revision == nil || o.world.Mark.PinnableImage == image) {
@@ -125,8 +127,8 @@ func (o *observation) verifiedSource(image string) resources.Source {
 	return s
 }
 
-// missing looks for the claim and the Secrets that a Job needs. Without them, its pod would
-// wait, and only the pod's own events would say so.
+// checkInputs checks that the PVC and the Secrets that a Job needs exist. Otherwise its pod would stay
+// pending, with the cause visible only in the pod's events.
 func (r *Reconciler) missing(ctx context.Context, o *observation) error {
 	if p := o.source.Destination.PVC; p != nil {
 		claim, err := kube.Fetch(ctx, r.Live, o.restore, p.ClaimName, &corev1.PersistentVolumeClaim{})
@@ -134,7 +136,7 @@ func (r *Reconciler) missing(ctx context.Context, o *observation) error {
 			return err
 		}
 		if claim == nil {
-			o.world.Missing = &restore.Failure{Reason: "ClaimMissing", Message: fmt.Sprintf("the PersistentVolumeClaim %s does not exist", p.ClaimName)}
+			o.world.Missing = &restore.Failure{Reason: "ClaimMissing", Message: fmt.Sprintf("PersistentVolumeClaim %s does not exist", p.ClaimName)}
 			return nil
 		}
 		o.source.ReadOnly = !slices.ContainsFunc(claim.Spec.AccessModes, func(m corev1.PersistentVolumeAccessMode) bool { return m != corev1.ReadOnlyMany })
@@ -180,9 +182,9 @@ func (r *Reconciler) missingKeys(ctx context.Context, o *observation, need secre
 	}
 	for _, key := range need.keys {
 		if s == nil || len(s.Data[key]) == 0 {
-			o.world.Missing = &restore.Failure{Reason: "SecretMissing", Message: fmt.Sprintf("Secret %s with the key %s does not exist", need.name, key)}
+			o.world.Missing = &restore.Failure{Reason: "SecretMissing", Message: fmt.Sprintf("Secret %s does not exist or has no key %s", need.name, key)}
 			if key == v1alpha1.EncryptionKeyRecipients {
-				o.world.Missing.Message += "; spec.preRestoreBackup is encrypted for them"
+				o.world.Missing.Message += "; these recipients are needed to encrypt spec.preRestoreBackup"
 			}
 			return nil
 		}

@@ -15,9 +15,9 @@ import (
 	"metastore.io/metastore/operator/plan/restore"
 )
 
-// checkSharedNode checks, before members stop, that a node can reach both the source volume
-// and the first member's volume. They may be local disks of two machines. If the operator may
-// access only its namespace, it cannot read volumes and nodes, and the check passes.
+// checkSharedNode checks, before the members are stopped, that some node can mount both the source volume and
+// the first member's volume, which may be local disks of different nodes. A namespace-scoped operator cannot
+// read PersistentVolumes and nodes, and skips the check.
 func (r *Reconciler) checkSharedNode(ctx context.Context, o *observation, source *corev1.PersistentVolumeClaim) error {
 	if o.claim == nil || o.world.Mark != nil || o.world.Finished {
 		return nil
@@ -38,15 +38,15 @@ func (r *Reconciler) checkSharedNode(ctx context.Context, o *observation, source
 		return err
 	}
 	o.world.Missing = &restore.Failure{Reason: "VolumesApart", Message: fmt.Sprintf(
-		"no node reaches both the volume of claim %s, which is read, and that of claim %s, which is filled; "+
-			"copy what is to be restored to a volume that the first member's node reaches, or into a bucket", source.Name, o.claim.Name)}
+		"No node can mount both the source PVC %s and the first member's PVC %s; copy the backup to a volume that the first "+
+			"member's node can mount, or to a bucket", source.Name, o.claim.Name)}
 	return nil
 }
 
-// local says that some nodes cannot reach a volume.
+// hasNodeAffinity reports whether only some nodes can mount a volume.
 func local(pv *corev1.PersistentVolume) bool { return pv != nil && pv.Spec.NodeAffinity != nil }
 
-// nodesFor selects the nodes on which pods of a cluster may run.
+// memberNodeSelector selects the nodes on which a cluster's pods may run.
 func nodesFor(c *v1alpha1.MetaStoreCluster) labels.Selector {
 	if c == nil || c.Spec.PodTemplate == nil || c.Spec.PodTemplate.Spec == nil {
 		return labels.Everything()

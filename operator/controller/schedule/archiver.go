@@ -21,18 +21,18 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// archiver is the archiver of a schedule as it is at one time.
+// archiver is the observed state of a schedule's archiver.
 type archiver struct {
-	// live is the schedule's Deployment; nil if there is none. wanted is nil while it cannot be built.
+	// live is the existing Deployment, or nil. desired is nil while its inputs are missing.
 	live, wanted *appsv1.Deployment
 	world        backup.ChangesWorld
 }
 
-// keepChanges takes one step for the archiver, and returns what to report. A failure only shows in the
-// report, since it must not stop the backups.
+// reconcileArchiver executes one step for the archiver, and returns what to write to the status. A failure is
+// only reported there, because it must not block the scheduled backups.
 //
-// Nothing wakes the controller when a Secret, the cluster or the Deployment changes. It has to ask the
-// archiver again and again anyway, and reads them then.
+// The controller does not watch Secrets, the cluster or the Deployment. It has to poll the archiver anyway,
+// and reads them on each poll.
 func (r *Reconciler) keepChanges(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule) changesReport {
 	if s.Spec.Changes == nil && s.Status.Changes == nil {
 		return changesReport{}
@@ -45,7 +45,7 @@ func (r *Reconciler) keepChanges(ctx context.Context, s *v1alpha1.MetaStoreBacku
 		err = r.actOnArchiver(ctx, s, a, action, verdict)
 	}
 	if err != nil && !kube.IsOutdated(err) {
-		if a.world.Stale && action != backup.StopArchiver { // it cannot be updated, so it has to stop
+		if a.world.Stale && action != backup.StopArchiver { // a stale archiver that cannot be updated has to stop
 			a.world.Hindrance = &backup.Hindrance{Reason: "ActionFailed", Message: err.Error()}
 			action, verdict = backup.NextOfChanges(a.world)
 			err = errors.Join(err, r.actOnArchiver(ctx, s, a, action, verdict))
@@ -57,7 +57,7 @@ func (r *Reconciler) keepChanges(ctx context.Context, s *v1alpha1.MetaStoreBacku
 	return report
 }
 
-// pauseAfter is the time until the next look at an archiver; 0 if there is none.
+// archiverPollInterval returns the time until the archiver is polled again, or 0 if there is no archiver.
 func (r *Reconciler) pauseAfter(action backup.ChangesAction, v backup.ChangesVerdict, reported bool) time.Duration {
 	switch {
 	case v.State == backup.ChangesOff:
@@ -91,7 +91,7 @@ func (r *Reconciler) observeArchiver(ctx context.Context, s *v1alpha1.MetaStoreB
 	}
 	if d != nil && !w.Exists && w.Hindrance == nil {
 		w.Hindrance = &backup.Hindrance{Reason: "NameTaken", Message: fmt.Sprintf(
-			"Deployment %s belongs to somebody else; delete it, or give the schedule another name", d.Name)}
+			"Deployment %s belongs to another owner; delete it, or rename the schedule", d.Name)}
 	}
 	if a.wanted != nil {
 		var contest string
@@ -99,8 +99,8 @@ func (r *Reconciler) observeArchiver(ctx context.Context, s *v1alpha1.MetaStoreB
 			w.Hindrance = &backup.Hindrance{Reason: "Contested", Message: contest}
 		}
 	}
-	if w.Exists && d.Spec.Paused && d.Status.UpdatedReplicas < d.Status.Replicas { // its pod has an earlier template
-		w.Stale, w.Hindrance = true, &backup.Hindrance{Reason: "RolloutPaused", Message: fmt.Sprintf("the rollout of Deployment %s is paused", d.Name)}
+	if w.Exists && d.Spec.Paused && d.Status.UpdatedReplicas < d.Status.Replicas { // the pod still runs a previous template
+		w.Stale, w.Hindrance = true, &backup.Hindrance{Reason: "RolloutPaused", Message: fmt.Sprintf("The rollout of Deployment %s is paused", d.Name)}
 	}
 	if w.Exists {
 		err = r.observeProgress(ctx, s, a)
@@ -109,8 +109,8 @@ func (r *Reconciler) observeArchiver(ctx context.Context, s *v1alpha1.MetaStoreB
 	return a, err
 }
 
-// belongsTo says that a Deployment is the archiver of a schedule. It has no owner if it has outlived
-// an earlier schedule of this name, or comes from a backup of Kubernetes objects.
+// belongsTo reports whether a Deployment is the archiver of a schedule. The Deployment has no owner if it was
+// orphaned by a previous schedule with this name, or restored from a backup of Kubernetes objects.
 func belongsTo(d *appsv1.Deployment, s *v1alpha1.MetaStoreBackupSchedule) bool {
 	if metav1.GetControllerOf(d) != nil {
 		return metav1.IsControlledBy(d, s)
@@ -118,7 +118,7 @@ func belongsTo(d *appsv1.Deployment, s *v1alpha1.MetaStoreBackupSchedule) bool {
 	return d.Labels[kube.LabelComponent] == resources.ComponentArchiver && d.Labels[v1alpha1.LabelSchedule] == s.Name
 }
 
-// observeInputs finds everything that the archiver needs, and builds its Deployment.
+// observeInputs resolves everything that the archiver needs, and builds the desired Deployment.
 func (r *Reconciler) observeInputs(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, a *archiver) (err error) {
 	w, spec := &a.world, &s.Spec.Template.Spec
 	search := inputs.Search{Cached: r.Client, Live: r.Live, Owner: s, Spec: spec, Path: "spec.template.spec", Lasting: true}
@@ -136,7 +136,7 @@ func (r *Reconciler) observeInputs(ctx context.Context, s *v1alpha1.MetaStoreBac
 	w.Useless = w.Hindrance != nil && slices.Contains(useless, w.Hindrance.Reason)
 	if claim := found.Claim; claim != nil && slices.Contains(claim.Spec.AccessModes, corev1.ReadWriteOncePod) {
 		w.Useless, w.Hindrance = true, &backup.Hindrance{Reason: "ClaimExclusive", Message: fmt.Sprintf(
-			"PersistentVolumeClaim %s is ReadWriteOncePod, so backups and restores could not use it beside the pod that stores changes; name another", claim.Name)}
+			"PersistentVolumeClaim %s is ReadWriteOncePod, so backups and restores could not share it with the archiver pod; use another PVC", claim.Name)}
 	}
 	w.Asleep = r.sleeps(ctx, s, search.Cluster, found)
 	if of := clusterOf(s, found.Keyspace); of.Namespace == s.Namespace && resources.OnOneNode(found.Claim) {
@@ -154,11 +154,12 @@ func (r *Reconciler) observeInputs(ctx context.Context, s *v1alpha1.MetaStoreBac
 	return nil
 }
 
-// useless are the hindrances that also stop a running archiver. Its pod would keep a deleted claim for
-// ever.
+// stopReasons are the blockers that also stop a running archiver. Its pod would otherwise block the deletion
+// of a PVC forever.
 var useless = []string{"ClusterMissing", "KeyspaceMissing", "ClaimDeleting"}
 
-// clusterOf names the cluster that a schedule's archiver follows. k is nil unless it follows a keyspace.
+// sourceCluster returns the key of the cluster whose changes a schedule archives. k is nil unless the
+// schedule backs up a keyspace.
 func clusterOf(s *v1alpha1.MetaStoreBackupSchedule, k *v1alpha1.MetaStoreKeyspace) client.ObjectKey {
 	if k == nil {
 		return client.ObjectKey{Namespace: s.Namespace, Name: s.Spec.Template.Spec.ClusterRef.Name}
@@ -166,8 +167,8 @@ func clusterOf(s *v1alpha1.MetaStoreBackupSchedule, k *v1alpha1.MetaStoreKeyspac
 	return client.ObjectKey{Namespace: cmp.Or(k.Spec.ClusterRef.Namespace, k.Namespace), Name: k.Spec.ClusterRef.Name}
 }
 
-// sleeps says that the cluster is hibernated, or the cluster of a keyspace that is not ready. A cluster
-// that the operator cannot read counts as awake.
+// isHibernated reports whether the source cluster is hibernated. For a keyspace, the cluster is checked only
+// if the keyspace is not ready. A cluster that cannot be read counts as not hibernated.
 func (r *Reconciler) sleeps(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, c *v1alpha1.MetaStoreCluster, found inputs.Found) bool {
 	if k := found.Keyspace; k != nil && found.Hindrance != nil {
 		c = &v1alpha1.MetaStoreCluster{}
@@ -178,8 +179,8 @@ func (r *Reconciler) sleeps(ctx context.Context, s *v1alpha1.MetaStoreBackupSche
 	return c != nil && c.Spec.Hibernated
 }
 
-// filling names the restore in place that fills the volume of a cluster's first member; empty if none
-// does.
+// volumeRestoreInProgress returns the name of an in-place restore that is writing the volume of the cluster's
+// first member, or "" if there is none.
 func (r *Reconciler) filling(ctx context.Context, c client.ObjectKey) (string, error) {
 	list := &v1alpha1.MetaStoreRestoreList{}
 	if err := r.Client.List(ctx, list, client.InNamespace(c.Namespace)); err != nil {
@@ -203,10 +204,10 @@ func (r *Reconciler) actOnArchiver(ctx context.Context, s *v1alpha1.MetaStoreBac
 		return nil
 	case backup.MakeClaim:
 		claim := resources.DestinationClaim(s.Namespace, s.Spec.Template.Spec.Destination.PVC)
-		message = "the destination's claim is made"
+		message = "Creating the destination PVC"
 		err = client.IgnoreAlreadyExists(r.Client.Create(ctx, claim, client.FieldOwner(resources.FieldManager)))
 	case backup.ApplyArchiver:
-		message = "changes are stored in " + resources.ChangesLocation(s)
+		message = "Archiving changes to " + resources.ChangesLocation(s)
 		if err = kube.Apply(ctx, r.Client, r.Live, a.wanted, ""); err == nil {
 			r.contests.Applied(client.ObjectKeyFromObject(s), a.wanted.Name, a.wanted, r.Now())
 		}
@@ -216,7 +217,7 @@ func (r *Reconciler) actOnArchiver(ctx context.Context, s *v1alpha1.MetaStoreBac
 	if err != nil {
 		return fmt.Errorf("%s: %w", action, err)
 	}
-	ctrl.LoggerFrom(ctx).Info("step taken", "step", string(action), "reason", v.Reason, "message", message)
+	ctrl.LoggerFrom(ctx).Info("executed step", "step", string(action), "reason", v.Reason, "message", message)
 	r.Events.Eventf(s, nil, corev1.EventTypeNormal, v.Reason, string(action), "%s", message)
 	return nil
 }

@@ -16,17 +16,17 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// changesReport is what a pass has found out about the archive of changes. The zero value is for a
-// schedule that has none.
+// archiveReport is the result of reconciling the archiver. The zero value means that the schedule has no
+// change archive.
 type changesReport struct {
 	status  *v1alpha1.ChangesStatus
 	verdict backup.ChangesVerdict
-	// again is the time until the next look; 0 if none is needed.
+	// requeueAfter is the time until the next poll, or 0 if none is needed.
 	again time.Duration
 }
 
-// newChangesReport makes the report. progress is nil if the archiver has not answered; then the status
-// keeps what it knew, unless the archive has moved.
+// newArchiveReport builds the report. progress is nil if the archiver has not responded. The status then
+// keeps its previous values, unless the archive's location has changed.
 func newChangesReport(s *v1alpha1.MetaStoreBackupSchedule, v backup.ChangesVerdict, progress *backup.Progress) changesReport {
 	if v.State == backup.ChangesOff {
 		return changesReport{}
@@ -41,7 +41,7 @@ func newChangesReport(s *v1alpha1.MetaStoreBackupSchedule, v backup.ChangesVerdi
 	return changesReport{status: &status, verdict: v}
 }
 
-// writeTo sets status.changes and the condition ChangesCurrent.
+// writeTo sets status.changes and the ChangesCurrent condition.
 func (c changesReport) writeTo(s *v1alpha1.MetaStoreBackupSchedule, now time.Time) {
 	s.Status.Changes = c.status.DeepCopy()
 	condition := kube.False(c.verdict.Reason, c.verdict.Message)
@@ -55,8 +55,8 @@ func (c changesReport) writeTo(s *v1alpha1.MetaStoreBackupSchedule, now time.Tim
 	kube.SetCondition(&s.Status.Conditions, s, now, v1alpha1.ConditionChangesCurrent, condition)
 }
 
-// notifyOfChanges sends events about what is new in a status: changes are hindered, the archive has a
-// gap, or an archive is left behind.
+// emitArchiveEvents emits an event if archiving has become degraded, if the archive has a new gap, or if an
+// archive is no longer in use.
 func (r *Reconciler) notifyOfChanges(s, updated *v1alpha1.MetaStoreBackupSchedule, v backup.ChangesVerdict) {
 	condition := meta.FindStatusCondition(s.Status.Conditions, v1alpha1.ConditionChangesCurrent)
 	if v.State == backup.ChangesHindered && (condition == nil || condition.Reason != v.Reason) {
@@ -65,15 +65,15 @@ func (r *Reconciler) notifyOfChanges(s, updated *v1alpha1.MetaStoreBackupSchedul
 	was, is := s.Status.Changes, updated.Status.Changes
 	if is != nil && is.LastGap != nil && (was == nil || !is.LastGap.Equal(was.LastGap)) {
 		r.Events.Eventf(s, nil, corev1.EventTypeWarning, "ChangesGap", v1alpha1.ConditionChangesCurrent,
-			"changes before %s were missed, so their moments cannot be restored; a backup is made at once", is.LastGap.UTC().Format(time.RFC3339))
+			"The change archive has a gap before %s, and points in the gap cannot be restored; taking an immediate backup", is.LastGap.UTC().Format(time.RFC3339))
 	}
 	if was != nil && (is == nil || is.Location != was.Location) {
 		r.noteArchiveLeft(s)
 	}
 }
 
-// noteDeletion says where the archive of a deleted schedule is. A finalizer would make this event
-// certain, but then no schedule could be deleted without an operator.
+// onScheduleDeleted emits an event with the location of a deleted schedule's archive. A finalizer would
+// guarantee the event, but then schedules could not be deleted while the operator is down.
 func (r *Reconciler) noteDeletion(_ context.Context, e event.DeleteEvent, _ workqueue.TypedRateLimitingInterface[reconcile.Request]) {
 	if s, ok := e.Object.(*v1alpha1.MetaStoreBackupSchedule); ok && s.Status.Changes != nil {
 		r.noteArchiveLeft(s)
@@ -82,5 +82,5 @@ func (r *Reconciler) noteDeletion(_ context.Context, e event.DeleteEvent, _ work
 
 func (r *Reconciler) noteArchiveLeft(s *v1alpha1.MetaStoreBackupSchedule) {
 	r.Events.Eventf(s, nil, corev1.EventTypeNormal, "ArchiveLeft", string(backup.StopArchiver),
-		"the archive of changes stays in %s; a restore can name it in source.artifact, and metastore backup delete deletes it", s.Status.Changes.Location)
+		"The change archive remains in %s; restore from it with source.artifact, or delete it with metastore backup delete", s.Status.Changes.Location)
 }

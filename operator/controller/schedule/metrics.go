@@ -11,17 +11,17 @@ import (
 	"metastore.io/metastore/operator/plan/backup"
 )
 
-// The metrics of archives of changes, with the labels namespace and schedule. They follow the
-// schedule's status, so that they outlive the operator.
+// Change archive metrics, labeled by namespace and schedule. They are derived from the schedule's status, so
+// they survive operator restarts.
 var (
 	changesFrom = timestamps("metastore_operator_changes_from_timestamp_seconds",
-		"The oldest moment that can be restored, in seconds since 1970; absent while there is none.")
+		"Start of the recovery window, as a Unix timestamp. Absent if there is none.")
 	changesUntil = timestamps("metastore_operator_changes_until_timestamp_seconds",
-		"The newest stored moment, in seconds since 1970, updated about once a minute; absent while there is none.")
+		"End of the recovery window, as a Unix timestamp, updated about once a minute. Absent if there is none.")
 	changesBehind = timestamps("metastore_operator_changes_behind_since_timestamp_seconds",
-		"Since when the changes of a schedule are not current, in seconds since 1970; absent while they are current or paused.")
+		"Unix timestamp since which the change archive has been lagging. Absent while it is current or paused.")
 	lastGap = timestamps("metastore_operator_changes_last_gap_timestamp_seconds",
-		"When the last gap in the changes was found, in seconds since 1970; absent while there was none.")
+		"Unix timestamp at which the last gap in the change archive was detected. Absent if there was none.")
 )
 
 func timestamps(name, help string) *prometheus.GaugeVec {
@@ -30,7 +30,7 @@ func timestamps(name, help string) *prometheus.GaugeVec {
 	return g
 }
 
-// setMetrics follows the status of a schedule.
+// setMetrics updates the metrics from a schedule's status.
 func setMetrics(s *v1alpha1.MetaStoreBackupSchedule, v backup.ChangesVerdict) {
 	status := s.Status.Changes
 	if status == nil {
@@ -50,7 +50,7 @@ func setMetrics(s *v1alpha1.MetaStoreBackupSchedule, v backup.ChangesVerdict) {
 	}
 }
 
-// forgetMetrics deletes the series of a schedule.
+// deleteMetrics deletes the time series of a schedule.
 func forgetMetrics(s types.NamespacedName) {
 	for _, g := range []*prometheus.GaugeVec{changesFrom, changesUntil, changesBehind, lastGap} {
 		g.DeleteLabelValues(s.Namespace, s.Name)

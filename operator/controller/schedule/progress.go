@@ -20,21 +20,21 @@ import (
 )
 
 const (
-	// answerTimeout is how long an archiver may take to answer.
+	// statusTimeout is how long an archiver may take to respond.
 	answerTimeout = 2 * time.Second
-	// maxAnswerBytes is how much of an answer is read.
+	// maxStatusBytes limits the size of an archiver's response.
 	maxAnswerBytes = 64 << 10
 )
 
-// archivers is the client for all archivers. It uses no proxy and follows no redirect, since it is
-// meant to reach only the pod that it is given.
+// archiverClient is the HTTP client for all archivers. It uses no proxy and follows no redirects, so that it
+// reaches only the given pod.
 var archivers = &http.Client{
 	Timeout:       answerTimeout,
 	Transport:     &http.Transport{DisableKeepAlives: true},
 	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 }
 
-// observeProgress asks the archiver how far it is, or finds out why it cannot answer.
+// observeProgress queries the archiver's progress, or determines why the archiver cannot respond.
 func (r *Reconciler) observeProgress(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, a *archiver) error {
 	w := &a.world
 	pod, err := r.archiverPod(ctx, s)
@@ -57,14 +57,14 @@ func (r *Reconciler) observeProgress(ctx context.Context, s *v1alpha1.MetaStoreB
 	switch ready := kube.PodCondition(pod, corev1.PodReady); {
 	case err == nil:
 		w.Progress = &p
-	case ready != nil && ready.Status == corev1.ConditionTrue: // otherwise it may not listen yet
+	case ready != nil && ready.Status == corev1.ConditionTrue: // an unready pod may not be listening yet
 		w.Trouble = &backup.Hindrance{Reason: "NoAnswer", Message: fmt.Sprintf(
-			"pod %s does not say how far it is; the operator has to reach its port %d: %v", pod.Name, resources.ArchiverPort, err)}
+			"Cannot get the archiver's progress from pod %s; the operator must be able to reach its port %d: %v", pod.Name, resources.ArchiverPort, err)}
 	}
 	return nil
 }
 
-// archiverPod is the newest pod that writes the schedule's present archive; nil if there is none.
+// archiverPod returns the newest pod that writes the schedule's current archive, or nil.
 func (r *Reconciler) archiverPod(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule) (newest *corev1.Pod, err error) {
 	list := &corev1.PodList{}
 	if err := r.Client.List(ctx, list, client.InNamespace(s.Namespace), client.MatchingLabels(resources.ArchiverLabels(s.Name))); err != nil {
@@ -81,11 +81,11 @@ func (r *Reconciler) archiverPod(ctx context.Context, s *v1alpha1.MetaStoreBacku
 	return newest, nil
 }
 
-// refusedPod is why the API server refuses the pod of a Deployment; nil if it does not.
+// podRejection returns why the API server rejects a Deployment's pod, or nil if it does not.
 func refusedPod(d *appsv1.Deployment) *backup.Hindrance {
 	for _, c := range d.Status.Conditions {
 		if c.Type == appsv1.DeploymentReplicaFailure && c.Status == corev1.ConditionTrue {
-			return &backup.Hindrance{Reason: "PodForbidden", Message: fmt.Sprintf("the pod of Deployment %s is not made: %s", d.Name, c.Message)}
+			return &backup.Hindrance{Reason: "PodForbidden", Message: fmt.Sprintf("The pod of Deployment %s could not be created: %s", d.Name, c.Message)}
 		}
 	}
 	return nil
@@ -100,13 +100,13 @@ func askArchiver(ctx context.Context, address string) (backup.Progress, error) {
 	if err != nil {
 		return backup.Progress{}, err
 	}
-	defer func() { _ = response.Body.Close() }() // it was only read
+	defer func() { _ = response.Body.Close() }() // nothing was written, so the error does not matter
 	if response.StatusCode != http.StatusOK {
-		return backup.Progress{}, fmt.Errorf("the answer has the status %d", response.StatusCode)
+		return backup.Progress{}, fmt.Errorf("unexpected HTTP status %d", response.StatusCode)
 	}
 	answer, err := io.ReadAll(io.LimitReader(response.Body, maxAnswerBytes))
 	if err != nil {
-		return backup.Progress{}, fmt.Errorf("read the answer: %w", err)
+		return backup.Progress{}, fmt.Errorf("read the response: %w", err)
 	}
 	return backup.ParseProgress(answer)
 }

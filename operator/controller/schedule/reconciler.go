@@ -1,9 +1,9 @@
-// Package schedule reconciles a MetaStoreBackupSchedule: it makes MetaStoreBackups at their
-// times and deletes those that the retention does not keep, as operator/plan/backup decides. For
-// spec.changes it also runs the archiver, the pod that stores changes, and reports its progress.
+// Package schedule reconciles MetaStoreBackupSchedules. It creates MetaStoreBackups at their scheduled times
+// and prunes them according to the retention policy, as operator/plan/backup decides. If spec.changes is set,
+// it also runs the archiver, the pod that writes the change archive, and reports its progress.
 //
-// Package controller hands the Reconciler to the operator's main. Package cluster asks whether
-// the schedules of a cluster keep its backups current.
+// Package controller exports the Reconciler to the operator's main package. Package cluster calls
+// BackupCurrent to report whether a cluster's backups are up to date.
 package schedule
 
 import (
@@ -35,32 +35,32 @@ import (
 // +kubebuilder:rbac:groups=metastore.io,resources=metastorebackupschedules/finalizers,verbs=update
 // +kubebuilder:rbac:groups=apps,resources=deployments,verbs=get;create;patch;delete
 
-// Reconciler reconciles MetaStoreBackupSchedules. All fields are set before SetupWithManager
-// and never change.
+// Reconciler reconciles MetaStoreBackupSchedules. All exported fields must be set before SetupWithManager,
+// and must not change afterwards.
 type Reconciler struct {
-	// Client reads from caches and writes to the API server; Live reads from the API server.
+	// Client reads from the cache and writes to the API server. Live reads directly from the API server.
 	Client client.Client
 	Live   client.Reader
 	Events events.EventRecorder
-	// ServerImage is the image of archivers when the cluster's image is not known.
+	// ServerImage is the image for archivers if the cluster's image is unknown.
 	ServerImage string
 	// Architectures are the node architectures that ServerImage supports; see
 	// resources.Architectures.
 	Architectures []string
-	// Users says who chooses the user and the groups of pods.
+	// UIDPolicy determines who assigns the user and group IDs of pods.
 	Users resources.Users
-	// AskArchiver asks the archiver at HOST:PORT for its progress; nil: by HTTP.
+	// QueryArchiver gets the progress of the archiver at HOST:PORT. If it is nil, an HTTP request is used.
 	AskArchiver func(ctx context.Context, address string) (backup.Progress, error)
 	Pace        kube.Pace
-	// Now is the clock.
+	// Now returns the current time. Tests replace it.
 	Now func() time.Time
-	// Concurrency is how many schedules are reconciled at a time.
+	// Concurrency is the maximum number of concurrent reconciles.
 	Concurrency int
 
 	contests kube.Contests
 }
 
-// SetupWithManager registers the reconciler and what wakes it.
+// SetupWithManager registers the reconciler and its watches.
 func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
 	r.Events = kube.ShortenNotes(r.Events)
 	return ctrl.NewControllerManagedBy(mgr).
@@ -74,7 +74,7 @@ func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
 		Complete(r)
 }
 
-// scheduleOf maps a backup or an archiver's pod to the schedule that made it.
+// mapToSchedule maps a backup or an archiver pod to the schedule that created it.
 func scheduleOf(_ context.Context, o client.Object) []reconcile.Request {
 	name := o.GetLabels()[v1alpha1.LabelSchedule]
 	if name == "" {
@@ -83,7 +83,7 @@ func scheduleOf(_ context.Context, o client.Object) []reconcile.Request {
 	return []reconcile.Request{{NamespacedName: types.NamespacedName{Namespace: o.GetNamespace(), Name: name}}}
 }
 
-// Reconcile makes one pass.
+// Reconcile executes at most one step each for a schedule's archiver and its backups, and updates the status.
 func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Result, error) {
 	s := &v1alpha1.MetaStoreBackupSchedule{}
 	if err := r.Client.Get(ctx, req.NamespacedName, s); err != nil || s.DeletionTimestamp != nil {
@@ -96,7 +96,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	w, err := makeWorld(s, r.Now())
 	if err != nil {
 		if err := r.reportInvalid(ctx, s, changes, err); err != nil {
-			return ctrl.Result{}, fmt.Errorf("report: %w", err)
+			return ctrl.Result{}, fmt.Errorf("update status: %w", err)
 		}
 		return ctrl.Result{RequeueAfter: changes.again}, nil
 	}
@@ -105,11 +105,11 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	}
 	d, err := r.decide(ctx, s, &w)
 	if err != nil {
-		return ctrl.Result{}, fmt.Errorf("observe: %w", err)
+		return ctrl.Result{}, fmt.Errorf("observe state: %w", err)
 	}
 	actErr := r.act(ctx, s, d)
 	if err := r.report(ctx, s, changes, w, d, actErr); err != nil {
-		return ctrl.Result{}, fmt.Errorf("report: %w", err)
+		return ctrl.Result{}, fmt.Errorf("update status: %w", err)
 	}
 	switch {
 	case actErr != nil:
@@ -119,12 +119,12 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	case d.Wake.IsZero():
 		return ctrl.Result{RequeueAfter: changes.again}, nil
 	}
-	// After somebody has set the clock, the schedule follows it within an hour.
+	// Requeue at least hourly, so that the schedule adapts if the system clock is changed.
 	return ctrl.Result{RequeueAfter: min(cmp.Or(changes.again, time.Hour), max(r.Pace.Step, d.Wake.Sub(w.Now)))}, nil
 }
 
-// decide decides on the next step from the backups in the cache. When there is a step, it
-// decides again from those in the API server: the cache may not have the newest backup.
+// decide plans the next step from the cached backups. If there is a step, it plans again with a live read,
+// because the cache may lack the newest backup.
 func (r *Reconciler) decide(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, w *backup.ScheduleWorld) (backup.ScheduleDecision, error) {
 	var d backup.ScheduleDecision
 	for _, reader := range []client.Reader{r.Client, r.Live} {
@@ -155,25 +155,25 @@ func (r *Reconciler) act(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedul
 	case backup.MakeBackup:
 		err = r.Client.Create(ctx, newBackup(s, d), client.FieldOwner(resources.FieldManager))
 		if apierrors.IsAlreadyExists(err) && !apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
-			err = nil // an earlier pass has made it
+			err = nil // an earlier reconcile created it
 		}
 	case backup.RemoveBackup:
 		b := &v1alpha1.MetaStoreBackup{ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, Name: d.Name, UID: types.UID(d.UID)}}
 		if err = kube.DeleteObserved(ctx, r.Client, b); kube.IsOutdated(err) {
-			return nil // another backup has taken the name
+			return nil // the name now belongs to another backup
 		}
 	}
 	if err != nil {
 		r.Events.Eventf(s, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s: %v", d.Message, err)
 		return fmt.Errorf("%s %s: %w", d.Action, d.Name, err)
 	}
-	ctrl.LoggerFrom(ctx).Info("step taken", "step", string(d.Action), "backup", d.Name, "reason", d.Reason, "message", d.Message)
+	ctrl.LoggerFrom(ctx).Info("executed step", "step", string(d.Action), "backup", d.Name, "reason", d.Reason, "message", d.Message)
 	r.Events.Eventf(s, nil, corev1.EventTypeNormal, d.Reason, string(d.Action), "%s: %s", d.Name, d.Message)
 	return nil
 }
 
-// newBackup is a backup from the template. It has no owner, since backups outlive their
-// schedule.
+// newBackup builds a backup from the schedule's template. The backup has no owner, because backups outlive
+// their schedule.
 func newBackup(s *v1alpha1.MetaStoreBackupSchedule, d backup.ScheduleDecision) *v1alpha1.MetaStoreBackup {
 	b := &v1alpha1.MetaStoreBackup{
 		ObjectMeta: metav1.ObjectMeta{

@@ -20,9 +20,9 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// BackupCurrent is the condition BackupCurrent that follows from a schedule and the backups in
-// its namespace; judged is false where the schedule says nothing about it yet. The error says
-// why a schedule is invalid.
+// BackupCurrent computes the BackupCurrent condition from a schedule and the backups in its namespace.
+// applicable is false if the schedule does not expect a backup yet. It returns an error if the schedule is
+// invalid.
 func BackupCurrent(s *v1alpha1.MetaStoreBackupSchedule, backups []v1alpha1.MetaStoreBackup, now time.Time) (c metav1.Condition, judged bool, err error) {
 	w, err := makeWorld(s, now)
 	if err != nil {
@@ -44,8 +44,8 @@ func current(w backup.ScheduleWorld) (c metav1.Condition, judged bool) {
 	}
 }
 
-// makeWorld makes the input for the next decision from a schedule, without its backups. The
-// error says why the schedule is invalid.
+// newScheduleState builds the planner's input from a schedule, without its backups. It returns an error if
+// the schedule is invalid.
 func makeWorld(s *v1alpha1.MetaStoreBackupSchedule, now time.Time) (backup.ScheduleWorld, error) {
 	table, err := backup.ParseTimetable(s.Spec.Schedule, s.Spec.TimeZone)
 	w := backup.ScheduleWorld{
@@ -67,7 +67,7 @@ func makeWorld(s *v1alpha1.MetaStoreBackupSchedule, now time.Time) (backup.Sched
 	return w, err
 }
 
-// madeBy selects the backups that a schedule has made.
+// backupsCreatedBy returns the backups that a schedule has created.
 func madeBy(s *v1alpha1.MetaStoreBackupSchedule, all []v1alpha1.MetaStoreBackup) []backup.ScheduledBackup {
 	var out []backup.ScheduledBackup
 	for i := range all {
@@ -90,7 +90,7 @@ func madeBy(s *v1alpha1.MetaStoreBackupSchedule, all []v1alpha1.MetaStoreBackup)
 	return out
 }
 
-// reportInvalid reports an invalid schedule.
+// reportInvalid writes the status of a schedule whose spec is invalid.
 func (r *Reconciler) reportInvalid(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, changes changesReport, invalid error) error {
 	updated := s.DeepCopy()
 	changes.writeTo(updated, r.Now())
@@ -102,7 +102,7 @@ func (r *Reconciler) reportInvalid(ctx context.Context, s *v1alpha1.MetaStoreBac
 	return r.write(ctx, s, updated, changes)
 }
 
-// report writes the status, if it has changed.
+// updateStatus computes the status, and writes it if it has changed.
 func (r *Reconciler) report(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, changes changesReport, w backup.ScheduleWorld, d backup.ScheduleDecision, actErr error) error {
 	updated := s.DeepCopy()
 	changes.writeTo(updated, w.Now)
@@ -132,17 +132,17 @@ func (r *Reconciler) report(ctx context.Context, s *v1alpha1.MetaStoreBackupSche
 	c, judged := current(w)
 	switch {
 	case actErr != nil:
-		set(v1alpha1.ConditionReady, kube.False("ActionFailed", fmt.Sprintf("%s, but: %v", d.Message, actErr)))
+		set(v1alpha1.ConditionReady, kube.False("ActionFailed", fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)))
 	case w.Suspended:
-		set(v1alpha1.ConditionReady, kube.True("Suspended", "no backups are made by the clock"))
+		set(v1alpha1.ConditionReady, kube.True("Suspended", "Scheduled backups are suspended"))
 	case judged && c.Status == metav1.ConditionFalse: // kubectl get shows the message of Ready
-		set(v1alpha1.ConditionReady, kube.True("Scheduled", c.Message+"; kubectl get metastorebackups shows why"))
+		set(v1alpha1.ConditionReady, kube.True("Scheduled", c.Message+"; run kubectl get metastorebackups for details"))
 	case changes.verdict.State == backup.ChangesHindered:
-		set(v1alpha1.ConditionReady, kube.True("Scheduled", "backups are made by the clock, but the change archive needs attention: "+changes.verdict.Message))
+		set(v1alpha1.ConditionReady, kube.True("Scheduled", "Backups are running on schedule, but the change archive needs attention: "+changes.verdict.Message))
 	case judged && c.Reason == backup.ClusterChanged:
 		set(v1alpha1.ConditionReady, kube.True("Scheduled", c.Message))
 	default:
-		set(v1alpha1.ConditionReady, kube.True("Scheduled", "backups are made by the clock"))
+		set(v1alpha1.ConditionReady, kube.True("Scheduled", "Backups are running on schedule"))
 	}
 	meta.RemoveStatusCondition(&status.Conditions, v1alpha1.ConditionStalled)
 	if judged {
@@ -153,9 +153,9 @@ func (r *Reconciler) report(ctx context.Context, s *v1alpha1.MetaStoreBackupSche
 	return r.write(ctx, s, updated, changes)
 }
 
-// lastSuccess records the newest complete backup, and keeps the record after that backup is
-// deleted. A time in the future comes from a wrong clock. It is dropped, since it would hide all
-// later backups.
+// recordLastSuccess records the newest complete backup in the status, where it remains after the backup is
+// deleted. A time in the future comes from a wrong clock, and is discarded because it would hide all later
+// backups.
 func (r *Reconciler) lastSuccess(ctx context.Context, s *v1alpha1.MetaStoreBackupSchedule, status *v1alpha1.MetaStoreBackupScheduleStatus, now time.Time) error {
 	list := &v1alpha1.MetaStoreBackupList{}
 	if err := r.Client.List(ctx, list, client.InNamespace(s.Namespace), client.MatchingLabels{v1alpha1.LabelSchedule: s.Name}); err != nil {
@@ -183,8 +183,7 @@ func timeOrNil(t time.Time) *metav1.Time {
 	return &out
 }
 
-// write writes the status if it has changed, and sends a warning when something begins to be
-// wrong.
+// patchStatus writes the status if it has changed, and emits a Warning event for each new problem.
 func (r *Reconciler) write(ctx context.Context, s, updated *v1alpha1.MetaStoreBackupSchedule, changes changesReport) error {
 	setMetrics(updated, changes.verdict)
 	if equality.Semantic.DeepEqual(s.Status, updated.Status) {
