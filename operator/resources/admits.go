@@ -8,9 +8,8 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// Admits says whether a cluster serves the MetaStoreKeyspaces of a namespace. Only a cluster
-// that selects namespaces by their labels needs more of the namespace than its name; see
-// AdmitsByLabels.
+// AllowsNamespace reports whether a cluster serves MetaStoreKeyspaces from a namespace. The namespace's
+// labels are needed only if SelectsNamespacesByLabel is true.
 func Admits(c *v1alpha1.MetaStoreCluster, namespace *corev1.Namespace) bool {
 	if c.Spec.Keyspaces == nil {
 		return false
@@ -34,7 +33,7 @@ func Admits(c *v1alpha1.MetaStoreCluster, namespace *corev1.Namespace) bool {
 	return false
 }
 
-// AdmitsByLabels says that a cluster selects namespaces by their labels.
+// SelectsNamespacesByLabel reports whether a cluster selects its allowed namespaces with a label selector.
 func AdmitsByLabels(c *v1alpha1.MetaStoreCluster) bool {
 	k := c.Spec.Keyspaces
 	return k != nil && k.AllowedNamespaces != nil && k.AllowedNamespaces.From == v1alpha1.NamespacesSelector

@@ -10,16 +10,15 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// annotationArchitectures, on a StatefulSet, has the architectures of the nodes that its
-// pods may run on; absent for any.
+// annotationArchitectures lists, on a StatefulSet, the node architectures that its pods may run on. It is
+// absent if any architecture is allowed.
 const annotationArchitectures = "metastore.io/architectures"
 
-// Architectures returns the node architectures that the server's image supports: the ones in the
-// operator's flag, or else the ones that the cluster already has. If there are none, it returns
-// the operator's own architecture, because both images are built for the same architectures.
-// This is the last choice, because the result would change each time the operator moves to a
-// node of another architecture. If the user chooses the nodes, any architecture is allowed: the
-// user knows where the image runs.
+// Architectures returns the node architectures that the server image supports. In order of preference, these
+// are the ones configured by the operator's flag, the cluster's current ones, and the operator's own, since
+// both images are built for the same architectures. The operator's own comes last because it would change
+// whenever the operator moves to a node of another architecture. If the user selects the nodes, that fallback
+// is skipped and any architecture is allowed.
 func Architectures(told, has []string, user *v1alpha1.PodTemplateOverlay) []string {
 	switch {
 	case len(told) > 0:
@@ -32,9 +31,9 @@ func Architectures(told, has []string, user *v1alpha1.PodTemplateOverlay) []stri
 	return []string{runtime.GOARCH}
 }
 
-// ArchitecturesBeside returns the node architectures for Jobs beside a cluster's members; none
-// means any. A cluster that has served keeps the architectures of its members. c is nil if the
-// cluster is gone.
+// JobArchitectures returns the node architectures for a cluster's Jobs and archivers. An empty result allows
+// any. A cluster that has served keeps the architectures of its members. c is nil if the cluster no longer
+// exists.
 func ArchitecturesBeside(c *v1alpha1.MetaStoreCluster, told []string) []string {
 	switch {
 	case c == nil:
@@ -45,7 +44,8 @@ func ArchitecturesBeside(c *v1alpha1.MetaStoreCluster, told []string) []string {
 	return Architectures(told, c.Status.Architectures, c.Spec.PodTemplate)
 }
 
-// SetArchitectures reads back what WithArchitectures has given a StatefulSet.
+// ArchitecturesFromAnnotations returns the architectures that WithArchitectures has recorded on a
+// StatefulSet.
 func SetArchitectures(annotations map[string]string) []string {
 	if annotations[annotationArchitectures] == "" {
 		return nil
@@ -53,15 +53,15 @@ func SetArchitectures(annotations map[string]string) []string {
 	return strings.Split(annotations[annotationArchitectures], ",")
 }
 
-// WithArchitectures returns a builder of pods that only run on nodes of these architectures.
-// Without any, they run on every node.
+// WithArchitectures returns a builder whose pods run only on nodes with these architectures. An empty list
+// allows any node.
 func (b Builder) WithArchitectures(architectures []string) Builder {
 	b.architectures = architectures
 	return b
 }
 
-// onArchitectures adds to an affinity that a node has one of the architectures. If the user
-// names architectures for the members, these count alone: their image may be another one.
+// requireArchitectures adds a required node affinity for the architectures. If the user already selects nodes
+// by architecture, the affinity is unchanged, because the user may run a different image.
 func onArchitectures(architectures []string, user v1alpha1.PodSpecOverlay, affinity *corev1.Affinity) *corev1.Affinity {
 	if len(architectures) == 0 || namesArchitecture(user) {
 		return affinity
@@ -81,8 +81,8 @@ func onArchitectures(architectures []string, user v1alpha1.PodSpecOverlay, affin
 		}
 		return out
 	}
-	// One term is enough for a node, so each needs the rule. An empty term matches no node,
-	// and with the rule it would match many.
+	// Terms are ORed, so each one needs the rule. An empty term matches no node, and adding the rule would
+	// make it match many.
 	for i := range required.NodeSelectorTerms {
 		if t := &required.NodeSelectorTerms[i]; len(t.MatchExpressions)+len(t.MatchFields) > 0 {
 			t.MatchExpressions = append(t.MatchExpressions, rule)
@@ -91,7 +91,7 @@ func onArchitectures(architectures []string, user v1alpha1.PodSpecOverlay, affin
 	return out
 }
 
-// namesArchitecture says that the user chooses nodes by their architecture.
+// selectsArchitecture reports whether the user selects nodes by their architecture.
 func namesArchitecture(user v1alpha1.PodSpecOverlay) bool {
 	if _, ok := user.NodeSelector[corev1.LabelArchStable]; ok {
 		return true

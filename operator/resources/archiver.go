@@ -14,28 +14,29 @@ import (
 )
 
 const (
-	// ComponentArchiver is the component label of the pod that stores a schedule's changes.
+	// ComponentArchiver is the component label of the pod that writes a schedule's change archive.
 	ComponentArchiver = "archiver"
 	// ArchiverPort serves the archiver's progress, health and metrics, without TLS.
 	ArchiverPort = 2381
-	// archiverPortName differs from the names of the members' ports. Otherwise the PodMonitor would
-	// take the archiver for a member.
+	// archiverPortName differs from the members' port names, so that the PodMonitor does not scrape the
+	// archiver as a member.
 	archiverPortName = "status"
 
-	// AnnotationArchive, on an archiver's pod, is the location of the archive that it writes.
+	// AnnotationArchive holds, on an archiver pod, the location of the archive that the pod writes.
 	AnnotationArchive = "metastore.io/archive"
-	// labelClaim, on a pod, stands for a claim that it shares with other pods of its node.
+	// labelSharedPVC identifies, on a pod, a PVC that the pod shares with other pods on its node.
 	labelClaim = "metastore.io/claim"
 
-	// lostNodeSeconds is how long an archiver stays on a node that does not answer. Kubernetes would
-	// wait five minutes. If the old pod still runs beside the new one, the archive is not harmed.
+	// lostNodeTolerationSeconds is how long an archiver stays on an unreachable node, instead of the
+	// Kubernetes default of five minutes. The archive stays intact if the old pod keeps running concurrently
+	// with the new one.
 	lostNodeSeconds = int64(30)
 )
 
-// Archiver describes the pod that stores a schedule's changes. It runs like the Jobs of the schedule's
-// backups.
+// Archiver describes the pod that writes a schedule's change archive. It has the same pod settings as the
+// schedule's backup Jobs.
 type Archiver struct {
-	// Schedule has spec.changes.
+	// Schedule must have spec.changes.
 	Schedule *v1alpha1.MetaStoreBackupSchedule
 	// Cluster is nil for a keyspace, whose cluster may be in another namespace.
 	Cluster       *v1alpha1.MetaStoreCluster
@@ -43,38 +44,37 @@ type Archiver struct {
 	Users         Users
 	Architectures []string
 	Members       Members
-	// Claim is the destination's claim; nil for a bucket.
+	// PVC is the destination PVC, or nil for a bucket.
 	Claim *corev1.PersistentVolumeClaim
-	// Version stands for the Secrets that the archiver reads only at its start. Another one
-	// restarts it.
+	// SecretsHash covers the Secrets that the archiver reads only at startup. A change restarts the pod.
 	Version string
 	// RecipientsHash identifies the age recipients; empty without encryption, or if their Secret is missing.
 	RecipientsHash string
 }
 
-// ArchiverName is the name of a schedule's Deployment.
+// ArchiverName returns the name of a schedule's archiver Deployment.
 func ArchiverName(schedule string) string { return schedule + "-changes" }
 
-// ArchiverLabels select the pods of a schedule's archiver.
+// ArchiverLabels returns the selector labels for the pods of a schedule's archiver.
 func ArchiverLabels(schedule string) map[string]string {
 	return map[string]string{labelName: "metastore", labelComponent: ComponentArchiver, v1alpha1.LabelSchedule: schedule}
 }
 
-// ChangesArtifact is the path of a schedule's archive below its destination. It ends with part of the
-// schedule's UID, since a cluster with the same names in another Kubernetes cluster may use the same
+// ArchivePath returns the path of a schedule's change archive, relative to its destination. The path ends
+// with a prefix of the schedule's UID, because another Kubernetes cluster may use the same names and the same
 // destination.
 func ChangesArtifact(s *v1alpha1.MetaStoreBackupSchedule) string {
 	t := &s.Spec.Template.Spec
 	return Artifact(t.Destination, fmt.Sprintf("%s/%s/%s/%.8s", s.Namespace, backedUp(t), ArchiverName(s.Name), s.UID))
 }
 
-// ChangesLocation is the full address of a schedule's archive.
+// ArchiveLocation returns the URL of a schedule's change archive.
 func ChangesLocation(s *v1alpha1.MetaStoreBackupSchedule) string {
 	return Location(s.Spec.Template.Spec.Destination, ChangesArtifact(s))
 }
 
-// Deployment returns the archiver's Deployment. A new pod starts only when the old one is gone, since
-// it may need the same volume.
+// Deployment builds the archiver's Deployment. It uses the Recreate strategy, because the old and the new pod
+// may need the same volume.
 func (a Archiver) Deployment() *appsv1.Deployment {
 	s, yes, one := a.Schedule, true, int32(1)
 	labels := merged(Labels(instanceOf(s.Namespace, &s.Spec.Template.Spec)), ArchiverLabels(s.Name))
@@ -111,7 +111,7 @@ func (a Archiver) Deployment() *appsv1.Deployment {
 	}
 }
 
-// asJob describes the archiver's pod like a Job's pod, so that both obey the same rules.
+// asJob describes the archiver's pod as a Job, so that both are built by the same rules.
 func (a Archiver) asJob() Job {
 	t, changes := &a.Schedule.Spec.Template.Spec, a.Schedule.Spec.Changes
 	everySeconds, keepDays := v1alpha1.DefaultChangesEverySeconds, v1alpha1.DefaultChangesKeepDays
@@ -121,7 +121,7 @@ func (a Archiver) asJob() Job {
 		compressionArg(t.Compression), fmt.Sprintf("--every=%ds", everySeconds), fmt.Sprintf("--keep=%dh", 24*keepDays), fmt.Sprintf("--listen=:%d", ArchiverPort),
 	}}
 	members := a.Members
-	members.ClusterID = "" // a restore gives the cluster another ID, and the archive goes on
+	members.ClusterID = "" // a restore changes the cluster ID, but the archive continues
 	j := Job{
 		Image: a.Image, Users: a.Users, Architectures: a.Architectures, Resources: t.Resources,
 		Command: []string{"backup", "follow", ChangesArtifact(a.Schedule)},
@@ -133,8 +133,8 @@ func (a Archiver) asJob() Job {
 	return j
 }
 
-// lasting turns the pod of a Job into one that runs all the time and leaves no result. It has no
-// folder for temporary files: an emptyDir would keep kubectl drain and autoscalers from evicting it.
+// longRunningPodSpec adapts a Job's pod to run indefinitely and report no result. The pod has no scratch
+// directory, because an emptyDir would keep kubectl drain and autoscalers from evicting it.
 func lasting(j Job) corev1.PodSpec {
 	pod := j.podSpec()
 	pod.RestartPolicy = corev1.RestartPolicyAlways
@@ -156,7 +156,8 @@ func archiverProbe() *corev1.Probe {
 	}
 }
 
-// leavingLostNodes adds tolerations of lostNodeSeconds, unless the user has some for the same taints.
+// withLostNodeTolerations adds tolerations of lostNodeTolerationSeconds, unless the user tolerates the same
+// taints.
 func leavingLostNodes(user []corev1.Toleration) []corev1.Toleration {
 	out, seconds := slices.Clone(user), lostNodeSeconds
 	for _, taint := range []string{corev1.TaintNodeNotReady, corev1.TaintNodeUnreachable} {
@@ -167,12 +168,12 @@ func leavingLostNodes(user []corev1.Toleration) []corev1.Toleration {
 	return out
 }
 
-// OnOneNode says that only one node at a time can write to a claim. It is false for nil.
+// IsSingleNodePVC reports whether only one node at a time can write to a PVC. It returns false for nil.
 func OnOneNode(claim *corev1.PersistentVolumeClaim) bool {
 	return claim != nil && !slices.Contains(claim.Spec.AccessModes, corev1.ReadWriteMany)
 }
 
-// DestinationClaimOf is the name of the destination's claim that a pod mounts; empty for none.
+// MountedDestinationPVC returns the name of the destination PVC that a pod mounts, or "".
 func DestinationClaimOf(pod *corev1.PodSpec) string {
 	for _, v := range pod.Volumes {
 		if v.Name == backupVolume && v.PersistentVolumeClaim != nil {
@@ -182,13 +183,13 @@ func DestinationClaimOf(pod *corev1.PodSpec) string {
 	return ""
 }
 
-// ShareNode puts a pod on the same node as the other pods that share a claim in this way. The
-// scheduler does not do that by itself, and on another node the pod would wait for the volume.
+// ColocateByPVC adds pod affinity that puts a pod on the same node as the other pods that share a PVC. The
+// scheduler does not do this by itself, and on another node the pod would wait for the volume.
 //
-// Each pod has the label that it asks for. So the first one may run on any node, and a Job does not
-// wait for an archiver that is gone.
+// Each pod carries the label that its affinity selects. So the first pod can run on any node, and a Job does
+// not wait for an archiver that no longer exists.
 func ShareNode(pod *corev1.PodTemplateSpec, claim string) {
-	label := map[string]string{labelClaim: fmt.Sprintf("%.8x", sha256.Sum256([]byte(claim)))} // its name may be too long for a label
+	label := map[string]string{labelClaim: fmt.Sprintf("%.8x", sha256.Sum256([]byte(claim)))} // the name may be too long for a label value
 	pod.Labels = merged(pod.Labels, label)
 	affinity := pod.Spec.Affinity.DeepCopy()
 	if affinity == nil {

@@ -8,10 +8,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// annotationRecipients, on an archiver's Deployment, is Archiver.RecipientsHash.
+// annotationRecipients holds Archiver.RecipientsHash on an archiver's Deployment.
 const annotationRecipients = "metastore.io/recipients-hash"
 
-// outputFlags are the archiver's flags that decide where it writes, who can read that, and for how long.
+// outputFlags are the archiver flags that determine the archive's destination, encryption and retention.
 var outputFlags = []string{"--to", "--s3-endpoint", "--s3-sse", "--s3-sse-kms-key-id", "--age-recipients-file", "--keep"}
 
 // SameOutput reports whether a live Deployment writes the same archive as a would, with the same
@@ -24,7 +24,7 @@ func (a Archiver) SameOutput(live *appsv1.Deployment) bool {
 	return slices.Equal(outputOf(&a.Deployment().Spec.Template), outputOf(&live.Spec.Template))
 }
 
-// outputOf lists the settings of an archiver's pod that SameOutput compares.
+// outputSettings lists the settings of an archiver's pod that SameOutput compares.
 func outputOf(pod *corev1.PodTemplateSpec) []string {
 	out := []string{"source=" + pod.Labels[labelInstance], "archive=" + pod.Annotations[AnnotationArchive]}
 	for _, v := range pod.Spec.Volumes {

@@ -5,18 +5,17 @@ import (
 	"strings"
 )
 
-// The StatefulSet controller copies the pods' selector labels to every claim. Argo CD may use
-// one of these labels to track the objects of an Application. If the Application has the
-// cluster's name, Argo CD thinks that the claims belong to it. It does not find them in the
-// repository, and deletes them. These options keep it from that, and from showing the
-// Application as out of sync.
+// argoCDOptions protects member PVCs from Argo CD. The StatefulSet controller copies the selector labels to
+// every PVC, and Argo CD may use one of these labels to track an Application's objects. If the Application
+// has the cluster's name, Argo CD considers the PVCs its own, does not find them in the repository, and
+// prunes them. These options prevent that, and keep the Application from showing as out of sync.
 var argoCDOptions = map[string][]string{
 	"argocd.argoproj.io/sync-options":    {"Prune=false", "Delete=false"},
 	"argocd.argoproj.io/compare-options": {"IgnoreExtraneous"},
 }
 
-// KeepFromArgoCD returns the annotations that a claim lacks to be safe from Argo CD; empty
-// if it lacks none. Options that somebody else has set stay.
+// MissingArgoCDAnnotations returns the annotations to set on a PVC to protect it from Argo CD. The result is
+// empty if the existing annotations suffice. Options that others have set are preserved.
 func KeepFromArgoCD(has map[string]string) map[string]string {
 	out := map[string]string{}
 	for name, wanted := range argoCDOptions {

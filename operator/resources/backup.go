@@ -16,30 +16,31 @@ const (
 	membersTLSVolume = "members"
 	membersTLSDir    = "/etc/metastore/members"
 
-	// These are for backups whose spec sets none.
+	// Defaults for backups whose spec does not set these fields.
 	defaultBackupDeadlineSeconds = int64(3600)
 	defaultBackupBackoffLimit    = int32(3)
-	// Deleting an artifact may take this long, and is tried again this often.
+	// The deadline and retry limit of the Job that deletes an artifact.
 	deletionDeadlineSeconds = int64(600)
 	deletionBackoffLimit    = int32(6)
 )
 
-// Members says how a Job reaches the members of a cluster as a client.
+// MemberConnection describes how a Job connects to a cluster's members as a client.
 type Members struct {
 	// Endpoints are the client URLs of all members.
 	Endpoints []string
-	// AuthoritySecret has the authority of the members' certificates; empty if their client port
-	// has no TLS. ClientSecret has a certificate to show; empty if there is none.
+	// CASecret holds the CA of the members' serving certificates, and is empty if client TLS is disabled.
+	// ClientSecret holds the client certificate to present, and is empty if there is none.
 	AuthoritySecret, ClientSecret string
-	// Administrators says that AuthoritySecret also has the certificate of administrators. The Job needs
-	// it to read all keyspaces, as soon as one member asks for it. Members that do not know it yet refuse
-	// the Job, which then takes another one.
+	// UseAdminCert is true if the Job presents the admin certificate in CASecret. The Job needs it to read
+	// all keyspaces as soon as any member requires it. Members that do not trust it yet reject the Job, which
+	// then tries another member.
 	Administrators bool
-	// AuthorityKey is where AuthoritySecret has it; empty for the key in the Secrets of clusters.
+	// CAKey is the data key of the CA certificate in CASecret. If it is empty, the key of a cluster's Secret
+	// is used.
 	AuthorityKey string
-	// Root says that the members check users, so that the Job logs in as root.
+	// AuthEnabled is true if authentication is enabled, so that the Job logs in as root.
 	Root bool
-	// ClusterID is the cluster's identity in hexadecimal; empty when it is not known.
+	// ClusterID is the cluster ID in hexadecimal, or empty if unknown.
 	ClusterID string
 }
 
@@ -91,9 +92,9 @@ func projected(secret string, keys ...string) corev1.VolumeProjection {
 	return corev1.VolumeProjection{Secret: p}
 }
 
-// BackupArtifact is the path of a backup's artifact below its destination. It ends with part of
-// the backup's UID, since a cluster with the same names in another Kubernetes cluster may use the
-// same destination. Older operators left that out, so the status records the path.
+// BackupArtifact returns the path of a backup's artifact, relative to its destination. The path ends with a
+// prefix of the backup's UID, because another Kubernetes cluster may use the same names and the same
+// destination. Older operators omitted the UID, so a path in the status takes precedence.
 func BackupArtifact(b *v1alpha1.MetaStoreBackup) string {
 	if b.Status.Artifact != "" {
 		return b.Status.Artifact
@@ -101,7 +102,7 @@ func BackupArtifact(b *v1alpha1.MetaStoreBackup) string {
 	return Artifact(b.Spec.Destination, fmt.Sprintf("%s/%s/%s/%.8s", b.Namespace, backedUp(&b.Spec), b.Name, b.UID))
 }
 
-// backedUp is the name of the cluster or keyspace that is backed up.
+// sourceName returns the name of the cluster or keyspace that is backed up.
 func backedUp(s *v1alpha1.MetaStoreBackupSpec) string {
 	if s.KeyspaceRef != nil {
 		return s.KeyspaceRef.Name
@@ -109,18 +110,19 @@ func backedUp(s *v1alpha1.MetaStoreBackupSpec) string {
 	return s.ClusterRef.Name
 }
 
-// BackUpTheSame says that two backups are of the same cluster, or of the same keyspace. A cluster and a
-// keyspace may have the same name.
+// SameBackupSource reports whether two backups are of the same cluster, or of the same keyspace. A cluster
+// and a keyspace may have the same name.
 func BackUpTheSame(a, b *v1alpha1.MetaStoreBackupSpec) bool {
 	return (a.KeyspaceRef == nil) == (b.KeyspaceRef == nil) && backedUp(a) == backedUp(b)
 }
 
-// HasOwnPlace says that no other backup can have an artifact of the same name.
+// HasUniquePath reports whether the artifact path contains the backup's UID, so that no other backup can use
+// it.
 func HasOwnPlace(b *v1alpha1.MetaStoreBackup) bool {
 	return strings.HasSuffix(BackupArtifact(b), fmt.Sprintf("/%.8s", b.UID))
 }
 
-// TakenArtifact is the artifact that a Job makes with backup take NAME; empty if there is no Job.
+// ArtifactFromJob returns the NAME argument of a Job that runs "backup take NAME", or "" if there is no Job.
 func TakenArtifact(take *batchv1.Job) string {
 	if take == nil || len(take.Spec.Template.Spec.Containers) == 0 || len(take.Spec.Template.Spec.Containers[0].Args) < 3 {
 		return ""
@@ -128,14 +130,13 @@ func TakenArtifact(take *batchv1.Job) string {
 	return take.Spec.Template.Spec.Containers[0].Args[2]
 }
 
-// TakeJobName names the Job that makes a backup's artifact. DeleteJobName names the Job that
-// deletes it.
+// BackupJobName returns the name of the Job that writes a backup's artifact, and DeleteJobName the name of
+// the Job that deletes it.
 func TakeJobName(backup string) string   { return JobName(backup, "take") }
 func DeleteJobName(backup string) string { return JobName(backup, "delete") }
 
-// TakeJob makes a backup. cluster is nil for a keyspace, whose cluster may be in another namespace.
-// deadlineSeconds is the time left until the backup's
-// deadline.
+// BackupJob builds the Job that takes a backup. cluster is nil for a keyspace, whose cluster may be in
+// another namespace. deadlineSeconds is the time remaining until the backup's deadline.
 func TakeJob(b *v1alpha1.MetaStoreBackup, cluster *v1alpha1.MetaStoreCluster, image string, users Users, architectures []string, m Members, deadlineSeconds int64) *batchv1.Job {
 	s := b.Spec.BackupSettings
 	test := s.Verify == v1alpha1.VerifyRestoreTest
@@ -153,9 +154,9 @@ func TakeJob(b *v1alpha1.MetaStoreBackup, cluster *v1alpha1.MetaStoreCluster, im
 	return j.Object()
 }
 
-// DeleteJob deletes a backup's artifact. cluster is nil if it does not exist any more. If another
-// cluster can have an artifact with the same name, the Job deletes the artifact only if it
-// belongs to this cluster. With leftovers, it keeps a complete backup.
+// DeleteJob builds the Job that deletes a backup's artifact. cluster is nil if it no longer exists. If the
+// artifact's path is not unique, the Job deletes the artifact only if it came from this cluster. With
+// incompleteOnly, the Job keeps a complete backup.
 func DeleteJob(b *v1alpha1.MetaStoreBackup, cluster *v1alpha1.MetaStoreCluster, image string, users Users, architectures []string, leftovers bool) *batchv1.Job {
 	j := backupJob(b, cluster, image, users, architectures)
 	j.Name, j.Command = DeleteJobName(b.Name), []string{"backup", "delete", BackupArtifact(b)}
@@ -177,16 +178,16 @@ func compressionArg(c v1alpha1.BackupCompression) string {
 	return "--compression=zstd"
 }
 
-// instanceOf is the label instance of the pods that back up a cluster or a keyspace.
+// instanceLabel returns the instance label for the pods that back up a cluster or a keyspace.
 func instanceOf(namespace string, s *v1alpha1.MetaStoreBackupSpec) string {
 	if s.KeyspaceRef != nil {
-		return KeyspaceName(namespace, s.KeyspaceRef.Name) // like the keyspace's Secret
+		return KeyspaceName(namespace, s.KeyspaceRef.Name) // the same as on the keyspace's Secret
 	}
 	return s.ClusterRef.Name
 }
 
-// BackupImage is the image that backs up a cluster. Without a cluster, as for a keyspace, it is
-// serverImage.
+// BackupImage returns the image with which to back up a cluster. If cluster is nil, as for a keyspace, it
+// returns serverImage.
 func BackupImage(cluster *v1alpha1.MetaStoreCluster, serverImage string) string {
 	if cluster == nil {
 		return serverImage
@@ -209,7 +210,7 @@ func backupJob(b *v1alpha1.MetaStoreBackup, cluster *v1alpha1.MetaStoreCluster, 
 	return j
 }
 
-// BackupDeadlineSeconds is how long a backup may take.
+// BackupDeadlineSeconds returns how long a backup may take.
 func BackupDeadlineSeconds(s *v1alpha1.BackupSettings) int64 {
 	if s.ActiveDeadlineSeconds != nil {
 		return *s.ActiveDeadlineSeconds

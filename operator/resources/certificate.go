@@ -7,16 +7,15 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// CertificateKind is cert-manager's Certificate. Its Go types are not worth a
-// dependency.
+// CertificateKind is the kind of cert-manager's Certificate. Unstructured objects avoid a dependency on
+// cert-manager's Go types.
 var CertificateKind = schema.GroupVersionKind{Group: "cert-manager.io", Version: "v1", Kind: "Certificate"}
 
-// CertificateName is the name of the Certificate for a port, or for the operator
-// itself, and of the Secret that cert-manager writes for it.
+// CertificateName returns the name of the Certificate for a port or for the operator itself, which is also
+// the name of the Secret that cert-manager writes.
 func CertificateName(cluster, what string) string { return cluster + "-" + what + "-cert" }
 
-// Certificate asks cert-manager for a certificate. A certificate for clients only needs no
-// host names.
+// Certificate builds a cert-manager Certificate. A client-only certificate needs no DNS names.
 func (b Builder) Certificate(what, commonName string, names []string, server, client bool, issuer v1alpha1.CertManagerIssuer) *unstructured.Unstructured {
 	usages := []any{"digital signature"}
 	if server {

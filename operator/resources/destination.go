@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// backupDir is the folder at which a Job mounts the volume of a PVCDestination.
+	// backupDir is where a Job mounts the volume of a PVCDestination.
 	backupDir    = "/backup"
 	backupVolume = "backup"
 	storeCADir   = "/etc/metastore/store"
@@ -21,19 +21,19 @@ const (
 	encryptName  = "age"
 )
 
-// JobParts holds the settings of a Job's container for a certain purpose.
+// JobParts is a fragment of a Job's container settings. Fragments are combined with Merge.
 type JobParts struct {
 	Args    []string
 	Env     []corev1.EnvVar
 	Volumes []corev1.Volume
 	Mounts  []corev1.VolumeMount
-	// ServiceAccount is the service account that the pod needs; empty for the cluster's own.
+	// ServiceAccount is the service account that the pod needs, or empty for the cluster's.
 	ServiceAccount string
-	// SharedClaim says that other Jobs may use one of the volumes at the same time.
+	// SharedPVC is true if other Jobs may mount one of the volumes concurrently.
 	SharedClaim bool
 }
 
-// And returns the parts together with others.
+// Merge returns p combined with others.
 func (p JobParts) And(others ...JobParts) JobParts {
 	for _, o := range others {
 		p.Args, p.Env = append(p.Args, o.Args...), append(p.Env, o.Env...)
@@ -43,21 +43,21 @@ func (p JobParts) And(others ...JobParts) JobParts {
 	return p
 }
 
-// Access tells how a Job uses a destination.
+// DestinationAccess is how a Job mounts a destination.
 type Access int
 
 const (
-	// Writes is for Jobs that write.
+	// AccessWrite is for Jobs that write.
 	Writes Access = iota
-	// Reads is for Jobs that only read. The pod has the volume writable, and only the container
-	// mounts it read-only. Otherwise Kubernetes would leave the files' owners and SELinux labels
-	// as they are, and the Job might not be able to read them.
+	// AccessRead is for Jobs that only read. The pod's volume is writable, and only the container's mount is
+	// read-only. Otherwise Kubernetes would not adjust the files' ownership and SELinux labels, and the Job
+	// might be unable to read them.
 	Reads
-	// ReadsOnly is for volumes that nobody can write to.
+	// AccessReadOnlyVolume is for volumes that can only be attached read-only.
 	ReadsOnly
 )
 
-// Destination says how a Job reaches a destination. flag is --to or --from.
+// Destination returns the settings with which a Job accesses a destination. flag is --to or --from.
 func Destination(d v1alpha1.BackupDestination, flag string, access Access) JobParts {
 	if d.PVC != nil {
 		return JobParts{
@@ -87,7 +87,7 @@ func Destination(d v1alpha1.BackupDestination, flag string, access Access) JobPa
 	if s.Region != "" {
 		parts.Args = append(parts.Args, "--s3-region="+s.Region)
 	}
-	// Older images refuse the following flags, so they are passed only if needed.
+	// Older images reject the following flags, so they are passed only if needed.
 	if s.AddressingStyle != "" && s.AddressingStyle != "Auto" {
 		parts.Args = append(parts.Args, "--s3-addressing-style="+strings.ToLower(s.AddressingStyle))
 	}
@@ -122,8 +122,7 @@ func proxyEnv(p *v1alpha1.ObjectStoreProxy) (env []corev1.EnvVar) {
 	return append(env, corev1.EnvVar{Name: "NO_PROXY", Value: strings.TrimSuffix(".svc,"+p.NoProxy, ",")})
 }
 
-// Artifact is the path of name below a destination, as Destination passes it to a
-// Job.
+// Artifact returns the path of name relative to the root that Destination passes to a Job.
 func Artifact(d v1alpha1.BackupDestination, name string) string {
 	if d.PVC != nil {
 		return path.Join(d.PVC.SubPath, name)
@@ -131,7 +130,7 @@ func Artifact(d v1alpha1.BackupDestination, name string) string {
 	return name
 }
 
-// Location is the full address of an artifact, for people.
+// Location returns the URL of an artifact, for display to users.
 func Location(d v1alpha1.BackupDestination, artifact string) string {
 	switch {
 	case d.PVC != nil:
@@ -161,8 +160,8 @@ func Encryption(e *v1alpha1.BackupEncryption, encrypt, decrypt bool) JobParts {
 	return parts
 }
 
-// DestinationClaim is the claim that a destination asks the operator to make. It has
-// no owner, since backups outlive their cluster.
+// DestinationPVC builds the PVC that a destination asks the operator to create. The PVC has no owner, because
+// backups outlive their cluster.
 func DestinationClaim(namespace string, d *v1alpha1.PVCDestination) *corev1.PersistentVolumeClaim {
 	mode := corev1.PersistentVolumeFilesystem
 	return &corev1.PersistentVolumeClaim{

@@ -8,13 +8,11 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// DefaultServerImage is the image of the members unless the operator or the spec names another
-// one.
+// DefaultServerImage is the members' image, unless the operator's flags or the spec override it.
 const DefaultServerImage = "metastore.io/metastore:0.2.0"
 
-// Image is the image that members run. If spec.image has a tag or a digest, it is used
-// unchanged. Otherwise spec.version is the tag. Missing parts come from the operator's default
-// image.
+// Image returns the image that members run. If spec.image has a tag or a digest, it is used unchanged.
+// Otherwise spec.version is the tag. Missing parts come from the operator's default image.
 func Image(spec *v1alpha1.MetaStoreClusterSpec, serverImage string) string {
 	repository, tag, pinned := split(serverImage)
 	if spec.Image != "" {
@@ -36,8 +34,8 @@ func Image(spec *v1alpha1.MetaStoreClusterSpec, serverImage string) string {
 	return repository + ":" + tag
 }
 
-// AtLeast returns the image, with the running version as its tag if its own tag is
-// an older version. A tag that is no version is kept.
+// ImageAtLeast returns image, retagged with the running version if its tag is an older version. A tag that is
+// not a semantic version is kept.
 func AtLeast(image, running string) string {
 	repository, tag, _ := split(image)
 	has, err := version.ParseSemantic(tag)
@@ -54,13 +52,13 @@ func AtLeast(image, running string) string {
 	return repository + ":" + running
 }
 
-// Tag is the tag of an image; empty without one.
+// ImageTag returns the tag of an image, or "" if it has none.
 func Tag(image string) string {
 	_, tag, _ := split(image)
 	return tag
 }
 
-// split takes an image reference apart; pinned says that it has a digest.
+// splitImage parses an image reference. pinned is true if the reference has a digest.
 func split(reference string) (repository, tag string, pinned bool) {
 	name, _, pinned := strings.Cut(reference, "@")
 	if colon := strings.LastIndexByte(name, ':'); colon > strings.LastIndexByte(name, '/') {

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// ComponentMember and ComponentBackup are the values of the component's label.
+	// ComponentMember and ComponentBackup are values of the component label.
 	ComponentMember = "member"
 	ComponentBackup = "backup"
 
@@ -24,19 +24,17 @@ const (
 	resultFile    = "/dev/termination-log"
 	scratchDir    = "/scratch"
 	scratchVolume = "scratch"
-	// exitInvalid is the exit code of a command with wrong arguments. Trying again is
-	// useless.
+	// exitInvalidArguments is the exit code for invalid arguments, which a retry cannot fix.
 	exitInvalid = int32(2)
-	// jobNameLength keeps the names of Jobs and of their pods within their limits. Pods
-	// carry the Job's name as a label, too.
+	// maxJobNameLength keeps the names of Jobs and their pods within the Kubernetes limits. Pods also carry
+	// the Job's name as a label value.
 	jobNameLength = 52
-	// probeSeconds is the time between two probes of a Job, and probeFailures how many of them
-	// have to fail before it is stopped.
+	// probeSeconds is the period of a Job's probes, and probeFailures is their failure threshold.
 	probeSeconds, probeFailures = int32(60), int32(30)
 )
 
-// Job describes a Job with the server's image. Like members, their pods do not run as root,
-// and their root file system is read-only.
+// Job describes a Job that runs the server image. Like a member, its pod runs as a non-root user with a
+// read-only root file system.
 type Job struct {
 	Name, Namespace string
 	// Cluster is the name of the cluster or keyspace that the Job is for, and Component the
@@ -46,9 +44,9 @@ type Job struct {
 	Image              string
 	PullPolicy         corev1.PullPolicy
 	Users              Users
-	// Pod is the user's overlay for the members' pods; nil if there is none.
+	// Pod is the user's overlay for the members' pods, or nil.
 	Pod *v1alpha1.PodTemplateOverlay
-	// Architectures are the architectures of nodes that the pod may run on; none means any.
+	// Architectures are the node architectures that the pod may run on. An empty list allows any.
 	Architectures []string
 	// Command comes before the arguments of Parts, for example: backup take NAME.
 	Command         []string
@@ -58,7 +56,7 @@ type Job struct {
 	DeadlineSeconds int64
 }
 
-// JobName is the name of an owner's Job for a purpose.
+// JobName returns the name of an owner's Job for a purpose. A long name is truncated and gets a hash suffix.
 func JobName(owner, purpose string) string {
 	name := owner + "-" + purpose
 	if len(name) <= jobNameLength {
@@ -69,8 +67,8 @@ func JobName(owner, purpose string) string {
 	return strings.TrimSuffix(name[:jobNameLength-9], ".") + "-" + hex.EncodeToString(sum[:4])
 }
 
-// Object returns the Job. The eviction of a pod does not count as a failure, and a
-// new pod starts only when the last one is gone.
+// Object builds the Job. An evicted pod does not count as a failure, and a replacement pod starts only after
+// the previous one has terminated.
 func (j Job) Object() *batchv1.Job {
 	labels := Labels(j.Cluster)
 	labels[labelComponent] = j.Component
@@ -166,9 +164,8 @@ func (j Job) container() corev1.Container {
 	return c
 }
 
-// jobProbe is for AKS Automatic, which refuses containers without probes. A Job serves nobody, so
-// the probe only checks whether another program can still start in the container. It is very
-// patient.
+// jobProbe exists for AKS Automatic, which rejects containers without probes. A Job serves no requests, so
+// the probe only checks that a process can still start in the container, with very generous timeouts.
 func jobProbe() *corev1.Probe {
 	return &corev1.Probe{
 		ProbeHandler:  corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"/metastore", "--version"}}},

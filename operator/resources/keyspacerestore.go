@@ -7,7 +7,7 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// The keys of the Secret that opens a keyspace, as far as Jobs read them.
+// The keys of a keyspace's Secret that Jobs read.
 const (
 	KeyspaceKeyEndpoint    = "endpoint"
 	KeyspaceKeyAuthorities = "ca.crt"
@@ -15,7 +15,7 @@ const (
 	keyspaceEndpointEnv = "KEYSPACE"
 )
 
-// KeyspaceSecretName is the Secret with which clients open a keyspace.
+// KeyspaceSecretName returns the name of the Secret with a keyspace's client credentials.
 func KeyspaceSecretName(k *v1alpha1.MetaStoreKeyspace) string {
 	if k.Spec.SecretName != "" {
 		return k.Spec.SecretName
@@ -23,12 +23,12 @@ func KeyspaceSecretName(k *v1alpha1.MetaStoreKeyspace) string {
 	return k.Name + "-keyspace"
 }
 
-// BootstrapSecretName is the Secret with which a restore opens a keyspace that begins with it. Clients
-// get theirs only afterwards.
+// BootstrapSecretName returns the name of the Secret that a keyspace's bootstrap restore uses. Clients get
+// their Secret only after that restore.
 func BootstrapSecretName(k *v1alpha1.MetaStoreKeyspace) string { return k.Name + "-keyspace-restore" }
 
-// Load replaces the contents of a keyspace by those of the source. It has no right in the cluster: it
-// opens the keyspace with a Secret, as clients do.
+// Load builds the Job that replaces the contents of a keyspace with those of the source. The Job has no admin
+// access to the cluster: it connects with the keyspace's Secret, like any client.
 func (b RestoreJobs) Load(name string, s Source, secret *corev1.Secret) *batchv1.Job {
 	parts := s.parts()
 	if s.Keyspace != "" {
@@ -37,10 +37,10 @@ func (b RestoreJobs) Load(name string, s Source, secret *corev1.Secret) *batchv1
 	return b.light(b.job(name, []string{"load", s.nameArg()}, parts.And(opens(secret))))
 }
 
-// opens returns the settings with which a container opens a keyspace.
+// keyspaceConnection returns the settings with which a container connects to a keyspace.
 func opens(secret *corev1.Secret) JobParts {
 	m := Members{Endpoints: []string{"$(" + keyspaceEndpointEnv + ")"}}
-	if len(secret.Data[corev1.TLSCertKey]) > 0 { // the members have TLS
+	if len(secret.Data[corev1.TLSCertKey]) > 0 { // client TLS is enabled
 		m.AuthoritySecret, m.AuthorityKey, m.ClientSecret = secret.Name, KeyspaceKeyAuthorities, secret.Name
 	}
 	return m.Parts("").And(JobParts{Env: []corev1.EnvVar{secretEnv(keyspaceEndpointEnv, secret.Name, KeyspaceKeyEndpoint, false)}})

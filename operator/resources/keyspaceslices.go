@@ -13,11 +13,11 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// keyspacesPerSlice is a tenth of what Kubernetes allows, so that a new keyspace is a small change.
+// keyspacesPerSlice is a tenth of the Kubernetes limit, so that adding a keyspace is a small update.
 const keyspacesPerSlice = 100
 
-// KeyspacesService gives each keyspace a DNS name. It has no selector, since Kubernetes would give
-// the pods one name each; KeyspaceSlices has its endpoints.
+// KeyspacesService builds the Service that gives each keyspace a DNS name. It has no selector, because
+// Kubernetes would then publish one name per pod. KeyspaceSlices builds its endpoints.
 func (b Builder) KeyspacesService() *corev1.Service {
 	meta := b.meta(KeyspacesServiceName(b.cluster.Name))
 	meta.Labels[corev1.IsHeadlessService] = ""
@@ -28,12 +28,12 @@ func (b Builder) KeyspacesService() *corev1.Service {
 	}
 }
 
-// KeyspaceSlices returns the EndpointSlices of KeyspacesService, by name. In them, the name of each
-// keyspace leads to the addresses of the Service for clients: one, or one for each IP family.
-// Addresses of pods would not do, since they change while no operator runs, and may then belong to a
-// member of another cluster.
+// KeyspaceSlices builds the EndpointSlices of KeyspacesService. They resolve each keyspace's name to the
+// client Service's addresses, one per IP family. Pod addresses are unsuitable, because they change while the
+// operator is down, and may then belong to a member of another cluster.
 //
-// Those in existing decide which slice has which keyspace, so that a new keyspace changes only one.
+// Keyspaces stay in the slices that they occupy in existing, so that adding a keyspace changes only one
+// slice.
 func (b Builder) KeyspaceSlices(existing []discoveryv1.EndpointSlice, keyspaces, addresses []string) []*discoveryv1.EndpointSlice {
 	var out []*discoveryv1.EndpointSlice
 	for _, address := range addresses {
@@ -55,7 +55,7 @@ func (b Builder) keyspaceSlice(name string, family discoveryv1.AddressType, keys
 	for label, value := range KeyspaceSliceLabels(b.cluster) {
 		meta.Labels[label] = value
 	}
-	// kube-proxy skips slices with this label. It could not lead a Service to the address of another.
+	// kube-proxy skips slices with this label. It cannot route one Service to the address of another.
 	meta.Labels[corev1.IsHeadlessService] = ""
 	port, protocol, ready := int32(ClientPort), corev1.ProtocolTCP, true
 	portName := "client"
@@ -72,14 +72,15 @@ func (b Builder) keyspaceSlice(name string, family discoveryv1.AddressType, keys
 	return s
 }
 
-// KeyspaceSliceLabels select the EndpointSlices of KeyspacesService that the operator has made.
+// KeyspaceSliceLabels returns the selector labels for the operator's EndpointSlices of KeyspacesService.
 func KeyspaceSliceLabels(c *v1alpha1.MetaStoreCluster) map[string]string {
 	return map[string]string{
 		discoveryv1.LabelServiceName: KeyspacesServiceName(c.Name), discoveryv1.LabelManagedBy: FieldManager, labelManagedBy: FieldManager,
 	}
 }
 
-// keyspacesIn returns the keyspaces in the slices whose names have a prefix, by the number after it.
+// keyspacesBySlice returns the keyspaces in the slices whose names start with prefix, keyed by the number
+// that follows it.
 func keyspacesIn(existing []discoveryv1.EndpointSlice, prefix string) map[int][]string {
 	out := map[int][]string{}
 	for i := range existing {
@@ -97,8 +98,8 @@ func keyspacesIn(existing []discoveryv1.EndpointSlice, prefix string) map[int][]
 	return out
 }
 
-// share distributes keyspaces over numbered slices. Each stays in the slice that has it, and new
-// ones go to the first slices with room.
+// assignToSlices distributes keyspaces over numbered slices. Each keyspace stays in its current slice, and
+// new ones go to the first slices that are not full.
 func share(have map[int][]string, keyspaces []string) map[int][]string {
 	left := map[string]bool{}
 	for _, k := range keyspaces {

@@ -8,52 +8,52 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// DataVolume is the name of a member's volume in its pod and of its claim template.
+// DataVolume is the name of a member's data volume and of its volume claim template.
 const DataVolume = "data"
 
-// SetName is the name of the StatefulSet.
+// StatefulSetName returns the name of the members' StatefulSet.
 func SetName(cluster string) string { return cluster }
 
-// ClientServiceName is the Service that clients use.
+// ClientServiceName returns the name of the Service that clients use.
 func ClientServiceName(cluster string) string { return cluster }
 
-// PeerServiceName is the headless Service that gives each member its name.
+// PeerServiceName returns the name of the headless Service that gives each member a DNS name.
 func PeerServiceName(cluster string) string { return cluster + "-peers" }
 
-// PeerPolicyName is the NetworkPolicy that keeps others from the members' port.
+// PeerPolicyName returns the name of the NetworkPolicy that protects the peer port.
 func PeerPolicyName(cluster string) string { return cluster + "-peers" }
 
-// MembersName is the ConfigMap with each member's start-up settings.
+// ConfigMapName returns the name of the ConfigMap with the members' configuration files.
 func MembersName(cluster string) string { return cluster + "-members" }
 
-// CertificatesName is the Secret with the certificates of the members.
+// CertificatesName returns the name of the Secret with the members' certificates.
 func CertificatesName(cluster string) string { return cluster + "-tls" }
 
-// ClientSecretName is the Secret with a certificate for clients, and with the
-// authority that signed the members' certificates.
+// ClientSecretName returns the name of the Secret with a client certificate and the CA of the members'
+// certificates.
 func ClientSecretName(cluster string) string { return cluster + "-client-tls" }
 
-// SecondSecretName is for a Secret whose name already belongs to a Secret of another cluster: the
-// clients' Secret of the cluster "store" and the members' Secret of "store-client" are both called
-// "store-client-tls". The one that comes later is called "store.client-tls" or "store-client.tls".
-// No name of a cluster has a dot, so that these names are different for ever.
+// FallbackSecretName returns the name to use if a Secret's usual name belongs to another cluster. For
+// example, the client Secret of "store" and the member Secret of "store-client" are both named
+// "store-client-tls", so the one created later is named "store.client-tls" or "store-client.tls". Cluster
+// names contain no dots, so fallback names never collide.
 func SecondSecretName(cluster, name string) string {
 	return cluster + "." + strings.TrimPrefix(name, cluster+"-")
 }
 
-// AuthorityName is the Secret with the keys of the operator's own authorities.
+// CASecretName returns the name of the Secret with the keys of the operator-managed CAs.
 func AuthorityName(cluster string) string { return cluster + "-ca" }
 
-// CredentialsName names the Secret with the operator's copy of the root password.
+// CredentialsName returns the name of the Secret with the operator's copy of the root password.
 func CredentialsName(cluster string) string { return cluster + "-auth" }
 
-// BudgetName is the PodDisruptionBudget.
+// PDBName returns the name of the PodDisruptionBudget.
 func BudgetName(cluster string) string { return cluster }
 
-// PodName is the pod, and the member, at an ordinal.
+// PodName returns the name of the pod at an ordinal, which is also the member's name.
 func PodName(cluster string, ordinal int) string { return cluster + "-" + strconv.Itoa(ordinal) }
 
-// ClaimName is the claim of the member at an ordinal.
+// PVCName returns the name of the PVC of the member at an ordinal.
 func ClaimName(cluster string, ordinal int) string {
 	return DataVolume + "-" + PodName(cluster, ordinal)
 }
@@ -69,22 +69,22 @@ func Ordinal(cluster, pod string) (ordinal int, ok bool) {
 	return n, true
 }
 
-// PeerURL is the URL at which the other members reach the one at an ordinal.
+// PeerURL returns the peer URL of the member at an ordinal.
 func PeerURL(c *v1alpha1.MetaStoreCluster, ordinal int, tls bool) string {
 	return url(MemberHost(c, ordinal), PeerPort, tls)
 }
 
-// ClientURL is the URL at which clients reach the member at an ordinal.
+// ClientURL returns the client URL of the member at an ordinal.
 func ClientURL(c *v1alpha1.MetaStoreCluster, ordinal int, tls bool) string {
 	return url(MemberHost(c, ordinal), ClientPort, tls)
 }
 
-// MemberHost is the DNS name of the member at an ordinal.
+// MemberHost returns the DNS name of the member at an ordinal.
 func MemberHost(c *v1alpha1.MetaStoreCluster, ordinal int) string {
 	return fmt.Sprintf("%s.%s.%s.svc", PodName(c.Name, ordinal), PeerServiceName(c.Name), c.Namespace)
 }
 
-// ClientHost is the DNS name of the client Service.
+// ClientHost returns the DNS name of the client Service.
 func ClientHost(c *v1alpha1.MetaStoreCluster) string {
 	return fmt.Sprintf("%s.%s.svc", ClientServiceName(c.Name), c.Namespace)
 }

@@ -10,22 +10,21 @@ import (
 )
 
 const (
-	// nonRoot is the user and the group that members run as unless the spec says
-	// otherwise, or Kubernetes assigns others.
+	// nonRootID is the default user and group ID of members, unless the spec or the platform assigns others.
 	nonRoot = int64(65532)
-	// terminationGraceSeconds is enough to hand leadership over and to flush.
+	// terminationGraceSeconds is enough to transfer leadership and flush.
 	terminationGraceSeconds = int64(30)
-	// startSeconds is how long a member may replay its log before it counts as hung.
+	// startupTimeoutSeconds is how long a member may take to replay its WAL before it is considered hung.
 	startSeconds = 600
-	// leaveSeconds is how long a member goes on serving after its deletion has begun. By
-	// then no Service sends new connections to it.
+	// preStopSleepSeconds is how long a member keeps serving after its pod starts terminating. By then,
+	// Services no longer route new connections to it.
 	leaveSeconds = 2
 
 	settingsVolume = "members"
 )
 
-// MainContainer returns the name of MetaStore's own container in a pod of a member, a Job or the operator. Somebody
-// may have put a sidecar before it.
+// MainContainer returns the name of the MetaStore container in a member, Job or operator pod. An injected
+// sidecar may precede it.
 func MainContainer(pod *corev1.PodSpec) string {
 	for _, c := range pod.Containers {
 		if c.Name == Container || c.Name == OperatorContainer {
@@ -51,8 +50,7 @@ func (b Builder) podSpec(replicas int) corev1.PodSpec {
 		TerminationGracePeriodSeconds: &grace,
 		SecurityContext:               podSecurity(user.SecurityContext, b.users),
 		AutomountServiceAccountToken:  &no,
-		// A Service named etcd would otherwise fill ETCD_* variables, which the
-		// server reads.
+		// A Service named etcd would otherwise inject ETCD_* variables, which the server reads.
 		EnableServiceLinks:        &no,
 		NodeSelector:              user.NodeSelector,
 		Tolerations:               user.Tolerations,
@@ -81,8 +79,8 @@ func (b Builder) container() corev1.Container {
 		Lifecycle: &corev1.Lifecycle{PreStop: &corev1.LifecycleHandler{
 			Sleep: &corev1.SleepAction{Seconds: leaveSeconds},
 		}},
-		// livez looks at the member only: a member that has lost its quorum is
-		// not ready, and a restart would not give it one.
+		// /livez checks only the local member. A member that has lost quorum is unready, but a restart would
+		// not restore the quorum.
 		StartupProbe:   b.probe("/livez", 1, 5, startSeconds, patience.Startup),
 		LivenessProbe:  b.probe("/livez", 10, 5, 6, patience.Liveness),
 		ReadinessProbe: b.probe("/readyz", 2, 3, 3, patience.Readiness),
@@ -104,8 +102,8 @@ func (b Builder) environment() []corev1.EnvVar {
 	return env
 }
 
-// settingsSource mounts the settings of all members, so that all pods have the same
-// spec, and a change of the membership does not change it.
+// configVolume mounts the configuration files of all members, so that all pods have the same spec, and a
+// membership change does not alter it.
 func (b Builder) settingsSource() corev1.Volume {
 	return corev1.Volume{Name: settingsVolume, VolumeSource: corev1.VolumeSource{
 		ConfigMap: &corev1.ConfigMapVolumeSource{LocalObjectReference: corev1.LocalObjectReference{Name: MembersName(b.cluster.Name)}},
@@ -128,8 +126,7 @@ func (b Builder) probe(path string, periodSeconds, timeoutSeconds, failures int3
 
 func podSecurity(user *v1alpha1.PodSecurityOverlay, users Users) *corev1.PodSecurityContext {
 	yes, runAsUser, runAsGroup, fsGroup := true, nonRoot, nonRoot, nonRoot
-	// Changing the owner of all files at each start would delay a member with a large
-	// volume by minutes.
+	// Changing the ownership of all files on every start would delay a member with a large volume by minutes.
 	change := corev1.FSGroupChangeOnRootMismatch
 	out := &corev1.PodSecurityContext{
 		RunAsNonRoot: &yes, FSGroupChangePolicy: &change,

@@ -7,17 +7,16 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
-// lastPort is the highest port that there is.
+// maxPort is the highest TCP or UDP port number.
 const lastPort = 65535
 
-// PeerPolicy lets only the cluster's own members reach their port 2380. Without TLS, anybody
-// who reaches that port can act as a member, even if members check users. It is for clusters
-// with spec.networkPolicy.
+// PeerPolicy builds the NetworkPolicy for a cluster with spec.networkPolicy. It allows only the cluster's own
+// members to reach the peer port. Without peer TLS, anyone who can reach that port can impersonate a member,
+// even if authentication is enabled.
 //
-// Once a policy selects a pod, only connections that a policy allows get through. So the
-// second rule allows all other ports, also of sidecars: to clientsFrom, or to everybody.
-// Users who need more add a policy of their own: a connection gets through if any policy
-// allows it.
+// Once a policy selects a pod, all connections that no policy allows are denied. So the second rule opens all
+// other ports, including those of sidecars, to clientsFrom or to everyone. Policies are additive, so users
+// who need more can add their own.
 func (b Builder) PeerPolicy() *networkingv1.NetworkPolicy {
 	members := metav1.LabelSelector{MatchLabels: SelectorLabels(b.cluster.Name)}
 	return &networkingv1.NetworkPolicy{
@@ -34,8 +33,8 @@ func (b Builder) PeerPolicy() *networkingv1.NetworkPolicy {
 				{
 					From: b.cluster.Spec.NetworkPolicy.ClientsFrom,
 					Ports: []networkingv1.NetworkPolicyPort{
-						// Some network plugins take only the first port of a range, so the
-						// server's own ports stand alone.
+						// Some network plugins honor only the first port of a range, so the server's own
+						// ports are listed separately.
 						portRange(corev1.ProtocolTCP, ClientPort, ClientPort),
 						portRange(corev1.ProtocolTCP, HealthPort, HealthPort),
 						portRange(corev1.ProtocolTCP, 1, ClientPort-1),
@@ -48,7 +47,7 @@ func (b Builder) PeerPolicy() *networkingv1.NetworkPolicy {
 	}
 }
 
-// portRange is the ports from first to last.
+// portRange returns the inclusive range of ports from first to last.
 func portRange(protocol corev1.Protocol, first, last int32) networkingv1.NetworkPolicyPort {
 	from := intstr.FromInt32(first)
 	p := networkingv1.NetworkPolicyPort{Protocol: &protocol, Port: &from}

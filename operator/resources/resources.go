@@ -1,15 +1,13 @@
-// Package resources builds the objects that a MetaStoreCluster owns: a StatefulSet,
-// the members' start-up settings, two Services, a PodDisruptionBudget and a
-// NetworkPolicy. It also builds the Jobs of backups and restores, and the Deployment that
-// stores changes. It owns their names, labels and shape.
+// Package resources builds the Kubernetes objects that a MetaStoreCluster owns: a StatefulSet, the members'
+// ConfigMap, Services, a PodDisruptionBudget and a NetworkPolicy. It also builds the backup and restore Jobs,
+// and the archiver Deployment. All of their names and labels are defined here.
 //
-// Building is pure: the same cluster, image and tuning give the same bytes, and
-// every field of the spec shows in an object. Objects are complete and typed, for
-// server-side apply, with the cluster as their controller. Claims have no owner, so
-// that data outlive the cluster object.
+// Building is pure: the same cluster, image and tuning produce the same bytes, and every field of the spec is
+// reflected in an object. Objects are complete and typed, ready for server-side apply, with the cluster as
+// their controller. PVCs have no owner, so that the data outlives the MetaStoreCluster.
 //
-// The controller builds and applies the objects. The planner decides how many
-// replicas there are, and what a member is told about its peers.
+// The controller builds and applies the objects. The planner decides the number of replicas, and the initial
+// peers of each member.
 package resources
 
 import (
@@ -22,7 +20,7 @@ import (
 )
 
 const (
-	// FieldManager is the operator's name in server-side apply.
+	// FieldManager is the operator's field manager name for server-side apply.
 	FieldManager = "metastore-operator"
 
 	// Container is the name of the server's container in a member's pod.
@@ -31,24 +29,21 @@ const (
 	OperatorContainer = "operator"
 	// ClientPort serves gRPC, the JSON gateway, health and metrics.
 	ClientPort = 2379
-	// PeerPort serves the other members.
+	// PeerPort serves Raft traffic between members.
 	PeerPort = 2380
-	// HealthPort serves health and metrics, without TLS, where ClientPort has TLS.
+	// HealthPort serves health and metrics without TLS, if ClientPort uses TLS.
 	HealthPort = 2381
 
-	// AnnotationConfigHash, on a pod template, is the hash of the settings that a server
-	// reads at its start and that do not depend on the membership. Another hash means
-	// another revision of the template, and so a rolling restart.
+	// AnnotationConfigHash holds, on a pod template, the hash of the settings that a server reads at startup,
+	// excluding the membership. A change creates a new template revision, and so triggers a rolling restart.
 	AnnotationConfigHash = "metastore.io/config-hash"
-	// AnnotationModes, on a pod template, has its TLS modes; absent without TLS.
+	// AnnotationTLSModes holds the TLS modes of a pod template. It is absent without TLS.
 	AnnotationModes = "metastore.io/tls-modes"
-	// AnnotationAdministrators, on a pod, says that its server was started with the authority for
-	// administrators.
+	// AnnotationAdminCA marks a pod whose server was started with the admin CA.
 	AnnotationAdministrators = "metastore.io/administrators"
 
-	// AnnotationToken, on a claim, is the cluster token that its data are marked with. A
-	// cluster begins with its UID as the token. The token outlives the cluster object,
-	// the UID does not.
+	// AnnotationToken holds, on a PVC, the cluster token that the data on it is marked with. A cluster's
+	// initial token is its UID. Unlike the UID, the token outlives the MetaStoreCluster.
 	AnnotationToken = "metastore.io/cluster-token"
 
 	labelName      = "app.kubernetes.io/name"
@@ -60,29 +55,28 @@ const (
 
 // Builder builds the objects of one cluster.
 type Builder struct {
-	// cluster is the builder's own copy: the built objects share memory with this copy, not
-	// with the caller's object.
+	// cluster is a deep copy, so that built objects never share memory with the caller's object.
 	cluster *v1alpha1.MetaStoreCluster
 	image   string
 	tuning  v1alpha1.EffectiveTuning
 	// modes are the TLS modes of the pod template. Invariant: none is empty.
 	modes v1alpha1.TLSModes
-	// token is the cluster token that marks the members' data dirs; empty: the token is
-	// unknown, and members do not compare it.
+	// token is the cluster token that marks the members' data directories. If it is empty, the token is
+	// unknown, and members do not check it.
 	token string
 	// certificates is the name of the Secret that members mount.
 	certificates string
 	users        Users
-	// keyspaceDomains are the domains of keyspaces that members know.
+	// keyspaceDomains are the keyspace domains that members are configured with.
 	keyspaceDomains []string
-	// administrators says that the Secret certificates has the authority for administrators.
+	// hasAdminCA is true if the certificates Secret contains the admin CA.
 	administrators bool
-	// architectures are the architectures of nodes that pods may run on; none means any.
+	// architectures are the node architectures that pods may run on. An empty list allows any.
 	architectures []string
 }
 
-// For returns the builder of a cluster. The server image is used if the spec names
-// none. The tuning has to be what tuning.Derive returned for the same spec.
+// NewBuilder returns the builder for a cluster. serverImage is used if the spec names no image. tuning must
+// be the result of tuning.Derive for the same spec.
 func For(cluster *v1alpha1.MetaStoreCluster, serverImage string, tuning v1alpha1.EffectiveTuning) Builder {
 	return Builder{
 		cluster: cluster.DeepCopy(), image: Image(&cluster.Spec, serverImage), tuning: tuning, modes: spelled(v1alpha1.TLSModes{}),
@@ -90,52 +84,53 @@ func For(cluster *v1alpha1.MetaStoreCluster, serverImage string, tuning v1alpha1
 	}
 }
 
-// WithModes returns a builder of pods with these TLS modes. They are the cluster's present
-// modes, while the spec has the wanted ones.
+// WithTLSModes returns a builder whose pods use these TLS modes. During a migration, they differ from the
+// desired modes in the spec.
 func (b Builder) WithModes(modes v1alpha1.TLSModes) Builder {
 	b.modes = spelled(modes)
 	return b
 }
 
-// WithToken returns a builder with another cluster token than the cluster's UID.
+// WithToken returns a builder that uses this cluster token instead of the cluster's UID.
 func (b Builder) WithToken(token string) Builder {
 	b.token = token
 	return b
 }
 
-// WithCertificates returns a builder of pods that mount another Secret than CertificatesName. An
-// empty name changes nothing.
+// WithCertificates returns a builder whose pods mount this Secret instead of CertificatesName. An empty name
+// changes nothing.
 func (b Builder) WithCertificates(secret string) Builder {
 	b.certificates = cmp.Or(secret, b.certificates)
 	return b
 }
 
-// WithKeyspaceDomains returns a builder of members that know these domains of keyspaces. Usually they
-// are the KeyspaceDomains of the cluster.
+// WithKeyspaceDomains returns a builder whose members are configured with these keyspace domains, which are
+// usually the cluster's KeyspaceDomains.
 func (b Builder) WithKeyspaceDomains(domains []string) Builder {
 	b.keyspaceDomains = domains
 	return b
 }
 
-// WithAdministrators returns a builder of members that may use the authority for administrators. A server does
-// not start without the files in its settings, so the mounted Secret has to have them already.
+// WithAdminCA returns a builder whose members may use the admin CA. A server does not start if a configured
+// file is missing, so the mounted Secret must already contain the files.
 func (b Builder) WithAdministrators(mounted bool) Builder {
 	b.administrators = mounted
 	return b
 }
 
-// SelectorLabels select the member pods of the named cluster. Invariant: they
-// never change, since a StatefulSet's selector cannot.
+// SelectorLabels returns the labels that select a cluster's member pods. They must never change, because a
+// StatefulSet's selector is immutable.
 func SelectorLabels(cluster string) map[string]string {
 	return map[string]string{labelName: "metastore", labelInstance: cluster, labelComponent: ComponentMember}
 }
 
-// AllLabels select everything that the operator makes for the named cluster or keyspace, also Jobs and archivers.
+// InstanceLabels returns the labels that select everything that the operator creates for a cluster or
+// keyspace, including Jobs and archivers.
 func AllLabels(name string) map[string]string {
 	return map[string]string{labelName: "metastore", labelInstance: name}
 }
 
-// Labels are on every object of the named cluster.
+// Labels returns the labels that every object of a cluster has.
 func Labels(cluster string) map[string]string {
 	labels := SelectorLabels(cluster)
 	labels[labelManagedBy] = FieldManager
@@ -154,7 +149,7 @@ func (b Builder) meta(name string) metav1.ObjectMeta {
 	}
 }
 
-// merged joins two maps. If both have a key, the operator's value wins.
+// mergeMaps merges two maps. On a conflict, the operator's own value wins.
 func merged(user, own map[string]string) map[string]string {
 	out := map[string]string{}
 	maps.Copy(out, user)

@@ -18,39 +18,38 @@ const (
 	// ComponentRestore is the component label of a restore's Jobs.
 	ComponentRestore = "restore"
 
-	// restoreBackoffLimit is how often a Job of a restore is tried again.
+	// restoreBackoffLimit is how often a restore Job is retried.
 	restoreBackoffLimit = int32(1)
 
-	// seedOrdinal is the member whose volume a restore fills.
+	// seedOrdinal is the ordinal of the first member, to whose volume a backup is restored.
 	seedOrdinal = 0
 )
 
 // Source is the backup that a restore reads.
 type Source struct {
 	Destination v1alpha1.BackupDestination
-	// Name is the path of the artifact or the file below the destination.
+	// Name is the path of the artifact or file, relative to the destination.
 	Name string
-	// EtcdSnapshot says that the source is a snapshot file and no artifact.
+	// EtcdSnapshot is true if the source is an etcd snapshot file instead of an artifact.
 	EtcdSnapshot bool
 	Encryption   *v1alpha1.BackupEncryption
-	// ReadOnly says that the destination's volume can only be mounted read-only.
+	// ReadOnly is true if the destination's volume can only be mounted read-only.
 	ReadOnly bool
-	// ClusterID is the cluster that the backup must come from, in hexadecimal; empty for any.
+	// ClusterID is the ID of the cluster that the backup must come from, in hexadecimal, or empty for any.
 	ClusterID string
-	// Keyspace is the keyspace of the backup that is loaded into another one; empty for the one of the
-	// same name, or the only one.
+	// Keyspace selects the keyspace to load from the backup. If it is empty, the keyspace with the target's
+	// name is used, or else the backup's only keyspace.
 	Keyspace string
-	// Until is the moment to restore if the source is an archive of changes; nil for other sources.
+	// Until is the target of a point-in-time recovery, or nil if the source is not a change archive.
 	Until *v1alpha1.RestoreUntil
 }
 
-// Filling says how the first member's data dir is made from a source.
+// RestoreOptions configures how the first member's data directory is created from a source.
 type Filling struct {
-	// Token is the restored cluster's token, and PeerTLS says whether the member's peer
-	// URL has TLS.
+	// Token is the restored cluster's token. PeerTLS is true if the member's peer URL uses TLS.
 	Token   string
 	PeerTLS bool
-	// Bump is added to the revision; 0 keeps revision and history.
+	// Bump is added to the revision. 0 preserves the revision and the history.
 	Bump int64
 }
 
@@ -59,37 +58,37 @@ type RestoreJobs struct {
 	Builder
 	Restore         *v1alpha1.MetaStoreRestore
 	DeadlineSeconds int64
-	// LikeMember gives every Job the requests of a member: a LimitRange or a policy refuses
-	// smaller ones.
+	// UseMemberRequests gives every Job the resource requests of a member. It is set if a LimitRange or an
+	// admission policy rejects smaller ones.
 	LikeMember bool
 }
 
-// RestoreWord identifies a restore on the volume that it fills.
+// RestoreID identifies a restore on the volume that it writes.
 func RestoreWord(r *v1alpha1.MetaStoreRestore) string { return string(r.UID) }
 
-// FinishCommand is the command that a person can run in the first member's pod if the Job of Finish
-// has failed.
+// FinishCommand returns the command that a user can run in the first member's pod if the Finish Job has
+// failed.
 func FinishCommand(r *v1alpha1.MetaStoreRestore) string {
 	return "metastore backup finish " + strings.Join(onVolume(r), " ")
 }
 
-// onVolume returns the arguments that name the first member's data dir and the restore. With the
-// restore's name, a repeated command does not do its work twice.
+// dataDirArgs returns the arguments that identify the first member's data directory and the restore. The
+// restore ID makes the commands idempotent.
 func onVolume(r *v1alpha1.MetaStoreRestore) []string {
 	return []string{"--data-dir=" + dataDir, "--once=" + RestoreWord(r)}
 }
 
-// RestoreJobName is the name of a restore's Job for a purpose.
+// RestoreJobName returns the name of a restore's Job for a purpose.
 func RestoreJobName(restore, purpose string) string { return JobName(restore, purpose) }
 
-// Verify reads the whole source and changes nothing.
+// Verify builds the Job that reads and checks the whole source without changing anything.
 func (b RestoreJobs) Verify(name string, s Source) *batchv1.Job {
 	return b.light(b.job(name, []string{"verify", s.nameArg()}, s.parts()))
 }
 
-// Fill makes the first member's data dir from the source. The old one stays beside
-// it. A new volume may be created near the pod that uses it first, so this pod has
-// to run where the first member can run.
+// RestoreVolume builds the Job that creates the first member's data directory from the source, and keeps the
+// previous directory next to it. A new volume may be provisioned in the topology of the first pod that uses
+// it, so this pod must be scheduled where the first member can run.
 func (b RestoreJobs) Fill(name string, s Source, f Filling) *batchv1.Job {
 	seed := PodName(b.cluster.Name, seedOrdinal)
 	peer := PeerURL(b.cluster, seedOrdinal, f.PeerTLS)
@@ -102,8 +101,8 @@ func (b RestoreJobs) Fill(name string, s Source, f Filling) *batchv1.Job {
 	}
 	parts := JobParts{Args: args}
 	if b.Restore.Spec.Mode == v1alpha1.RestoreInPlace {
-		// A restore in place must not finish an upgrade, which cannot be undone. So an unknown level
-		// counts as the first one. Older images ignore the variable.
+		// An in-place restore must not finish an upgrade, because that is irreversible. So an unknown feature
+		// level is treated as level 1. Older images ignore the variable.
 		level := max(b.cluster.Status.FeatureLevel, 1)
 		parts.Env = []corev1.EnvVar{{Name: "METASTORE_MAX_FEATURE_LEVEL", Value: strconv.Itoa(int(level))}}
 	}
@@ -118,9 +117,8 @@ func (b RestoreJobs) Fill(name string, s Source, f Filling) *batchv1.Job {
 	return job
 }
 
-// affinityBeside adapts a member's affinity to a pod with other labels. It removes
-// terms that require a member nearby: the first member fulfils such a term itself,
-// but no other pod could.
+// affinityForJob adapts a member's affinity to a pod with other labels. It removes terms that require a
+// nearby member: the first member satisfies such a term by itself, but no other pod can.
 func affinityBeside(user *corev1.Affinity, member, other labels.Set) *corev1.Affinity {
 	if user == nil || user.PodAffinity == nil {
 		return user
@@ -133,15 +131,15 @@ func affinityBeside(user *corev1.Affinity, member, other labels.Set) *corev1.Aff
 	return out
 }
 
-// Undo puts the old data dir back. All members have stopped, so there is room for a Job as large as
-// a member.
+// Undo builds the Job that moves the previous data directory back. All members are stopped, so a Job with a
+// member's resource requests can be scheduled.
 func (b RestoreJobs) Undo(name string) *batchv1.Job {
 	return b.job(name, []string{"undo"}, b.seed())
 }
 
-// Finish deletes the old data dir while the first member runs. Its pod runs on the
-// same node, since the volume may not be reachable from another one. seed is the
-// security context of the member's pod.
+// Finish builds the Job that deletes the previous data directory while the first member is running. Its pod
+// runs on the member's node, because other nodes may be unable to mount the volume. seed is the security
+// context of the member's pod.
 func (b RestoreJobs) Finish(name string, seed *corev1.PodSecurityContext) *batchv1.Job {
 	job := b.light(b.job(name, []string{"finish"}, b.seed()))
 	shareVolume(job.Spec.Template.Spec.SecurityContext, seed)
@@ -156,8 +154,8 @@ func (b RestoreJobs) Finish(name string, seed *corev1.PodSecurityContext) *batch
 	return job
 }
 
-// shareVolume lets a pod use a volume that a running pod uses, too. It gets the same users and the
-// same SELinux label. If the running pod's label is not known, it gets one that works for both.
+// shareVolume lets a pod use the same volume as a running pod, by giving it the same user and group IDs and
+// the same SELinux label. If the running pod's label is unknown, the pod gets a label that works for both.
 func shareVolume(pod, running *corev1.PodSecurityContext) {
 	if running != nil {
 		pod.RunAsUser, pod.RunAsGroup, pod.FSGroup = running.RunAsUser, running.RunAsGroup, running.FSGroup
@@ -166,12 +164,12 @@ func shareVolume(pod, running *corev1.PodSecurityContext) {
 		pod.SELinuxOptions, pod.SELinuxChangePolicy = running.SELinuxOptions, running.SELinuxChangePolicy
 		return
 	}
-	recursive := corev1.SELinuxChangePolicyRecursive // a mount option would differ from the one of the running pod
+	recursive := corev1.SELinuxChangePolicyRecursive // a mount option would conflict with the running pod's
 	pod.SELinuxOptions, pod.SELinuxChangePolicy = sharedLabel(), &recursive
 }
 
-// SeedClaim is the first member's claim, as the StatefulSet would make it. Instead of the
-// cluster's token it has the annotations of the restore, which brings another token.
+// SeedPVC builds the first member's PVC as the StatefulSet would. It has the restore's annotations instead of
+// the cluster token, because the restore assigns a new token.
 func (b Builder) SeedClaim(annotations map[string]string) *corev1.PersistentVolumeClaim {
 	claim := b.claim()
 	claim.Name, claim.Namespace = ClaimName(b.cluster.Name, seedOrdinal), b.cluster.Namespace
@@ -179,7 +177,7 @@ func (b Builder) SeedClaim(annotations map[string]string) *corev1.PersistentVolu
 	return &claim
 }
 
-// nameArg is Name as a container argument, in which the kubelet would expand $(VARIABLE).
+// nameArg returns Name escaped for a container argument, in which the kubelet would expand $(VARIABLE).
 func (s Source) nameArg() string { return strings.ReplaceAll(s.Name, "$", "$$") }
 
 func (s Source) parts() JobParts {
@@ -214,7 +212,7 @@ func untilArgs(u *v1alpha1.RestoreUntil) (args []string) {
 	return args
 }
 
-// seed gives a Job the first member's volume.
+// seedVolume returns the settings that mount the first member's volume in a Job.
 func (b RestoreJobs) seed() JobParts {
 	return JobParts{
 		Args: onVolume(b.Restore),
@@ -239,17 +237,17 @@ func (b RestoreJobs) job(name string, command []string, parts JobParts) *batchv1
 	}.Object()
 }
 
-// AnnotationLight, on a Job, says that it requests less than a member.
+// AnnotationReducedRequests marks a Job that requests fewer resources than a member.
 const AnnotationLight = "metastore.io/light"
 
-// lightRequests are the largest requests of Jobs that run beside the members.
+// reducedRequests are the maximum requests of Jobs that run concurrently with the members.
 var lightRequests = corev1.ResourceList{
 	corev1.ResourceCPU: resource.MustParse("10m"), corev1.ResourceMemory: resource.MustParse("64Mi"), corev1.ResourceEphemeralStorage: resource.MustParse("1Mi"),
 }
 
-// light lowers a Job's resource requests. So the Job fits beside a member on a node that is just
-// large enough for the member. It still requests a little of each resource that members request,
-// because a quota may require this.
+// withReducedRequests lowers a Job's resource requests, so that the Job fits next to a member on a node that
+// is barely large enough for the member. The Job still requests a little of each resource that members
+// request, because a ResourceQuota may require it.
 func (b RestoreJobs) light(job *batchv1.Job) *batchv1.Job {
 	if b.LikeMember {
 		return job
@@ -266,7 +264,7 @@ func (b RestoreJobs) light(job *batchv1.Job) *batchv1.Job {
 			continue
 		}
 		if !requested {
-			request = limit // Kubernetes does the same
+			request = limit // Kubernetes uses the same default
 		}
 		if request.Cmp(most) > 0 {
 			request = most

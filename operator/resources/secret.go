@@ -16,9 +16,8 @@ func (b Builder) Secret(name string, kind corev1.SecretType, data map[string][]b
 	}
 }
 
-// MemberCommonName is the common name of the members' certificate for a port.
+// MemberCommonName returns the common name of the members' certificate for a role.
 func MemberCommonName(cluster string, e End) string { return cluster + "-" + string(e) }
 
-// ClientCommonName is the common name of the certificate for clients. No user has
-// this name unless somebody creates one.
+// ClientCommonName returns the common name of the client certificate. No user has this name by default.
 func ClientCommonName(cluster string) string { return cluster + "-client-tls" }

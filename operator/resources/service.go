@@ -7,7 +7,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
-// ClientService sends clients to the ready members.
+// ClientService builds the Service that routes clients to ready members.
 func (b Builder) ClientService() *corev1.Service {
 	return &corev1.Service{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "Service"},
@@ -19,11 +19,11 @@ func (b Builder) ClientService() *corev1.Service {
 	}
 }
 
-// PeerService gives each member its DNS name. It also publishes members that are not
-// ready, since they need each other to become ready.
+// PeerService builds the headless Service that gives each member its DNS name. It also publishes unready
+// members, because they must reach each other to become ready.
 //
-// AKS Automatic refuses two Services with the same selector and port. So this one selects by one
-// label less. An additional label would not help, since a webhook might overwrite it.
+// AKS Automatic rejects two Services with the same selector and port, so this selector omits one label.
+// Adding a label instead would not help, because a webhook might overwrite it.
 func (b Builder) PeerService() *corev1.Service {
 	selector := SelectorLabels(b.cluster.Name)
 	delete(selector, labelName)
@@ -43,15 +43,14 @@ func servicePort(name string, port int32) corev1.ServicePort {
 	return corev1.ServicePort{Name: name, Port: port, TargetPort: intstr.FromString(name), Protocol: corev1.ProtocolTCP}
 }
 
-// PodDisruptionBudget allows as many evictions at a time as the present voters can
-// lose without losing their quorum. While the cluster grows, that may be fewer than
-// the spec's size allows. With two voters it is none.
+// PodDisruptionBudget builds a budget that allows as many concurrent evictions as the current voters can
+// tolerate without losing quorum. During a scale-up, that may be fewer than spec.replicas would allow. With
+// two voters, it is zero.
 //
-// With a single voter it is one, although the cluster then stops for a moment.
-// Otherwise its node could never be drained. The member comes back on another node
-// with its volume.
+// With a single voter, one eviction is allowed although it causes a brief outage, because the node could
+// otherwise never be drained. The member restarts on another node with its volume.
 //
-// It is none while a member's data would be lost with its pod.
+// No eviction is allowed while a member's data would be lost with its pod.
 func (b Builder) PodDisruptionBudget(voters int, dataAtRisk bool) *policyv1.PodDisruptionBudget {
 	most := intstr.FromInt32(int32(max(voters-1, 0) / 2))
 	if voters <= 1 {

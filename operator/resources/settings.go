@@ -16,24 +16,21 @@ import (
 const (
 	settingsDir = "/etc/metastore/members"
 	volumeDir   = "/var/lib/metastore"
-	// dataDir lies below the mount point, since a file system may put files of its own
-	// there, and the server may not change the mount point's mode.
+	// dataDir is a subdirectory of the mount point, because a file system may put its own files in the mount
+	// point, and the server may not change its mode.
 	dataDir = volumeDir + "/data"
 )
 
-// MemberConfig holds the planner's decisions about the start of a member; see
-// plan.MemberConfig.
+// MemberConfig holds the planner's decisions about how a member starts; see plan.MemberConfig.
 type MemberConfig struct {
 	Ordinal int
-	// NewCluster tells the member to begin a new cluster. Otherwise it joins the
-	// existing one.
+	// NewCluster is true if the member bootstraps a new cluster instead of joining the existing one.
 	NewCluster bool
-	// Peers are the ordinals of the members to start with, itself included.
+	// Peers are the ordinals in the member's initial cluster, including its own.
 	Peers []int
-	// TLSPeers are the Peers whose peer URL has TLS.
+	// TLSPeers are the Peers whose peer URL uses TLS.
 	TLSPeers []int
-	// RecoveryWord makes the member forget all others, at the first start with this
-	// word.
+	// RecoveryID, if set, makes the member force a new cluster the first time that it starts with this value.
 	RecoveryWord string
 }
 
@@ -52,12 +49,12 @@ type memberSettings struct {
 	tlsSettings
 }
 
-// sharedSettings are the same for all members, and do not change with the
-// membership. Invariant: they have everything else that a server reads at its start.
-// AnnotationConfigHash covers them, except a quota that follows the volume.
+// sharedSettings are the settings that are the same for all members and independent of the membership.
+// Invariant: they include everything else that a server reads at startup. AnnotationConfigHash covers them,
+// except for a quota that is derived from the volume size.
 //
-// A new field has to be left out while the spec does not set it. Otherwise a new
-// release of the operator would restart every member of every cluster.
+// A new field must be omitted while the spec does not set it. Otherwise an operator upgrade would restart
+// every member of every cluster.
 type sharedSettings struct {
 	DataDir                 string `json:"data-dir"`
 	StorageEngine           string `json:"storage-engine"`
@@ -85,10 +82,10 @@ type rocksdbSettings struct {
 	BytesPerSync                   int64  `json:"rocksdb-bytes-per-sync"`
 }
 
-// Members is the ConfigMap that members read at their start: one file each, named after
-// the pod, so that no pod spec ever fixes the membership. While the TLS modes change,
-// each pod has a file for every mode in use and for the builder's own. So a pod's
-// template alone decides what the pod listens to, whenever its container starts.
+// ConfigMap builds the ConfigMap that members read at startup. It has one file per pod, so that the
+// membership is never part of a pod spec. While the TLS modes change, each pod has a file for every mode in
+// use and for the builder's own, so that the pod's template alone determines its listeners whenever its
+// container starts.
 func (b Builder) Members(members []MemberConfig, inUse ...v1alpha1.TLSModes) *corev1.ConfigMap {
 	data := make(map[string]string, len(members))
 	for _, modes := range append(inUse, b.modes) {
@@ -161,19 +158,18 @@ func rocksdbFlags(r *v1alpha1.EffectiveRocksDB) *rocksdbSettings {
 	}
 }
 
-// QuotaIsExplicit says that the spec sets the quota. Otherwise the quota follows the
-// volume, which grows without a restart, and members use the new quota from their
-// next start.
+// QuotaIsExplicit reports whether the spec sets the quota. Otherwise the quota is derived from the volume
+// size, which can grow without a restart, and members use the new quota after their next restart.
 func QuotaIsExplicit(spec *v1alpha1.MetaStoreClusterSpec) bool {
 	return spec.Server != nil && spec.Server.QuotaBackendBytes != nil
 }
 
-// configHash changes with every setting that needs a restart, and never with the
+// configHash returns a hash that changes with every setting that requires a restart, and never with the
 // membership.
 func (b Builder) configHash() string {
 	shared := b.shared()
 	shared.QuotaBackendBytes = 0
-	if QuotaIsExplicit(&b.cluster.Spec) { // as in the spec, since the derived quota depends on the volume
+	if QuotaIsExplicit(&b.cluster.Spec) { // use the spec's value, because the derived quota depends on the volume
 		shared.QuotaBackendBytes = b.cluster.Spec.Server.QuotaBackendBytes.Value()
 	}
 	sum := sha256.Sum256([]byte(render(struct {
@@ -183,8 +179,8 @@ func (b Builder) configHash() string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// render writes the settings as YAML with sorted keys. They are only strings and
-// numbers, so that cannot fail.
+// render encodes settings as YAML with sorted keys. This cannot fail, because they contain only scalar
+// values.
 func render(settings any) string {
 	out, err := yaml.Marshal(settings)
 	if err != nil {

@@ -10,8 +10,9 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// affinity prefers nodes without another member. By default neither affinity nor spread is a
-// strict rule: a member on a shared node is better than one that cannot run.
+// affinity returns the user's affinity, or else one that prefers nodes without another member. By default,
+// neither affinity nor spread is a hard requirement: a member on a shared node is better than one that cannot
+// be scheduled.
 func (b Builder) affinity(user *corev1.Affinity) *corev1.Affinity {
 	if user != nil {
 		return user

@@ -10,10 +10,10 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// StatefulSet is the StatefulSet of the members. The planner decides how many
-// replicas it has, since a pod's settings have to be written before the pod is made.
-// Pods start in parallel, since no member can reach a quorum alone. They are
-// restarted only by deletion, since the order depends on who leads.
+// StatefulSet builds the members' StatefulSet. The planner chooses the number of replicas, because a pod's
+// configuration must be written before the pod is created. Pods start in parallel, because no member can
+// reach quorum alone. The update strategy is OnDelete, because the restart order depends on which member is
+// the leader.
 func (b Builder) StatefulSet(replicas int) *appsv1.StatefulSet {
 	n := int32(replicas)
 	meta := b.meta(SetName(b.cluster.Name))
@@ -39,12 +39,11 @@ func (b Builder) StatefulSet(replicas int) *appsv1.StatefulSet {
 	}
 }
 
-// claim is the template of the data volume. The engine Memory has one, too, for its
-// log and its dumps.
+// pvcTemplate returns the volume claim template for the data volume. The Memory engine needs one too, for its
+// WAL and snapshots.
 //
-// From the start, the claim has the token that its data will be marked with. The
-// cluster object may be deleted before anybody has seen the member serve, and a new
-// object of the same name takes up the volume.
+// The PVC carries the cluster token from the start, because the MetaStoreCluster may be deleted before the
+// member is seen serving, and a new object with the same name then adopts the volume.
 func (b Builder) claim() corev1.PersistentVolumeClaim {
 	mode := corev1.PersistentVolumeFilesystem
 	annotations := KeepFromArgoCD(nil)

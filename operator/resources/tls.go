@@ -14,25 +14,25 @@ const (
 	certificatesDir    = "/etc/metastore/tls"
 )
 
-// End is one of the two ports that can have TLS.
+// CertRole is the purpose of a certificate and its CA: the client port, the peer port, or administration.
 type End string
 
 const (
 	EndClient End = "client"
 	EndPeer   End = "peer"
-	// EndAdmin is no port. Its authority vouches for those who manage keyspaces, and its certificate is
-	// the one that the operator shows.
+	// RoleAdmin is not tied to a port. Its CA authenticates the administrators of keyspaces, and its
+	// certificate is the one that the operator presents.
 	EndAdmin End = "admin"
 )
 
-// The keys of an end in the Secret CertificatesName.
+// CACertKey, CertificateKey and PrivateKey return a role's data keys in the Secret named by CertificatesName.
 func (e End) AuthorityKey() string   { return string(e) + "-ca.crt" }
 func (e End) CertificateKey() string { return string(e) + ".crt" }
 func (e End) PrivateKey() string     { return string(e) + ".key" }
 
-// ServerNames returns the required names in the members' certificate for a port. They cover
-// all present and later members, and for clients also the Service and all keyspaces. Each is listed
-// without and with the DNS domain of the Kubernetes cluster.
+// ServerNames returns the DNS names that the members' certificate for a role must have. They cover all
+// current and future members and, for the client port, also the Service and all keyspaces. Each is listed
+// with and without the DNS domain of the Kubernetes cluster.
 func ServerNames(c *v1alpha1.MetaStoreCluster, e End, domain string) []string {
 	if e == EndAdmin {
 		return nil
@@ -44,7 +44,8 @@ func ServerNames(c *v1alpha1.MetaStoreCluster, e End, domain string) []string {
 	return names
 }
 
-// KeyspaceWildcards are the names in the certificate for clients that cover all keyspaces.
+// KeyspaceWildcards returns the wildcard DNS names with which the client port's certificate covers all
+// keyspaces.
 func KeyspaceWildcards(c *v1alpha1.MetaStoreCluster, domain string) (names []string) {
 	for _, d := range KeyspaceDomains(c, domain) {
 		names = append(names, "*."+d)
@@ -62,14 +63,14 @@ func memberNames(c *v1alpha1.MetaStoreCluster, e End, domain string) []string {
 	return append(names, ClientServiceName(c.Name), ClientServiceName(c.Name)+"."+c.Namespace, service, service+"."+domain, "localhost")
 }
 
-// Modes reads back the TLS modes of a pod or of a template from its annotations.
+// TLSModesFromAnnotations returns the TLS modes that the annotations of a pod or pod template record.
 func Modes(annotations map[string]string) v1alpha1.TLSModes {
 	client, peer, _ := strings.Cut(annotations[AnnotationModes], ".peer-")
 	client = strings.TrimPrefix(client, "client-")
 	return spelled(v1alpha1.TLSModes{Client: v1alpha1.TLSMode(client), Peer: v1alpha1.TLSMode(peer)})
 }
 
-// SettingsFile is the key of a pod's settings in the ConfigMap MembersName, and
+// SettingsFile returns the key of a pod's configuration in the members' ConfigMap, which is also the name of
 // the file that its server reads.
 func SettingsFile(pod string, modes v1alpha1.TLSModes) string {
 	if modes = spelled(modes); modes.Client == v1alpha1.TLSDisabled && modes.Peer == v1alpha1.TLSDisabled {
@@ -80,7 +81,7 @@ func SettingsFile(pod string, modes v1alpha1.TLSModes) string {
 
 func modesText(m v1alpha1.TLSModes) string { return fmt.Sprintf("client-%s.peer-%s", m.Client, m.Peer) }
 
-// spelled replaces empty modes by Disabled.
+// withDefaultModes replaces empty modes with Disabled.
 func spelled(m v1alpha1.TLSModes) v1alpha1.TLSModes {
 	for _, mode := range []*v1alpha1.TLSMode{&m.Client, &m.Peer} {
 		if *mode == "" {
@@ -92,7 +93,7 @@ func spelled(m v1alpha1.TLSModes) v1alpha1.TLSModes {
 
 func (b Builder) secured() bool { return b.modes != spelled(v1alpha1.TLSModes{}) }
 
-// schemes lists a URL once for each scheme that the mode accepts.
+// urlsForMode returns a comma-separated list with one URL for each scheme that the mode accepts.
 func schemes(m v1alpha1.TLSMode, url func(tls bool) string) string {
 	switch m {
 	case v1alpha1.TLSPermissive:
@@ -103,8 +104,8 @@ func schemes(m v1alpha1.TLSMode, url func(tls bool) string) string {
 	return url(false)
 }
 
-// tlsSettings names the files of the certificates. The server reads them at each
-// handshake, so that new certificates need no restart.
+// tlsSettings names the certificate files. The server reads them on every handshake, so renewed certificates
+// need no restart.
 type tlsSettings struct {
 	ListenMetricsURLs string `json:"listen-metrics-urls,omitempty"`
 
@@ -113,8 +114,8 @@ type tlsSettings struct {
 	TrustedCAFile  string `json:"trusted-ca-file,omitempty"`
 	ClientCertAuth bool   `json:"client-cert-auth,omitempty"`
 
-	// With AdminTrustedCAFile, no other certificate gives the right to manage keyspaces. Commands in a
-	// member's container show ClientCertFile.
+	// With AdminTrustedCAFile, only certificates from that CA may manage keyspaces. Commands that run in a
+	// member's container present ClientCertFile.
 	AdminTrustedCAFile string `json:"admin-trusted-ca-file,omitempty"`
 	ClientCertFile     string `json:"client-cert-file,omitempty"`
 	ClientKeyFile      string `json:"client-key-file,omitempty"`
@@ -123,14 +124,14 @@ type tlsSettings struct {
 	PeerKeyFile        string `json:"peer-key-file,omitempty"`
 	PeerTrustedCAFile  string `json:"peer-trusted-ca-file,omitempty"`
 	PeerClientCertAuth bool   `json:"peer-client-cert-auth,omitempty"`
-	// PeerSkipClientSAN: when a pod first calls the others, its address is not in DNS
-	// yet. Without the check, the authority still lets only this cluster's members in.
+	// PeerSkipClientSAN is needed because a new pod's address is not in DNS yet when it first dials its
+	// peers. The peer CA still admits only this cluster's members.
 	PeerSkipClientSAN bool `json:"peer-skip-client-san-verification,omitempty"`
 }
 
-// onlyAdministrators says that members let nobody but administrators manage keyspaces. Older versions have
-// neither keyspaces nor this setting. While some members have no TLS yet, the operator calls all without it,
-// and could not prove who it is.
+// requiresAdminCert reports whether members require the admin certificate to manage keyspaces. Older versions
+// support neither keyspaces nor this setting. While some members do not use TLS yet, the operator connects to
+// all of them in plaintext, and could not present the certificate.
 func (b Builder) onlyAdministrators() bool {
 	return b.administrators && len(b.keyspaceDomains) > 0 && b.modes.Client == v1alpha1.TLSRequired
 }
@@ -178,8 +179,8 @@ func (b Builder) mounts() []corev1.VolumeMount {
 	return mounts
 }
 
-// healthPort is the port for probes. A kubelet has no certificate to show, and does
-// not check the one that it is shown.
+// healthPort returns the name of the port for probes. The kubelet cannot present a client certificate, and
+// does not verify the server's.
 func (b Builder) healthPort() string {
 	if b.modes.Client != v1alpha1.TLSDisabled {
 		return "health"

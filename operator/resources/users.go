@@ -9,20 +9,20 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// Users says who chooses the user and the groups of pods if the spec does not.
+// UIDPolicy determines who assigns the user and group IDs of pods if the spec sets none.
 type Users int
 
 const (
-	// UsersOfOperator are the same everywhere.
+	// OperatorAssignsUIDs means that the operator sets the same fixed IDs everywhere.
 	UsersOfOperator Users = iota
-	// UsersOfNamespace are assigned by Kubernetes, and differ between namespaces. OpenShift does
-	// this, and refuses pods that request other users. It assigns SELinux labels, too.
+	// PlatformAssignsUIDs means that the platform assigns IDs per namespace. OpenShift does this, and rejects
+	// pods that request other IDs. It also assigns SELinux labels.
 	UsersOfNamespace
 )
 
-// WithUsers returns a builder of pods whose users somebody else may choose. If running pods have
-// the users that the operator would choose, the operator goes on choosing. Those pods were
-// admitted, and a change would restart all members.
+// WithUIDPolicy returns a builder that uses the given policy. If any running pod already has the IDs that the
+// operator would assign, the operator keeps assigning them: those pods were admitted, and a change would
+// restart all members.
 func (b Builder) WithUsers(users Users, running ...*corev1.Pod) Builder {
 	b.users = users
 	own := podSecurity(b.securityOverlay(), UsersOfOperator)
@@ -44,7 +44,7 @@ func (b Builder) securityOverlay() *v1alpha1.PodSecurityOverlay {
 	return nil
 }
 
-// sharedLabel is the SELinux label of pods that use the same volume at the same time. A starting
-// pod relabels its volumes. Pods without a label of their own get random categories, so that
-// only the last pod to start could read the files. This label has no categories.
+// sharedSELinuxLabel returns the SELinux label for pods that use a volume concurrently. A starting pod
+// relabels its volumes, and pods without an explicit label get random categories, so only the last pod to
+// start could read the files. This label has no categories.
 func sharedLabel() *corev1.SELinuxOptions { return &corev1.SELinuxOptions{Level: "s0"} }
