@@ -12,37 +12,35 @@ import (
 	grpcstatus "google.golang.org/grpc/status"
 )
 
-// root is the name of the user who may do everything, and of its role.
+// root is the name of the superuser and of its role.
 const root = "root"
 
-// Users turns authentication on and off, and sets the password of root, the only
-// user that the operator manages.
+// AuthAdmin enables and disables authentication, and sets the password of root, the only user that the
+// operator manages.
 type Users interface {
-	// EnableAuth gives the user root a password, creates that user if it is missing, and
-	// makes members check users from then on. It may be called again after it has failed
-	// halfway.
+	// EnableAuth creates the root user if necessary, sets its password, and enables authentication. It is
+	// safe to retry after a partial failure.
 	EnableAuth(ctx context.Context, endpoints []string, password string) error
-	// DisableAuth makes members stop checking users; users and roles stay.
+	// DisableAuth disables authentication. Users and roles are kept.
 	DisableAuth(ctx context.Context, endpoints []string) error
-	// ChangePassword gives root another password.
+	// ChangePassword changes the root password.
 	ChangePassword(ctx context.Context, endpoints []string, password string) error
 }
 
 // Auth is the state of authentication, as members report it.
 type Auth struct {
-	// Known says that a member has reported whether members check users. Enabled says that
-	// they do.
+	// Known is true if any member has reported whether authentication is enabled. Enabled is valid only then.
 	Known, Enabled bool
-	// Password is the password in Credentials.Root that members accept; empty when they
-	// need none or accept none.
+	// Password is the entry of Credentials.RootPasswords that the members accept. It is empty if they need
+	// none or accept none.
 	Password string
 }
 
-// sessions are the tokens that members gave for passwords, by cluster. Members spend
-// much less on checking a token than on a password, and can do so without a quorum.
+// sessionCache caches the auth token for each cluster. Checking a token is much cheaper for a member than
+// checking a password, and works without a quorum.
 type sessions struct {
 	mu sync.Mutex
-	// all is guarded by mu.
+	// byCluster is guarded by mu.
 	all map[string]session
 }
 
@@ -64,7 +62,7 @@ func (s *sessions) keep(c Credentials, n session) {
 	s.all[c.Cluster] = n
 }
 
-// with adds the token to what a call sends.
+// attachToken adds the auth token to the outgoing gRPC metadata.
 func (n session) with(ctx context.Context) context.Context {
 	if n.token == "" {
 		return ctx
@@ -72,8 +70,8 @@ func (n session) with(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, rpctypes.TokenFieldNameGRPC, n.token)
 }
 
-// wantsLogin says that a call needs a new token: it had none, the token has expired,
-// or the certificate names no user.
+// needsLogin reports whether a request failed for lack of a valid token: it had none, the token has expired,
+// or the client certificate matches no user.
 func wantsLogin(err error) bool {
 	var raw interface{ GRPCStatus() *grpcstatus.Status }
 	if errors.As(err, &raw) {
@@ -89,7 +87,7 @@ func wantsLogin(err error) bool {
 	return false
 }
 
-// authOf combines the members' answers about authentication. login says that a member needs a
+// mergeAuth combines the authentication state that the members report. login is true if any member requires a
 // new token.
 func authOf(answers []answer) (a Auth, login bool) {
 	for _, an := range answers {
@@ -102,7 +100,7 @@ func authOf(answers []answer) (a Auth, login bool) {
 	return a, login
 }
 
-// loginEndpoints are the endpoints that can give a token; a learner cannot.
+// loginEndpoints returns the endpoints that can issue a token, which excludes learners.
 func loginEndpoints(endpoints []string, answers []answer) []string {
 	var out []string
 	for i, an := range answers {
@@ -113,8 +111,8 @@ func loginEndpoints(endpoints []string, answers []answer) []string {
 	return out
 }
 
-// login asks for a token with one password after the other. The session is empty when
-// members accept none, or check nobody.
+// login tries each root password in turn to get a token. It returns an empty session if the members accept
+// none, or if authentication is disabled.
 func (e *Etcd) login(ctx context.Context, endpoints []string) session {
 	c, err := e.dial(ctx, endpoints...)
 	if err != nil {
@@ -141,7 +139,7 @@ func authStatus(ctx context.Context, c *clientv3.Client) (enabled bool, err erro
 	return r.Enabled, nil
 }
 
-// EnableAuth implements Users.
+// EnableAuth implements AuthAdmin.
 func (e *Etcd) EnableAuth(ctx context.Context, endpoints []string, password string) error {
 	err := e.change(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
 		_, err := c.UserAdd(ctx, root, password)
@@ -149,13 +147,13 @@ func (e *Etcd) EnableAuth(ctx context.Context, endpoints []string, password stri
 			_, err = c.UserChangePassword(ctx, root, password)
 		}
 		if err != nil {
-			return fmt.Errorf("make the user: %w", err)
+			return fmt.Errorf("create the root user: %w", err)
 		}
 		if _, err := c.RoleAdd(ctx, root); err != nil && !errors.Is(err, rpctypes.ErrRoleAlreadyExist) {
-			return fmt.Errorf("make the role: %w", err)
+			return fmt.Errorf("create the root role: %w", err)
 		}
 		if _, err := c.UserGrantRole(ctx, root, root); err != nil {
-			return fmt.Errorf("grant the role: %w", err)
+			return fmt.Errorf("grant the root role: %w", err)
 		}
 		_, err = c.AuthEnable(ctx)
 		return err
@@ -166,7 +164,7 @@ func (e *Etcd) EnableAuth(ctx context.Context, endpoints []string, password stri
 	return nil
 }
 
-// DisableAuth implements Users.
+// DisableAuth implements AuthAdmin.
 func (e *Etcd) DisableAuth(ctx context.Context, endpoints []string) error {
 	err := e.change(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
 		_, err := c.AuthDisable(ctx)
@@ -178,7 +176,7 @@ func (e *Etcd) DisableAuth(ctx context.Context, endpoints []string) error {
 	return nil
 }
 
-// ChangePassword implements Users.
+// ChangePassword implements AuthAdmin.
 func (e *Etcd) ChangePassword(ctx context.Context, endpoints []string, password string) error {
 	err := e.change(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
 		_, err := c.UserChangePassword(ctx, root, password)
@@ -187,6 +185,6 @@ func (e *Etcd) ChangePassword(ctx context.Context, endpoints []string, password 
 	if err != nil {
 		return fmt.Errorf("change root's password: %w", err)
 	}
-	e.sessions.keep(e.credentials, session{}) // the next look shows which one is good
+	e.sessions.keep(e.credentials, session{}) // the next Observe finds out which password is valid
 	return nil
 }

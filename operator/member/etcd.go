@@ -19,17 +19,17 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// Options bound what a call may cost.
+// Options holds the request timeouts.
 type Options struct {
-	// LookTimeout bounds one Look; 2 s when zero.
+	// ObserveTimeout bounds one call to Observe. The default is 2 seconds.
 	LookTimeout time.Duration
-	// ChangeTimeout bounds one change of membership; 5 s when zero.
+	// ChangeTimeout bounds one membership change or other administrative request. The default is 5 seconds.
 	ChangeTimeout time.Duration
 }
 
-// Etcd reaches members through the etcd API. It makes a new connection for each call. So it
-// finds members at new addresses at once, and leaves no connections to deleted clusters. With
-// a few calls a minute, the cost of connecting does not matter.
+// EtcdClient implements Client with the etcd API. It dials a new connection for each call, so it finds
+// members at new addresses immediately, and leaks no connections to deleted clusters. At a few calls per
+// minute, the cost of dialing is negligible.
 type Etcd struct {
 	options     Options
 	credentials Credentials
@@ -38,7 +38,7 @@ type Etcd struct {
 
 var _ Access = (*Etcd)(nil)
 
-// NewEtcd returns the access used in production.
+// NewEtcdClient returns the Client used in production.
 func NewEtcd(o Options) *Etcd {
 	if o.LookTimeout == 0 {
 		o.LookTimeout = 2 * time.Second
@@ -49,12 +49,12 @@ func NewEtcd(o Options) *Etcd {
 	return &Etcd{options: o, sessions: &sessions{all: map[string]session{}}}
 }
 
-// With returns the access to members that ask for credentials.
+// WithCredentials returns a client that authenticates with c. It shares the token cache with e.
 func (e *Etcd) With(c Credentials) *Etcd {
 	return &Etcd{options: e.options, credentials: c, sessions: e.sessions}
 }
 
-// Look implements Access.
+// Observe implements Client.
 func (e *Etcd) Look(ctx context.Context, endpoints []string) View {
 	ctx, cancel := context.WithTimeout(ctx, e.options.LookTimeout)
 	defer cancel()
@@ -89,8 +89,8 @@ func (e *Etcd) askAll(ctx context.Context, endpoints []string) []answer {
 	return answers
 }
 
-// answer holds the answers of an endpoint. Each part may fail by itself, because a learner
-// serves its status but no member list.
+// endpointResult holds the responses of one endpoint. Each request can fail independently: a learner, for
+// example, serves its status but not the member list.
 type answer struct {
 	auth      bool
 	authErr   error
@@ -116,8 +116,8 @@ func (e *Etcd) ask(ctx context.Context, endpoint string) answer {
 	return a
 }
 
-// merge takes the list of the answering member that is furthest ahead: each
-// list is linearizable for its own moment, and the latest moment wins.
+// mergeResults builds a View with the member list of the member that has the highest applied index. Each list
+// is linearizable at the time of its own read, so the latest one wins.
 func merge(endpoints []string, answers []answer) View {
 	v := View{Status: map[string]Status{}, Errs: map[string]error{}}
 	var best *answer
@@ -146,7 +146,7 @@ func merge(endpoints []string, answers []answer) View {
 	return v
 }
 
-// AddLearner implements Access.
+// AddLearner implements Client.
 func (e *Etcd) AddLearner(ctx context.Context, endpoints []string, peerURL string) (ID, error) {
 	var id ID
 	err := e.change(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
@@ -162,7 +162,7 @@ func (e *Etcd) AddLearner(ctx context.Context, endpoints []string, peerURL strin
 	return id, nil
 }
 
-// UpdatePeerURL implements Access.
+// UpdatePeerURL implements Client.
 func (e *Etcd) UpdatePeerURL(ctx context.Context, endpoints []string, id ID, peerURL string) error {
 	err := e.change(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
 		_, err := c.MemberUpdate(ctx, uint64(id), []string{peerURL})
@@ -174,7 +174,7 @@ func (e *Etcd) UpdatePeerURL(ctx context.Context, endpoints []string, id ID, pee
 	return nil
 }
 
-// Promote implements Access.
+// Promote implements Client.
 func (e *Etcd) Promote(ctx context.Context, endpoints []string, id ID) error {
 	err := e.change(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
 		_, err := c.MemberPromote(ctx, uint64(id))
@@ -186,7 +186,7 @@ func (e *Etcd) Promote(ctx context.Context, endpoints []string, id ID) error {
 	return nil
 }
 
-// Remove implements Access.
+// Remove implements Client.
 func (e *Etcd) Remove(ctx context.Context, endpoints []string, id ID) error {
 	err := e.change(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
 		_, err := c.MemberRemove(ctx, uint64(id))
@@ -198,7 +198,7 @@ func (e *Etcd) Remove(ctx context.Context, endpoints []string, id ID) error {
 	return nil
 }
 
-// MoveLeader implements Access.
+// MoveLeader implements Client.
 func (e *Etcd) MoveLeader(ctx context.Context, leaderEndpoint string, to ID) error {
 	err := e.change(ctx, []string{leaderEndpoint}, func(ctx context.Context, c *clientv3.Client) error {
 		_, err := c.MoveLeader(ctx, uint64(to))
@@ -210,8 +210,8 @@ func (e *Etcd) MoveLeader(ctx context.Context, leaderEndpoint string, to ID) err
 	return nil
 }
 
-// change runs fn over a client that balances among the endpoints; it is tried
-// once, since the next reconcile observes before it asks again.
+// mutate runs fn with a client that balances over the endpoints. It does not retry, because the next
+// reconcile observes the cluster before it tries again.
 func (e *Etcd) change(ctx context.Context, endpoints []string, fn func(context.Context, *clientv3.Client) error) error {
 	ctx, cancel := context.WithTimeout(ctx, e.options.ChangeTimeout)
 	defer cancel()
@@ -229,14 +229,14 @@ const maxResponseBytes = 256 << 20
 
 func (e *Etcd) dial(ctx context.Context, endpoints ...string) (*clientv3.Client, error) {
 	if len(endpoints) == 0 {
-		return nil, errors.New("no endpoint to ask")
+		return nil, errors.New("no endpoints to connect to")
 	}
 	c, err := clientv3.New(clientv3.Config{
 		Endpoints: endpoints,
 		TLS:       e.credentials.TLS,
 		Context:   ctx,
 		Logger:    zap.NewNop(),
-		// Calls are single attempts; the reconcile loop is the retry.
+		// Make a single attempt, because the reconcile loop retries.
 		MaxUnaryRetries: 1,
 		DialOptions:     []grpc.DialOption{grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxResponseBytes))},
 	})
@@ -246,7 +246,7 @@ func (e *Etcd) dial(ctx context.Context, endpoints ...string) (*clientv3.Client,
 	return c, nil
 }
 
-// Headers with which a member's status tells more than etcd's fields.
+// gRPC response headers with which a member extends etcd's Status response.
 const (
 	headerCluster   = "metastore-cluster"
 	headerMember    = "metastore-member"
@@ -293,9 +293,8 @@ func status(ctx context.Context, c *clientv3.Client) (Status, error) {
 	return s, nil
 }
 
-// withoutLeader is the status of a member that has started and knows no leader. It
-// refuses the call, since its state may be old, but its headers tell where its log
-// ends.
+// leaderlessStatus builds the status of a member that has started but has no leader. Such a member fails the
+// Status RPC, because its state may be stale, but its response headers still report where its Raft log ends.
 func withoutLeader(header metadata.MD) (s Status, ok bool) {
 	s = Status{
 		ID: ID(number(header, headerMember)), ClusterID: number(header, headerCluster),
@@ -317,8 +316,8 @@ func number(header metadata.MD, name string) uint64 {
 	return 0
 }
 
-// otherLogs reads a text like "2:7/31 3:6/40": the log of group 2 ends with index 31 of term 7. Older
-// members do not send it.
+// parseGroupLogs parses a header such as "2:7/31 3:6/40", which means that the log of group 2 ends at term 7,
+// index 31. Older members do not send the header.
 func otherLogs(header metadata.MD) map[int]LogEnd {
 	if len(header.Get(headerOtherLogs)) == 0 {
 		return nil
@@ -340,7 +339,7 @@ func list(ctx context.Context, c *clientv3.Client) (members []Member, cluster ui
 		return nil, 0, fmt.Errorf("member list: %w", err)
 	}
 	if len(r.Members) == 0 {
-		return nil, 0, errors.New("member list: the answer is empty")
+		return nil, 0, errors.New("member list: the response is empty")
 	}
 	members = make([]Member, 0, len(r.Members))
 	for _, m := range r.Members {
@@ -360,7 +359,7 @@ func fromWire(m *pb.Member) Member {
 	}
 }
 
-// translate turns the errors that callers branch on into sentinels.
+// translateError maps the errors that callers branch on to this package's sentinels.
 func translate(err error) error {
 	switch {
 	case errors.Is(err, rpctypes.ErrMemberNotFound):

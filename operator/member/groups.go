@@ -20,64 +20,66 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// FirstGroup is the Raft group that every cluster has. The keyspace default is in it.
+// FirstGroup is the Raft group that every cluster has. It contains the default keyspace.
 const FirstGroup = 1
 
 var (
-	// ErrMoving is returned by MoveKeyspace while the keyspace is still on its way.
+	// ErrMoving is returned by MoveKeyspace while the move is in progress.
 	ErrMoving = errors.New("the keyspace is still moving")
-	// ErrMoveBegun is the ErrMoving of a call that has begun the move itself. If an earlier call had begun one, too,
-	// that one has failed.
-	ErrMoveBegun = fmt.Errorf("%w: this call has begun it", ErrMoving)
+	// ErrMoveStarted wraps ErrMoving if this call started the move. If an earlier call had also started a
+	// move, that move has failed.
+	ErrMoveBegun = fmt.Errorf("%w: this request started the move", ErrMoving)
 )
 
 // Groups manages the Raft groups of a cluster, as the administrator of the default keyspace.
 type Groups interface {
-	// Work asks all members how much they have done since their start. endpoints has one for each.
+	// Load returns the cumulative load of all members since they started. endpoints has one entry per member.
 	Work(ctx context.Context, endpoints map[ID]string) (Work, error)
-	// AddGroup returns the ID of the new group when that can be used. If it fails, there may be one all the
-	// same.
+	// AddGroup creates a Raft group, and returns its ID once the group is usable. The group may exist even if
+	// an error is returned.
 	AddGroup(ctx context.Context, endpoints []string) (uint32, error)
-	// MoveKeyspace brings a keyspace to a group. It returns ErrMoveBegun if that takes longer, and ErrMoving if the
-	// keyspace was already moving. The members go on by themselves, and the next call says how far they are.
+	// MoveKeyspace moves a keyspace to a group. It returns ErrMoveStarted if the move outlasts the request,
+	// and ErrMoving if the keyspace was already moving. The move continues in the background, and a later
+	// call reports its progress.
 	MoveKeyspace(ctx context.Context, endpoints []string, name string, to uint32) error
 }
 
-// Work is what the members of a cluster have done since they started.
+// Load is the placement of a cluster's keyspaces, and the cumulative load on its members since they started.
 type Work struct {
 	Groups []Group
-	// Keyspaces are all but the default one.
+	// Keyspaces excludes the default keyspace.
 	Keyspaces []PlacedKeyspace
-	// Processors has what each member has used of its processors.
+	// CPU is the CPU usage of each member.
 	Processors map[ID]Processors
-	// Upgraded says that all members use all that their version can do: no upgrade is left to be finished.
+	// Upgraded is true if the cluster runs at the newest feature level of all its members, so that no upgrade
+	// is pending.
 	Upgraded bool
 }
 
 // Group is a Raft group.
 type Group struct {
 	ID uint32
-	// Leader is 0 while there is none.
+	// Leader is 0 while the group has no leader.
 	Leader ID
 }
 
-// PlacedKeyspace is a keyspace in its group.
+// PlacedKeyspace is a keyspace together with the Raft group that hosts it.
 type PlacedKeyspace struct {
 	Name string
-	// ID changes when the keyspace is restored, moved or made again.
+	// ID changes when the keyspace is restored, moved or recreated.
 	ID        uint32
 	Group     uint32
 	Revision  int64
 	SizeBytes int64
 }
 
-// Processors is what a process has used of its processors.
+// CPUUsage is the CPU usage of a member's process.
 type Processors struct {
-	// Seconds adds up the time on all processors, and Count is how many it may use at a time.
+	// Seconds is the total CPU time, and Count is the number of CPUs that the process may use (GOMAXPROCS).
 	Seconds, Count float64
 }
 
-// Work implements Groups.
+// Load implements Groups.
 func (e *Etcd) Work(ctx context.Context, endpoints map[ID]string) (Work, error) {
 	var out Work
 	err := e.administer(ctx, slices.Sorted(maps.Values(endpoints)), func(ctx context.Context, c grpc.ClientConnInterface) error {
@@ -108,12 +110,12 @@ func (e *Etcd) Work(ctx context.Context, endpoints map[ID]string) (Work, error) 
 		out.Processors, err = e.processors(ctx, endpoints)
 	}
 	if err != nil {
-		return Work{}, fmt.Errorf("ask for the load of the Raft groups: %w", err)
+		return Work{}, fmt.Errorf("get the load of the Raft groups: %w", err)
 	}
 	return out, nil
 }
 
-// upgraded says that the cluster uses the newest level, and that all members know the same one.
+// isUpgraded reports whether the cluster runs at the newest feature level, and all members report that level.
 func upgraded(r *metastorepb.UpgradeStatusResponse) bool {
 	return len(r.GetMembers()) > 0 && r.GetLevel() == r.GetNewestLevel() &&
 		!slices.ContainsFunc(r.GetMembers(), func(m *metastorepb.MemberLevel) bool { return m.GetLevel() != r.GetLevel() })
@@ -144,24 +146,25 @@ func (e *Etcd) MoveKeyspace(ctx context.Context, endpoints []string, name string
 		return nil
 	case codes.DeadlineExceeded:
 		return fmt.Errorf("%w: %w", ErrMoveBegun, err)
-	// FailedPrecondition: it is moving already. Unavailable: nobody knows what became of the call.
+	// FailedPrecondition means that the keyspace is already moving, and Unavailable that the outcome is
+	// unknown.
 	case codes.FailedPrecondition, codes.Unavailable:
 		return fmt.Errorf("%w: %w", ErrMoving, err)
 	}
 	return fmt.Errorf("move keyspace %s to Raft group %d: %w", name, to, err)
 }
 
-// The metrics of a member that tell what it uses of its processors.
+// The member metrics from which CPUUsage is read.
 const (
 	metricSeconds = "process_cpu_seconds_total"
 	metricCount   = "go_sched_gomaxprocs_threads"
-	// mostMetrics is more than a member has.
+	// maxMetricsBytes limits the size of a metrics response. Real responses are smaller.
 	mostMetrics = 16 << 20
 )
 
-// processors asks all members at once.
+// cpuUsage scrapes all members concurrently.
 func (e *Etcd) processors(ctx context.Context, endpoints map[ID]string) (map[ID]Processors, error) {
-	ctx, cancel := context.WithTimeout(ctx, e.options.ChangeTimeout) // a busy member may need a while
+	ctx, cancel := context.WithTimeout(ctx, e.options.ChangeTimeout) // a busy member may respond slowly
 	defer cancel()
 	transport := &http.Transport{TLSClientConfig: e.credentials.TLS.Clone(), DisableKeepAlives: true}
 	defer transport.CloseIdleConnections()
@@ -196,7 +199,7 @@ func processorsOf(ctx context.Context, transport http.RoundTripper, endpoint str
 		name, text, _ := strings.Cut(lines.Text(), " ")
 		if name == metricSeconds || name == metricCount {
 			if found[name], err = strconv.ParseFloat(text, 64); err != nil {
-				return Processors{}, fmt.Errorf("%s has the metric %s: %w", endpoint, name, err)
+				return Processors{}, fmt.Errorf("%s: parse metric %s: %w", endpoint, name, err)
 			}
 		}
 	}
@@ -204,7 +207,7 @@ func processorsOf(ctx context.Context, transport http.RoundTripper, endpoint str
 		return Processors{}, fmt.Errorf("read the metrics of %s: %w", endpoint, err)
 	}
 	if len(found) < 2 {
-		return Processors{}, fmt.Errorf("%s answers with %s and has no metrics of its processors", endpoint, answer.Status)
+		return Processors{}, fmt.Errorf("%s responded with %s and no CPU metrics", endpoint, answer.Status)
 	}
 	return Processors{Seconds: found[metricSeconds], Count: found[metricCount]}, nil
 }

@@ -15,71 +15,70 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// ErrNoKeyspace is returned when the cluster has no keyspace with that name.
+// ErrKeyspaceNotFound is returned if the cluster has no keyspace with that name.
 var ErrNoKeyspace = errors.New("the cluster has no such keyspace")
 
-// ErrKeyspaceDeleted is an ErrNoKeyspace for a keyspace that was deleted and can still come back.
-var ErrKeyspaceDeleted = fmt.Errorf("%w, but a deleted one that can come back", ErrNoKeyspace)
+// ErrKeyspaceDeleted wraps ErrKeyspaceNotFound for a soft-deleted keyspace, which can still be recovered.
+var ErrKeyspaceDeleted = fmt.Errorf("%w, but a deleted one is still recoverable", ErrNoKeyspace)
 
-// ErrNoKeyspaces is returned by members of versions that have no keyspaces.
-var ErrNoKeyspaces = errors.New("this version has no keyspaces")
+// ErrKeyspacesUnsupported is returned if the members' version does not support keyspaces.
+var ErrNoKeyspaces = errors.New("this version does not support keyspaces")
 
 // MaxClientCABytes is the size limit of KeyspaceSettings.ClientCA.
 const MaxClientCABytes = metastorepb.MaxClientCABytes
 
-// Keyspaces manages the keyspaces of a cluster. Calls are made as the administrator of the
-// default keyspace. All methods may run concurrently.
+// Keyspaces manages the keyspaces of a cluster, as the administrator of the default keyspace. All methods are
+// safe for concurrent use.
 type Keyspaces interface {
-	// Keyspace returns what the cluster has under a name; ErrNoKeyspace if it has nothing, or
-	// ErrKeyspaceDeleted. Only members with a quorum answer.
+	// Keyspace returns the named keyspace, or else ErrKeyspaceNotFound or ErrKeyspaceDeleted. It requires a
+	// quorum.
 	Keyspace(ctx context.Context, endpoints []string, name string) (Keyspace, error)
-	// CreateKeyspace returns when the keyspace can be used. It succeeds if there is one already,
-	// whose settings then stay as they are.
+	// CreateKeyspace returns once the keyspace is usable. If the keyspace already exists, it succeeds and
+	// leaves the settings unchanged.
 	CreateKeyspace(ctx context.Context, endpoints []string, name string, s KeyspaceSettings) error
 	// SetKeyspace changes the settings that differ between from and to.
 	SetKeyspace(ctx context.Context, endpoints []string, name string, from, to KeyspaceSettings) error
-	// DisarmKeyspace ends the alarms of a keyspace, so that a full one takes puts again. If it still has
-	// no room, the next put raises the alarm again.
+	// DisarmKeyspace clears the alarms of a keyspace, so that it accepts puts again. If it is still over its
+	// quota, the next put raises the alarm again.
 	DisarmKeyspace(ctx context.Context, endpoints []string, name string) error
-	// DeleteKeyspace deletes a keyspace with its data. It succeeds if there is none.
+	// DeleteKeyspace deletes a keyspace and its data. It succeeds if the keyspace does not exist.
 	DeleteKeyspace(ctx context.Context, endpoints []string, name string) error
 }
 
-// Keyspace is one store of a cluster.
+// Keyspace is the state of one keyspace, as the members report it.
 type Keyspace struct {
 	Settings KeyspaceSettings
-	// Importing says that it still gets its first contents, and that nobody can use it yet.
+	// Importing is true while the keyspace's initial contents are being imported. It is unusable until then.
 	Importing bool
-	// Revision is its newest revision; 1 if nothing was ever written.
+	// Revision is the current revision, which is 1 if nothing was ever written.
 	Revision int64
-	// UsersRevision changes with every change of users and roles; 0 with older members.
+	// UsersRevision changes with every change to users or roles. Older members report 0.
 	UsersRevision uint64
-	// Keys is how many keys it has.
+	// Keys is the number of keys.
 	Keys      int64
 	SizeBytes int64
-	// QuotaBytes is the quota that applies, with its default; negative for none.
+	// QuotaBytes is the effective quota, after defaulting. It is negative if there is no quota.
 	QuotaBytes int64
-	// Full says that puts are refused because of the quota, and Corrupt that members have different data.
+	// Full and Corrupt are true if the keyspace has a NOSPACE or a CORRUPT alarm.
 	Full, Corrupt bool
 }
 
-// KeyspaceSettings are the limits of a keyspace, and who may use it. 0 is the default of a
-// limit.
+// KeyspaceSettings holds the limits and the access control of a keyspace. A limit of 0 selects the default.
 type KeyspaceSettings struct {
 	QuotaBytes, RequestsPerSecond, Watchers, HistorySeconds int64
-	// ClientCA are the authorities of its clients, as PEM. Without any, whoever may connect to
-	// the members may use the keyspace.
+	// ClientCA is the PEM bundle of the CAs that sign the keyspace's client certificates. If it is empty,
+	// anyone who can connect to the members can use the keyspace.
 	ClientCA []byte
 }
 
-// Equal says that two settings are the same.
+// Equal reports whether two settings are the same.
 func (s KeyspaceSettings) Equal(o KeyspaceSettings) bool {
 	return bytes.Equal(s.ClientCA, o.ClientCA) && s.QuotaBytes == o.QuotaBytes && s.RequestsPerSecond == o.RequestsPerSecond &&
 		s.Watchers == o.Watchers && s.HistorySeconds == o.HistorySeconds
 }
 
-// change returns a request with the settings that differ. Older members refuse settings that
-// they do not know, even if these do not change.
+// diff returns a request with only the settings that differ from the given ones. Older members reject
+// settings that they do not know, even unchanged ones.
 func (s KeyspaceSettings) change(from KeyspaceSettings) *metastorepb.KeyspaceSettings {
 	differing := func(from, to int64) *int64 {
 		if from == to {
@@ -94,7 +93,7 @@ func (s KeyspaceSettings) change(from KeyspaceSettings) *metastorepb.KeyspaceSet
 		HistorySeconds:    differing(from.HistorySeconds, s.HistorySeconds),
 	}
 	if !bytes.Equal(from.ClientCA, s.ClientCA) {
-		out.ClientCa = append([]byte{}, s.ClientCA...) // empty and not nil: no authority
+		out.ClientCa = append([]byte{}, s.ClientCA...) // empty but non-nil, to remove all CAs
 	}
 	return out
 }
@@ -132,8 +131,8 @@ func (e *Etcd) Keyspace(ctx context.Context, endpoints []string, name string) (K
 	return out, nil
 }
 
-// HighestKeyspaceRevision returns the highest revision of the keyspaces other than the default one; 0 if
-// there are none. A member without a quorum responds, too.
+// HighestKeyspaceRevision returns the highest revision of any non-default keyspace, or 0 if there is none. It
+// does not require a quorum.
 func (e *Etcd) HighestKeyspaceRevision(ctx context.Context, endpoints []string) (highest int64, err error) {
 	err = e.manage(ctx, endpoints, func(ctx context.Context, c metastorepb.KeyspacesClient) error {
 		r, err := c.List(ctx, &metastorepb.KeyspaceListRequest{Serializable: true, OmitClientCa: true})
@@ -180,7 +179,7 @@ func (e *Etcd) SetKeyspace(ctx context.Context, endpoints []string, name string,
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("change keyspace %s: %w", name, err)
+		return fmt.Errorf("update keyspace %s: %w", name, err)
 	}
 	return nil
 }
@@ -192,7 +191,7 @@ func (e *Etcd) DisarmKeyspace(ctx context.Context, endpoints []string, name stri
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("end the alarms of keyspace %s: %w", name, err)
+		return fmt.Errorf("disarm the alarms of keyspace %s: %w", name, err)
 	}
 	return nil
 }
@@ -209,7 +208,7 @@ func (e *Etcd) DeleteKeyspace(ctx context.Context, endpoints []string, name stri
 	return nil
 }
 
-// manage makes one call to the members' service for keyspaces.
+// callKeyspaces calls the members' Keyspaces service.
 func (e *Etcd) manage(ctx context.Context, endpoints []string, call func(context.Context, metastorepb.KeyspacesClient) error) error {
 	err := e.administer(ctx, endpoints, func(ctx context.Context, c grpc.ClientConnInterface) error {
 		return call(ctx, metastorepb.NewKeyspacesClient(c))
@@ -220,8 +219,8 @@ func (e *Etcd) manage(ctx context.Context, endpoints []string, call func(context
 	return err
 }
 
-// administer makes calls to the members' own services. If members check users, it logs in first, unless
-// it still has a token.
+// callAsAdmin calls MetaStore's own gRPC services. If authentication is enabled and there is no valid cached
+// token, it logs in and retries.
 func (e *Etcd) administer(ctx context.Context, endpoints []string, call func(context.Context, grpc.ClientConnInterface) error) error {
 	ctx, cancel := context.WithTimeout(ctx, e.options.ChangeTimeout)
 	defer cancel()

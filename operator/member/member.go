@@ -1,13 +1,12 @@
-// Package member holds the few calls that the operator makes to the members of a cluster:
-// listing the members, asking for their status, and the four changes of membership and
-// leadership.
+// Package member is the operator's client for the members of a cluster. It reads their status and the member
+// list, changes membership and leadership, runs maintenance, and manages authentication, keyspaces, Raft
+// groups and feature levels.
 //
-// No call takes longer than its Options allow, and one Look costs one timeout, however many
-// members are dead. A membership list is either linearizable or absent, so the planner never
-// sees an old list from a cut-off member. Between calls, the package keeps only the tokens
-// that members gave it for a password.
+// Every call is bounded by a timeout in Options, and Observe costs one timeout regardless of how many members
+// are down. A member list is either linearizable or absent, so the planner never sees a stale list from a
+// partitioned member. The only state kept between calls is a cache of auth tokens.
 //
-// The controller calls it; the planner sees only values made from its answers.
+// Only controllers call this package. Planners see just the values derived from its results.
 package member
 
 import (
@@ -19,22 +18,21 @@ import (
 	"strings"
 )
 
-// ErrNotFound is returned by Promote, Remove and MoveLeader when the cluster
-// has no member with that ID; for Remove the caller may take it as done.
+// ErrNotFound is returned by Promote, Remove and MoveLeader if the cluster has no member with that ID. The
+// caller of Remove may treat it as success.
 var ErrNotFound = errors.New("member not found")
 
-// ErrNotReady means that the cluster has refused a change for a reason that normally passes: a
-// learner has not caught up, a voter has only just connected, or the leader is changing. Nothing
-// was changed, and the caller should retry.
+// ErrNotReady means that the cluster rejected a change for a transient reason: a learner has not caught up, a
+// voter has only just connected, or the leader is changing. Nothing was changed, and the caller should retry.
 var ErrNotReady = errors.New("not ready")
 
-// ErrNoRoom is returned by Defragment when the member's volume has no room for it.
+// ErrVolumeFull is returned by Defragment if the member's volume has too little free space.
 var ErrNoRoom = errors.New("the volume is too full")
 
-// ID identifies a member; the cluster assigns it at AddLearner. Never 0.
+// ID identifies a member. The cluster assigns it in AddLearner, and it is never 0.
 type ID uint64
 
-// Member is one row of the membership list.
+// Member is one entry of the member list.
 type Member struct {
 	ID ID
 	// Name is empty until the member has started for the first time.
@@ -48,45 +46,45 @@ type Member struct {
 type Status struct {
 	ID        ID
 	ClusterID uint64
-	// Leader is the member that this one follows; 0 when it knows of none.
+	// Leader is the current leader according to this member, or 0 if it knows none.
 	Leader  ID
 	Learner bool
-	// Version is MetaStore's own; empty when the server does not tell.
+	// Version is the MetaStore version, or empty if the server does not report it.
 	Version string
 	// RaftIndex is the highest committed index that the member knows.
 	RaftIndex uint64
 	// AppliedIndex never exceeds RaftIndex.
 	AppliedIndex uint64
 	RaftTerm     uint64
-	// LogTerm and LogIndex are the last entry of the member's log; 0 where the
-	// server does not tell.
+	// LogTerm and LogIndex identify the last entry of the member's Raft log. They are 0 if the server does
+	// not report them.
 	LogTerm, LogIndex uint64
-	// OtherLogs has the same for each further Raft group of the member, by the group's ID; nil where the
-	// server does not tell.
+	// GroupLogs holds the last log entry of each additional Raft group, by group ID. It is nil if the server
+	// does not report them.
 	OtherLogs map[int]LogEnd
-	// Settings are the settings that the member runs with, as JSON: goMemLimitBytes and rocksdb,
-	// with fields named as in EffectiveTuning. Empty when the server does not tell.
+	// Settings is the member's effective configuration as JSON: goMemLimitBytes and rocksdb, with the field
+	// names of EffectiveTuning. It is empty if the server does not report it.
 	Settings    string
 	DBSizeBytes int64
 	// DBUsedBytes is the part of DBSizeBytes that is in use.
 	DBUsedBytes int64
-	// QuotaBytes is how large the data may grow.
+	// QuotaBytes is the backend quota.
 	QuotaBytes int64
 	// Revision is the newest revision of the default keyspace.
 	Revision int64
-	// Written is a text that changes with every other write: to the keys of other keyspaces, and
-	// to users and roles. Empty when the server does not tell.
+	// WriteFingerprint is an opaque value that changes with every write that Revision does not cover: writes
+	// to other keyspaces, and to users and roles. It is empty if the server does not report it.
 	Written string
 	// Alarms are the whole cluster's alarms, as this member knows them.
 	Alarms []Alarm
-	// Compacted says that no older revision than the newest is left. It is asked
-	// for only while there is a NOSPACE alarm.
+	// Compacted is true if all history before the current revision has been compacted. It is checked only
+	// while there is a NOSPACE alarm.
 	Compacted bool
-	// Errors are the alarms and faults that the member reports.
+	// Errors are the alarms and other errors that the member reports.
 	Errors []string
 }
 
-// LogEnd is the last entry of a log.
+// LogEnd identifies the last entry of a Raft log.
 type LogEnd struct{ Term, Index uint64 }
 
 // The types of alarms, as etcd names them.
@@ -101,35 +99,34 @@ type Alarm struct {
 	Member ID
 }
 
-// View is one look at a cluster.
+// View is the result of observing a cluster once.
 type View struct {
 	// Members is the linearizable membership list, sorted by ID; empty exactly
 	// when ListErr is set.
 	Members []Member
-	// ClusterID is the cluster that they belong to.
+	// ClusterID is the ID of the cluster that Members belong to.
 	ClusterID uint64
-	// ListErr says why there is no list: no member could confirm it with a
-	// quorum in time.
+	// ListErr is set if no member could confirm the member list with a quorum in time.
 	ListErr error
-	// Status has an entry for each endpoint that answered.
+	// Status has an entry for each endpoint that responded.
 	Status map[string]Status
-	// Errs has an entry for each endpoint that did not.
+	// Errs has an entry for each endpoint that did not respond.
 	Errs map[string]error
 	Auth Auth
 }
 
-// Credentials identify the operator to members. The zero value is for members that check
-// nobody.
+// Credentials authenticate the operator to the members. The zero value is for clusters without TLS and
+// authentication.
 type Credentials struct {
-	// TLS is used for https endpoints; nil for the system's authorities.
+	// TLS is used for https endpoints. If it is nil, the system's root CAs are used.
 	TLS *tls.Config
-	// Cluster identifies the cluster; no other one ever has the same text.
+	// Cluster is the key for cached tokens. It must be unique to the cluster.
 	Cluster string
-	// Root lists possible passwords of the user root. They are tried in order.
+	// RootPasswords lists the candidate passwords of the root user. They are tried in order.
 	Root []string
 }
 
-// Alarms returns the alarms that any answering member knows, sorted.
+// Alarms returns the sorted union of the alarms that the responding members report.
 func (v View) Alarms() []Alarm {
 	var out []Alarm
 	for _, s := range v.Status {
@@ -143,7 +140,7 @@ func (v View) Alarms() []Alarm {
 	return out
 }
 
-// Revision returns the newest revision that any answering member has.
+// Revision returns the highest revision that any responding member reports.
 func (v View) Revision() int64 {
 	var newest int64
 	for _, s := range v.Status {
@@ -152,8 +149,8 @@ func (v View) Revision() int64 {
 	return newest
 }
 
-// Written joins what the answering members report about writes that Revision does not cover.
-// It changes with every such write, and also if a member is behind.
+// WriteFingerprint combines the fingerprints of the responding members. It changes with every write that
+// Revision does not cover, and also if a member is lagging.
 func (v View) Written() string {
 	var all []string
 	for _, s := range v.Status {
@@ -163,30 +160,29 @@ func (v View) Written() string {
 	return strings.Join(slices.Compact(all), ".")
 }
 
-// Access connects the operator to the members of a cluster. All methods may run concurrently.
-// Endpoints are client URLs; a call that changes the cluster tries them one after the other
-// until a member accepts it.
+// Client is the operator's interface to the members of a cluster. All methods are safe for concurrent use.
+// Endpoints are client URLs. A call that changes the cluster tries them in turn until a member accepts it.
 type Access interface {
 	Users
 	Groups
 	Upgrades
-	// Look asks every endpoint at once.
+	// Observe queries all endpoints concurrently.
 	Look(ctx context.Context, endpoints []string) View
 	// AddLearner returns when the change is committed.
 	AddLearner(ctx context.Context, endpoints []string, peerURL string) (ID, error)
-	// UpdatePeerURL changes where the others reach a member.
+	// UpdatePeerURL changes the peer URL of a member.
 	UpdatePeerURL(ctx context.Context, endpoints []string, id ID, peerURL string) error
-	// Promote makes a learner a voter; ErrNotReady while it lags.
+	// Promote promotes a learner to a voter. It returns ErrNotReady while the learner is lagging.
 	Promote(ctx context.Context, endpoints []string, id ID) error
-	// Remove takes a member out of the cluster for ever.
+	// Remove permanently removes a member from the cluster.
 	Remove(ctx context.Context, endpoints []string, id ID) error
-	// MoveLeader asks the leader, at its own endpoint, to hand over.
+	// MoveLeader transfers leadership. It must be sent to the leader's own endpoint.
 	MoveLeader(ctx context.Context, leaderEndpoint string, to ID) error
-	// Compact gives up all history before a revision. It succeeds if that is gone already.
+	// Compact discards the history before a revision. It succeeds if that history is already compacted.
 	Compact(ctx context.Context, endpoints []string, revision int64) error
-	// Defragment makes the member at the endpoint return free space to its volume. If the member
-	// was reached, the call succeeds even at its time limit, since the member goes on by itself.
-	// It returns ErrNoRoom if the volume has no room for a defragmentation.
+	// Defragment makes the member at the endpoint reclaim unused space. If the member was reached, a timeout
+	// counts as success, because the defragmentation continues in the background. It returns ErrVolumeFull if
+	// the volume has too little free space.
 	Defragment(ctx context.Context, endpoint string) error
 	// Disarm clears an alarm.
 	Disarm(ctx context.Context, endpoints []string, a Alarm) error

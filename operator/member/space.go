@@ -15,7 +15,7 @@ import (
 	"google.golang.org/protobuf/encoding/prototext"
 )
 
-// alarms parses the alarms among a member's errors.
+// parseAlarms extracts the alarms from the errors in a member's status.
 func alarms(texts []string) []Alarm {
 	var out []Alarm
 	for _, text := range texts {
@@ -27,8 +27,8 @@ func alarms(texts []string) []Alarm {
 	return out
 }
 
-// compacted asks whether the revision before the newest is gone, but only during a
-// NOSPACE alarm. An unclear answer counts as no: another compaction does no harm.
+// isFullyCompacted reports whether the revision before the current one is compacted. It checks only during a
+// NOSPACE alarm. An inconclusive response counts as false, because another compaction is harmless.
 func compacted(ctx context.Context, c *clientv3.Client, s Status) bool {
 	if !slices.ContainsFunc(s.Alarms, func(a Alarm) bool { return a.Type == NoSpace }) || s.Revision < 2 {
 		return false
@@ -37,18 +37,17 @@ func compacted(ctx context.Context, c *clientv3.Client, s Status) bool {
 	return errors.Is(err, rpctypes.ErrCompacted)
 }
 
-// goesOn says that a call has only run out of time: the member was reached, and does what
-// it was asked for.
+// continuesInBackground reports whether a request merely timed out after it reached the member, which then
+// continues the operation.
 func goesOn(ctx context.Context, c *clientv3.Client, err error) bool {
 	ranOut := errors.Is(err, context.DeadlineExceeded) || grpcstatus.Code(err) == codes.DeadlineExceeded
-	// The member may notice the deadline first, and end the call. Its answer can come before gRPC
-	// says that the connection is ready.
+	// The member may notice the deadline first and fail the RPC. That response can arrive before gRPC reports
+	// the connection as ready.
 	answered := ctx.Err() == nil
 	return ranOut && (answered || c.ActiveConnection().GetState() == connectivity.Ready)
 }
 
-// Compact implements Access. It waits until the rows are deleted, up to the time limit
-// of a call.
+// Compact implements Client. It waits for the physical compaction, for at most ChangeTimeout.
 func (e *Etcd) Compact(ctx context.Context, endpoints []string, revision int64) error {
 	err := e.change(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
 		_, err := c.Compact(ctx, revision, clientv3.WithCompactPhysical())
@@ -63,8 +62,8 @@ func (e *Etcd) Compact(ctx context.Context, endpoints []string, revision int64) 
 	return nil
 }
 
-// Defragment implements Access. It uses the connection of the client, whose own method
-// makes another one.
+// Defragment implements Client. It calls the RPC on the existing connection, because clientv3's own method
+// would dial another one.
 func (e *Etcd) Defragment(ctx context.Context, endpoint string) error {
 	err := e.change(ctx, []string{endpoint}, func(ctx context.Context, c *clientv3.Client) error {
 		_, err := pb.NewMaintenanceClient(c.ActiveConnection()).Defragment(ctx, &pb.DefragmentRequest{})
@@ -72,7 +71,7 @@ func (e *Etcd) Defragment(ctx context.Context, endpoint string) error {
 		switch {
 		case goesOn(ctx, c, err):
 			return nil
-		case grpcstatus.Code(err) == codes.ResourceExhausted: // etcd's own errors have no such code here
+		case grpcstatus.Code(err) == codes.ResourceExhausted: // etcd never returns this code for Defragment
 			return fmt.Errorf("%w: %s", ErrNoRoom, grpcstatus.Convert(err).Message())
 		}
 		return err
@@ -83,7 +82,7 @@ func (e *Etcd) Defragment(ctx context.Context, endpoint string) error {
 	return nil
 }
 
-// Disarm implements Access.
+// Disarm implements Client.
 func (e *Etcd) Disarm(ctx context.Context, endpoints []string, a Alarm) error {
 	err := e.change(ctx, endpoints, func(ctx context.Context, c *clientv3.Client) error {
 		_, err := c.AlarmDisarm(ctx, &clientv3.AlarmMember{MemberID: uint64(a.Member), Alarm: pb.AlarmType(pb.AlarmType_value[a.Type])})

@@ -36,7 +36,7 @@ func (e *Etcd) FeatureLevels(ctx context.Context, endpoints []string) (FeatureLe
 		r, err = metastorepb.NewUpgradesClient(c).Status(ctx, &metastorepb.UpgradeStatusRequest{})
 		return err
 	})
-	if errors.Is(err, ErrNoKeyspaces) { // administer's error for any service that is not implemented
+	if errors.Is(err, ErrNoKeyspaces) { // callAsAdmin returns this for any unimplemented service
 		return FeatureLevels{Used: firstLevel, Supported: firstLevel}, nil
 	}
 	if err != nil {

@@ -1,5 +1,5 @@
-// Package membertest imitates the members of a cluster, for tests of whoever calls
-// package member. No production code imports it.
+// Package membertest provides fake cluster members for tests of code that uses package member. Production
+// code does not import it.
 package membertest
 
 import (
@@ -15,34 +15,32 @@ import (
 	"metastore.io/metastore/operator/member"
 )
 
-// Version is the version that faked members report.
+// Version is the version that fake members report.
 const Version = "1.4.0"
 
-// Fake is a cluster in memory that keeps etcd's membership rules: one identity
-// a member for ever, a quorum for every change, learners that must catch up
-// before they vote. Tests drive its processes with Start, Stop and Wipe, and
-// make its answers fail with Fail. Endpoints are told apart by their host's
-// first label, which is the name of the pod.
+// Fake is an in-memory cluster that enforces etcd's membership rules: member IDs are never reused, every
+// change needs a quorum, and learners must catch up before they are promoted. Tests control its processes
+// with Start, Stop and Wipe, and inject errors with Fail. An endpoint is identified by the first label of its
+// host, which is the pod's name.
 type Fake struct {
 	mu        sync.Mutex
 	clusterID uint64
 	nextID    member.ID
 	committed uint64
-	// elsewhere counts the writes to other keyspaces.
+	// otherKeyspaceWrites counts the writes to non-default keyspaces.
 	elsewhere int
 	leader    member.ID
 	members   map[member.ID]*member.Member
-	// removed remembers identities that must never come back.
+	// removed holds the IDs of removed members, which must never rejoin.
 	removed map[member.ID]bool
-	// disks are the members whose data a volume holds, by the volume's identity.
+	// disks maps each volume to the member whose data it holds.
 	disks map[string]member.ID
-	// running are the members whose servers run, by pod.
+	// running maps each pod with a running server to its member.
 	running map[string]member.ID
 	applied map[member.ID]uint64
-	// forced are the words of the last recovery that volumes were started with.
+	// recoveryIDs maps each volume to the last recovery ID that it was started with.
 	forced map[string]string
-	// tokens holds the cluster tokens of volumes. before holds the data that restores have
-	// replaced there.
+	// tokens maps each volume to its cluster token, and preRestore to the data that a restore has replaced.
 	tokens  map[string]string
 	before  map[string]*before
 	lagging map[string]bool
@@ -50,7 +48,7 @@ type Fake struct {
 	fail    func(call string) error
 	users   users
 	groups  groups
-	// upgradeUnfinished says that the cluster is below the feature level of its members.
+	// upgradeUnfinished is true if the cluster's feature level is below that of its members.
 	upgradeUnfinished bool
 	changes           []string
 	ports             map[string]peerPort
@@ -59,10 +57,10 @@ type Fake struct {
 
 var _ member.Access = (*Fake)(nil)
 
-// Exit says how a faked process ended; 0 means that it runs.
+// ExitCode is the exit code of a fake server, or Running.
 type Exit int
 
-// The server's exit codes that the fake gives.
+// The server exit codes that the fake can return.
 const (
 	Running     Exit = 0
 	ExitOther   Exit = 1
@@ -80,9 +78,8 @@ func NewFake() *Fake {
 	}
 }
 
-// Start starts a server. volume is the identity of its data volume, and peerURL its
-// own address. seed tells it to begin a new cluster, and force, the word of a
-// recovery, to forget all other members.
+// Start starts a server in a pod. volume identifies its data volume, and peerURL is its own peer URL. If seed
+// is true, the server bootstraps a new cluster. A new recoveryID makes it force a new cluster.
 func (f *Fake) Start(pod, volume, peerURL string, seed bool, force string) Exit {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -111,7 +108,7 @@ func (f *Fake) Start(pod, volume, peerURL string, seed bool, force string) Exit 
 	case m == nil || len(f.running) == 0:
 		return ExitOther
 	case m.Name != "":
-		return ExitEmpty // any member that runs tells so
+		return ExitEmpty // any running member reports that this one has started before
 	case !f.quorum():
 		return ExitOther
 	}
@@ -120,7 +117,7 @@ func (f *Fake) Start(pod, volume, peerURL string, seed bool, force string) Exit 
 	return f.serve(pod, m)
 }
 
-// forget makes a member the only one. Data that it did not have are lost.
+// forceNewCluster makes survivor the only member. Entries that it had not applied are lost.
 func (f *Fake) forget(survivor *member.Member) {
 	for id := range f.members {
 		if id != survivor.ID {
@@ -134,7 +131,7 @@ func (f *Fake) forget(survivor *member.Member) {
 	f.elect()
 }
 
-// Stop ends the process of a pod; its data stays.
+// Stop stops the server in a pod, and keeps its data.
 func (f *Fake) Stop(pod string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -149,14 +146,14 @@ func (f *Fake) Wipe(volume string) {
 	delete(f.disks, volume)
 }
 
-// Lag keeps a pod's member behind, or lets it catch up.
+// Lag makes a pod's member fall behind, or lets it catch up.
 func (f *Fake) Lag(pod string, on bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.lagging[pod] = on
 }
 
-// Write commits n entries, as clients do; it reports false without a quorum.
+// Write commits n client writes. It returns false if there is no quorum.
 func (f *Fake) Write(n uint64) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -167,44 +164,43 @@ func (f *Fake) Write(n uint64) bool {
 	return true
 }
 
-// WriteElsewhere writes to another keyspace than the default one, as clients do.
+// WriteOtherKeyspace simulates a client write to a non-default keyspace.
 func (f *Fake) WriteElsewhere() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.elsewhere++
 }
 
-// Fail makes every call ask fn first; call is "look POD", "add", "promote",
-// "remove" or "move". A nil fn ends it.
+// Fail installs a hook that can fail each call. call is, for example, "look POD", "add", "promote", "remove"
+// or "move". A nil fn removes the hook.
 func (f *Fake) Fail(fn func(call string) error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.fail = fn
 }
 
-// Changes returns what has changed the membership or the leadership, in order.
+// Changes returns the log of the changes to the cluster, in order.
 func (f *Fake) Changes() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Clone(f.changes)
 }
 
-// Ready says whether the server in a pod would pass a linearizable probe.
+// Ready reports whether the server in a pod would pass a linearizable readiness probe.
 func (f *Fake) Ready(pod string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.members[f.running[pod]] != nil && f.leader != 0 && !f.space.corrupt()
 }
 
-// Alive says whether the server in a pod runs. The server of a removed member ends
-// by itself.
+// Alive reports whether the server in a pod is running. The server of a removed member exits by itself.
 func (f *Fake) Alive(pod string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.members[f.running[pod]] != nil
 }
 
-// Leader returns the name of the leading pod; empty when there is none.
+// Leader returns the name of the leader's pod, or "" if there is no leader.
 func (f *Fake) Leader() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -214,10 +210,10 @@ func (f *Fake) Leader() string {
 	return ""
 }
 
-// ClusterID returns the cluster's identity.
+// ClusterID returns the cluster ID.
 func (f *Fake) ClusterID() uint64 { return f.clusterID }
 
-// Look implements member.Access.
+// Observe implements member.Client.
 func (f *Fake) Look(_ context.Context, endpoints []string) member.View {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -242,7 +238,7 @@ func (f *Fake) Look(_ context.Context, endpoints []string) member.View {
 	return f.guard(v, endpoints)
 }
 
-// AddLearner implements member.Access.
+// AddLearner implements member.Client.
 func (f *Fake) AddLearner(_ context.Context, _ []string, peerURL string) (member.ID, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -257,7 +253,7 @@ func (f *Fake) AddLearner(_ context.Context, _ []string, peerURL string) (member
 	return m.ID, nil
 }
 
-// Promote implements member.Access.
+// Promote implements member.Client.
 func (f *Fake) Promote(_ context.Context, _ []string, id member.ID) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -276,7 +272,7 @@ func (f *Fake) Promote(_ context.Context, _ []string, id member.ID) error {
 	return nil
 }
 
-// Remove implements member.Access.
+// Remove implements member.Client.
 func (f *Fake) Remove(_ context.Context, _ []string, id member.ID) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -294,7 +290,7 @@ func (f *Fake) Remove(_ context.Context, _ []string, id member.ID) error {
 	return nil
 }
 
-// MoveLeader implements member.Access.
+// MoveLeader implements member.Client.
 func (f *Fake) MoveLeader(_ context.Context, leaderEndpoint string, to member.ID) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -377,7 +373,7 @@ func (f *Fake) byPeer(peerURL string) *member.Member {
 
 func (f *Fake) alive(m *member.Member) bool { return m.Name != "" && f.running[m.Name] == m.ID }
 
-// quorum says whether more than half of the voters run.
+// hasQuorum reports whether a majority of the voters is running.
 func (f *Fake) quorum() bool {
 	voters, up := 0, 0
 	for _, m := range f.members {
@@ -392,7 +388,7 @@ func (f *Fake) quorum() bool {
 	return up > voters/2
 }
 
-// elect keeps the leader while it can lead, and else takes the lowest voter.
+// elect keeps the current leader if possible, and otherwise elects the running voter with the lowest ID.
 func (f *Fake) elect() {
 	if !f.quorum() {
 		f.leader = 0
@@ -413,7 +409,7 @@ func (f *Fake) note(format string, args ...any) {
 	f.changes = append(f.changes, fmt.Sprintf(format, args...))
 }
 
-// host is the first label of a URL's host: the pod's name.
+// podFromURL returns the first label of a URL's host, which is the pod's name.
 func host(rawURL string) string {
 	u, err := url.Parse(rawURL)
 	if err != nil {

@@ -10,22 +10,22 @@ import (
 	"metastore.io/metastore/operator/member"
 )
 
-// groups are the Raft groups of the fake, with the keyspaces that clients write to.
+// groups holds the fake's Raft groups, and the keyspaces that clients write to.
 type groups struct {
-	// further is how many groups there are beside the first one.
+	// additional is the number of groups other than the first.
 	further   int
 	keyspaces []member.PlacedKeyspace
-	// writes has the writes per second of each keyspace.
+	// writes is the write rate of each keyspace, per second.
 	writes  map[string]int64
 	seconds map[member.ID]float64
-	// slow is how often a move says that it is still under way.
+	// slowMoveCalls is how many more calls to MoveKeyspace report that the move is in progress.
 	slow int
 }
 
-// fullLeader is how many writes a second take all processors of a leader.
+// leaderMaxWritesPerSecond is the write rate that saturates a leader's CPUs.
 const fullLeader = 10_000
 
-// Host adds a keyspace to the first group, whose clients write so often in a second.
+// AddKeyspace adds a keyspace to the first group, with the given write rate per second.
 func (f *Fake) Host(name string, writes int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -36,7 +36,7 @@ func (f *Fake) Host(name string, writes int64) {
 	f.groups.writes[name] = writes
 }
 
-// Serve lets the clients of keyspaces write for some time.
+// Serve simulates client writes to all keyspaces for the given duration.
 func (f *Fake) Serve(d time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -48,14 +48,14 @@ func (f *Fake) Serve(d time.Duration) {
 	}
 }
 
-// MoveSlowly makes the next move take so many calls more.
+// MoveSlowly makes the next move take the given number of additional calls.
 func (f *Fake) MoveSlowly(calls int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.groups.slow = calls
 }
 
-// Placed returns the group of each keyspace.
+// Placement returns the group of each keyspace.
 func (f *Fake) Placed() map[string]uint32 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -66,14 +66,14 @@ func (f *Fake) Placed() map[string]uint32 {
 	return out
 }
 
-// leaderOf spreads the leaders of the groups over the members.
+// leaderOf returns a group's leader. Leaders are distributed round-robin over the members.
 func (f *Fake) leaderOf(group uint32) member.ID {
 	all := slices.Sorted(maps.Keys(f.members))
 	first := max(0, slices.Index(all, f.leader))
 	return all[(first+int(group)-member.FirstGroup)%len(all)]
 }
 
-// Work implements member.Groups.
+// Load implements member.Groups.
 func (f *Fake) Work(_ context.Context, endpoints map[member.ID]string) (member.Work, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -9,7 +9,7 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// EndDeleted ends the time in which deleted keyspaces can come back.
+// PurgeDeleted permanently removes all soft-deleted keyspaces.
 func EndDeleted(ctx context.Context, endpoints []string, config *tls.Config) error {
 	c, err := clientv3.New(clientv3.Config{Endpoints: endpoints, TLS: config})
 	if err != nil {

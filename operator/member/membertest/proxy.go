@@ -65,7 +65,7 @@ func (p *Proxy) CopyKeyspace(from, to string) {
 	p.keyspaces[to].Name = to
 }
 
-// tunnels is a listener that answers the CONNECT request at the start of each connection.
+// tunnels is a listener that handles the CONNECT request at the start of each connection.
 type tunnels struct{ net.Listener }
 
 func (t tunnels) Accept() (net.Conn, error) {

@@ -2,7 +2,7 @@ package membertest
 
 import "metastore.io/metastore/operator/member"
 
-// before holds the data that a restore has replaced.
+// preRestoreState holds the data that a restore has replaced.
 type before struct {
 	clusterID uint64
 	committed uint64
@@ -12,9 +12,8 @@ type before struct {
 	users     users
 }
 
-// Restore fills a volume as a restore does: with the only member of a new cluster
-// that has this revision and token. The old content is kept for Undo. No member
-// may run meanwhile.
+// Restore simulates a restore to a volume, which then holds the only member of a new cluster with this
+// revision and token. The previous content is kept for Undo. No member may be running.
 func (f *Fake) Restore(volume, pod, peerURL, token string, revision uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -32,7 +31,7 @@ func (f *Fake) Restore(volume, pod, peerURL, token string, revision uint64) {
 	f.disks[volume], f.tokens[volume], f.committed = m.ID, token, revision
 }
 
-// Undo puts back what Restore has replaced.
+// Undo rolls back Restore.
 func (f *Fake) Undo(volume string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -49,7 +48,7 @@ func (f *Fake) Undo(volume string) {
 	}
 }
 
-// Finish gives up what Restore has replaced.
+// Finish discards the data that Restore has replaced.
 func (f *Fake) Finish(volume string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -57,8 +56,8 @@ func (f *Fake) Finish(volume string) {
 	f.note("finish")
 }
 
-// Like the server, Token compares the token in a member's settings with the token of the
-// volume's first start.
+// CheckToken compares the token in a member's configuration with the token from the volume's first start, as
+// the server does.
 func (f *Fake) Token(volume, token string) Exit {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -8,13 +8,13 @@ import (
 	"metastore.io/metastore/operator/member"
 )
 
-// space are the members' sizes and the alarms.
+// space holds the members' database sizes and the alarms.
 type space struct {
-	// sizes, used and quotas are by member.
+	// sizes, used and quotas are in bytes, per member.
 	sizes, used, quotas map[member.ID]int64
 	alarms              []member.Alarm
 	compacted           bool
-	// live is the used space without the history.
+	// live is the space in use after a full compaction.
 	live int64
 }
 
@@ -22,8 +22,8 @@ func newSpace() space {
 	return space{sizes: map[member.ID]int64{}, used: map[member.ID]int64{}, quotas: map[member.ID]int64{}}
 }
 
-// Fill brings every member to a size in bytes, of which live are keys and the
-// rest history, and raises NOSPACE for the leader.
+// Fill sets every member's database to size bytes, of which live are current keys and the rest is history. It
+// raises a NOSPACE alarm for the leader.
 func (f *Fake) Fill(size, live int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -47,14 +47,14 @@ func (f *Fake) raise(a member.Alarm) {
 	}
 }
 
-// Quota sets the quota that the server in a pod has read at its start.
+// SetQuota sets the quota that the server in a pod has read at startup.
 func (f *Fake) Quota(pod string, bytes int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.space.quotas[f.running[pod]] = bytes
 }
 
-// Compact implements member.Access.
+// Compact implements member.Client.
 func (f *Fake) Compact(context.Context, []string, int64) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -69,7 +69,7 @@ func (f *Fake) Compact(context.Context, []string, int64) error {
 	return nil
 }
 
-// Defragment implements member.Access.
+// Defragment implements member.Client.
 func (f *Fake) Defragment(_ context.Context, endpoint string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -85,7 +85,7 @@ func (f *Fake) Defragment(_ context.Context, endpoint string) error {
 	return nil
 }
 
-// Disarm implements member.Access.
+// Disarm implements member.Client.
 func (f *Fake) Disarm(_ context.Context, _ []string, a member.Alarm) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -97,8 +97,7 @@ func (f *Fake) Disarm(_ context.Context, _ []string, a member.Alarm) error {
 	return nil
 }
 
-// corrupt tells whether there is a CORRUPT alarm. No member passes its probes during this
-// alarm.
+// corrupt reports whether there is a CORRUPT alarm, during which no member passes its probes.
 func (s *space) corrupt() bool {
 	return slices.ContainsFunc(s.alarms, func(a member.Alarm) bool { return a.Type == member.Corrupt })
 }

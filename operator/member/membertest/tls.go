@@ -9,11 +9,11 @@ import (
 	"metastore.io/metastore/operator/member"
 )
 
-// peerPort says which connections a server accepts from peers.
+// peerPort describes whether a server accepts plaintext and TLS connections from peers.
 type peerPort struct{ plain, secure bool }
 
-// Listen sets which connections the server that is about to start in a pod accepts
-// from peers; by default only plain ones. A server that accepts TLS can also dial it.
+// Listen sets which peer connections the next server in a pod accepts. The default is plaintext only. A
+// server that accepts TLS can also dial with TLS.
 func (f *Fake) Listen(pod string, plain, secure bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -23,15 +23,15 @@ func (f *Fake) Listen(pod string, plain, secure bool) {
 	f.ports[pod] = peerPort{plain, secure}
 }
 
-// CutOff returns the moments in which a running member could not be reached by
-// another at its peer URL.
+// ReachabilityFailures returns every occasion on which a running member could not reach another at its peer
+// URL.
 func (f *Fake) CutOff() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Clone(f.cutOff)
 }
 
-// UpdatePeerURL implements member.Access.
+// UpdatePeerURL implements member.Client.
 func (f *Fake) UpdatePeerURL(_ context.Context, _ []string, id member.ID, peerURL string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -49,7 +49,7 @@ func (f *Fake) UpdatePeerURL(_ context.Context, _ []string, id member.ID, peerUR
 	return nil
 }
 
-// connect notes which running members cannot reach each other.
+// checkReachability records which running members cannot reach each other.
 func (f *Fake) connect() {
 	for _, m := range f.members {
 		if !f.alive(m) {

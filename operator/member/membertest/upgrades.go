@@ -6,7 +6,7 @@ import (
 	"metastore.io/metastore/operator/member"
 )
 
-// NewestLevel is the newest feature level that faked members support.
+// NewestLevel is the newest feature level that fake members support.
 const NewestLevel = 9
 
 // SetUpgradeFinished sets whether the cluster uses NewestLevel, as it does at first, or the level below.

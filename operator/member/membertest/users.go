@@ -8,7 +8,7 @@ import (
 	"metastore.io/metastore/operator/member"
 )
 
-// users are the settings of authentication.
+// authState is the fake's authentication state.
 type users struct {
 	enabled  bool
 	password string
@@ -16,21 +16,21 @@ type users struct {
 	offered []string
 }
 
-// SignIn sets the passwords with which later calls are made.
+// SignIn sets the passwords that later calls authenticate with.
 func (f *Fake) SignIn(passwords []string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.users.offered = passwords
 }
 
-// SetUsers changes authentication as somebody else would, beside the operator.
+// SetAuth changes the authentication state as a client other than the operator would.
 func (f *Fake) SetUsers(enabled bool, password string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.users.enabled, f.users.password = enabled, password
 }
 
-// Users tells whether users are checked, and root's password.
+// Auth returns whether authentication is enabled, and the root password.
 func (f *Fake) Users() (enabled bool, password string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -41,7 +41,7 @@ func (f *Fake) signedIn() bool {
 	return !f.users.enabled || slices.Contains(f.users.offered, f.users.password)
 }
 
-// guard takes the answers out of a view where members refuse the operator.
+// enforceAuth removes the responses from a view if the members reject the operator's credentials.
 func (f *Fake) guard(v member.View, endpoints []string) member.View {
 	v.Auth = member.Auth{Known: v.ListErr == nil, Enabled: f.users.enabled}
 	if f.users.enabled && f.signedIn() {
@@ -57,17 +57,17 @@ func (f *Fake) guard(v member.View, endpoints []string) member.View {
 	return refused
 }
 
-// EnableAuth implements member.Access.
+// EnableAuth implements member.Client.
 func (f *Fake) EnableAuth(_ context.Context, _ []string, password string) error {
 	return f.changeUsers("enable auth", users{enabled: true, password: password})
 }
 
-// DisableAuth implements member.Access.
+// DisableAuth implements member.Client.
 func (f *Fake) DisableAuth(context.Context, []string) error {
 	return f.changeUsers("disable auth", users{password: f.users.password})
 }
 
-// ChangePassword implements member.Access.
+// ChangePassword implements member.Client.
 func (f *Fake) ChangePassword(_ context.Context, _ []string, password string) error {
 	return f.changeUsers("change password", users{enabled: true, password: password})
 }
