@@ -1,10 +1,8 @@
-// Package pki makes and checks the certificates of one cluster. It decides how long
-// they are valid, when they are renewed, which certificates from users are unusable,
-// and in which steps members move from one authority to another.
+// Package pki issues and validates the certificates of a cluster. It defines their lifetimes and renewal
+// times, checks user-provided certificates, and plans the steps of a CA rotation.
 //
-// Everything except generating keys is pure: the same pairs and the same time give the
-// same answer. All certificates and keys are PEM. The controller calls this package,
-// and keeps what it returns in Secrets.
+// Everything except key generation is pure: the same inputs and time give the same result. All certificates
+// and keys are PEM-encoded. The controllers store the results in Secrets.
 package pki
 
 import (
@@ -27,41 +25,41 @@ import (
 	"k8s.io/client-go/util/keyutil"
 )
 
-// Lifetimes say how long certificates made here are valid. Each is renewed when a
-// third of its time is left.
+// Lifetimes holds the validity periods of the certificates that this package issues. Each is renewed when a
+// third of its lifetime remains.
 type Lifetimes struct {
 	Authority, Certificate time.Duration
-	// Spread is the longest time until every pod sees a change of a Secret that it mounts.
+	// PropagationDelay is the maximum time until every pod sees a change to a mounted Secret.
 	Spread time.Duration
 }
 
-// DefaultLifetimes are used in production. A kubelet updates mounted Secrets about once
+// DefaultLifetimes returns the lifetimes used in production. The kubelet refreshes mounted Secrets about once
 // a minute.
 func DefaultLifetimes() Lifetimes {
 	return Lifetimes{Authority: 10 * 365 * 24 * time.Hour, Certificate: 90 * 24 * time.Hour, Spread: 3 * time.Minute}
 }
 
-// skew is how far the clocks of two machines may differ.
+// clockSkew is the tolerated difference between the clocks of two machines.
 const skew = 5 * time.Minute
 
-// Pair is a certificate with its key and the authorities that signed it.
+// Pair is a certificate with its private key and the CA bundle that verifies it.
 type Pair struct{ CA, Cert, Key []byte }
 
-// Empty says that the certificate or the key is missing.
+// Empty reports whether the certificate or the key is missing.
 func (p Pair) Empty() bool { return len(p.Cert) == 0 || len(p.Key) == 0 }
 
-// Matches says that the key belongs to the certificate.
+// KeyMatches reports whether the private key belongs to the certificate.
 func (p Pair) Matches() bool {
 	_, err := tls.X509KeyPair(p.Cert, p.Key)
 	return err == nil
 }
 
-// Equal says that two pairs have the same bytes.
+// Equal reports whether two pairs are byte-for-byte identical.
 func (p Pair) Equal(o Pair) bool {
 	return bytes.Equal(p.CA, o.CA) && bytes.Equal(p.Cert, o.Cert) && bytes.Equal(p.Key, o.Key)
 }
 
-// NewAuthority makes a certificate that signs others, and its key.
+// NewCA creates a self-signed CA certificate and its key.
 func NewAuthority(name string, lifetime time.Duration, now time.Time) (Pair, error) {
 	key, serial, err := newKey()
 	if err != nil {
@@ -79,16 +77,16 @@ func NewAuthority(name string, lifetime time.Duration, now time.Time) (Pair, err
 // Request describes the content of a certificate.
 type Request struct {
 	CommonName string
-	// Names are DNS names, and IP addresses as text.
+	// Names are the subject alternative names: DNS names, and IP addresses in text form.
 	Names  []string
 	Usages []x509.ExtKeyUsage
 }
 
-// Issue makes a certificate that the authority signs.
+// Issue creates a certificate signed by ca. The certificate expires no later than the CA.
 func Issue(authority Pair, r Request, lifetime time.Duration, now time.Time) (Pair, error) {
 	signer, err := tls.X509KeyPair(authority.Cert, authority.Key)
 	if err != nil {
-		return Pair{}, fmt.Errorf("read the authority: %w", err)
+		return Pair{}, fmt.Errorf("parse the CA: %w", err)
 	}
 	key, serial, err := newKey()
 	if err != nil {
@@ -118,7 +116,7 @@ func earlier(a, b time.Time) time.Time {
 	return b
 }
 
-// newKey makes the key and the serial number of a certificate.
+// newKey generates the private key and the serial number for a certificate.
 func newKey() (*ecdsa.PrivateKey, *big.Int, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -145,8 +143,8 @@ func encode(t, parent *x509.Certificate, key *ecdsa.PrivateKey, signer crypto.Si
 	return Pair{Cert: text, Key: keyText}, err
 }
 
-// Due says that a certificate made here has to be renewed: it is missing or broken,
-// at most a third of its time is left, or it lacks a name.
+// NeedsRenewal reports whether a certificate from this package has to be reissued: it is missing or
+// malformed, at most a third of its lifetime remains, or it lacks one of the names.
 func Due(certificate []byte, now time.Time, names ...string) bool {
 	leaf, err := first(certificate)
 	if err != nil {
@@ -160,7 +158,7 @@ func Due(certificate []byte, now time.Time, names ...string) bool {
 	return leaf.NotAfter.Sub(now) <= leaf.NotAfter.Sub(leaf.NotBefore)/3
 }
 
-// GoodFor says that a certificate made here has all of these usages.
+// HasUsages reports whether a certificate lists all of the extended key usages.
 func GoodFor(certificate []byte, usages []x509.ExtKeyUsage) bool {
 	leaf, err := first(certificate)
 	if err != nil {
@@ -188,7 +186,7 @@ func hasName(leaf *x509.Certificate, name string) bool {
 	return false
 }
 
-// Lacks returns the names that a certificate does not have. A name may begin with a wildcard.
+// MissingNames returns the names that a certificate does not cover. A name may start with a wildcard.
 func Lacks(certificate []byte, names ...string) []string {
 	leaf, err := first(certificate)
 	if err != nil {
@@ -197,7 +195,7 @@ func Lacks(certificate []byte, names ...string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return leaf.VerifyHostname(name) == nil })
 }
 
-// NotAfter is when a certificate expires; the zero time if there is none.
+// NotAfter returns when a certificate expires, or the zero time if it cannot be parsed.
 func NotAfter(certificate []byte) time.Time {
 	leaf, err := first(certificate)
 	if err != nil {
@@ -206,13 +204,11 @@ func NotAfter(certificate []byte) time.Time {
 	return leaf.NotAfter
 }
 
-// mostWarning is the longest time before its expiry at which a certificate is reported
-// as ending.
+// maxExpiryWarning is the earliest time before its expiry at which a certificate is reported as expiring.
 const mostWarning = 14 * 24 * time.Hour
 
-// Ending says that a certificate is about to expire and should have been renewed
-// already. Regular renewals happen when a third of its time is left, so with a quarter
-// left it is late.
+// ExpiresSoon reports whether a certificate is about to expire and its renewal is overdue. Renewal normally
+// happens with a third of the lifetime remaining, so it is overdue with a quarter.
 func Ending(certificate []byte, now time.Time) bool {
 	leaf, err := first(certificate)
 	if err != nil {
@@ -229,13 +225,12 @@ func first(text []byte) (*x509.Certificate, error) {
 	return all[0], nil
 }
 
-// Judge says why a pair cannot be used, in words that follow "Secret x". It checks
-// the pair for each of the usages and under each of the hosts. It returns nil if the
-// pair is good.
+// Validate checks that a pair is valid for each of the usages and hosts. The error's text is worded to follow
+// "Secret NAME".
 func Judge(p Pair, hosts []string, usages []x509.ExtKeyUsage, now time.Time) error {
 	switch {
 	case len(p.CA) == 0:
-		return errors.New("has no ca.crt; add the certificate of the authority that signed tls.crt")
+		return errors.New("has no ca.crt; add the certificate of the CA that signed tls.crt")
 	case len(p.Cert) == 0:
 		return errors.New("has no tls.crt; add the certificate")
 	case len(p.Key) == 0:
@@ -246,11 +241,11 @@ func Judge(p Pair, hosts []string, usages []x509.ExtKeyUsage, now time.Time) err
 	}
 	chain, err := cert.ParseCertsPEM(p.Cert)
 	if err != nil {
-		return fmt.Errorf("has a tls.crt that is no certificate; replace it: %w", err)
+		return fmt.Errorf("has a tls.crt that is not a valid certificate; replace it: %w", err)
 	}
 	roots, between := x509.NewCertPool(), x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(p.CA) {
-		return errors.New("has a ca.crt without a certificate in PEM; replace it")
+		return errors.New("has a ca.crt that contains no PEM certificate; replace it")
 	}
 	for _, c := range chain[1:] {
 		between.AddCert(c)
@@ -265,8 +260,8 @@ func Judge(p Pair, hosts []string, usages []x509.ExtKeyUsage, now time.Time) err
 	for _, usage := range usages {
 		o := x509.VerifyOptions{Roots: roots, Intermediates: between, CurrentTime: later(now, leaf.NotBefore), KeyUsages: []x509.ExtKeyUsage{usage}}
 		_, err := leaf.Verify(o)
-		if e := (x509.CertificateInvalidError{}); errors.As(err, &e) && e.Reason == x509.Expired { // x509's text has the present time in it
-			return fmt.Errorf("has an authority %q that is valid only from %s to %s; renew it, or check the clocks", e.Cert.Subject.CommonName,
+		if e := (x509.CertificateInvalidError{}); errors.As(err, &e) && e.Reason == x509.Expired { // x509's message contains the current time, so it would change on every reconcile
+			return fmt.Errorf("has a CA %q that is valid only from %s to %s; renew it, or check the clocks", e.Cert.Subject.CommonName,
 				e.Cert.NotBefore.UTC().Format(time.RFC3339), e.Cert.NotAfter.UTC().Format(time.RFC3339))
 		}
 		if err != nil {
@@ -275,7 +270,7 @@ func Judge(p Pair, hosts []string, usages []x509.ExtKeyUsage, now time.Time) err
 	}
 	for _, host := range hosts {
 		if err := leaf.VerifyHostname(host); err != nil {
-			return fmt.Errorf("has a tls.crt that does not name %s; renew it with that DNS name", host)
+			return fmt.Errorf("has a tls.crt that is not valid for %s; reissue it with that DNS name", host)
 		}
 	}
 	return nil
@@ -290,7 +285,7 @@ func later(a, b time.Time) time.Time {
 
 func usageName(u x509.ExtKeyUsage) string {
 	if u == x509.ExtKeyUsageClientAuth {
-		return "a client's (usage client auth)"
+		return "a client certificate (usage client auth)"
 	}
-	return "a server's (usage server auth)"
+	return "a server certificate (usage server auth)"
 }

@@ -9,19 +9,17 @@ import (
 	"k8s.io/client-go/util/cert"
 )
 
-// Published is the certificate that the members have for one port, with its
-// authorities.
+// Published is the certificate and CA bundle that the members currently have for one port.
 type Published struct {
 	Pair
-	// Changed is when the Pair was last written.
+	// ChangedAt is when the Pair was last written.
 	Changed time.Time
 }
 
-// Publish brings the members' certificate one step closer to source. Members see a
-// change one after the other, so a new authority comes in three steps with a Spread
-// between them: all members trust both authorities, then all show the new certificate,
-// then all forget the old authority. If members already trust the authority of a new
-// certificate, they use it at once. changed is false if nothing has to be written now.
+// Publish moves the members' certificate one step closer to source. Members see a Secret change at different
+// times, so a CA is rotated in three steps, PropagationDelay apart: all members trust both CAs, then all
+// present the new certificate, then all drop the old CA. A new certificate from a CA that is already trusted
+// is used immediately. changed is false if nothing has to be written now.
 func Publish(p Published, source Pair, l Lifetimes, now time.Time) (next Published, changed bool) {
 	next = Published{Pair: p.Pair, Changed: now}
 	missing, extra := without(source.CA, p.CA), without(p.CA, source.CA)
@@ -47,8 +45,8 @@ func Publish(p Published, source Pair, l Lifetimes, now time.Time) (next Publish
 	return next, true
 }
 
-// without returns the certificates of bundle that other lacks. Each is encoded again,
-// since bundles written by people may lack the last line break.
+// subtract returns the certificates of bundle that are not in other. Each is re-encoded, because a
+// handwritten bundle may lack the final newline.
 func without(bundle, other []byte) []byte {
 	have, err := cert.ParseCertsPEM(other)
 	if err != nil {
@@ -72,7 +70,7 @@ func without(bundle, other []byte) []byte {
 	return out
 }
 
-// Bundle joins bundles and drops duplicates.
+// Bundle concatenates bundles and drops duplicates.
 func Bundle(bundles ...[]byte) []byte {
 	var out []byte
 	for _, b := range bundles {
@@ -81,7 +79,7 @@ func Bundle(bundles ...[]byte) []byte {
 	return out
 }
 
-// First returns the first certificate of a bundle; nil if there is none.
+// FirstCert returns the first certificate of a bundle, or nil if there is none.
 func First(bundle []byte) []byte {
 	leaf, err := first(bundle)
 	if err != nil {
@@ -107,7 +105,7 @@ func Unexpired(bundle []byte, now time.Time) []byte {
 	return text
 }
 
-// SignedBy says that an authority of the bundle has signed a certificate.
+// SignedBy reports whether a CA in the bundle has signed a certificate.
 func SignedBy(certificate, bundle []byte) bool {
 	leaf, err := first(certificate)
 	if err != nil {

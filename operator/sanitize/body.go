@@ -6,8 +6,8 @@ import (
 	"io"
 )
 
-// body sanitizes a response one object at a time. The events of a watch are passed on as they
-// arrive, and a list, which may have tens of megabytes, is never held in memory.
+// sanitizingBody sanitizes a response one object at a time. Watch events are passed on as they arrive, and a
+// list, which may be tens of megabytes, is never held in memory.
 type body struct {
 	io.Closer
 	decoder *json.Decoder

@@ -17,10 +17,11 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// annotation describes a value that was removed from the spec. It exists only in memory.
+// annotationInvalidValue describes the values that were removed from the spec. It exists only in memory.
 const annotation = "metastore.io/invalid-value"
 
-// Err reports a value that had to be removed from the spec of o, or nil.
+// Err returns an error that describes the values that were removed from the spec of o, or nil if there were
+// none.
 func Err(o metav1.Object) error {
 	if text := o.GetAnnotations()[annotation]; text != "" {
 		return errors.New(text)
@@ -59,7 +60,7 @@ func sanitizeDocument(raw json.RawMessage) (out json.RawMessage, changed bool, e
 		if value, _ := spec.walk(doc.Spec, fieldsOf(kind)["spec"], "spec"); spec.changed {
 			updates["spec"] = value
 		}
-		// The operator rewrites the status, so nobody has to be told of a value that is removed from it.
+		// The operator rewrites the status, so a value that is removed from it need not be reported.
 		if value, _ := status.walk(doc.Status, fieldsOf(kind)["status"], "status"); status.changed {
 			updates["status"] = value
 		}

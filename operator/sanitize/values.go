@@ -18,7 +18,7 @@ import (
 // walker compares generically decoded JSON with the Go type that it will be decoded into.
 type walker struct {
 	changed bool
-	// removed has a sentence for each value that was removed.
+	// removed has a message for each value that was removed.
 	removed []string
 }
 
@@ -88,7 +88,7 @@ func (w *walker) remove(value any, path, allowed string) (_ any, keep bool) {
 	return nil, false
 }
 
-// elementOf returns the type of a struct's field or of a container's elements, or nil.
+// elementType returns the type of a struct's field or of a container's elements, or nil.
 func elementOf(t reflect.Type, name string) reflect.Type {
 	switch t.Kind() {
 	case reflect.Struct:
@@ -100,10 +100,10 @@ func elementOf(t reflect.Type, name string) reflect.Type {
 	}
 }
 
-// fieldCache maps a struct type to the result of fieldsOf.
+// fieldCache maps a struct type to the result of fieldTypes.
 var fieldCache sync.Map
 
-// fieldsOf returns the types of a struct's fields by their JSON names, including inlined fields.
+// fieldTypes returns the types of a struct's fields by their JSON names, including inlined fields.
 func fieldsOf(t reflect.Type) map[string]reflect.Type {
 	if cached, ok := fieldCache.Load(t); ok {
 		return cached.(map[string]reflect.Type)

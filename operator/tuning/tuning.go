@@ -1,11 +1,9 @@
-// Package tuning derives a member's memory settings from its container's limits, and
-// refuses settings that cannot fit. It owns the arithmetic between the spec and the
-// server's flags.
+// Package tuning derives a member's memory settings and backend quota from the spec, and rejects settings
+// that do not fit the container's limits.
 //
-// Derive is pure, and it sets every RocksDB setting. With a memory limit, the
-// caches, the memtables and the Go heap together stay below it. The controller
-// reports the result in status.effectiveTuning and passes it to operator/resources.
-// Nobody else derives a size.
+// Derive is pure, and sets every RocksDB setting. With a memory limit, the caches, the memtables and the Go
+// heap together stay below it. The controller reports the result in status.effectiveTuning and passes it to
+// operator/resources. No other package computes these sizes.
 package tuning
 
 import (
@@ -21,30 +19,29 @@ import (
 const mib = int64(1) << 20
 
 const (
-	// assumedMemoryBytes is the memory for which RocksDB is tuned if the spec has neither a
-	// limit nor a request.
+	// assumedMemoryBytes is the memory that RocksDB is tuned for if the spec has neither a limit nor a
+	// request.
 	assumedMemoryBytes = 1024 * mib
-	// assumedCPUMillis is the same for processors.
+	// assumedCPUMillis is the corresponding assumption for CPU.
 	assumedCPUMillis = 2000
 
-	// nativePercent is the largest share of the memory limit for RocksDB's cache and
-	// memtables. The index of keys and the log's cache need the rest, in the Go heap.
+	// maxNativePercent is the maximum share of the memory limit for RocksDB's block cache and memtables. The
+	// key index and the Raft log cache need the rest, in the Go heap.
 	nativePercent = 60
-	// reservePercent of the memory limit is left for everything else: stacks, RocksDB's
-	// iterators, the allocator's overhead.
+	// reservePercent is the share of the memory limit that is reserved for everything else: stacks, RocksDB
+	// iterators and allocator overhead.
 	reservePercent = 15
-	// dataPercent is the largest share of the memory limit for the data of the engine Memory.
-	// The garbage collector and the index need the rest.
+	// maxDataPercent is the maximum share of the memory limit for the Memory engine's data. The garbage
+	// collector and the index need the rest.
 	dataPercent = 75
 
 	defaultQuotaBytes = 2048 * mib
-	// maxHeadroomBytes is the most that a volume needs besides the data.
+	// maxHeadroomBytes caps the volume space that is reserved in addition to the data.
 	maxHeadroomBytes = 2048 * mib
 )
 
-// Derive returns the settings that follow from the spec. An error names the field, its value
-// and what is allowed. Settings returned with an error are the ones in the spec, and are used
-// only in the status.
+// Derive computes the effective settings for a spec. An error names the field, its value and the allowed
+// range. Settings that are returned with an error are the requested ones, and are used only in the status.
 func Derive(spec *v1alpha1.MetaStoreClusterSpec) (v1alpha1.EffectiveTuning, error) {
 	limit := memoryLimit(spec)
 	out := v1alpha1.EffectiveTuning{QuotaBackendBytes: quota(spec, limit)}
@@ -60,7 +57,7 @@ func Derive(spec *v1alpha1.MetaStoreClusterSpec) (v1alpha1.EffectiveTuning, erro
 	return out, checkBudget(out.RocksDB, limit)
 }
 
-// rocksdb derives every setting, and then applies those that profile Custom sets.
+// rocksdb derives every RocksDB setting, and then applies the overrides of the Custom profile.
 func rocksdb(spec *v1alpha1.MetaStoreClusterSpec) *v1alpha1.EffectiveRocksDB {
 	r := auto(spec)
 	custom := spec.RocksDB
@@ -83,9 +80,8 @@ func rocksdb(spec *v1alpha1.MetaStoreClusterSpec) *v1alpha1.EffectiveRocksDB {
 	return r
 }
 
-// auto gives a quarter of the memory to the block cache and an eighth to the memtables.
-// That is little, since a metadata store mostly reads its index, which is in the Go
-// heap.
+// autoRocksDB gives a quarter of the memory to the block cache and an eighth to the memtables. These shares
+// are small because a metadata store mostly reads its index, which is in the Go heap.
 func auto(spec *v1alpha1.MetaStoreClusterSpec) *v1alpha1.EffectiveRocksDB {
 	memory := quantity(spec, corev1.ResourceMemory, assumedMemoryBytes, (*resource.Quantity).Value)
 	cpuMillis := quantity(spec, corev1.ResourceCPU, assumedCPUMillis, (*resource.Quantity).MilliValue)
@@ -105,8 +101,8 @@ func auto(spec *v1alpha1.MetaStoreClusterSpec) *v1alpha1.EffectiveRocksDB {
 	}
 }
 
-// nativeBytes is the memory that RocksDB uses when it is full. The sum saturates, because the CRD
-// has no upper limit for the block cache.
+// nativeBytes returns the memory that RocksDB uses with full caches and memtables. The sum saturates, because
+// the CRD has no upper limit for the block cache.
 func nativeBytes(r *v1alpha1.EffectiveRocksDB) int64 {
 	memtables := r.WriteBufferBytes * int64(r.MaxWriteBufferNumber)
 	return min(r.BlockCacheBytes, math.MaxInt64-memtables) + memtables
@@ -117,14 +113,13 @@ func checkBudget(r *v1alpha1.EffectiveRocksDB, limit int64) error {
 	if limit == 0 || nativeBytes(r) <= allowed {
 		return nil
 	}
-	return fmt.Errorf("rocksdb.blockCacheSize (%s) + rocksdb.writeBufferSize (%s) x rocksdb.maxWriteBufferNumber (%d) is %s; "+
-		"allowed is at most %d%% of resources.limits.memory (%s), which is %s",
+	return fmt.Errorf("rocksdb.blockCacheSize (%s) + rocksdb.writeBufferSize (%s) x rocksdb.maxWriteBufferNumber (%d) is %s; it "+
+		"must be at most %d%% of resources.limits.memory (%s), which is %s",
 		sized(r.BlockCacheBytes), sized(r.WriteBufferBytes), r.MaxWriteBufferNumber, sized(nativeBytes(r)),
 		nativePercent, sized(limit), sized(allowed))
 }
 
-// quota is the spec's quota, lowered to what the volume has room for. Without one, it
-// is the default.
+// quota returns the spec's quota, capped at what fits on the volume, or else the default quota.
 func quota(spec *v1alpha1.MetaStoreClusterSpec, limit int64) int64 {
 	if spec.Server != nil && spec.Server.QuotaBackendBytes != nil {
 		return min(spec.Server.QuotaBackendBytes.Value(), maxQuota(spec))
@@ -132,11 +127,10 @@ func quota(spec *v1alpha1.MetaStoreClusterSpec, limit int64) int64 {
 	return defaultQuota(spec, limit, 3)
 }
 
-// defaultQuota is the server's usual 2Gi if volume and memory are large enough. Then
-// the alarm NOSPACE comes before a full disk and before the OOM killer. On a small
-// volume, and always with storage.autoGrow, the quota is the volume's size divided by
-// part, usually a third: the log needs room, and a defragmentation needs room for a
-// second copy.
+// defaultQuota returns the server's usual 2Gi if the volume and the memory are large enough, so that the
+// NOSPACE alarm fires before the disk fills up or the OOM killer strikes. On a small volume, and always with
+// storage.autoGrow, the quota is the volume size divided by divisor, usually 3: the WAL needs space, and a
+// defragmentation needs space for a second copy.
 func defaultQuota(spec *v1alpha1.MetaStoreClusterSpec, limit, part int64) int64 {
 	q := wholeMiB(spec.Storage.Size.Value() / part)
 	if spec.Storage.AutoGrow == nil {
@@ -148,9 +142,9 @@ func defaultQuota(spec *v1alpha1.MetaStoreClusterSpec, limit, part int64) int64 
 	return q
 }
 
-// maxQuota is the room on a volume without the log, and without the new files that are written
-// before old ones are deleted. The engine Memory writes each dump beside the last one. The
-// server lowers a larger quota to the same value.
+// maxQuota returns the volume size minus the space for the WAL and for new files that are written before old
+// ones are deleted. The Memory engine writes each snapshot next to the previous one. The server caps a larger
+// quota at the same value.
 func maxQuota(spec *v1alpha1.MetaStoreClusterSpec) int64 {
 	v := spec.Storage.Size.Value()
 	if spec.Engine == v1alpha1.EngineMemory {
@@ -159,9 +153,9 @@ func maxQuota(spec *v1alpha1.MetaStoreClusterSpec) int64 {
 	return v - min(3*min(v, 8*maxHeadroomBytes)/8, maxHeadroomBytes)
 }
 
-// Keep returns the quota of a cluster that may already have a larger default one, since
-// earlier versions used half of the volume. Such a quota stays, so that an upgrade of
-// the operator does not make a cluster full.
+// PreserveQuota returns the quota for a cluster that may already have a larger default quota, because earlier
+// versions used half of the volume. Such a quota is kept, so that an operator upgrade does not trigger a
+// NOSPACE alarm.
 func Keep(spec *v1alpha1.MetaStoreClusterSpec, had, now int64) int64 {
 	if spec.Server != nil && spec.Server.QuotaBackendBytes != nil || had <= now || had > defaultQuota(spec, memoryLimit(spec), 2) {
 		return now
@@ -169,14 +163,13 @@ func Keep(spec *v1alpha1.MetaStoreClusterSpec, had, now int64) int64 {
 	return min(had, maxQuota(spec))
 }
 
-// Lowered explains in one sentence that the volume has no room for the quota in the spec;
-// empty: it has.
+// QuotaCapMessage returns a message if the spec's quota does not fit on the volume, and otherwise "".
 func Lowered(spec *v1alpha1.MetaStoreClusterSpec) string {
 	if spec.Server == nil || spec.Server.QuotaBackendBytes == nil || spec.Server.QuotaBackendBytes.Value() <= maxQuota(spec) {
 		return ""
 	}
 	return fmt.Sprintf(
-		"server.quotaBackendBytes is %s, but a volume of %s has room for %s of data beside the log, so the quota is lowered to "+
+		"server.quotaBackendBytes is %s, but a %s volume fits only %s of data in addition to the WAL, so the quota is lowered to "+
 			"that; raise storage.size for more",
 		spec.Server.QuotaBackendBytes, &spec.Storage.Size, sized(wholeMiB(maxQuota(spec))))
 }
@@ -186,11 +179,11 @@ func checkQuota(spec *v1alpha1.MetaStoreClusterSpec, limit int64) error {
 	if limit == 0 || q <= allowed {
 		return nil
 	}
-	return fmt.Errorf("server.quotaBackendBytes is %s and engine Memory keeps the data in memory; "+
-		"allowed is at most %d%% of resources.limits.memory (%s), which is %s", sized(q), dataPercent, sized(limit), sized(allowed))
+	return fmt.Errorf("server.quotaBackendBytes is %s, and the Memory engine keeps all data in memory; it must be at most %d%% "+
+		"of resources.limits.memory (%s), which is %s", sized(q), dataPercent, sized(limit), sized(allowed))
 }
 
-// memoryLimit is 0 if there is none.
+// memoryLimit returns the container's memory limit in bytes, or 0 if there is none.
 func memoryLimit(spec *v1alpha1.MetaStoreClusterSpec) int64 {
 	if spec.Resources == nil {
 		return 0
@@ -198,7 +191,7 @@ func memoryLimit(spec *v1alpha1.MetaStoreClusterSpec) int64 {
 	return spec.Resources.Limits.Memory().Value()
 }
 
-// quantity reads the limit of the named resource, or else its request.
+// limitOrRequest returns the limit of the named resource, or else its request, or else fallback.
 func quantity(spec *v1alpha1.MetaStoreClusterSpec, name corev1.ResourceName, otherwise int64, read func(*resource.Quantity) int64) int64 {
 	if spec.Resources == nil {
 		return otherwise

@@ -2,12 +2,11 @@ package main
 
 import "strings"
 
-// defaultDomain is the DNS domain of Kubernetes clusters that were not set up with
-// another.
+// defaultDomain is the default DNS domain of a Kubernetes cluster.
 const defaultDomain = "cluster.local"
 
-// domainIn finds the cluster's DNS domain in the resolv.conf of a pod, which looks
-// for names of Services in svc.DOMAIN.
+// domainFromResolvConf extracts the cluster's DNS domain from a pod's resolv.conf, whose search list contains
+// svc.DOMAIN.
 func domainIn(resolvConf string) string {
 	for line := range strings.Lines(resolvConf) {
 		words := strings.Fields(line)

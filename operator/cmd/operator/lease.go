@@ -17,20 +17,21 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/recorder"
 )
 
-// sharedLease is the name of the lease for operators that are not given one of their own.
-// Operators for different namespaces need different ones.
+// sharedLease is the default name of the leader election Lease. Operators that watch different namespaces
+// need different Leases.
 const sharedLease = "metastore-operator.metastore.io"
 
-// ownLease is the lease of an operator that has one of its own. Its previous release may
-// still run and hold the shared lease. So it waits until no other pod of its Deployment
-// holds the shared lease. Then the two never act at the same time.
+// dedicatedLease is the lock of an operator that has its own Lease. The previous release may still be running
+// and hold the shared Lease, so this lock is not acquired until no other pod of the same Deployment holds
+// that Lease. The two releases therefore never lead at the same time.
 type ownLease struct {
 	resourcelock.Interface
 	shared coordinationv1client.LeaseInterface
 	now    func() time.Time
 }
 
-// newLease gives the lock of a lease; nil for the shared one, which the manager makes.
+// newLease returns the leader election lock. It returns nil for the shared Lease, whose lock the manager
+// creates.
 func newLease(config *rest.Config, o options) (resourcelock.Interface, error) {
 	if !o.leaderElect || o.lease == sharedLease {
 		return nil, nil
@@ -39,29 +40,29 @@ func newLease(config *rest.Config, o options) (resourcelock.Interface, error) {
 		LeaderElection: true, LeaderElectionID: o.lease, RenewDeadline: 10 * time.Second,
 	})
 	if err != nil {
-		return nil, fmt.Errorf("make the lease %s: %w", o.lease, err)
+		return nil, fmt.Errorf("create the lock for Lease %s: %w", o.lease, err)
 	}
 	client, err := coordinationv1client.NewForConfig(config)
 	if err != nil {
-		return nil, fmt.Errorf("make the lease %s: %w", o.lease, err)
+		return nil, fmt.Errorf("create the lock for Lease %s: %w", o.lease, err)
 	}
 	namespace, _, _ := strings.Cut(lock.Describe(), "/")
 	return ownLease{Interface: lock, shared: client.Leases(namespace), now: time.Now}, nil
 }
 
-// Get implements resourcelock.Interface. It is called before any try to lead.
+// Get implements resourcelock.Interface. It is called before every attempt to acquire the Lease.
 func (l ownLease) Get(ctx context.Context) (*resourcelock.LeaderElectionRecord, []byte, error) {
 	shared, err := l.shared.Get(ctx, sharedLease, metav1.GetOptions{})
-	if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsForbidden(err) { // a role may cover only its own lease
-		return nil, nil, fmt.Errorf("get the lease %s: %w", sharedLease, err)
+	if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsForbidden(err) { // RBAC may allow access only to the operator's own Lease
+		return nil, nil, fmt.Errorf("get Lease %s: %w", sharedLease, err)
 	}
 	if err == nil && l.heldBeside(shared) {
-		return nil, nil, fmt.Errorf("%s still holds the lease %s", *shared.Spec.HolderIdentity, sharedLease)
+		return nil, nil, fmt.Errorf("%s still holds Lease %s", *shared.Spec.HolderIdentity, sharedLease)
 	}
 	return l.Interface.Get(ctx)
 }
 
-// heldBeside says that another pod of the same Deployment holds a lease.
+// heldBySameDeployment reports whether a pod of this operator's Deployment holds a Lease.
 func (l ownLease) heldBeside(lease *coordinationv1.Lease) bool {
 	s := lease.Spec
 	if s.HolderIdentity == nil || s.RenewTime == nil || s.LeaseDurationSeconds == nil {
@@ -71,8 +72,8 @@ func (l ownLease) heldBeside(lease *coordinationv1.Lease) bool {
 	return l.now().Before(ends) && deploymentOf(*s.HolderIdentity) == deploymentOf(l.Identity())
 }
 
-// deploymentOf takes the name of a Deployment from an identity, which is the name of
-// its pod, DEPLOYMENT-HASH-SUFFIX, and something after an underscore.
+// deploymentName extracts the Deployment's name from a holder identity, which has the form
+// DEPLOYMENT-HASH-SUFFIX_ID.
 func deploymentOf(identity string) string {
 	pod, _, _ := strings.Cut(identity, "_")
 	for range 2 {
@@ -83,7 +84,7 @@ func deploymentOf(identity string) string {
 	return pod
 }
 
-// noEvents sends no events about who leads: the lease and the log show that.
+// noEvents suppresses leader election events, because the Lease and the log already show the leader.
 type noEvents struct{ recorder.Provider }
 
 func (noEvents) GetEventRecorderFor(string) record.EventRecorder { return nil }

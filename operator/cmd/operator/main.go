@@ -1,6 +1,5 @@
-// Command metastore-operator runs the operator: one manager with the controllers of all kinds.
-// It owns the flags and puts the parts together; the operator's work is in the other packages
-// below operator.
+// Command metastore-operator runs the operator: one controller-runtime manager with the controllers for all
+// custom resources. This package only parses the flags and wires the components together.
 package main
 
 import (
@@ -34,12 +33,12 @@ import (
 	"metastore.io/metastore/operator/sanitize"
 )
 
-// cacheSyncTimeout is how long the operator waits for its caches at the start, before it exits. A busy
-// API server can take more than the default of 2 minutes to send thousands of backups, and a restart
-// only requests them all again.
+// cacheSyncTimeout is how long the operator waits for its caches to sync at startup before it exits. A busy
+// API server can take more than the default of 2 minutes to list thousands of backups, and a restart only
+// requests them all again.
 const cacheSyncTimeout = 15 * time.Minute
 
-// options are the flags.
+// options holds the command-line flags.
 type options struct {
 	leaderElect   bool
 	lease         string
@@ -72,42 +71,45 @@ func newCommand() *cobra.Command {
 		RunE:          func(*cobra.Command, []string) error { return run(o) },
 	}
 	f := cmd.Flags()
-	f.BoolVar(&o.leaderElect, "leader-elect", false, "let one of several operators act at a time")
-	f.StringVar(&o.lease, "leader-election-id", sharedLease, "the lease by which it acts; operators that look after different namespaces need different ones")
-	f.StringVar(&o.metricsAddr, "metrics-bind-address", ":8080", "address of the metrics endpoint; 0 turns it off")
+	f.BoolVar(&o.leaderElect, "leader-elect", false, "enable leader election, so that only one operator replica is active at a time")
+	f.StringVar(&o.lease, "leader-election-id", sharedLease, "name of the leader election Lease; operators that watch different "+
+		"namespaces need different names")
+	f.StringVar(&o.metricsAddr, "metrics-bind-address", ":8080", "address of the metrics endpoint; 0 disables it")
 	f.StringVar(&o.probeAddr, "health-probe-bind-address", ":8081", "address of /healthz and /readyz")
-	f.StringVar(&o.namespace, "namespace", "", "the namespace to look after; empty is all of them")
-	f.StringVar(&o.serverImage, "server-image", resources.DefaultServerImage, "image of members whose spec names none")
-	f.StringSliceVar(&o.architectures, "architectures", nil, "architectures for which that image exists, amd64 or arm64; members run only on such nodes. Empty is the operator's own")
-	f.StringVar(&o.domain, "cluster-domain", "", "DNS domain of the Kubernetes cluster, for the names in certificates; empty is the one that the operator's pod has")
-	f.IntVar(&o.concurrency, "concurrency", 4, "clusters that are reconciled at a time")
-	f.DurationVar(&o.memberTimeout, "member-timeout", 2*time.Second, "time that the members of a cluster have to answer")
-	f.StringVar(&o.logLevel, "log-level", "info", "debug, info, warn or error")
+	f.StringVar(&o.namespace, "namespace", "", "namespace to watch; empty means all namespaces")
+	f.StringVar(&o.serverImage, "server-image", resources.DefaultServerImage, "default image for members whose spec does not set one")
+	f.StringSliceVar(&o.architectures, "architectures", nil, "architectures that the server image supports, amd64 or arm64; "+
+		"members run only on such nodes. Defaults to the operator's own architecture")
+	f.StringVar(&o.domain, "cluster-domain", "", "DNS domain of the Kubernetes cluster, used in certificates; by default "+
+		"detected from the operator's pod")
+	f.IntVar(&o.concurrency, "concurrency", 4, "maximum number of concurrent reconciles per controller")
+	f.DurationVar(&o.memberTimeout, "member-timeout", 2*time.Second, "timeout for status requests to the members of a cluster")
+	f.StringVar(&o.logLevel, "log-level", "info", "log level: debug, info, warn or error")
 	return cmd
 }
 
 func run(o options) error {
 	if o.concurrency < 1 {
-		return fmt.Errorf("--concurrency is %d; allowed is 1 or more", o.concurrency)
+		return fmt.Errorf("--concurrency is %d; it must be 1 or more", o.concurrency)
 	}
 	if o.memberTimeout <= 0 {
-		return fmt.Errorf("--member-timeout is %s; allowed is more than 0s", o.memberTimeout)
+		return fmt.Errorf("--member-timeout is %s; it must be more than 0s", o.memberTimeout)
 	}
 	for _, a := range o.architectures {
 		if a != "amd64" && a != "arm64" {
-			return fmt.Errorf("--architectures has %q; allowed are amd64 and arm64", a)
+			return fmt.Errorf("--architectures has %q; it must be amd64 or arm64", a)
 		}
 	}
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(o.logLevel)); err != nil {
-		return fmt.Errorf("--log-level is %s; allowed are debug, info, warn and error", o.logLevel)
+		return fmt.Errorf("--log-level is %s; it must be debug, info, warn or error", o.logLevel)
 	}
 	logs := slog.NewJSONHandler(os.Stderr, &slog.HandlerOptions{Level: level})
 	ctrl.SetLogger(logr.FromSlogHandler(logs))
 	limitMemory(memlimit.FromCgroup, slog.New(logs))
 	config, err := ctrl.GetConfig()
 	if err != nil {
-		return fmt.Errorf("find the cluster: %w", err)
+		return fmt.Errorf("load the Kubernetes client configuration: %w", err)
 	}
 	if o.domain == "" {
 		text, _ := os.ReadFile("/etc/resolv.conf") // without that file, the default domain is used
@@ -123,7 +125,7 @@ func run(o options) error {
 	}
 	api, err := discovery.NewDiscoveryClientForConfigAndClient(config, mgr.GetHTTPClient())
 	if err != nil {
-		return fmt.Errorf("create a client of the API: %w", err)
+		return fmt.Errorf("create the discovery client: %w", err)
 	}
 	users, err := controller.WhoChoosesUsers(api)
 	if err != nil {
@@ -135,13 +137,12 @@ func run(o options) error {
 	return mgr.Start(ctrl.SetupSignalHandler())
 }
 
-// managerOptions are the options of the manager. lease is nil where the manager makes the
-// lock itself.
+// managerOptions returns the manager's options. If lease is nil, the manager creates the lock itself.
 func managerOptions(o options, lease resourcelock.Interface) ctrl.Options {
 	scheme := runtime.NewScheme()
 	for _, add := range []func(*runtime.Scheme) error{clientgoscheme.AddToScheme, v1alpha1.AddToScheme} {
 		if err := add(scheme); err != nil {
-			panic("register kinds: " + err.Error()) // only a mistake in the code can cause this
+			panic("register API types: " + err.Error()) // only a programming error can cause this
 		}
 	}
 	return ctrl.Options{
@@ -152,7 +153,7 @@ func managerOptions(o options, lease resourcelock.Interface) ctrl.Options {
 		HealthProbeBindAddress:        o.probeAddr,
 		LeaderElection:                o.leaderElect,
 		LeaderElectionID:              o.lease,
-		LeaderElectionReleaseOnCancel: true, // the process ends right after
+		LeaderElectionReleaseOnCancel: true, // safe, because the process exits right afterwards
 
 		LeaderElectionResourceLockInterface: lease,
 	}
@@ -180,7 +181,7 @@ func setup(mgr ctrl.Manager, o options, users resources.Users) error {
 		Architectures: o.architectures,
 	}
 	if err := r.SetupWithManager(mgr); err != nil {
-		return fmt.Errorf("set up controller: %w", err)
+		return fmt.Errorf("set up the cluster controller: %w", err)
 	}
 	if err := setupBackups(mgr, o, users); err != nil {
 		return err
@@ -200,7 +201,7 @@ func setup(mgr ctrl.Manager, o options, users resources.Users) error {
 		},
 	}
 	if err := restores.SetupWithManager(mgr); err != nil {
-		return fmt.Errorf("set up the controller of restores: %w", err)
+		return fmt.Errorf("set up the restore controller: %w", err)
 	}
 	keyspaces := &controller.KeyspaceReconciler{
 		Client: mgr.GetClient(), Live: mgr.GetAPIReader(), Events: mgr.GetEventRecorder("metastore-operator"), Connect: r.Connect,
@@ -208,7 +209,7 @@ func setup(mgr ctrl.Manager, o options, users resources.Users) error {
 		Certificates: pki.DefaultLifetimes(), Namespace: o.namespace, Pace: controller.KeyspacePace(), Now: time.Now, Concurrency: o.concurrency,
 	}
 	if err := keyspaces.SetupWithManager(mgr); err != nil {
-		return fmt.Errorf("set up the controller of keyspaces: %w", err)
+		return fmt.Errorf("set up the keyspace controller: %w", err)
 	}
 	if err := mgr.AddHealthzCheck("ping", healthz.Ping); err != nil {
 		return fmt.Errorf("set up healthz: %w", err)
@@ -234,7 +235,7 @@ func setupBackups(mgr ctrl.Manager, o options, users resources.Users) error {
 		Architectures: o.architectures,
 	}
 	if err := backups.SetupWithManager(mgr); err != nil {
-		return fmt.Errorf("set up the controller of backups: %w", err)
+		return fmt.Errorf("set up the backup controller: %w", err)
 	}
 	schedules := &controller.ScheduleReconciler{
 		Client:      mgr.GetClient(),
@@ -249,7 +250,7 @@ func setupBackups(mgr ctrl.Manager, o options, users resources.Users) error {
 		Architectures: o.architectures,
 	}
 	if err := schedules.SetupWithManager(mgr); err != nil {
-		return fmt.Errorf("set up the controller of schedules: %w", err)
+		return fmt.Errorf("set up the backup schedule controller: %w", err)
 	}
 	return nil
 }
