@@ -82,15 +82,15 @@ func TestBadPairsAreExplained(t *testing.T) {
 		{"another's key", func(p *Pair) { p.Key = other.Key }, 0, "do not match"},
 		{"text", func(p *Pair) { p.Cert = []byte("hello") }, 0, "do not match"},
 		{"cut off", func(p *Pair) { p.Cert = p.Cert[:len(p.Cert)/2] }, 0, "do not match"},
-		{"no authority in it", func(p *Pair) { p.CA = []byte("hello") }, 0, "has a ca.crt without a certificate"},
+		{"no authority in it", func(p *Pair) { p.CA = []byte("hello") }, 0, "has a ca.crt that contains no PEM certificate"},
 		{"another's authority", func(p *Pair) { p.CA = b.Cert }, 0, "does not verify"},
 		{"ended", func(*Pair) {}, 91 * time.Hour, "expired at 2030-01-05T06:00:00Z; renew it"},
 		{"not begun", func(*Pair) {}, -time.Hour, "not valid before"},
-		{"authority out of its time", func(p *Pair) { *p = issue(t, late, both, "host") }, 0, `has an authority "late" that is valid only from 2030-`},
+		{"authority out of its time", func(p *Pair) { *p = issue(t, late, both, "host") }, 0, `has a CA "late" that is valid only from 2030-`},
 		{"slow clock", func(*Pair) {}, -8 * time.Minute, ""},
-		{"for clients only", func(p *Pair) { *p = issue(t, a, both[1:], "host") }, 0, "as a server's (usage server auth)"},
-		{"for servers only", func(p *Pair) { *p = issue(t, a, both[:1], "host") }, 0, "as a client's (usage client auth)"},
-		{"another name", func(p *Pair) { *p = issue(t, a, both, "elsewhere") }, 0, "does not name host; renew it"},
+		{"for clients only", func(p *Pair) { *p = issue(t, a, both[1:], "host") }, 0, "as a server certificate (usage server auth)"},
+		{"for servers only", func(p *Pair) { *p = issue(t, a, both[:1], "host") }, 0, "as a client certificate (usage client auth)"},
+		{"another name", func(p *Pair) { *p = issue(t, a, both, "elsewhere") }, 0, "is not valid for host; reissue it"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			p := good

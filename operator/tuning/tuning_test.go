@@ -159,7 +159,7 @@ func TestAQuotaWithoutRoomIsTold(t *testing.T) {
 		t.Errorf("with room: %s", got)
 	}
 	s.Server.QuotaBackendBytes = bytesOf("10Gi")
-	if got := Lowered(s); !strings.HasPrefix(got, "server.quotaBackendBytes is 10Gi, but a volume of 10Gi has room for 8Gi of data") {
+	if got := Lowered(s); !strings.HasPrefix(got, "server.quotaBackendBytes is 10Gi, but a 10Gi volume fits only 8Gi of data") {
 		t.Errorf("got %q", got)
 	}
 }
@@ -194,7 +194,7 @@ func TestWhatCannotFitIsRefused(t *testing.T) {
 		fragments []string
 	}{
 		{cache, []string{"rocksdb.blockCacheSize (512Mi)", "rocksdb.writeBufferSize (64Mi)", "maxWriteBufferNumber (4)", "is 768Mi", "at most 60%", "limits.memory (1Gi)"}},
-		{data, []string{"server.quotaBackendBytes is 751Mi", "engine Memory", "at most 75%", "(1000Mi), which is 750Mi"}},
+		{data, []string{"server.quotaBackendBytes is 751Mi", "Memory engine", "at most 75%", "(1000Mi), which is 750Mi"}},
 	} {
 		_, err := Derive(tc.spec)
 		if err == nil {

@@ -8,10 +8,10 @@ import (
 func TestBadFlagsAreRefused(t *testing.T) {
 	for _, c := range []struct{ args, want string }{
 		{"--no-such-flag", "unknown flag: --no-such-flag"},
-		{"--concurrency=0", "--concurrency is 0; allowed is 1 or more"},
-		{"--member-timeout=-1s", "--member-timeout is -1s; allowed is more than 0s"},
-		{"--architectures=amd64,x86", `--architectures has "x86"; allowed are amd64 and arm64`},
-		{"--log-level=loud", "--log-level is loud; allowed are debug, info, warn and error"},
+		{"--concurrency=0", "--concurrency is 0; it must be 1 or more"},
+		{"--member-timeout=-1s", "--member-timeout is -1s; it must be more than 0s"},
+		{"--architectures=amd64,x86", `--architectures has "x86"; it must be amd64 or arm64`},
+		{"--log-level=loud", "--log-level is loud; it must be debug, info, warn or error"},
 		{"surplus", `unknown command "surplus"`},
 	} {
 		cmd := newCommand()

@@ -296,7 +296,7 @@ var _ = DescribeTable("Bad input of a backup fails with its reason", func(ctx Sp
 	f.take("a", once, change)
 	f.untilFailed("a", reason, message)
 },
-	Entry("no Secret", nil, toStore, "SecretMissing", "credentialsSecretRef names Secret s3, which does not exist"),
+	Entry("no Secret", nil, toStore, "SecretMissing", "credentialsSecretRef references Secret s3, which does not exist"),
 	Entry("a full destination", func(f *backups) { f.store.change(func(string) string { return "DestinationFull" }, nil) }, func(*v1alpha1.MetaStoreBackupSpec) {}, "DestinationFull", "the store says so"),
 	Entry("no time", func(f *backups) { f.store.change(nil, func(string) bool { return true }) },
 		func(s *v1alpha1.MetaStoreBackupSpec) { s.ActiveDeadlineSeconds = ptr.To(int64(10)) }, "DeadlineExceeded", "activeDeadlineSeconds"),

@@ -75,7 +75,7 @@ var _ = Describe("A cluster that is backed up before it is deleted", func() {
 		})
 		claim := f.deleteClaimDuring(func() { Expect(kube.Delete(ctx, f.cluster())).To(Succeed()) })
 		f.awaitStalled(plan.ReasonLastBackupFailed, "the cluster is not deleted, since its last backup x-final-")
-		Expect(f.condition(v1alpha1.ConditionReady)).To(ContainSubstring("somebody has deleted claim backups, and the backup with it"))
+		Expect(f.condition(v1alpha1.ConditionReady)).To(ContainSubstring("PVC backups was deleted, and the backup with it"))
 		Expect(f.claims()["data-x-0"].DeletionTimestamp).To(BeNil())
 		By("trying again once the claim is gone, as no backup begins on one that is being deleted")
 		Eventually(kube.Get).WithArguments(ctx, client.ObjectKeyFromObject(claim), claim).WithTimeout(patience).Should(MatchError(apierrors.IsNotFound, "IsNotFound"))

@@ -123,7 +123,7 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 			_, err = c.Put(ctx, strings.Repeat("x", i+1), strings.Repeat("x", 100_000))
 		}
 		Expect(err).To(MatchError(ContainSubstring("database space exceeded")))
-		Eventually(f.says("full", v1alpha1.ConditionStalled)).WithTimeout(patience).Should(HavePrefix("True Full: the keyspace has reached its quota of 1048576 bytes"))
+		Eventually(f.says("full", v1alpha1.ConditionStalled)).WithTimeout(patience).Should(HavePrefix("True Full: The keyspace has reached its quota of 1048576 bytes"))
 		Expect(f.metric("metastore_operator_keyspace_not_ready_since_timestamp_seconds", "keyspace")).To(HaveKey("full"))
 		change(ctx, f.keyspace("full"), func(k *v1alpha1.MetaStoreKeyspace) { k.Spec.Quota = ptr.To(resource.MustParse("50Mi")) })
 		f.awaitKeyspace("full")
@@ -171,9 +171,9 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 		Eventually(func() string {
 			change(ctx, f.secret("contested-keyspace"), func(s *corev1.Secret) { s.Data["endpoint"] = []byte("mine") })
 			return stalled()
-		}).WithTimeout(patience).Should(HavePrefix("True SecretContested: something changes Secret contested-keyspace"))
+		}).WithTimeout(patience).Should(HavePrefix("True SecretContested: Another client keeps reverting the operator's changes to Secret contested-keyspace"))
 		written := slices.DeleteFunc(f.events.actions(), func(e string) bool {
-			return !strings.HasPrefix(e, "Normal WriteSecret SecretDiffers: Secret contested-keyspace")
+			return !strings.HasPrefix(e, "Normal WriteSecret SecretDiffers: Writing the keyspace's endpoint and credentials to Secret contested-keyspace")
 		})
 		Expect(written).To(HaveLen(5))
 	})
@@ -182,7 +182,7 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 		foreign := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "taken-keyspace"}, StringData: map[string]string{"endpoint": "mine"}}
 		Expect(kube.Create(ctx, foreign)).To(Succeed())
 		f.order("taken")
-		Eventually(f.says("taken", v1alpha1.ConditionStalled)).WithTimeout(patience).Should(HavePrefix("True SecretTaken: Secret taken-keyspace exists and is not this object's"))
+		Eventually(f.says("taken", v1alpha1.ConditionStalled)).WithTimeout(patience).Should(HavePrefix("True SecretTaken: Secret taken-keyspace already exists and does not belong to this object"))
 		Expect(f.secret("taken-keyspace").Data).To(Equal(map[string][]byte{"endpoint": []byte("mine")}))
 		_, err := f.kept("taken")
 		Expect(err).To(MatchError(member.ErrNoKeyspace))
@@ -196,7 +196,7 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 		first := f.secret("again-keyspace")
 		_, err := f.connectTo(first, first).Put(ctx, "greeting", "hello")
 		Expect(err).NotTo(HaveOccurred())
-		found := ContainElement(HavePrefix("Warning Continue DataFound: the cluster had the keyspace " + resources.KeyspaceName(f.namespace, "again") + " before this object"))
+		found := ContainElement(HavePrefix("Warning Continue DataFound: Adopted the existing keyspace " + resources.KeyspaceName(f.namespace, "again") + " and its data"))
 		Expect(f.events.actions()).NotTo(found)
 		f.remove(ctx, "again")
 		Eventually(func() bool {
@@ -229,7 +229,7 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 		Eventually(f.says("lost", v1alpha1.ConditionStalled)).WithTimeout(patience).Should(HavePrefix("True KeyspaceDeleted: "))
 		Expect(membertest.EndDeleted(ctx, found.Endpoints, found.Credentials.TLS)).To(Succeed())
 		Eventually(f.events.actions).WithTimeout(patience).Should(ContainElement(
-			"Warning CreateKeyspace KeyspaceMissing: the cluster had the keyspace " + name + " and has it no more; it is made again, and is empty"))
+			"Warning CreateKeyspace KeyspaceMissing: Keyspace " + name + " has disappeared from the cluster; recreating it empty"))
 		s := f.secret("lost-keyspace")
 		Eventually(f.opens(s, s)).WithTimeout(patience).Should(Succeed())
 	})
@@ -249,7 +249,7 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 		change(ctx, f.keyspace("early"), deletesData)
 		Eventually(func() []string { return f.keyspace("early").Finalizers }).WithTimeout(patience).Should(ContainElement(v1alpha1.FinalizerKeyspace))
 		Expect(kube.Delete(ctx, f.keyspace("early"))).To(Succeed())
-		Eventually(f.says("early", v1alpha1.ConditionReady)).WithTimeout(patience).Should(HaveSuffix("to keep the data and let the object go, set spec.deletionPolicy to Retain"))
+		Eventually(f.says("early", v1alpha1.ConditionReady)).WithTimeout(patience).Should(HaveSuffix("to delete this object and keep the data, set spec.deletionPolicy to Retain"))
 		Expect(kube.Delete(ctx, later)).To(Succeed())
 		f.awaitGone(ctx, "early")
 	})

@@ -24,7 +24,7 @@ var _ = Describe("The limits of a cluster for its keyspaces", func() {
 		Expect(s.Data).To(HaveLen(1))
 		Expect(string(s.Data["endpoint"])).To(HavePrefix("http://"))
 		Expect(f.opens(s, s)()).To(Succeed())
-		Expect(f.says("blue", v1alpha1.ConditionIsolated)()).To(HavePrefix("False NoTLS: whoever reaches the members can use the keyspace"))
+		Expect(f.says("blue", v1alpha1.ConditionIsolated)()).To(HavePrefix("False NoTLS: Anyone who can reach the members can use the keyspace"))
 
 		By("setting and removing limits")
 		settings := func() member.KeyspaceSettings {
@@ -41,7 +41,7 @@ var _ = Describe("The limits of a cluster for its keyspaces", func() {
 			}
 		})
 		Eventually(settings).WithTimeout(patience).Should(Equal(member.KeyspaceSettings{QuotaBytes: 1 << 30, RequestsPerSecond: 500, Watchers: 50}))
-		Eventually(f.says("blue", v1alpha1.ConditionReady)).WithTimeout(patience).Should(HaveSuffix("; the limits of the cluster give it quota 1Gi instead of 5Gi"))
+		Eventually(f.says("blue", v1alpha1.ConditionReady)).WithTimeout(patience).Should(HaveSuffix("; the cluster's limits cap it at quota 1Gi instead of 5Gi"))
 		Expect(f.keyspace("blue").Status.QuotaBytes).To(BeEquivalentTo(1 << 30))
 
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Keyspaces.Limits = nil })

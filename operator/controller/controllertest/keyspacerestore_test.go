@@ -206,7 +206,7 @@ var _ = Describe("The restore of a keyspace", Ordered, func() {
 			}
 		}, whole)
 		awaits := func() {
-			Eventually(f.says(name, v1alpha1.ConditionReady)).WithTimeout(patience).Should(HavePrefix("False AwaitingRestore: clients can use the keyspace once MetaStoreRestore begin-" + name))
+			Eventually(f.says(name, v1alpha1.ConditionReady)).WithTimeout(patience).Should(HavePrefix("False AwaitingRestore: Clients can use the keyspace once MetaStoreRestore begin-" + name))
 		}
 		if keyspaceFirst {
 			f.order(name, beginsWithRestore("begin-"+name))
@@ -244,7 +244,7 @@ var _ = Describe("The restore of a keyspace", Ordered, func() {
 		f.order("damaged", beginsWithRestore("of-damaged"))
 		f.restoreOf("damaged", "of-damaged")
 		Expect(f.ends("of-damaged", v1alpha1.ConditionFailed)).To(HavePrefix("True Corrupt"))
-		Eventually(f.says("damaged", v1alpha1.ConditionStalled)).WithTimeout(patience).Should(And(HavePrefix("True AwaitingRestore"), ContainSubstring("it has failed, so delete it and make it again: the artifact says so")))
+		Eventually(f.says("damaged", v1alpha1.ConditionStalled)).WithTimeout(patience).Should(And(HavePrefix("True AwaitingRestore"), ContainSubstring("the restore failed, so delete and recreate it: the artifact says so")))
 		f.loads(never, whole)
 		f.deleteRestore("of-damaged")
 		f.restoreOf("damaged", "of-damaged")

@@ -155,7 +155,7 @@ var _ = Describe("Another writer", func() {
 				_ = kube.Patch(ctx, o, client.RawPatch("application/merge-patch+json", []byte(`{"metadata":{"labels":{"app.kubernetes.io/part-of":"mine"}}}`)), client.FieldOwner("fighter"))
 			}
 		}()
-		f.awaitStalled(plan.ReasonContested, "fighter changes metadata.labels.app.kubernetes.io/part-of of Service/x as often as the operator puts it back")
+		f.awaitStalled(plan.ReasonContested, "fighter keeps reverting metadata.labels.app.kubernetes.io/part-of of Service/x; stop that")
 		f.scale(3)
 		Eventually(func() int32 { return f.cluster().Status.ReadyReplicas }).WithTimeout(patience).Should(BeEquivalentTo(3))
 		close(stop)

@@ -18,10 +18,10 @@ var _ = Describe("A ResourceQuota", func() {
 		quota := f.limit(name, most, "0")
 		f.startOperator()
 		f.create(3)
-		f.awaitStalled(plan.ReasonPodForbidden, "pod x-1 is not made: "+refused)
+		f.awaitStalled(plan.ReasonPodForbidden, "pod x-1 could not be created: "+refused)
 		ready := meta.FindStatusCondition(f.cluster().Status.Conditions, v1alpha1.ConditionReady)
 		Expect(ready.Reason).To(Equal(plan.ReasonPodForbidden), "what kubectl get shows")
-		Expect(ready.Message).To(HaveSuffix("; raise that ResourceQuota, or delete what uses it up"))
+		Expect(ready.Message).To(HaveSuffix("; raise that ResourceQuota, or delete workloads that consume it"))
 		Expect(kube.Delete(ctx, quota)).To(Succeed())
 		f.awaitReady()
 	},

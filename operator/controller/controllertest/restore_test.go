@@ -240,7 +240,7 @@ var _ = Describe("A restore", func() {
 		Expect(f.jobs()).To(BeEmpty())
 
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Paused = false })
-		Expect(f.awaitRestoreStalled("SecretMissing")).To(Equal("Secret age with the key identity does not exist"))
+		Expect(f.awaitRestoreStalled("SecretMissing")).To(Equal("Secret age does not exist or has no key identity"))
 		Expect(f.jobs()).To(BeEmpty())
 		Expect(kube.Create(ctx, &corev1.Secret{
 			ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "age"}, StringData: map[string]string{"identity": "AGE-SECRET-KEY-1"},
@@ -260,8 +260,8 @@ var _ = Describe("A restore", func() {
 		f.bindClaim("backups", "another")
 		f.bindClaim("copy", nodeName)
 		f.restore(v1alpha1.RestoreInPlace)
-		Expect(f.awaitRestoreStalled("VolumesApart")).To(Equal("no node reaches both the volume of claim backups, which is read, and that of claim data-x-0, which is filled; " +
-			"copy what is to be restored to a volume that the first member's node reaches, or into a bucket"))
+		Expect(f.awaitRestoreStalled("VolumesApart")).To(Equal("No node can mount both the source PVC backups and the first member's PVC data-x-0; " +
+			"copy the backup to a volume that the first member's node can mount, or to a bucket"))
 		Expect(f.jobs()).To(BeEmpty())
 		Expect(f.pods()["x-0"].UID).To(Equal(pods["x-0"].UID))
 		Expect(kube.Delete(ctx, f.restored())).To(Succeed())

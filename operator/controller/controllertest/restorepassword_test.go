@@ -43,7 +43,7 @@ var _ = Describe("A restore of a backup from before root's password was changed"
 			stalled := meta.FindStatusCondition(f.restored().Status.Conditions, v1alpha1.ConditionStalled)
 			g.Expect(stalled).NotTo(BeNil())
 			g.Expect(stalled.Reason).To(Equal("PasswordUnknown"))
-			g.Expect(stalled.Message).To(ContainSubstring("write that one into the Secret of spec.auth.rootCredentialsSecretRef"))
+			g.Expect(stalled.Message).To(ContainSubstring("put the root password from the time of the backup into the Secret of spec.auth.rootCredentialsSecretRef"))
 		}).WithTimeout(patience).Should(Succeed())
 		By("not turning back while that member has no pod")
 		pod := f.pods()["x-0"]

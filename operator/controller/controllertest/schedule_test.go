@@ -176,7 +176,7 @@ var _ = Describe("A schedule of backups", func() {
 		Expect(c.Reason).To(Equal("BackupFailed"))
 		Expect(c.Message).To(ContainSubstring("DestinationFull"))
 		shown := meta.FindStatusCondition(f.schedule().Status.Conditions, v1alpha1.ConditionReady) // by kubectl get
-		Expect(shown.Message).To(Equal(c.Message + "; kubectl get metastorebackups shows why"))
+		Expect(shown.Message).To(Equal(c.Message + "; run kubectl get metastorebackups for details"))
 		Expect(f.events.actions()).To(ContainElement(HavePrefix("Warning BackupCurrent BackupFailed: ")))
 		By("leaving them all when it is deleted")
 		Expect(kube.Delete(ctx, s)).To(Succeed())
@@ -236,7 +236,7 @@ var _ = Describe("A schedule of backups", func() {
 		c := meta.FindStatusCondition(s.Status.Conditions, v1alpha1.ConditionStalled)
 		Expect(c).NotTo(BeNil())
 		Expect(c.Reason).To(Equal("ScheduleInvalid"))
-		Expect(c.Message).To(HavePrefix("spec.schedule is 61 * * * *, which is no line of cron"))
+		Expect(c.Message).To(HavePrefix("spec.schedule is 61 * * * *, which is not a valid cron expression"))
 		Expect(meta.IsStatusConditionFalse(s.Status.Conditions, v1alpha1.ConditionReady)).To(BeTrue())
 		Expect(f.events.actions()).To(ContainElement(HavePrefix("Warning Stalled ScheduleInvalid: ")))
 		f.change(func(s *v1alpha1.MetaStoreBackupSchedule) {

@@ -142,8 +142,8 @@ var _ = Describe("TLS", func() {
 		ca := authority()
 		f.writeSecret("mine", ca, "elsewhere")
 		Eventually(stalled).WithTimeout(patience).Should(
-			Equal("True CertificatesMissing: Secret mine of spec.tls.client.source.secretRef has a tls.crt that does not name " +
-				"x-0.x-peers." + f.namespace + ".svc; renew it with that DNS name"))
+			Equal("True CertificatesMissing: Secret mine of spec.tls.client.source.secretRef has a tls.crt that is not valid for " +
+				"x-0.x-peers." + f.namespace + ".svc; reissue it with that DNS name"))
 		Expect(f.pods()).To(BeEmpty(), "a cluster that is to have TLS was begun without")
 		f.writeSecret("mine", ca, f.memberNames()...)
 		f.awaitReady()

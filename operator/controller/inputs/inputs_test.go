@@ -120,14 +120,14 @@ func TestFindReportsMissingInputs(t *testing.T) {
 			"incomplete bucket credentials", with(toBucket, func(s *scene) { s.addSecret("s3", v1alpha1.StoreKeyAccessKeyID) }),
 			true, "SecretInvalid", "Secret s3 of spec.destination.objectStore.credentialsSecretRef has no secret-access-key",
 		},
-		{"no encryption key", with(encrypted), true, "SecretMissing", "spec.encryption.secretRef names Secret age"},
+		{"no encryption key", with(encrypted), true, "SecretMissing", "spec.encryption.secretRef references Secret age"},
 		{"no identity for a restore test", with(encrypted, func(s *scene) {
 			s.spec.Verify = v1alpha1.VerifyRestoreTest
 			s.addSecret("age", v1alpha1.EncryptionKeyRecipients)
 		}), true, "SecretInvalid", "has no identity"},
 		{"no CA", with(withTLSAndAuth), false, "CertificatesMissing", "Secret x-tls"},
-		{"no root password", with(withTLSAndAuth, withCertificates), false, "CredentialsMissing", "no password of root"},
-		{"no keyspace", with(ofKeyspace), true, "KeyspaceMissing", "MetaStoreKeyspace blue does not exist; make it, or name another in spec.keyspaceRef"},
+		{"no root password", with(withTLSAndAuth, withCertificates), false, "CredentialsMissing", "no root password"},
+		{"no keyspace", with(ofKeyspace), true, "KeyspaceMissing", "MetaStoreKeyspace blue does not exist; create it, or reference another one in spec.keyspaceRef"},
 		{"an unavailable keyspace", with(ofKeyspace, unreadyKeyspace("ClusterUnavailable")), false, "KeyspaceNotReady", "it says so"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

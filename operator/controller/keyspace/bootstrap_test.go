@@ -29,8 +29,8 @@ func TestAwaited(t *testing.T) {
 		want   string
 	}{
 		{"missing", nil, false, "does not exist yet"},
-		{"of another keyspace", &v1alpha1.MetaStoreRestore{}, true, "it is not for this keyspace"},
-		{"new", &v1alpha1.MetaStoreRestore{Spec: v1alpha1.MetaStoreRestoreSpec{KeyspaceName: "k"}}, false, "has not begun"},
+		{"of another keyspace", &v1alpha1.MetaStoreRestore{}, true, "the restore is not for this keyspace"},
+		{"new", &v1alpha1.MetaStoreRestore{Spec: v1alpha1.MetaStoreRestoreSpec{KeyspaceName: "k"}}, false, "has not started"},
 		{"failed", ended(v1alpha1.ConditionFailed, -time.Hour), true, "the disk is full"},
 		{"complete", ended(v1alpha1.ConditionComplete, time.Hour), false, "all is there"},
 		{"complete before the keyspace was made", ended(v1alpha1.ConditionComplete, -time.Hour), true, "the restore ran for a previous keyspace; delete and recreate it"},

@@ -99,7 +99,7 @@ func TestLastOfManyBackups(t *testing.T) {
 		if n < maxLastBackups && d.Action != keyspace.BackUp {
 			t.Errorf("after %d backups, there is no other one: %+v", n, d)
 		}
-		if n == maxLastBackups && !strings.Contains(d.Message, "no further backup is taken") {
+		if n == maxLastBackups && !strings.Contains(d.Message, "no further backup will be taken") {
 			t.Errorf("after the last backup: %+v", d)
 		}
 	}

@@ -33,7 +33,7 @@ func TestAJobSaysThatItsClaimHasNoClass(t *testing.T) {
 		}
 		c := fake.NewClientBuilder().WithObjects(pod, claim).Build()
 		got, err := JobFacts(t.Context(), c, c, job)
-		if err != nil || got.TroubleReason != reason || reason != "Unschedulable" && !strings.Contains(got.Trouble, "claim backups") {
+		if err != nil || got.TroubleReason != reason || reason != "Unschedulable" && !strings.Contains(got.Trouble, "PVC backups") {
 			t.Errorf("want %s, got %+v, %v", reason, got, err)
 		}
 	}

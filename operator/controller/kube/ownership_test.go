@@ -119,7 +119,7 @@ func TestAnObjectThatIsUndoneEachTimeIsAppliedLessAndLess(t *testing.T) {
 	if applied < promptApplies || applied > 30 {
 		t.Errorf("applied %d times in an hour", applied)
 	}
-	if again, contest := c.Differs(cluster, "set", wanted, nil, now); again || !strings.HasPrefix(contest, "something deletes set as often as ") {
+	if again, contest := c.Differs(cluster, "set", wanted, nil, now); again || !strings.HasPrefix(contest, "Another client keeps deleting set; ") {
 		t.Errorf("it is applied again: %v, without a word: %q", again, contest)
 	}
 	if again, _ := c.Differs(cluster, "set", wantedSet("image:2"), nil, now); !again {
@@ -136,7 +136,7 @@ func TestAnObjectThatIsUndoneEachTimeIsAppliedLessAndLess(t *testing.T) {
 func TestAContestNamesTheFieldAndWhoWritesIt(t *testing.T) {
 	live := written(t, func(s *appsv1.StatefulSet) { s.Spec.Template.Spec.Containers[0].Image = "image:2" })
 	got := describeContest("StatefulSet/x", wantedSet("image:1"), live)
-	if !strings.HasPrefix(got, "somebody changes spec.template.spec.containers.0.image of StatefulSet/x as often as ") {
+	if !strings.HasPrefix(got, "somebody keeps reverting spec.template.spec.containers.0.image of StatefulSet/x; ") {
 		t.Error(got)
 	}
 }

@@ -14,11 +14,11 @@ func TestAskArchiver(t *testing.T) {
 		failure string
 	}{
 		"its progress": {func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, `{"revision":7}`) }, ""},
-		"no JSON":      {func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "ok") }, "read the answer"},
+		"no JSON":      {func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "ok") }, "decode the archiver's status"},
 		"too much": {func(w http.ResponseWriter, _ *http.Request) {
 			_, _ = io.WriteString(w, `{"message":"`+strings.Repeat("x", maxAnswerBytes)+`"}`)
-		}, "read the answer"},
-		"a redirect": {func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/other", http.StatusFound) }, "the status 302"},
+		}, "decode the archiver's status"},
+		"a redirect": {func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/other", http.StatusFound) }, "HTTP status 302"},
 	} {
 		paths := http.NewServeMux()
 		paths.Handle("GET /status", c.answer)

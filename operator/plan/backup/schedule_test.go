@@ -304,7 +304,7 @@ func TestRetentionAfterALostCluster(t *testing.T) {
 		t.Errorf("left are %q", got)
 	}
 	got := CurrencyOf(c.w)
-	if !got.Current || got.Reason != ClusterChanged || !strings.Contains(got.Message, "backup s-202601050300 is the last one from before the cluster was made anew") {
+	if !got.Current || got.Reason != ClusterChanged || !strings.Contains(got.Message, "backup s-202601050300 is the last one from before the cluster was recreated") {
 		t.Errorf("says %+v", got)
 	}
 }
@@ -351,11 +351,11 @@ func TestLastGoodBackupStays(t *testing.T) {
 
 func TestBadTimetables(t *testing.T) {
 	for _, tc := range []struct{ line, zone, says string }{
-		{"61 * * * *", "", "spec.schedule is 61 * * * *, which is no line of cron"},
+		{"61 * * * *", "", "spec.schedule is 61 * * * *, which is not a valid cron expression"},
 		{"0 0 * * MOON", "", "spec.schedule is 0 0 * * MOON"},
 		{"* * * *", "", "spec.schedule is * * * *"},
-		{"0 0 30 2 *", "", "spec.schedule is 0 0 30 2 *, a time that never comes"},
-		{"@daily", "Europe/Atlantis", "spec.timeZone is Europe/Atlantis, which is not in the IANA database"},
+		{"0 0 30 2 *", "", "spec.schedule is 0 0 30 2 *, which never matches any date"},
+		{"@daily", "Europe/Atlantis", "spec.timeZone is Europe/Atlantis, which is not an IANA time zone"},
 	} {
 		if _, err := ParseTimetable(tc.line, tc.zone); err == nil || !strings.HasPrefix(err.Error(), tc.says) {
 			t.Errorf("%q in %q: got %v, want %q", tc.line, tc.zone, err, tc.says)

@@ -93,8 +93,8 @@ func TestNext(t *testing.T) {
 // Nobody waits for a backup that does not come.
 func TestMessagesAboutFurtherBackups(t *testing.T) {
 	for last, want := range map[bool]string{
-		false: "; stop all clients; another backup is taken within ten minutes, or at once if you delete that MetaStoreBackup; ",
-		true:  "; no further backup is taken; stop all clients, then delete that MetaStoreBackup; ",
+		false: "; stop all clients; another backup starts within ten minutes, or immediately if you delete that MetaStoreBackup; ",
+		true:  "; no further backup will be taken automatically; stop all clients, then delete that MetaStoreBackup; ",
 	} {
 		w := World{
 			Deleting: true, Finalizer: true, DeleteData: true, Present: &member.Keyspace{Revision: 1, UsersRevision: 2},
@@ -109,9 +109,9 @@ func TestMessagesAboutFurtherBackups(t *testing.T) {
 // Nobody is told to raise a quota that the cluster does not let rise.
 func TestMessagesNameTheLimitsOfTheCluster(t *testing.T) {
 	for want, w := range map[string]World{
-		"clients can use the keyspace with Secret s; the limits of the cluster give it watchers 1 instead of 2": {SecretName: "s", Lowered: "watchers 1 instead of 2", Present: &member.Keyspace{}},
-		"the keyspace has reached its quota of 7 bytes, and puts are refused; raise spec.quota, or delete data": {Present: &member.Keyspace{Full: true, QuotaBytes: 7, SizeBytes: 7}},
-		"the keyspace has reached its quota of 7 bytes, and puts are refused; delete data; the owner of the cluster can allow a larger quota in spec.keyspaces.limits": {
+		"Clients can connect to the keyspace with Secret s; the cluster's limits cap it at watchers 1 instead of 2": {SecretName: "s", Lowered: "watchers 1 instead of 2", Present: &member.Keyspace{}},
+		"The keyspace has reached its quota of 7 bytes, so puts are rejected; raise spec.quota, or delete data":     {Present: &member.Keyspace{Full: true, QuotaBytes: 7, SizeBytes: 7}},
+		"The keyspace has reached its quota of 7 bytes, so puts are rejected; delete data, or ask the cluster's owner to allow a larger quota in spec.keyspaces.limits": {
 			MostQuota: true, Present: &member.Keyspace{Full: true, QuotaBytes: 7, SizeBytes: 7},
 		},
 	} {

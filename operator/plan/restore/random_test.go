@@ -86,7 +86,7 @@ func (r *realm) live() {
 	switch {
 	case r.chance(20) && !r.w.Deleting:
 		r.w.Deleting, r.asked = true, r.w.Mode == v1alpha1.RestoreInPlace
-		r.log = append(r.log, "The restore was deleted")
+		r.log = append(r.log, "the restore is deleted")
 	case r.chance(60):
 		r.w.Cluster, r.pod = nil, false
 		r.log = append(r.log, "the cluster is deleted")

@@ -9,13 +9,13 @@ spec:
 status:
   conditions:
   - lastTransitionTime: "2026-11-27T22:00:00Z"
-    message: whoever reaches the members can use the keyspace
+    message: Anyone who can reach the members can use the keyspace
     observedGeneration: 1
     reason: NoTLS
     status: "False"
     type: Isolated
   - lastTransitionTime: "2026-11-27T22:00:00Z"
-    message: clients can use the keyspace with Secret x-keyspace
+    message: Clients can connect to the keyspace with Secret x-keyspace
     observedGeneration: 1
     reason: Serving
     status: "True"

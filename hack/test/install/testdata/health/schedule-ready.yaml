@@ -14,7 +14,7 @@ spec:
 status:
   conditions:
   - lastTransitionTime: "2026-11-27T22:00:00Z"
-    message: backups are made by the clock
+    message: Backups are running on schedule
     observedGeneration: 1
     reason: Scheduled
     status: "True"

@@ -15,7 +15,7 @@ spec:
 status:
   conditions:
   - lastTransitionTime: "2026-11-27T22:00:00Z"
-    message: no backups are made by the clock
+    message: Scheduled backups are suspended
     observedGeneration: 1
     reason: Suspended
     status: "True"
