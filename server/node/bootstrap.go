@@ -15,7 +15,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// recover opens the stored data, or writes the first state.
+// recover opens the existing data directory, or bootstraps an empty one.
 func (n *Node) recover(ctx context.Context, dialer peer.Dialer) error {
 	if err := n.dir.ClearTmp(); err != nil {
 		return err
@@ -23,7 +23,7 @@ func (n *Node) recover(ctx context.Context, dialer peer.Dialer) error {
 	m := n.dir.Marker()
 	ready := m.Ready
 	if m.Restoring {
-		return exit.Errorf(exit.Corrupt, "a restore into the data dir %s was cut off; run it again", n.c.DataDir)
+		return exit.Errorf(exit.Corrupt, "a restore into the data directory %s was interrupted; run the restore again", n.c.DataDir)
 	} else if m.StrangerID != "" && !forces(n.c, m) {
 		return lostAlone(n.c, m)
 	} else if !ready {
@@ -42,7 +42,7 @@ func (n *Node) recover(ctx context.Context, dialer peer.Dialer) error {
 		return err
 	}
 	n.machine = n.storage.Home()
-	m = n.dir.Marker()                              // a first start and MatchUp may have changed it
+	m = n.dir.Marker()                              // firstStart or storage.Recover may have changed the marker
 	if ready && (m.Starts == 0 || forces(n.c, m)) { // the first start after a restore, or a forced new cluster
 		m.SinceMillis = time.Now().UnixMilli()
 	}
@@ -53,13 +53,14 @@ func (n *Node) recover(ctx context.Context, dialer peer.Dialer) error {
 		m.Forcing, m.Alone, m.StrangerID = false, false, ""
 	}
 	if word := n.c.ForceNewClusterOnce; word != "" && ready && m.Starts == 0 {
-		n.c.Logger.Warn("--force-new-cluster-once has no effect at the first start of a data dir; to force a new cluster of this member, start it again with another word", "word", word)
+		n.c.Logger.Warn("--force-new-cluster-once has no effect on the first start of a data directory; to force a new cluster from "+
+			"this member, restart it with a different value", "word", word)
 	}
 	m.Forced = cmp.Or(n.c.ForceNewClusterOnce, m.Forced)
 	if err := n.defragmentOne(); err != nil {
 		return err
 	}
-	if m.Epoch == 0 { // a new dir, a restored one, or one that an older version has written
+	if m.Epoch == 0 { // the directory is new, restored, or was written by an older version
 		m.Epoch = rand.Uint32()
 	}
 	if ready {
@@ -71,8 +72,8 @@ func (n *Node) recover(ctx context.Context, dialer peer.Dialer) error {
 	return n.dir.Write(m)
 }
 
-// firstStart writes the first state. The marker says Ready only later, so that after an
-// interruption the next start begins anew.
+// firstStart writes the initial state. The marker's Ready flag is set last, so that an interrupted first
+// start is redone from scratch.
 func (n *Node) firstStart(ctx context.Context, dialer peer.Dialer) error {
 	d := n.dir
 	if d.Used() {
@@ -99,15 +100,15 @@ func (n *Node) firstStart(ctx context.Context, dialer peer.Dialer) error {
 		return err
 	}
 	if id.Members != nil {
-		// The marker says Ready once this member may take part, see admitSelf.
+		// The marker's Ready flag is set once this member is admitted to Raft; see admitSelf.
 		n.newcomer = &id
 		return n.storage.Bootstrap(id)
 	}
 	return n.dir.Change(n.storage.Begin)
 }
 
-// forces tells whether this start forces a new cluster. A first start only notes the word of
-// ForceNewClusterOnce, since the settings of a new or restored member may still have it from an
+// shouldForceNewCluster reports whether this start forces a new cluster. A first start only records the value
+// of ForceNewClusterOnce, because the configuration of a new or restored member may still contain it from an
 // earlier recovery.
 func forces(c *config.Config, m datadir.Marker) bool {
 	newWord := c.ForceNewClusterOnce != "" && c.ForceNewClusterOnce != m.Forced

@@ -15,18 +15,18 @@ import (
 )
 
 const (
-	// longestLook is the longest time between two looks at all keyspaces.
+	// maxCompactionCheckInterval is the maximum time between two checks of all keyspaces.
 	longestLook = time.Minute
-	// longestPeriod is the longest time between two compactions, as with etcd. Each one reads all rows
-	// of the keyspace.
+	// maxCompactionPeriod is the maximum time between two compactions, as in etcd. Each compaction scans all
+	// rows of the keyspace.
 	longestPeriod = time.Hour
 )
 
-// runCompaction compacts the keyspaces of all groups that this member leads. For the others it only
-// remembers the revisions, in case it becomes their leader.
+// runAutoCompaction compacts the keyspaces of all groups that this member leads. For the other groups it only
+// records revisions, in case it becomes their leader.
 func (n *Node) runCompaction(ctx context.Context) {
 	members, err := n.c.Compaction()
-	if err != nil { // the start has read it
+	if err != nil { // unreachable: Start validated the configuration
 		return
 	}
 	timer := time.NewTimer(0)
@@ -46,14 +46,15 @@ func (n *Node) runCompaction(ctx context.Context) {
 			if r == nil {
 				r = &revisions{next: now.Add(c.Interval())}
 			}
-			// A keyspace that is due soon has its turn now, so that the loop runs less often for thousands.
+			// Handle a keyspace slightly early if it is almost due, so that the loop wakes up less often with
+			// thousands of keyspaces.
 			if seen[id] = r; now.Add(c.Interval() / 10).After(r.next) {
 				n.compactIfDue(ctx, k, c, r)
 				r.next = now.Add(c.Interval())
 			}
 			wait = min(wait, r.next.Sub(now))
 		}
-		history = seen // without the keyspaces that were deleted
+		history = seen // drops deleted keyspaces
 		timer.Reset(wait)
 		select {
 		case <-ctx.Done():
@@ -66,7 +67,8 @@ func (n *Node) runCompaction(ctx context.Context) {
 	}
 }
 
-// compactionOf says how much history a keyspace keeps. Older levels only have the members' setting.
+// compactionPolicy returns how much history a keyspace retains. Older feature levels support only the
+// member-wide setting.
 func (n *Node) compactionOf(k keyspace, members config.Compaction) config.Compaction {
 	if k.Keyspace().ID() == state.DefaultKeyspace || n.host.Machine().Level() < state.HostingLevel {
 		return members
@@ -74,7 +76,7 @@ func (n *Node) compactionOf(k keyspace, members config.Compaction) config.Compac
 	return members.ForKeyspace(k.Info().Settings.HistorySeconds)
 }
 
-// compactIfDue compacts a keyspace as far as its setting says.
+// compactIfDue compacts a keyspace up to the revision that its retention policy allows.
 func (n *Node) compactIfDue(ctx context.Context, k keyspace, c config.Compaction, r *revisions) {
 	now, rev := time.Now(), k.Keyspace().KV().Rev()
 	target := rev - c.Revisions
@@ -88,7 +90,7 @@ func (n *Node) compactIfDue(ctx context.Context, k keyspace, c config.Compaction
 	}
 }
 
-// compact tells whether it has compacted the keyspace.
+// compact proposes a compaction of the keyspace at rev and reports whether the keyspace was compacted.
 func (n *Node) compact(ctx context.Context, k keyspace, rev int64) bool {
 	if rev <= k.Keyspace().KV().CompactRev() {
 		return false
@@ -100,7 +102,7 @@ func (n *Node) compact(ctx context.Context, k keyspace, rev int64) bool {
 	}
 	r, _, err := k.Propose(ctx, state.Command{Kind: state.KindCompact, Body: body})
 	if err = errors.Join(err, r.Err); err != nil && !errors.Is(err, mvcc.ErrCompacted) {
-		n.c.Logger.Warn("auto compaction failed; it is tried again", "keyspace", k.Keyspace().Info().Name, "revision", rev, "error", err)
+		n.c.Logger.Warn("auto compaction failed; will retry", "keyspace", k.Keyspace().Info().Name, "revision", rev, "error", err)
 		return false
 	}
 	level := slog.LevelDebug // there may be thousands of keyspaces
@@ -111,16 +113,16 @@ func (n *Node) compact(ctx context.Context, k keyspace, rev int64) bool {
 	return true
 }
 
-// revisions remembers which revision was the newest at which time.
+// revisionHistory records the current revision of a keyspace over time.
 type revisions struct {
-	// next is when to look again, and compacted when this member last compacted.
+	// nextCheck is the time of the next check, and lastCompaction is when this member last compacted.
 	next, compacted time.Time
 	at              []time.Time
 	revs            []int64
 }
 
-// before notes the newest revision and returns the one that was newest a period
-// ago; 0 while that is not known.
+// recordAndLookBack records the current revision and returns the revision that was current one period ago, or
+// 0 if the history is still too short.
 func (r *revisions) before(now time.Time, rev int64, period time.Duration) int64 {
 	if n := len(r.revs); n == 0 || r.revs[n-1] != rev {
 		r.at, r.revs = append(r.at, now), append(r.revs, rev)

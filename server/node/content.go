@@ -7,26 +7,26 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Content describes the data of a keyspace at one revision, as a running member has them.
+// Content summarizes a running member's copy of a keyspace at one revision.
 type Content struct {
-	// Hash is the result of HashKV at the revision. It depends on CompactRevision, the newest
-	// compacted revision; below 0: none.
+	// Hash is the result of HashKV at the revision. It depends on CompactRevision, the latest compacted
+	// revision, which is negative if the keyspace was never compacted.
 	Hash            uint32
 	CompactRevision int64
-	// Keys counts the keys.
+	// Keys is the number of keys.
 	Keys int64
 }
 
-// Content reads the default keyspace, whatever the rights of clients are. It fails if the revision
-// is compacted or not there yet. Call it when the member is Ready. It may run concurrently with
-// everything except Stop.
+// Content summarizes the default keyspace at rev, bypassing authorization. It fails if rev is compacted or in
+// the future. Call it only after the member is Ready. It is safe for concurrent use with all methods except
+// Stop.
 func (n *Node) Content(rev int64) (Content, error) { return contentAt(n.host.Machine().Keyspace, rev) }
 
-// KeyspaceContent is Content for another keyspace.
+// KeyspaceContent is like Content, for the named keyspace.
 func (n *Node) KeyspaceContent(name string, rev int64) (Content, error) {
 	k := n.groups.Find(name)
 	if k == nil || !k.Ready() {
-		return Content{}, fmt.Errorf("there is no keyspace %q", name)
+		return Content{}, fmt.Errorf("keyspace %q not found", name)
 	}
 	return contentAt(k, rev)
 }

@@ -15,14 +15,15 @@ func (n *Node) corruptionCheck(k keyspace, silent corruption.Silent) *corruption
 	})
 }
 
-// checksInitially says whether the members' data are compared before this member serves.
+// needsInitialCorruptCheck reports whether this member must compare its data with its peers before it serves
+// requests.
 func (n *Node) checksInitially() bool {
 	index, _ := n.machine.Applied()
 	return index > 0 && n.dir.Marker().Starts > 1 && n.c.Features.Enabled(config.InitialCorruptCheck)
 }
 
-// checkInitial compares this member's data with its peers' before it takes part, if the feature
-// gate is on and there are data. It waits once for each silent peer, not for each keyspace.
+// runInitialCorruptCheck compares this member's data with its peers before it joins Raft, if the feature gate
+// is enabled and the member has data. It waits once per unresponsive peer, not once per keyspace.
 func (n *Node) checkInitial(ctx context.Context, silent corruption.Silent) error {
 	if !n.checksInitially() {
 		return nil
@@ -40,8 +41,9 @@ func (n *Node) checkInitial(ctx context.Context, silent corruption.Silent) error
 	return nil
 }
 
-// checkInitialGroups does the same for the keyspaces of the other groups, before clients are
-// served. These groups run already, since they could not ask peers before.
+// runInitialCorruptCheckForGroups runs the initial corruption check on the keyspaces of the additional
+// groups, before clients are served. These groups are already running, because they cannot query peers until
+// they are started.
 func (n *Node) checkInitialGroups(ctx context.Context, silent corruption.Silent) error {
 	if !n.checksInitially() {
 		return nil
@@ -57,7 +59,7 @@ func (n *Node) checkInitialGroups(ctx context.Context, silent corruption.Silent)
 	return nil
 }
 
-// runCorruption regularly checks the keyspaces of the groups that this member leads.
+// runCorruptionChecks periodically checks the keyspaces of the groups that this member leads.
 func (n *Node) runCorruption(ctx context.Context) {
 	var periodic, compacted <-chan time.Time
 	if n.c.CorruptCheckTime > 0 {
@@ -93,7 +95,7 @@ func (n *Node) runCorruption(ctx context.Context) {
 			}
 			checked[k.Keyspace().ID()] = c
 			if err := check(c, ctx); err != nil && ctx.Err() == nil {
-				n.logOf(k).Warn("corruption check failed; it is tried again", "error", err)
+				n.logOf(k).Warn("corruption check failed; will retry", "error", err)
 			}
 		}
 		checks = checked

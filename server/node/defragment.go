@@ -10,13 +10,13 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// backend is the first group's host, as clients use it.
+// backend exposes the first group's host to the RPC server.
 type backend struct {
 	*driver.Host
 	groups *driver.Groups
 }
 
-// Defragment gives back the unused space of all groups, since clients ask a member and not a group.
+// Defragment defragments the engines of all groups, because clients address a member and not a group.
 func (b backend) Defragment() error {
 	var errs []error
 	for _, h := range b.groups.All() {
@@ -27,16 +27,17 @@ func (b backend) Defragment() error {
 	return errors.Join(errs...)
 }
 
-// defragmentOne gives space back at the start of a member with one group, before it takes part.
+// defragmentSingleGroup runs the startup defragmentation of a member with one group, before the member joins
+// Raft.
 func (n *Node) defragmentOne() error {
 	if len(n.machine.Groups()) > 0 {
-		return nil // defragmentAll follows
+		return nil // defragmentAllGroups runs later
 	}
 	return n.defragment(n.machine.Size(), n.machine.Defragment)
 }
 
-// defragmentAll does the same for several groups. By the time all are open, the first one already
-// takes part.
+// defragmentAllGroups runs the startup defragmentation of a member with several groups. By the time all
+// groups are open, the first one is already running.
 func (n *Node) defragmentAll() error {
 	if len(n.furtherGroups()) == 0 {
 		return nil
@@ -48,7 +49,8 @@ func (n *Node) defragmentAll() error {
 	return n.defragment(n.host.Machine().Size(), all...)
 }
 
-// defragment gives space back if all groups together have enough unused space.
+// defragment runs the given defragmentations if the unused space of all groups reaches the configured
+// threshold.
 func (n *Node) defragment(size engine.Size, all ...func() error) error {
 	if n.c.DefragMegabytes == 0 {
 		return nil
@@ -68,8 +70,8 @@ func (n *Node) defragment(size engine.Size, all ...func() error) error {
 	for _, defragment := range all {
 		switch err := defragment(); {
 		case errors.Is(err, engine.ErrNoRoom):
-			n.c.Logger.Warn("not defragmented: there is no room for it", "error", err)
-		case errors.Is(err, engine.ErrClosed): // a snapshot has just replaced it, or the member stops
+			n.c.Logger.Warn("skipped defragmentation: not enough free disk space", "error", err)
+		case errors.Is(err, engine.ErrClosed): // a snapshot just replaced the engine, or the member is stopping
 		case err != nil:
 			return fmt.Errorf("defragment: %w", err)
 		}

@@ -1,9 +1,9 @@
-// Package node runs one member of a cluster. It connects the other packages, and owns the order in
-// which they start and stop, and the work that a member does in the background. cmd/metastore
-// makes its settings from flags.
+// Package node runs one member of a cluster. It wires the other packages together, owns the order in which
+// they start and stop, and runs the member's background tasks. cmd/metastore builds its configuration from
+// flags.
 //
-// A start opens the listeners, locks the data dir and checks its marker. Then it recovers log and
-// engine, or in a new dir bootstraps a cluster or joins one. After that it starts raft, and answers
-// first peers and then clients. A stop hands leadership over, and then goes through all this
-// backwards.
+// Start opens the listeners, locks the data directory and checks its marker file. It then recovers the WAL
+// and the storage engine or, if the directory is empty, bootstraps or joins a cluster. Finally it starts Raft
+// and serves peers first, then clients. Stop transfers leadership and then undoes these steps in reverse
+// order.
 package node

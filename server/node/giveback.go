@@ -9,15 +9,16 @@ import (
 )
 
 const (
-	// giveBackInterval is how often a member looks for unused space.
+	// autoDefragInterval is how often a member checks for unused space.
 	giveBackInterval = 5 * time.Second
-	// giveBackRetry is the pause after a failure, for example because the disk had no room.
+	// autoDefragRetryInterval is the delay after a failed defragmentation, for example because the disk was
+	// full.
 	giveBackRetry = time.Minute
 )
 
-// runGiveBack defragments engines when much of their space is unused. The quota counts used space.
-// Engines give the rest back by themselves, but only during writes. Without any, the disk could
-// hold more than the quota allows for a long time.
+// runAutoDefrag defragments engines that have a lot of unused space. The quota applies to used space, and
+// engines reclaim unused space only during writes. Without this loop, an idle member could occupy more disk
+// space than the quota allows for a long time.
 func (n *Node) runGiveBack(ctx context.Context) {
 	tick := time.NewTicker(giveBackInterval)
 	defer tick.Stop()
@@ -27,13 +28,13 @@ func (n *Node) runGiveBack(ctx context.Context) {
 			continue
 		}
 		done := make(chan error, 1)
-		go func() { done <- n.giveBack(ctx) }() // closing the engines ends it
+		go func() { done <- n.giveBack(ctx) }() // returns when the engines are closed
 		select {
 		case <-ctx.Done():
 			return
 		case err := <-done:
 			if err != nil {
-				n.c.Logger.Warn("unused space is not given back yet", "error", err)
+				n.c.Logger.Warn("automatic defragmentation failed; will retry", "error", err)
 				tick.Reset(giveBackRetry)
 				continue
 			}
@@ -43,7 +44,8 @@ func (n *Node) runGiveBack(ctx context.Context) {
 	}
 }
 
-// giveBack defragments the engines with the most unused space, until little is left.
+// autoDefrag defragments engines, starting with the one that has the most unused space, until little unused
+// space remains.
 func (n *Node) giveBack(ctx context.Context) error {
 	all := n.sizes()
 	byUnused(all)
@@ -58,10 +60,10 @@ func (n *Node) giveBack(ctx context.Context) error {
 	return nil
 }
 
-// giveBackIsDue tells whether more than a quarter of the quota is unused space. If the total size
-// nears the quota, an eighth is enough, since etcd's alert for a full database looks at the total.
-// left is the total after the last time. It has to grow first, since another try would give nothing
-// back.
+// needsAutoDefrag reports whether unused space exceeds a quarter of the quota. Near the quota an eighth is
+// enough, because etcd's alert for a full database uses the total size. lastTotalBytes is the total size
+// after the previous defragmentation. The total must have grown since then, or another attempt would reclaim
+// nothing.
 func giveBackIsDue(size engine.Size, quotaBytes, left int64) bool {
 	if quotaBytes <= 0 {
 		quotaBytes = sizing.DefaultQuotaBytes

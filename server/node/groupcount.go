@@ -10,14 +10,14 @@ import (
 )
 
 const (
-	// groupCountInterval is how often the leader looks whether groups are missing.
+	// groupCountInterval is how often the leader checks for missing groups.
 	groupCountInterval = time.Second
-	// groupCountTimeout bounds one try to add them.
+	// groupCountTimeout limits one attempt to add the missing groups.
 	groupCountTimeout = 10 * time.Second
 )
 
-// runGroupCount adds groups until the cluster has as many as it should have, while this member
-// leads the first one. If it cannot, it logs why, and again when the reason changes.
+// reconcileGroupCount adds Raft groups until the cluster has the configured number, while this member leads
+// the first group. It logs a failure only when the error differs from the previous one.
 func (n *Node) runGroupCount(ctx context.Context) {
 	tick := time.NewTicker(groupCountInterval)
 	defer tick.Stop()
@@ -26,7 +26,7 @@ func (n *Node) runGroupCount(ctx context.Context) {
 			err := n.addMissingGroups(ctx)
 			if err != nil && ctx.Err() == nil && err.Error() != told {
 				told = err.Error()
-				n.c.Logger.Warn("the cluster has fewer groups than it should; this is tried again", "missing", n.missingGroups(), "raft-groups", n.c.RaftGroups, "reason", told)
+				n.c.Logger.Warn("failed to add the missing Raft groups; will retry", "missing", n.missingGroups(), "raft-groups", n.c.RaftGroups, "reason", told)
 			}
 		}
 	}
@@ -45,7 +45,7 @@ func (n *Node) addMissingGroups(ctx context.Context) error {
 		return err
 	}
 	for n.missingGroups() > 0 {
-		// The command names the ID, so that two leaders in a row never add one too many.
+		// The command carries the group ID, so that two consecutive leaders cannot add one group too many.
 		id := state.FirstGroup + 1
 		if all := n.host.Machine().Groups(); len(all) > 0 {
 			id = all[len(all)-1].ID + 1
@@ -53,11 +53,11 @@ func (n *Node) addMissingGroups(ctx context.Context) error {
 		r, _, err := n.host.Propose(ctx, state.AddGroup(id))
 		switch err = errors.Join(err, r.Err); {
 		case errors.Is(err, auth.ErrUserEmpty):
-			return errors.New("with users, only root may add a group: use metastore group add")
+			return errors.New("authentication is enabled, so only root may add a group: use metastore group add")
 		case err != nil:
 			return err
 		}
-		n.c.Logger.Info("added a group", "group", id)
+		n.c.Logger.Info("added a Raft group", "group", id)
 	}
 	return nil
 }

@@ -9,10 +9,10 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// peerHandler gives each group what peers send to it.
+// peerHandler dispatches peer requests to the group that they address.
 type peerHandler struct {
 	*driver.Groups
-	*driver.Host // the first group's, which knows the members
+	*driver.Host // the first group's host, which holds the membership
 	node         *Node
 }
 
@@ -29,13 +29,13 @@ func (p peerHandler) Disconnected(id uint64) { p.Groups.Disconnected(id) }
 
 func (p peerHandler) ProcessEnded(id uint64) { p.Groups.ProcessEnded(id) }
 
-// LearnURLs is called for each request of a peer.
+// LearnURLs is called on every request from a peer.
 func (p peerHandler) LearnURLs(id uint64, urls []string) {
 	p.node.noteCaller(id, urls)
 	p.Host.LearnURLs(id, urls)
 }
 
-// openGroup opens a group that the cluster has, and starts its host.
+// openGroup opens the local replica of an existing group and starts its host.
 func (n *Node) openGroup(i state.GroupInfo) (*driver.Host, error) {
 	g, err := n.storage.OpenGroup(i)
 	if err != nil {
@@ -48,19 +48,19 @@ func (n *Node) openGroup(i state.GroupInfo) (*driver.Host, error) {
 	g.HandTo(h)
 	n.awaitTick()
 	h.Start(n.peers.In(i.ID), nil)
-	n.c.Logger.Info("opened a group", "group", i.ID)
+	n.c.Logger.Info("opened a Raft group", "group", i.ID)
 	return h, nil
 }
 
-// awaitTick waits for the next tick of the first group, so that a group that starts then ticks at
-// the same moments. The heartbeats of all groups then share wake-ups and writes: an idle group
-// needs less than half of the CPU that it would need otherwise.
+// alignWithFirstGroupTick waits for the next tick of the first group, so that a group started right
+// afterwards ticks in phase with it. The heartbeats of all groups then share wake-ups and writes, which more
+// than halves the CPU usage of an idle group.
 func (n *Node) awaitTick() {
 	interval := time.Duration(n.c.HeartbeatMillis) * time.Millisecond
 	time.Sleep(interval - time.Since(n.ticking)%interval)
 }
 
-// runGroups opens the groups that are added while this member runs.
+// openAddedGroups opens the groups that are added while this member is running.
 func (n *Node) runGroups(ctx context.Context) {
 	for {
 		if err := n.groups.OpenMissing(); err != nil {

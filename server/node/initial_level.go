@@ -25,8 +25,8 @@ const (
 	initialLevelTimeout = 10 * time.Second
 )
 
-// settleInitialLevel tries once to bring a new cluster to its initial feature level, and reports
-// whether nothing is left to do.
+// settleInitialLevel makes one attempt to raise a new cluster to its initial feature level, and reports
+// whether that work is complete.
 func (n *Node) settleInitialLevel(ctx context.Context) bool {
 	if n.host.Level() >= n.dir.Marker().InitialLevel {
 		return true

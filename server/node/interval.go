@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// next waits for the next tick. It returns false when the context or the member has
-// ended.
+// waitForTick waits for the next tick. It returns false if the context is canceled or the member has stopped.
 func (n *Node) next(ctx context.Context, tick *time.Ticker) bool {
 	select {
 	case <-ctx.Done():

@@ -14,7 +14,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// keyspaces implements rpc.Keyspaces: all keyspaces of all groups, except the default one.
+// keyspaces implements rpc.Keyspaces. It covers the keyspaces of all groups, except the default keyspace.
 type keyspaces struct{ *driver.Groups }
 
 func (k keyspaces) In(s *state.Keyspace) rpc.Backend { return k.Groups.In(s) }
@@ -24,11 +24,11 @@ type keyspace interface {
 	corruption.View
 	// Status returns the status of the keyspace's group.
 	Status() replica.Status
-	// Info returns what the catalogue says about the keyspace.
+	// Info returns the keyspace's catalog entry.
 	Info() *state.KeyspaceInfo
 }
 
-// keyspaces returns all keyspaces that can be used, the default one first.
+// keyspaces returns all ready keyspaces, starting with the default keyspace.
 func (n *Node) keyspaces() []keyspace {
 	all := []keyspace{n.host}
 	for _, k := range n.groups.Keyspaces() {
@@ -39,7 +39,7 @@ func (n *Node) keyspaces() []keyspace {
 	return all
 }
 
-// logOf returns a log that names the keyspace, unless it is the default one.
+// keyspaceLogger returns a logger that includes the keyspace's name, unless it is the default keyspace.
 func (n *Node) logOf(k keyspace) *slog.Logger {
 	if name := k.Keyspace().Info().Name; name != "" {
 		return n.c.Logger.With("keyspace", name)
@@ -47,29 +47,31 @@ func (n *Node) logOf(k keyspace) *slog.Logger {
 	return n.c.Logger
 }
 
-// spaceReturnTime is how long the engine may take to give back the space of removed rows.
+// spaceReclaimDelay is how long the engine may take to reclaim the space of deleted rows.
 const spaceReturnTime = time.Minute
 
-// needsRoom tells whether a member is almost full, so that the next deleted keyspace has to go. A negative quota
-// is none. isVolumeFull: the volume has hardly any free space. The last keyspace has gone some time ago.
+// shouldPurgeEarly reports whether the member is so full that the next soft-deleted keyspace must be purged.
+// A negative quota means no quota. isVolumeFull means that the volume has almost no free space, and
+// sinceLastPurge is the time since a keyspace was last purged.
 func needsRoom(size engine.Size, quotaBytes int64, isVolumeFull bool, ago time.Duration) bool {
 	most := quotaBytes / 10 * (driver.PurgePercent / 10)
 	if quotaBytes >= 0 && size.UsedBytes >= most {
 		return true
 	}
-	// Unused space shows only later that a keyspace has gone.
+	// The total size and the volume's free space reflect a purge only after a delay.
 	return ago >= spaceReturnTime && (isVolumeFull || quotaBytes >= 0 && size.CountedBytes() >= most)
 }
 
-// anyEnded tells whether a deleted keyspace is no longer there. It need not be the one that was deleted first.
+// anyPurged reports whether any soft-deleted keyspace has disappeared. It need not be the one that was
+// deleted first.
 func anyEnded(before, now []replica.RetiredKeyspace) bool {
 	return slices.ContainsFunc(before, func(b replica.RetiredKeyspace) bool {
 		return !slices.ContainsFunc(now, func(k replica.RetiredKeyspace) bool { return k.ID == b.ID })
 	})
 }
 
-// importsInterval is how often the leader looks for keyspaces that nobody imports any more, and a member
-// for deleted ones whose data can go.
+// keyspaceCleanupInterval is how often the leader checks for abandoned imports, and how often every member
+// checks for soft-deleted keyspaces to purge.
 const importsInterval = time.Second
 
 func (n *Node) runImports(ctx context.Context) {
@@ -79,19 +81,19 @@ func (n *Node) runImports(ctx context.Context) {
 	var deleted []replica.RetiredKeyspace
 	for n.next(ctx, tick) {
 		if err := n.groups.AbandonImports(ctx); err != nil {
-			n.c.Logger.Debug("a keyspace that nobody imports any more is still there", "error", err)
+			n.c.Logger.Debug("failed to remove an abandoned keyspace import", "error", err)
 		}
 		before := deleted
 		if deleted = n.groups.Retired(); anyEnded(before, deleted) {
-			lastEnded = time.Now() // another member may have ended it
+			lastEnded = time.Now() // another member may have purged the keyspace
 		}
 		if len(deleted) > 0 && n.groups.Copying() {
 			lastEnded = time.Now() // if the copy is aborted, the engine needs time to reclaim its space
 		}
 		full := needsRoom(n.host.Machine().Size(), n.shares.QuotaBytes(), n.shares.CheckRoom(0) != nil, time.Since(lastEnded))
-		full = full && !n.groups.Copying() // copies are aborted first, see runNoSpace
+		full = full && !n.groups.Copying() // copies are aborted first; see runNoSpaceAlarm
 		if _, err := n.groups.EndRetired(ctx, full); err != nil {
-			n.c.Logger.Debug("a deleted keyspace still holds its data", "error", err)
+			n.c.Logger.Debug("failed to purge a soft-deleted keyspace", "error", err)
 		}
 	}
 }

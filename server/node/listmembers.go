@@ -8,18 +8,18 @@ import (
 	"metastore.io/metastore/server/raft/peer"
 )
 
-// serveMembers tells the membership to a member that wants to join, or whose disk is empty. It is
-// the newest membership if there is a leader, and otherwise the one that this member knows.
+// serveMembers returns the membership to a member that wants to join or whose data directory is empty. The
+// response is up to date if there is a leader; otherwise it is this member's local view.
 func (n *Node) serveMembers(w http.ResponseWriter, r *http.Request) {
 	a := n.host.AnswerNewcomer(r.Context())
 	status := n.host.Status()
 	if n.host.Machine().ClusterID() == 0 {
-		http.Error(w, "this member is joining itself and knows nobody yet", http.StatusServiceUnavailable)
+		http.Error(w, "this member is still joining and does not know the membership yet", http.StatusServiceUnavailable)
 		return
 	}
 	if !n.host.Replayed() {
-		// This member may not know yet that the asking member has started before.
-		http.Error(w, "this member has just started and still reads its log", http.StatusServiceUnavailable)
+		// This member may not know yet that the requesting member has started before.
+		http.Error(w, "this member has just started and is still replaying its Raft log", http.StatusServiceUnavailable)
 		return
 	}
 	if peer.RefusesOlder(w, r, n.host.Level()) {
@@ -38,6 +38,6 @@ func (n *Node) serveMembers(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "application/json")
 	if err := json.NewEncoder(w).Encode(info); err != nil {
-		n.c.Logger.Debug("members not sent", "error", err)
+		n.c.Logger.Debug("failed to send the member list", "error", err)
 	}
 }

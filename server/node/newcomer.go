@@ -19,36 +19,36 @@ import (
 	"metastore.io/metastore/server/raft/peer"
 )
 
-// A member whose disk is empty may have run before. If it then began as a new one, it
-// could vote twice in a term, and writes that it has acknowledged could be lost. So on a
-// first start in a new cluster everything runs as usual, except that the host does not
-// take part in raft before Admit. Meanwhile the member asks all others what they know of
-// it; admission.Decider decides by their answers.
+// A member with an empty data directory may have run before. If it started as a new member, it could vote
+// twice in one term, and writes that it had acknowledged could be lost. So on its first start in a new
+// cluster, the member starts as usual but does not participate in Raft until Admit is called. In the meantime
+// it asks all other members what they know about it, and admission.Decider decides based on their responses.
 //
-// A member that began its cluster alone has nobody to ask. But those that joined it later
-// call it again and again, so it waits for their calls before it leads.
+// A member that bootstrapped a single-member cluster has nobody to ask. However, members that joined it later
+// keep trying to contact it, so it briefly waits for their requests before it becomes the leader.
 
 const (
-	// askInterval is the pause before a member is asked again.
+	// admissionPollInterval is the delay before a member is queried again.
 	askInterval = 50 * time.Millisecond
-	// While nobody listens here, others try to connect at least every 50 ms (see peer). Once
-	// connected, they wait for an answer. So a call takes at most callTimeout to arrive after this
-	// member has begun to listen, and its request at most answerTimeout to be read after this
-	// member has begun to serve peers.
+	// While this member is not listening, its peers try to connect at least every 50 ms (see package peer),
+	// and once connected they wait for a response. So a connection arrives within peerConnectWait after this
+	// member starts listening, and its request is read within peerRequestWait after this member starts
+	// serving peers.
 	callTimeout   = 150 * time.Millisecond
 	answerTimeout = 50 * time.Millisecond
-	// reportAfter is the time between two log messages that name the members without an answer.
+	// admissionLogInterval is the interval between log messages that list the members that have not
+	// responded.
 	reportAfter = 5 * time.Second
 )
 
-// callers has the members that have sent a request to this process, with their peer URLs.
-// A newcomer sends none before it takes part.
+// seenPeers records the members that have sent a request to this process, with their peer URLs. A new member
+// sends no such request until it is admitted to Raft.
 type callers struct {
 	mu   sync.Mutex
 	urls map[uint64][]string
 }
 
-// add notes a call, and tells whether it is the member's first one.
+// add records a request from a member and reports whether it was that member's first.
 func (c *callers) add(id uint64, urls []string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -67,21 +67,21 @@ func (c *callers) has(id uint64) bool {
 	return ok
 }
 
-// all returns the callers so far.
+// all returns a copy of the recorded peers.
 func (c *callers) all() map[uint64][]string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return maps.Clone(c.urls)
 }
 
-// noteCaller is called for each request of a peer.
+// recordPeerRequest is called on every request from a peer.
 func (n *Node) noteCaller(id uint64, urls []string) {
 	if n.callers.add(id, urls) && (n.newcomer != nil || n.host.Current()) {
 		n.checkCaller(id)
 	}
 }
 
-// runCallers checks the members that called before this one knew who belongs to its cluster.
+// checkEarlyPeers checks the peers that sent requests before this member knew the current membership.
 func (n *Node) runCallers(ctx context.Context) {
 	select {
 	case <-n.host.BecomesCurrent():
@@ -93,18 +93,19 @@ func (n *Node) runCallers(ctx context.Context) {
 	}
 }
 
-// checkCaller stops this member if a call proves that it has lost its data. While a member that
-// began a cluster alone is the only one, it knows every other member that there can be, because
-// none can join without it. So if it does not know the caller, it has begun a second time.
+// checkPeerKnown stops this member if a request from an unknown peer proves that it has lost its data. While
+// a member that bootstrapped a single-member cluster is the only member, it knows every member that ever
+// existed, because none can join without it. An unknown peer therefore means that this member has
+// bootstrapped the cluster a second time.
 func (n *Node) checkCaller(id uint64) {
 	var lost error
 	err := n.dir.Change(func(marker *datadir.Marker) error {
 		m := n.host.Machine()
 		if _, known := m.Member(id); !marker.Alone || known || m.Removed(id) || len(m.Members()) > 1 {
-			return nil // the caller may have been removed since its request was accepted
+			return nil // the peer may have been removed after its request was accepted
 		}
 		if !marker.Ready {
-			n.host.Fail(discovery.LostData(n.c, marker.MemberID)) // before markReady can look
+			n.host.Fail(discovery.LostData(n.c, marker.MemberID)) // must precede markReady's check of host.Err
 			return nil
 		}
 		marker.StrangerID = strconv.FormatUint(id, 16)
@@ -112,7 +113,7 @@ func (n *Node) checkCaller(id uint64) {
 		return nil
 	})
 	if err != nil {
-		n.c.Logger.Error("the data dir is not marked as begun anew", "error", err)
+		n.c.Logger.Error("failed to record the data loss in the data directory's marker", "error", err)
 	}
 	if lost != nil {
 		n.host.Fail(lost)
@@ -120,12 +121,14 @@ func (n *Node) checkCaller(id uint64) {
 }
 
 func lostAlone(c *config.Config, m datadir.Marker) error {
-	return exit.Errorf(exit.Empty, "the data dir %s was begun anew, but member %s has started before and its data is gone: member %s belongs to the same cluster and is not in this data; remove the member from the cluster and add it anew, or stop the others and keep this data with --force-new-cluster",
+	return exit.Errorf(exit.Empty, "the data directory %s was bootstrapped again, but member %s has started before and its data "+
+		"is gone: member %s belongs to the same cluster but is unknown in this data; remove this member from the cluster "+
+		"and add it again, or stop the other members and keep this data with --force-new-cluster",
 		c.DataDir, m.MemberID, m.StrangerID)
 }
 
-// admitSelf lets this member take part in raft as soon as that is safe, or stops it if its data are
-// lost.
+// admitSelf lets this member participate in Raft as soon as that is safe, or stops the member if it has lost
+// its data.
 func (n *Node) admitSelf(ctx context.Context, dialer peer.Dialer) {
 	term, err := uint64(0), error(nil)
 	if len(n.newcomer.Members) == 1 {
@@ -149,12 +152,12 @@ func (n *Node) admitSelf(ctx context.Context, dialer peer.Dialer) {
 func (n *Node) awaitCalls(ctx context.Context) {
 	select {
 	case <-ctx.Done():
-	case <-n.host.Done(): // a member has called
+	case <-n.host.Done(): // a peer's request revealed data loss
 	case <-time.After(max(answerTimeout, callTimeout-time.Since(n.servers.Since()))):
 	}
 }
 
-// markReady notes that the next start is not the first one.
+// markReady records in the marker that the first start has completed.
 func (n *Node) markReady(noVoteTerm uint64) error {
 	return n.dir.Change(func(m *datadir.Marker) error {
 		if err := n.host.Err(); err != nil {
@@ -165,16 +168,16 @@ func (n *Node) markReady(noVoteTerm uint64) error {
 	})
 }
 
-// inquiry asks the other members about this one.
+// admissionCheck asks the other members whether this member has started before.
 type inquiry struct {
 	n       *Node
 	dialer  peer.Dialer
 	decides *admission.Decider
-	// others has the peer URLs of all members that this one has heard of, by ID.
+	// peerURLs holds the peer URLs of all members known so far, by member ID.
 	others  map[uint64][]string
 	asking  map[uint64]bool
 	replies chan reply
-	// missing says why a member has not answered.
+	// lastErr holds the error of the latest request to each member, or nil if it responded.
 	missing map[uint64]error
 	running sync.WaitGroup
 }
@@ -185,8 +188,8 @@ type reply struct {
 	err  error
 }
 
-// askOthers asks until enough others have confirmed that this member may take part. It returns the
-// newest term that they know.
+// runAdmissionCheck polls the other members until enough of them confirm that this member may participate in
+// Raft. It returns the highest term that they reported.
 func (n *Node) askOthers(ctx context.Context, dialer peer.Dialer) (term uint64, err error) {
 	q := inquiry{
 		n: n, dialer: dialer, decides: admission.NewDecider(len(n.newcomer.Members)),
@@ -219,7 +222,7 @@ func (n *Node) askOthers(ctx context.Context, dialer peer.Dialer) (term uint64, 
 	}
 }
 
-// hearOf notes where a member may be reached. If it has moved, the newest place is asked first.
+// addPeerURLs records a member's URLs. If the member has moved, its newest URL is tried first.
 func (q *inquiry) hearOf(id uint64, urls []string) {
 	for _, u := range urls {
 		if !slices.Contains(q.others[id], u) {
@@ -228,7 +231,7 @@ func (q *inquiry) hearOf(id uint64, urls []string) {
 	}
 }
 
-// ask asks all members except those that still have to answer.
+// pollPeers queries all members that have no request in flight.
 func (q *inquiry) ask(ctx context.Context) {
 	for id, urls := range q.n.callers.all() {
 		q.hearOf(id, urls)
@@ -249,7 +252,7 @@ func (q *inquiry) ask(ctx context.Context) {
 	}
 }
 
-// take handles an answer. done: this member may take part.
+// handleReply processes one reply and reports whether this member is admitted.
 func (q *inquiry) take(r reply) (done bool, err error) {
 	q.asking[r.id] = false
 	if errors.Is(r.err, peer.ErrTooOld) {
@@ -273,18 +276,19 @@ func (q *inquiry) take(r reply) (done bool, err error) {
 	return false, nil
 }
 
-// hear passes an answer on to admission.Decider. from is the member that should have answered.
+// recordResponse passes a response to the decider. from is the member that was expected to respond.
 func (q *inquiry) hear(from uint64, info peer.ClusterInfo) error {
 	own, self := q.n.newcomer.ClusterID, strconv.FormatUint(q.n.newcomer.MemberID, 16)
-	// A cluster that was restored with this member's flags has another ID, but knows this member.
+	// A cluster that was restored with this member's flags has a different ID, but knows this member.
 	if cluster, err := strconv.ParseUint(info.ClusterID, 16, 64); err != nil || !peer.SameBootstrap(cluster, own) {
-		return fmt.Errorf("it belongs to cluster %s, not to %x; members of one cluster start with the same --initial-cluster and --initial-cluster-token", info.ClusterID, own)
+		return fmt.Errorf("the peer belongs to cluster %s, not to %x; all members of a cluster must start with the same "+
+			"--initial-cluster and --initial-cluster-token", info.ClusterID, own)
 	}
 	a := admission.Response{Older: true}
 	if by := info.Answerer; by != nil {
 		id, err := strconv.ParseUint(by.ID, 16, 64)
 		if err != nil || by.ID == self {
-			return fmt.Errorf("member %q answers there", by.ID)
+			return fmt.Errorf("unexpected member %q responded at this URL", by.ID)
 		}
 		from, a = id, admission.Response{Empty: by.Empty, Leads: by.Leads, Term: by.Term, Removed: true}
 	}
@@ -302,7 +306,7 @@ func (q *inquiry) hear(from uint64, info peer.ClusterInfo) error {
 	return nil
 }
 
-// report names those that have not answered, and why.
+// logMissingPeers logs which members have not responded, and why.
 func (q *inquiry) report() {
 	var missing []string
 	for id, urls := range q.others {
@@ -311,14 +315,15 @@ func (q *inquiry) report() {
 			continue
 		}
 		if err == nil {
-			err = errors.New("no answer")
+			err = errors.New("no response")
 		}
 		missing = append(missing, strings.Join(urls, ",")+": "+err.Error())
 	}
 	if len(missing) == 0 {
-		q.n.c.Logger.Warn("the disk of this member is empty, and the other members have data but no leader; it takes part once they have one; if the missing members are lost for good, recover the quorum with --force-new-cluster")
+		q.n.c.Logger.Warn("this member's data directory is empty, and the other members have data but no leader; waiting for them " +
+			"to elect one; if the missing members are permanently lost, recover the quorum with --force-new-cluster")
 		return
 	}
 	slices.Sort(missing)
-	q.n.c.Logger.Warn("the disk of this member is empty; it takes part once enough others have said that it never did before", "missing", missing)
+	q.n.c.Logger.Warn("this member's data directory is empty; waiting for enough peers to confirm that it has not started before", "missing", missing)
 }

@@ -28,14 +28,14 @@ import (
 )
 
 const (
-	// handOverTimeout bounds the hand-over of leadership at a stop.
+	// leaderTransferTimeout limits the leadership transfer during shutdown.
 	handOverTimeout = 2 * time.Second
-	// A stopping leader goes on as a follower for passOnHeartbeats heartbeats. So it can still pass
-	// requests on to the new leader that were on their way to the old one.
+	// A stopping leader keeps running as a follower for forwardingHeartbeats heartbeat intervals, so that it
+	// can forward in-flight requests to the new leader.
 	passOnHeartbeats = 3
-	// drainTimeout is how long a stop waits for requests that are being answered.
+	// drainTimeout is how long Stop waits for in-flight requests.
 	drainTimeout = 2 * time.Second
-	// readyElections is how many election timeouts a start waits for a leader. Then it answers
+	// leaderWaitElections is the number of election timeouts that Start waits for a leader before it serves
 	// clients without one.
 	readyElections = 3
 )
@@ -47,20 +47,20 @@ type Node struct {
 	metrics       *metrics.Metrics
 	dir           *datadir.Dir
 	storage       *storage.Storage
-	machine       *state.Machine // as opened at the start; host has the present one
+	machine       *state.Machine // as opened at startup; host has the current state machine
 	hub           *watch.Hub
 	host          *driver.Host
 	groups        *driver.Groups // the hosts of all groups
 	groupsChanged chan struct{}
-	// ticking is when the first group began to tick.
+	// tickStart is when the first group started ticking.
 	ticking time.Time
 	peers   *peer.Transport
 	servers *listen.Servers
-	// newcomer is this member's place in a new cluster. It is set on a first start only.
+	// newIdentity is this member's identity in a newly bootstrapped cluster. It is set only on a first start.
 	newcomer *discovery.Identity
 	callers  callers
 
-	// background has the goroutines that run until cancel: publish, and the periodic work.
+	// background tracks the goroutines that run until cancel is called: publish and the periodic tasks.
 	background sync.WaitGroup
 	cancel     context.CancelFunc
 	removed    chan struct{}
@@ -69,19 +69,18 @@ type Node struct {
 	stopErr    error
 }
 
-// newNode returns a member that has opened nothing yet.
+// newNode returns a Node that has not opened anything yet.
 func newNode(c *config.Config) *Node {
 	return &Node{c: c, shares: sizing.New(c), metrics: metrics.New()}
 }
 
-// useDir takes over a data dir. Until Open, its storage holds nothing.
+// attachDataDir takes ownership of a data directory. The storage is not opened yet.
 func (n *Node) useDir(dir *datadir.Dir) {
 	n.dir = dir
 	n.storage = storage.New(dir, storage.Options{Config: n.c, Shares: n.shares, Metrics: n.metrics, EngineBudget: rocksdb.NewBudget(), Opener: n.openerFor})
 }
 
-// Start starts a member. When it returns, the member answers clients. The context bounds only the
-// start.
+// Start starts a member and returns once it is serving clients. The context applies only to startup.
 func Start(ctx context.Context, c config.Config) (*Node, error) {
 	if err := c.Validate(); err != nil {
 		return nil, &exit.Error{Code: exit.Usage, Err: err}
@@ -135,7 +134,7 @@ func (n *Node) start(ctx context.Context, t listen.TLS) (err error) {
 	}
 	var coded *exit.Error
 	if errors.As(n.host.Err(), &coded) {
-		return coded // for example, the disk is empty, but the member has run before
+		return coded // for example, the data directory is empty but the member has run before
 	}
 	for _, run := range []func(context.Context){n.runCompaction, n.runGiveBack, n.runNoSpace, n.runVersion, n.runCorruption, n.runImports, n.runGroups, n.runGroupCount, n.runCallers} {
 		n.background.Go(func() { run(background) })
@@ -143,7 +142,7 @@ func (n *Node) start(ctx context.Context, t listen.TLS) (err error) {
 	return nil
 }
 
-// untilReady returns when clients may be answered: the member is ready, or has been without a
+// waitUntilReady returns when client requests may be served: either the member is ready, or it has had no
 // leader for so long that clients should get an error.
 func (n *Node) untilReady(ctx context.Context) {
 	patience := time.NewTimer(readyElections * time.Duration(n.c.ElectionMillis) * time.Millisecond)
@@ -151,7 +150,7 @@ func (n *Node) untilReady(ctx context.Context) {
 	select {
 	case <-n.ready:
 	case <-patience.C:
-		n.c.Logger.Warn("there is no leader yet; until there is, requests are answered with an error")
+		n.c.Logger.Warn("no leader yet; requests will fail until a leader is elected")
 	case <-n.host.Done():
 	case <-n.removed:
 	case <-ctx.Done():
@@ -178,10 +177,10 @@ func (n *Node) startHost(ctx context.Context, dialer peer.Dialer) error {
 	n.metrics.AddMember(member, n.groups, n.c.Features)
 	n.peers = peer.New(peer.Config{
 		ID: member, ClusterID: cluster, URLs: config.URLStrings(n.c.AdvertisePeerURLs), Dialer: dialer, Handler: peerHandler{n.groups, n.host, n}, Logger: n.c.Logger, Observer: n.metrics.Peers,
-		OnOtherData: n.noteCaller, // this member may have lost the data that it was restored from
+		OnOtherData: n.noteCaller, // this member may have lost its restored data
 	})
 	silent := corruption.Silent{}
-	if n.newcomer == nil { // a newcomer has nothing to compare
+	if n.newcomer == nil { // a new member has no data to compare
 		if err := n.checkInitial(ctx, silent); err != nil {
 			return err
 		}
@@ -194,16 +193,16 @@ func (n *Node) startHost(ctx context.Context, dialer peer.Dialer) error {
 	return n.checkInitialGroups(ctx, silent)
 }
 
-// hostConfig is the configuration for the host of a group.
+// hostConfig returns the configuration for a group's host.
 func (n *Node) hostConfig(id state.GroupID, engines *replica.Engines, m *state.Machine, hub *watch.Hub) driver.Config {
 	marker := n.dir.Marker()
-	cluster, member, _ := marker.IDs() // the start has read them
+	cluster, member, _ := marker.IDs() // already validated during startup
 	heartbeat := time.Duration(n.c.HeartbeatMillis) * time.Millisecond
 	election := time.Duration(n.c.ElectionMillis) * time.Millisecond
 	groups := 1 + len(n.storage.Home().Groups())
 	noVoteTerm := marker.NoVoteTerm
 	if id != state.FirstGroup {
-		noVoteTerm = 0 // the other groups have terms of their own, and no newcomers
+		noVoteTerm = 0 // the other groups have their own terms and no admission check
 	}
 	return driver.Config{
 		ID: member, ClusterID: cluster, Group: id, Groups: n.groups, Incarnation: marker.Incarnation(),
@@ -221,7 +220,7 @@ func (n *Node) hostConfig(id state.GroupID, engines *replica.Engines, m *state.M
 		OnGroups: func() {
 			select {
 			case n.groupsChanged <- struct{}{}:
-			default: // runGroups is to look anyway
+			default: // openAddedGroups already has a notification pending
 			}
 		},
 		OnRemoved: func() { close(n.removed) },
@@ -229,12 +228,12 @@ func (n *Node) hostConfig(id state.GroupID, engines *replica.Engines, m *state.M
 	}
 }
 
-// Ready is closed when the cluster has a leader and knows this member's name. From then on, all
-// requests of clients are served.
+// Ready returns a channel that is closed once the cluster has a leader and this member has published its
+// name. From then on, all client requests are served.
 func (n *Node) Ready() <-chan struct{} { return n.ready }
 
-// Wait returns the cause when the member cannot go on, never nil. If the context ends first, Wait
-// returns the context's error.
+// Wait blocks until the member fails or is removed, and returns the cause, which is never nil. If the context
+// is canceled first, Wait returns the context's error.
 func (n *Node) Wait(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
@@ -244,12 +243,12 @@ func (n *Node) Wait(ctx context.Context) error {
 	case <-n.host.Done():
 		return exit.WithCode(n.host.Err())
 	case <-n.removed:
-		return exit.Errorf(exit.Removed, "this member was removed from the cluster; its data dir is of no more use")
+		return exit.Errorf(exit.Removed, "this member was removed from the cluster; its data directory can no longer be used")
 	}
 }
 
-// Stop hands leadership over, answers the requests under way and closes everything. It returns all
-// errors on the way; further calls return the same.
+// Stop transfers leadership, drains in-flight requests and closes everything. It returns all errors that
+// occurred; later calls return the same result.
 func (n *Node) Stop(ctx context.Context) error {
 	n.stop.Do(func() { n.stopErr = n.shutDown(ctx) })
 	return n.stopErr
@@ -263,7 +262,7 @@ func (n *Node) shutDown(ctx context.Context) error {
 	if n.servers != nil {
 		n.servers.Drain(drainTimeout)
 	}
-	// Meanwhile another member may have made this one the leader of a group, to spread the work.
+	// In the meantime, leader balancing may have made this member the leader of a group again.
 	for limit := time.Now().Add(handOverTimeout); at.Before(limit); {
 		if handedOver {
 			time.Sleep(time.Until(at.Add(passOnHeartbeats * time.Duration(n.c.HeartbeatMillis) * time.Millisecond)))
@@ -296,7 +295,8 @@ func (n *Node) shutDown(ctx context.Context) error {
 	return nil
 }
 
-// handOver hands the leadership of all groups over, and tells whether another member has taken any.
+// transferLeadership transfers the leadership of every group that this member leads, and reports whether any
+// transfer succeeded.
 func (n *Node) handOver(ctx context.Context) bool {
 	if n.groups == nil {
 		return false
@@ -311,7 +311,7 @@ func (n *Node) handOver(ctx context.Context) bool {
 		}
 		all.Go(func() {
 			if err := h.HandOver(ctx); err != nil {
-				n.c.Logger.Warn("leadership not handed over", "error", err)
+				n.c.Logger.Warn("failed to transfer leadership", "error", err)
 			}
 			if !h.Status().IsLeader() {
 				taken.Store(true)

@@ -14,21 +14,21 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// fullnessInterval is how often a member compares its data with the quota.
+// quotaCheckInterval is how often a member compares its data size with the quota.
 const fullnessInterval = 200 * time.Millisecond
 
-// fullness decides when a member raises its NOSPACE alarm by itself. Its clients may write through
-// other members, which look only at their own data and may have larger volumes. Only this check
-// covers all keyspaces of all groups.
+// quotaMonitor decides when a member raises its own NOSPACE alarm. Clients may write through other members,
+// which check only their own data and may have larger volumes. This is also the only check that covers all
+// keyspaces of all groups.
 type fullness struct {
 	quotaBytes int64
-	// rowBytes is the length of all rows at the last look. If it has not grown, there is nothing to
-	// refuse.
+	// rowBytes is the total size of all rows at the previous check. If it has not grown, there are no writes
+	// to reject.
 	rowBytes int64
 }
 
-// reached tells whether to raise the alarm. countedBytes is the size that counts towards the quota,
-// and rowBytes the length of all rows.
+// shouldRaiseAlarm reports whether to raise the NOSPACE alarm. countedBytes is the size that counts toward
+// the quota, and rowBytes is the total size of all rows.
 func (f *fullness) reached(countedBytes, rowBytes int64, alarmed bool) bool {
 	grown := rowBytes > f.rowBytes
 	f.rowBytes = rowBytes
@@ -41,12 +41,12 @@ func (n *Node) runNoSpace(ctx context.Context) {
 	defer tick.Stop()
 	for n.next(ctx, tick) {
 		if err := n.groups.AbortCopiesIfFull(ctx); err != nil {
-			n.c.Logger.Debug("a copy of a keyspace that does not fit is still there", "error", err)
+			n.c.Logger.Debug("failed to abort a keyspace copy that exceeds the available space", "error", err)
 		}
 		m := n.host.Machine()
 		if f.quotaBytes >= 0 && f.reached(m.Size().CountedBytes(), rowBytesOf(n.sizes()), m.HasAlarm(pb.AlarmType_NOSPACE)) {
 			id := n.host.Status().ID
-			n.c.Logger.Warn("the data of this member have reached its quota", "member", fmt.Sprintf("%x", id), "quota-backend-bytes", n.shares.QuotaBytes())
+			n.c.Logger.Warn("this member's data has reached the quota", "member", fmt.Sprintf("%x", id), "quota-backend-bytes", n.shares.QuotaBytes())
 			n.setNoSpace(ctx, n.host, id, pb.AlarmRequest_ACTIVATE)
 		}
 		for _, h := range n.furtherGroups() {
@@ -55,8 +55,8 @@ func (n *Node) runNoSpace(ctx context.Context) {
 	}
 }
 
-// followNoSpace copies the NOSPACE alarms of the first group to another one, if this member leads
-// it. Each keyspace refuses puts by the alarms of its own group.
+// mirrorNoSpaceAlarms copies the first group's NOSPACE alarms to another group, if this member leads that
+// group. A keyspace rejects puts based on the alarms of its own group.
 func (n *Node) followNoSpace(ctx context.Context, h *driver.Host) {
 	if !h.Status().IsLeader() {
 		return
@@ -74,7 +74,7 @@ func (n *Node) followNoSpace(ctx context.Context, h *driver.Host) {
 	}
 }
 
-// fullMembers returns the members for which a group has the NOSPACE alarm.
+// membersWithNoSpaceAlarm returns the members for which a group has an active NOSPACE alarm.
 func fullMembers(m *state.Machine) (ids []uint64) {
 	for _, a := range m.Alarms() {
 		if a.Alarm == pb.AlarmType_NOSPACE {
@@ -92,6 +92,6 @@ func (n *Node) setNoSpace(ctx context.Context, h *driver.Host, member uint64, do
 		err = errors.Join(err, r.Err)
 	}
 	if err != nil && ctx.Err() == nil {
-		n.c.Logger.Warn("NOSPACE alarm not changed", "group", h.Machine().Group(), "change", do.String(), "error", err)
+		n.c.Logger.Warn("failed to update the NOSPACE alarm", "group", h.Machine().Group(), "change", do.String(), "error", err)
 	}
 }

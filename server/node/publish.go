@@ -14,11 +14,11 @@ import (
 
 const publishRetry = 100 * time.Millisecond
 
-// publish tells the cluster this member's name and client URLs, and sets the version and the
-// feature level of a new cluster. It repeats this until it is applied.
+// publish proposes this member's name and client URLs, and sets the version and feature level of a new
+// cluster. It retries until the proposals are applied.
 func (n *Node) publish(ctx context.Context) {
 	select {
-	case <-n.host.BecomesCurrent(): // only then this member knows what it has published before
+	case <-n.host.BecomesCurrent(): // only now does this member know what it has already published
 	case <-n.host.Done():
 		return
 	case <-ctx.Done():
@@ -26,7 +26,7 @@ func (n *Node) publish(ctx context.Context) {
 	}
 	for !n.published() {
 		if err := n.proposeSelf(ctx); err != nil {
-			n.c.Logger.Debug("not published yet", "error", err)
+			n.c.Logger.Debug("failed to publish this member's attributes; will retry", "error", err)
 		}
 		if n.published() {
 			break
@@ -39,9 +39,10 @@ func (n *Node) publish(ctx context.Context) {
 		case <-time.After(publishRetry):
 		}
 	}
-	n.c.Logger.Info("told the cluster the name and client URLs of this member", "name", n.c.Name, "client-urls", config.URLStrings(n.c.AdvertiseClientURLs))
-	// The last founder raises the level before it is ready, so that the first client of a new cluster
-	// has all features. The others do not delay their readiness by asking a member that is not up.
+	n.c.Logger.Info("published this member's name and client URLs to the cluster", "name", n.c.Name, "client-urls", config.URLStrings(n.c.AdvertiseClientURLs))
+	// The last founding member to start raises the feature level before it becomes ready, so that the first
+	// client of a new cluster has all features. The other members do not delay their readiness by querying a
+	// member that is not up.
 	settled := n.allStarted() && n.settleInitialLevel(ctx)
 	close(n.ready)
 	n.c.Logger.Info("ready to serve client requests")

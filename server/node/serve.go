@@ -13,7 +13,7 @@ import (
 	"metastore.io/metastore/server/store/auth"
 )
 
-// serve begins to answer: peers first, and clients when await returns.
+// serve starts serving peers, and then clients once waitReady returns.
 func (n *Node) serve(t listen.TLS, await func()) error {
 	options, err := n.rpcOptions(t)
 	if err != nil {
@@ -69,8 +69,8 @@ func (n *Node) rpcOptions(t listen.TLS) (rpc.Options, error) {
 	return o, err
 }
 
-// pingsWithoutRule is the least time between two pings of a client if none is configured. As in
-// etcd, it is gRPC's default.
+// defaultKeepAliveMinTime is the minimum interval between a client's keepalive pings if none is configured.
+// As in etcd, it is gRPC's default.
 const pingsWithoutRule = 5 * time.Minute
 
 func (n *Node) authOptions() (rpc.AuthOptions, error) {
@@ -83,5 +83,5 @@ func (n *Node) authOptions() (rpc.AuthOptions, error) {
 	}, nil
 }
 
-// maxCost is above every cost that bcrypt knows.
+// bcryptCostCap is higher than any valid bcrypt cost.
 const maxCost = 1000

@@ -11,15 +11,15 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// groupEngine is the engine of one of this member's groups.
+// groupEngine wraps the engine of one Raft group.
 //
-// Quota, alarms, Status and metrics need the size of everything that a member holds, but they ask
-// only the default keyspace. So the engine of the first group reports the size of all groups.
+// The quota, alarms, Status and metrics need the size of all of a member's data, but they query only the
+// default keyspace. The first group's engine therefore reports the combined size of all groups.
 type groupEngine struct {
 	engine.Engine
-	// further returns the hosts of the other groups. It is nil in the engines of these groups.
+	// additionalGroups returns the hosts of the other groups. It is nil except in the first group's engine.
 	further func() []*driver.Host
-	// rowBytes is the argument of the last call of Size.
+	// rowBytes is the argument of the latest call to Size.
 	rowBytes atomic.Int64
 }
 
@@ -47,17 +47,17 @@ func (e *groupEngine) Size(rowBytes int64) engine.Size {
 	return size
 }
 
-// together adds up the sizes of two engines. Engines on disk share the free room of the volume, so
-// their SpareBytes don't add up.
+// addSizes returns the combined size of two engines. On-disk engines share the volume's free space, so their
+// SpareBytes are not summed.
 func together(a, b engine.Size, inMemory bool) engine.Size {
 	sum := engine.Size{TotalBytes: a.TotalBytes + b.TotalBytes, UsedBytes: a.UsedBytes + b.UsedBytes, SpareBytes: a.SpareBytes + b.SpareBytes}
-	if !inMemory && a != (engine.Size{}) && b != (engine.Size{}) { // an engine that is being closed has no size
+	if !inMemory && a != (engine.Size{}) && b != (engine.Size{}) { // a closing engine reports a zero size
 		sum.SpareBytes = min(a.SpareBytes, b.SpareBytes)
 	}
 	return sum
 }
 
-// openerFor adds what a running member needs to what usually opens the engines of a group.
+// wrapOpener wraps a group's engine opener with corruption handling and combined size reporting.
 func (n *Node) openerFor(id state.GroupID, usual engine.Opener) engine.Opener {
 	o := groupOpener{Opener: engine.Guard(usual, n.dataDamaged)}
 	if id == state.FirstGroup {
@@ -66,30 +66,30 @@ func (n *Node) openerFor(id state.GroupID, usual engine.Opener) engine.Opener {
 	return o
 }
 
-// dataDamaged stops a running member. During a start, the start itself gets the error.
+// onDataCorruption stops a running member. During startup, Start receives the error directly.
 func (n *Node) dataDamaged(err error) {
 	if n.host != nil {
 		n.host.Fail(err)
 	}
 }
 
-// groupSize is what one group of this member holds.
+// groupSize is the size of one group's data on this member.
 type groupSize struct {
 	engine.Size
-	// rowBytes is the length of the rows of all keyspaces.
+	// rowBytes is the total size of the rows of all keyspaces in the group.
 	rowBytes int64
 	host     *driver.Host
 }
 
-// furtherGroups returns the hosts of all groups but the first one.
+// additionalGroups returns the hosts of all groups except the first.
 func (n *Node) furtherGroups() []*driver.Host {
 	if n.groups == nil || len(n.groups.All()) == 0 {
-		return nil // the start has not opened them yet
+		return nil // the groups have not been opened yet
 	}
 	return n.groups.All()[1:]
 }
 
-// sizes returns the size of each group, the first one first.
+// groupSizes returns the size of each group, starting with the first group.
 func (n *Node) sizes() []groupSize {
 	all := make([]groupSize, 0, 1)
 	for _, h := range n.groups.All() {
@@ -108,13 +108,13 @@ func rowBytesOf(all []groupSize) (n int64) {
 func sizeOf(h *driver.Host) groupSize {
 	m := h.Machine()
 	e := m.Options().Engine.(*groupEngine)
-	m.Size() // tells the engine the length of the rows
+	m.Size() // updates e.rowBytes as a side effect
 	rows := e.rowBytes.Load()
 	return groupSize{e.Engine.Size(rows), rows, h}
 }
 
-// GroupStatus reports the size of each group. For the first one, its engine would report all groups
-// together.
+// GroupStatus reports the size of each group. It corrects the size of the first group, whose engine reports
+// the combined size of all groups.
 func (k keyspaces) GroupStatus() []replica.GroupStatus {
 	all := k.Groups.GroupStatus()
 	for i := range all {
@@ -125,7 +125,7 @@ func (k keyspaces) GroupStatus() []replica.GroupStatus {
 	return all
 }
 
-// byUnused sorts the groups with the most unused space to the front.
+// sortByUnusedBytes sorts groups by unused space, in descending order.
 func byUnused(all []groupSize) {
 	slices.SortStableFunc(all, func(a, b groupSize) int {
 		return cmp.Compare(b.TotalBytes-b.UsedBytes, a.TotalBytes-a.UsedBytes)

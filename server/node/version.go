@@ -8,30 +8,31 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// clusterVersion is the version of etcd that a cluster reports. It is the same in all versions of
-// MetaStore, so no member has to be asked for its own.
+// clusterVersion is the etcd version that a cluster reports. It is the same in all MetaStore releases, so
+// members do not need to be asked for their versions.
 const clusterVersion = "3.7.0"
 
-// versionInterval is how often the leader looks at the cluster's version.
+// versionInterval is how often the leader checks the cluster version.
 const versionInterval = time.Second
 
-// runVersion sets the version that the cluster should have, while this member leads. A downgrade
-// lowers it, and canceling the downgrade raises it again.
+// reconcileClusterVersion keeps the cluster version at its desired value while this member is the leader. A
+// downgrade lowers the version, and canceling the downgrade raises it again.
 func (n *Node) runVersion(ctx context.Context) {
 	tick := time.NewTicker(versionInterval)
 	defer tick.Stop()
 	for n.next(ctx, tick) {
 		m := n.host.Machine()
-		// Usually the host has prepared the level before, but not if the state came as a snapshot.
+		// The host has usually prepared the feature level already, but not if the state arrived in a
+		// snapshot.
 		if err := n.storage.PrepareLevel(m.Level()); err != nil {
-			n.c.Logger.Warn("the data dir's marker could not be written", "error", err)
+			n.c.Logger.Warn("failed to write the data directory's marker", "error", err)
 		}
 		from, to := m.ClusterVersion(), wantedVersion(m)
 		if from == "" || from == to || !n.host.Status().IsLeader() {
 			continue // a new cluster's version is published with its first member
 		}
 		if err := n.setVersion(ctx, to); err != nil {
-			n.c.Logger.Warn("cluster version not changed yet", "from", from, "to", to, "error", err)
+			n.c.Logger.Warn("failed to update the cluster version; will retry", "from", from, "to", to, "error", err)
 			continue
 		}
 		n.c.Logger.Info("updated cluster version", "from", from, "to", to)

@@ -6,18 +6,18 @@ import (
 	"time"
 )
 
-// revisionInterval is how often the mode "revision" compacts, as etcd does.
+// revisionInterval is the compaction interval in "revision" mode, as in etcd.
 const revisionInterval = 5 * time.Minute
 
-// Compaction says how much history auto compaction keeps. It is off if both are 0.
+// Compaction is the retention policy of auto compaction. The zero value disables auto compaction.
 type Compaction struct {
-	// Period is how long revisions are kept; 0 in the mode "revision".
+	// Period is how long revisions are retained. It is 0 in "revision" mode.
 	Period time.Duration
-	// Revisions is how many revisions are kept; 0 in the mode "periodic".
+	// Revisions is the number of revisions to retain. It is 0 in "periodic" mode.
 	Revisions int64
 }
 
-// Compaction reads the settings of auto compaction.
+// Compaction parses the auto compaction settings.
 func (c *Config) Compaction() (Compaction, error) {
 	const flag = "auto-compaction-retention"
 	switch c.AutoCompactionMode {
@@ -27,29 +27,29 @@ func (c *Config) Compaction() (Compaction, error) {
 		}
 		d, err := time.ParseDuration(c.AutoCompactionSetting)
 		if err != nil || d < 0 {
-			return Compaction{}, refuse(flag, c.AutoCompactionSetting, "in the mode periodic, a number of hours or a duration such as 30m")
+			return Compaction{}, refuse(flag, c.AutoCompactionSetting, "a number of hours or a duration such as 30m in periodic mode")
 		}
 		return Compaction{Period: d}, nil
 	case "revision":
 		n, err := strconv.ParseInt(c.AutoCompactionSetting, 10, 64)
 		if err != nil || n < 0 {
-			return Compaction{}, refuse(flag, c.AutoCompactionSetting, "in the mode revision, a number of revisions")
+			return Compaction{}, refuse(flag, c.AutoCompactionSetting, "a number of revisions in revision mode")
 		}
 		return Compaction{Revisions: n}, nil
 	}
 	return Compaction{}, refuse("auto-compaction-mode", c.AutoCompactionMode, "periodic or revision")
 }
 
-// KeyspaceHistory is how long a keyspace keeps its history if neither it nor the members have a setting.
-// Some hosts of control planes switch off the compaction of kube-apiserver, which keeps five to ten
-// minutes. Without this default, their stores would grow until the quota.
+// DefaultKeyspaceRetention is how long a keyspace retains its history if neither the keyspace nor the members
+// configure a retention. Some hosted control planes disable kube-apiserver's own compaction, which retains
+// five to ten minutes. Without this default, their keyspaces would grow until they reach the quota.
 const KeyspaceHistory = 10 * time.Minute
 
-// IsOff tells whether all history is kept.
+// IsDisabled reports whether auto compaction is disabled, so that all history is retained.
 func (c Compaction) IsOff() bool { return c == Compaction{} }
 
-// ForKeyspace returns the compaction of a keyspace that has the setting historySeconds. c is the members'
-// own setting.
+// ForKeyspace returns the policy of a keyspace with the setting historySeconds. The receiver is the
+// member-wide policy.
 func (c Compaction) ForKeyspace(historySeconds int64) Compaction {
 	switch {
 	case historySeconds > 0:
@@ -62,8 +62,8 @@ func (c Compaction) ForKeyspace(historySeconds int64) Compaction {
 	return c
 }
 
-// Interval is the time between two looks at the revision. As in etcd, that is a tenth of the
-// period, and at most six minutes.
+// Interval returns how often the current revision is sampled. As in etcd, this is a tenth of the period, and
+// at most six minutes.
 func (c Compaction) Interval() time.Duration {
 	if c.Revisions > 0 {
 		return revisionInterval

@@ -1,6 +1,6 @@
-// Package config has all settings of a member: their defaults, which values are allowed, and the
-// description that a start logs. cmd/metastore fills a Config from flags, and node runs a member
-// with it. The package reads no data dir. Only InitialMembers may ask DNS.
+// Package config defines a member's configuration: its defaults, its validation, and the summary that is
+// logged at startup. cmd/metastore fills a Config from flags, and package node runs a member with it. The
+// package does not read the data directory, and only InitialMembers may query DNS.
 package config
 
 import (
@@ -20,13 +20,13 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Engine names, as --storage-engine takes them.
+// Storage engine names, as accepted by --storage-engine.
 const (
 	EngineMemory  = "memory"
 	EngineRocksDB = "rocksdb"
 )
 
-// Config has all settings of a member. Validate it before use.
+// Config holds all settings of a member. Call Validate before using it.
 type Config struct {
 	Name          string
 	DataDir       string
@@ -34,27 +34,27 @@ type Config struct {
 	RocksDB       rocksdb.Options
 
 	ListenClientURLs, AdvertiseClientURLs []url.URL
-	// KeyspaceDomain has the domains whose subdomains lead clients to keyspaces, with commas between
-	// them; empty for none.
+	// KeyspaceDomain is a comma-separated list of domains whose subdomains route clients to keyspaces. It may
+	// be empty.
 	KeyspaceDomain string
-	// ListenClientHTTPURLs answer HTTP only. If there are any, ListenClientURLs answer gRPC only.
+	// ListenClientHTTPURLs serve only HTTP. If any are set, ListenClientURLs serve only gRPC.
 	ListenClientHTTPURLs              []url.URL
 	ListenPeerURLs, AdvertisePeerURLs []url.URL
 	ListenMetricsURLs                 []url.URL
 	Socket                            transport.SocketOpts
 	Security
 
-	// AsEtcd: this member has only settings of etcd, so that scripts for etcd may look at its data
-	// dir.
+	// EtcdSettingsOnly is true if the member was configured with etcd's settings alone, in which case scripts
+	// written for etcd may inspect its data directory.
 	AsEtcd bool
-	// InitialCluster is "name=url,name=url"; it counts on the first start only.
+	// InitialCluster has the form "name=url,name=url". It is used only on the first start.
 	InitialCluster       string
 	InitialClusterState  string // "new" or "existing"
 	InitialClusterToken  string
-	InitialTokenExplicit bool // the token was set, so it has to match the data dir's
+	InitialTokenExplicit bool // the token was set explicitly, so it must match the data directory's
 	ForceNewCluster      bool
-	// ForceNewClusterOnce is a word. The first start with this word does the same as
-	// ForceNewCluster, and later ones do not, so that the word may stay in the settings.
+	// ForceNewClusterOnce is an arbitrary token. The first start with a given token acts like ForceNewCluster
+	// and later starts do not, so the token can stay in the configuration.
 	ForceNewClusterOnce string
 	Discovery           Discovery
 	StrictReconfigCheck bool
@@ -65,42 +65,42 @@ type Config struct {
 	SnapshotCount       uint64
 	SnapshotCatchUp     uint64
 	MaxLearners         int
-	// RaftGroups is the least number of groups in the cluster.
+	// RaftGroups is the minimum number of Raft groups in the cluster.
 	RaftGroups int
 
-	// MemoryBytes is the limit of the Go heap; 0: none. The budgets for requests and responses
-	// under way are shares of it.
+	// MemoryBytes is the Go heap limit, or 0 for no limit. The budgets for in-flight requests and responses
+	// are fractions of it.
 	MemoryBytes           int64
 	QuotaBackendBytes     int64
 	MaxTxnOps             uint
 	MaxRequestBytes       uint
 	MaxConcurrentStreams  uint32
 	AutoCompactionMode    string // "periodic" or "revision"
-	AutoCompactionSetting string // "0" is off
-	// CorruptCheckTime is the time between two comparisons of the members' data; 0 is never.
-	// CompactHashCheckTime is the same for compacted data, which members compare only with the
-	// feature gate CompactHashCheck.
+	AutoCompactionSetting string // "0" disables auto compaction
+	// CorruptCheckTime is the interval between corruption checks; 0 disables them. CompactHashCheckTime is
+	// the interval between checks of compaction hashes, which run only with the CompactHashCheck feature
+	// gate.
 	CorruptCheckTime      time.Duration
 	CompactHashCheckTime  time.Duration
 	WatchProgressInterval time.Duration
-	// WarnApplyAfter and WarnRequestAfter are how long an apply and a unary request may take
-	// without a warning.
+	// WarnApplyAfter and WarnRequestAfter are the durations after which a slow apply or a slow unary request
+	// is logged as a warning.
 	WarnApplyAfter   time.Duration
 	WarnRequestAfter time.Duration
-	// DefragMegabytes: a start defragments what is stored if that frees this many megabytes; 0 is
-	// never.
+	// DefragMegabytes makes the member defragment at startup if that would free at least this many megabytes;
+	// 0 disables it.
 	DefragMegabytes   uint
 	KeepAliveMinTime  time.Duration
 	KeepAliveInterval time.Duration
 	KeepAliveTimeout  time.Duration
 	EnablePprof       bool
 	EnableGRPCGateway bool
-	// Debug adds profiles and traces to the client URLs, and the logs of gRPC.
+	// Debug serves profiles and traces on the client URLs and enables gRPC's logs.
 	Debug bool
-	// Metrics is "basic" or "extensive", which adds histograms of gRPC.
+	// Metrics is "basic" or "extensive". The latter adds gRPC latency histograms.
 	Metrics  string
 	Features featuregate.MutableFeatureGate
-	// AuthToken is "simple", "jwt" with options after commas, or empty.
+	// AuthToken is "simple", "jwt" followed by comma-separated options, or empty.
 	AuthToken           string
 	AuthTokenTTLSeconds uint
 	BcryptCost          uint
@@ -108,34 +108,34 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Security is who may connect and how.
+// Security holds the TLS and access control settings.
 type Security struct {
-	// ClientTLS and PeerTLS name the files and who is allowed. The cipher suites and versions below
-	// are put into both.
+	// ClientTLS and PeerTLS specify the certificate files and the allowed identities. The cipher suites and
+	// TLS versions below apply to both.
 	ClientTLS, PeerTLS         transport.TLSInfo
 	ClientAutoTLS, PeerAutoTLS bool
-	// AdminCAFile has the authorities for certificates of administrators. Without it, whoever may
-	// administer the default keyspace is an administrator.
+	// AdminCAFile is the CA bundle for administrator certificates. If it is unset, anyone who may administer
+	// the default keyspace is an administrator.
 	AdminCAFile                  string
 	SelfSignedYears              uint
 	CipherSuites                 []string
 	TLSMinVersion, TLSMaxVersion string // "TLS1.2", "TLS1.3" or empty
-	// CORS has the origins that browsers may come from, and HostWhitelist the host names that
-	// requests without TLS may use. "*" or an empty list allows all.
+	// CORS lists the allowed browser origins, and HostWhitelist lists the host names allowed in non-TLS
+	// requests. "*" or an empty list allows all.
 	CORS, HostWhitelist []string
 }
 
-// Discovery is how a new cluster finds its members when there is no list.
+// Discovery configures how a new cluster finds its members when there is no static list.
 type Discovery struct {
-	// Spec and Token are for discovery through another cluster.
+	// Spec and Token configure discovery through another cluster.
 	Spec  clientv3.ConfigSpec
 	Token string
-	// SRV is the domain whose DNS records name the members, and SRVName the suffix of the service's
+	// SRV is the domain whose DNS SRV records list the members, and SRVName is the suffix of the service
 	// name.
 	SRV, SRVName string
 }
 
-// Default holds etcd's defaults.
+// Default returns a Config with etcd's defaults.
 func Default() Config {
 	client := []url.URL{{Scheme: "http", Host: "localhost:2379"}}
 	peer := []url.URL{{Scheme: "http", Host: "localhost:2380"}}
@@ -200,7 +200,7 @@ func defaultDiscovery() Discovery {
 	}}
 }
 
-// NativeBytes is the memory that RocksDB fills before it stops growing.
+// NativeBytes returns the memory that RocksDB's block cache and write buffers use when they are full.
 func (c *Config) NativeBytes() int64 {
 	if c.StorageEngine != EngineRocksDB {
 		return 0
@@ -208,7 +208,7 @@ func (c *Config) NativeBytes() int64 {
 	return c.RocksDB.BlockCacheBytes + c.RocksDB.WriteBufferBytes*int64(c.RocksDB.MaxWriteBufferNumber)
 }
 
-// LearnerLimit is MaxLearners as state.MemberChange has it.
+// LearnerLimit returns MaxLearners in the encoding of state.MemberChange.
 func (c *Config) LearnerLimit() int32 {
 	switch n := c.MaxLearners; n {
 	case state.MaxLearners:
@@ -220,19 +220,19 @@ func (c *Config) LearnerLimit() int32 {
 	}
 }
 
-// RequestTimeout is how long a request may wait for the group, as with etcd.
+// RequestTimeout returns how long a request may wait for Raft, computed as in etcd.
 func (c *Config) RequestTimeout() time.Duration {
 	return 5*time.Second + 2*time.Duration(c.ElectionMillis)*time.Millisecond
 }
 
-// MinLeaseSeconds is etcd's minimum: one and a half election timeouts, in whole heartbeats and then
-// rounded up to seconds. So a lease outlives the election of a new leader.
+// MinLeaseSeconds returns etcd's minimum lease TTL: one and a half election timeouts, in whole heartbeats,
+// rounded up to seconds. This lets a lease survive a leader election.
 func (c *Config) MinLeaseSeconds() int64 {
 	ticks := 3 * (c.ElectionMillis / c.HeartbeatMillis) / 2
 	return (int64(ticks)*int64(c.HeartbeatMillis) + 999) / 1000
 }
 
-// Token makes the IDs of clusters with the same URLs different.
+// Token returns the cluster token, which gives different IDs to clusters with the same URLs.
 func (c *Config) Token() string {
 	if len(c.Discovery.Spec.Endpoints) > 0 {
 		return c.Discovery.Token

@@ -11,7 +11,7 @@ import (
 	"metastore.io/metastore/server/store/engine/rocksdb"
 )
 
-// Describe logs this member's versions and settings, under etcd's names.
+// LogStartup logs this member's versions and settings, using etcd's field names.
 func (c *Config) Describe(version, etcdVersion string) {
 	d := &c.Discovery
 	c.Logger.Info("starting a member",
@@ -45,8 +45,8 @@ func (c *Config) Describe(version, etcdVersion string) {
 	c.warn()
 }
 
-// Settings returns, as JSON, the settings that depend on the container's limits: the limit of the
-// Go heap in bytes (0: none) and RocksDB's options.
+// Settings returns, as JSON, the settings that depend on the container's limits: the Go heap limit in bytes
+// (0 for no limit) and the RocksDB options.
 func (c *Config) Settings() string {
 	limit := debug.SetMemoryLimit(-1)
 	if limit == math.MaxInt64 {
@@ -61,12 +61,12 @@ func (c *Config) Settings() string {
 	}
 	text, err := json.Marshal(s)
 	if err != nil {
-		panic("settings: " + err.Error()) // numbers and words only
+		panic("settings: " + err.Error()) // the struct contains only numbers and strings
 	}
 	return string(text)
 }
 
-// warn warns about settings that are allowed but probably a mistake.
+// logWarnings warns about settings that are valid but probably a mistake.
 func (c *Config) warn() {
 	if c.Name == "default" {
 		c.Logger.Warn("it isn't recommended to use default name, please set a value for --name", "name", c.Name)

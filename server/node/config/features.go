@@ -7,31 +7,29 @@ import (
 	"go.etcd.io/etcd/pkg/v3/featuregate"
 )
 
-// etcd's feature gates. All are accepted, and the comments say what they do here.
+// These are etcd's feature gates. All are accepted; each comment describes the gate's effect in MetaStore.
 const (
-	// StopGRPCServiceOnDefrag: the gRPC health service says NOT_SERVING while a
-	// Defragment runs.
+	// StopGRPCServiceOnDefrag makes the gRPC health service report NOT_SERVING during defragmentation.
 	StopGRPCServiceOnDefrag featuregate.Feature = "StopGRPCServiceOnDefrag"
-	// SetMemberLocalAddr: connections to peers come from the first IP address in
-	// --initial-advertise-peer-urls that is not a loopback one.
+	// SetMemberLocalAddr makes connections to peers originate from the first non-loopback IP address in
+	// --initial-advertise-peer-urls.
 	SetMemberLocalAddr featuregate.Feature = "SetMemberLocalAddr"
-	// InitialCorruptCheck: a member compares its data with its peers' before it
-	// serves.
+	// InitialCorruptCheck makes a member compare its data with its peers before it serves requests.
 	InitialCorruptCheck featuregate.Feature = "InitialCorruptCheck"
-	// CompactHashCheck: the leader compares the members' compacted data.
+	// CompactHashCheck makes the leader compare the members' compaction hashes.
 	CompactHashCheck featuregate.Feature = "CompactHashCheck"
-	// Without effect: a new leader always gives each lease its whole TTL again.
+	// These gates have no effect: a new leader always resets each lease to its full TTL.
 	leaseCheckpoint        featuregate.Feature = "LeaseCheckpoint"
 	leaseCheckpointPersist featuregate.Feature = "LeaseCheckpointPersist"
-	// Without effect: reads of a transaction always see its writes without copying them.
+	// This gate has no effect: a transaction always reads its own writes without copying them.
 	txnSharedBuffer featuregate.Feature = "TxnModeWriteWithSharedBuffer"
-	// Without effect: keep-alives never wait for the log.
+	// This gate has no effect: lease keep-alives never wait for the Raft log.
 	fastLeaseKeepAlive featuregate.Feature = "FastLeaseKeepAlive"
-	// Without effect: leases that expire together need only one entry in the log.
+	// This gate has no effect: leases that expire together need only one Raft entry.
 	priorityRequest featuregate.Feature = "PriorityRequest"
 )
 
-// newFeatures has etcd's gates with etcd's defaults.
+// newFeatures returns etcd's feature gates with etcd's defaults.
 func newFeatures() featuregate.MutableFeatureGate {
 	alpha := featuregate.FeatureSpec{Default: false, PreRelease: featuregate.Alpha}
 	beta := featuregate.FeatureSpec{Default: true, PreRelease: featuregate.Beta}
@@ -48,7 +46,7 @@ func newFeatures() featuregate.MutableFeatureGate {
 		priorityRequest:         alpha,
 	})
 	if err != nil {
-		panic(err) // a gate is in the list twice
+		panic(err) // a gate is listed twice
 	}
 	return g
 }
@@ -60,7 +58,7 @@ func (c *Config) validateFeatures() error {
 	return nil
 }
 
-// LocalAddress is where connections to peers come from; nil: the system chooses.
+// LocalAddress returns the source address for connections to peers, or nil to let the OS choose.
 func (c *Config) LocalAddress() net.IP {
 	if !c.Features.Enabled(SetMemberLocalAddr) {
 		return nil

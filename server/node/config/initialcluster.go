@@ -12,8 +12,8 @@ import (
 	"go.uber.org/zap"
 )
 
-// InitialMembers reads --initial-cluster: peer URLs by name, sorted. It looks up host names if this
-// member's URLs in the list are not literally those that it advertises.
+// InitialMembers parses --initial-cluster and returns each member's sorted peer URLs by name. It resolves
+// host names if this member's URLs in the list do not literally match the advertised ones.
 func (c *Config) InitialMembers(ctx context.Context) (map[string][]string, error) {
 	members, err := c.initialMembers()
 	if err != nil {
@@ -38,14 +38,14 @@ func (c *Config) initialMembers() (map[string][]string, error) {
 		}
 		name, u, ok := strings.Cut(part, "=")
 		if !ok || name == "" {
-			return nil, refuse("initial-cluster", part, "a list of name=URL pairs with commas between")
+			return nil, refuse("initial-cluster", part, "a comma-separated list of name=URL pairs")
 		}
 		urls, err := ParseURLs("initial-cluster", u)
 		if err != nil {
 			return nil, err
 		}
 		if len(urls) != 1 {
-			return nil, refuse("initial-cluster", part, "a list of name=URL pairs with commas between")
+			return nil, refuse("initial-cluster", part, "a comma-separated list of name=URL pairs")
 		}
 		if err := checkURL("initial-cluster", urls[0], false); err != nil {
 			return nil, err
@@ -58,11 +58,11 @@ func (c *Config) initialMembers() (map[string][]string, error) {
 	return members, c.checkNamed(members)
 }
 
-// checkNamed requires that the list has this member, with as many URLs as it advertises.
+// checkSelfListed verifies that the list contains this member, with as many URLs as it advertises.
 func (c *Config) checkNamed(members map[string][]string) error {
 	own, ok := members[c.Name]
 	if !ok {
-		return refuse("initial-cluster", c.InitialCluster, fmt.Sprintf("a list that contains this member's name, %q,", c.Name))
+		return refuse("initial-cluster", c.InitialCluster, fmt.Sprintf("a list that contains this member's name, %q", c.Name))
 	}
 	if len(own) != len(c.AdvertisePeerURLs) {
 		return c.refuseOwn(own)
@@ -71,15 +71,15 @@ func (c *Config) checkNamed(members map[string][]string) error {
 }
 
 func (c *Config) refuseOwn(own []string) error {
-	return fmt.Errorf("--initial-cluster says that %q is at %s, but --initial-advertise-peer-urls says %s: they have to be the same",
+	return fmt.Errorf("--initial-cluster says that %q is at %s, but --initial-advertise-peer-urls says %s: they must match",
 		c.Name, strings.Join(own, ","), strings.Join(URLStrings(c.AdvertisePeerURLs), ","))
 }
 
-// resolveTimeout is how long checkOwn tries to look up names.
+// resolveTimeout limits the DNS lookups of checkAdvertisedURLs.
 const resolveTimeout = 30 * time.Second
 
-// checkOwn requires that this member's URLs in the list are those that it advertises, or have the
-// same addresses.
+// checkAdvertisedURLs verifies that this member's URLs in the list equal the advertised ones or resolve to
+// the same addresses.
 func (c *Config) checkOwn(ctx context.Context, own []string) error {
 	advertised := URLStrings(c.AdvertisePeerURLs)
 	slices.Sort(advertised)

@@ -8,10 +8,10 @@ import (
 	"strings"
 )
 
-// bracketed matches an IPv4 address in brackets. Some scripts put brackets around every address.
+// bracketedIPv4 matches an IPv4 address in brackets. Some scripts put brackets around every address.
 var bracketed = regexp.MustCompile(`//\[([0-9.]+)\]`)
 
-// ParseURLs reads a comma-separated list, without duplicates.
+// ParseURLs parses a comma-separated list of URLs and drops duplicates.
 func ParseURLs(flag, list string) ([]url.URL, error) {
 	var urls []url.URL
 	for _, s := range strings.Split(list, ",") {
@@ -29,7 +29,7 @@ func ParseURLs(flag, list string) ([]url.URL, error) {
 	return urls, nil
 }
 
-// Address is what a URL's listener binds: host and port, or a socket's path.
+// Address returns the address that a listener for u binds to: a host and port, or a socket path.
 func Address(u url.URL) string {
 	if isUnix(u) {
 		return u.Host + u.Path
@@ -39,10 +39,10 @@ func Address(u url.URL) string {
 
 func isUnix(u url.URL) bool { return u.Scheme == "unix" || u.Scheme == "unixs" }
 
-// IsTLS tells whether a URL is served with TLS.
+// IsTLS reports whether u is served with TLS.
 func IsTLS(u url.URL) bool { return u.Scheme == "https" || u.Scheme == "unixs" }
 
-// URLStrings returns the texts of URLs.
+// URLStrings converts URLs to strings.
 func URLStrings(urls []url.URL) []string {
 	out := make([]string, len(urls))
 	for i, u := range urls {
@@ -51,13 +51,13 @@ func URLStrings(urls []url.URL) []string {
 	return out
 }
 
-// checkURL refuses a URL that a member cannot listen at, or that others cannot reach it by.
+// checkURL rejects a URL that a member cannot listen on or, for an advertised URL, cannot be reached at.
 func checkURL(flag string, u url.URL, listen bool) error {
 	switch u.Scheme {
 	case "http", "https":
 	case "unix", "unixs":
 		if Address(u) == "" {
-			return refuse(flag, u.String(), "the path of a socket, such as unix:///run/metastore.sock,")
+			return refuse(flag, u.String(), "a socket path such as unix:///run/metastore.sock")
 		}
 		return nil
 	default:
@@ -74,7 +74,7 @@ func checkURL(flag string, u url.URL, listen bool) error {
 		return refuse(flag, u.String(), "a URL with an IP address, localhost or no host")
 	}
 	if !listen && host == "" {
-		return refuse(flag, u.String(), "a URL with a host, by which others reach this member,")
+		return refuse(flag, u.String(), "a URL with a host at which this member can be reached")
 	}
 	return nil
 }

@@ -17,12 +17,12 @@ import (
 )
 
 const (
-	// maxElectionMillis is etcd's upper bound of the election time-out.
+	// maxElectionMillis is etcd's upper limit for the election timeout.
 	maxElectionMillis = 50_000
 	maxRequestBytes   = 256 << 20
 )
 
-// Validate returns the first mistake, with the flag, its value and what is allowed.
+// Validate returns an error for the first invalid setting, naming the flag, its value and the allowed values.
 func (c *Config) Validate() error {
 	for _, check := range []func() error{
 		c.validateMember, c.validateURLs, c.validateBootstrap, c.validateTimes, c.validateLimits,
@@ -38,13 +38,13 @@ func (c *Config) Validate() error {
 func (c *Config) validateMember() error {
 	switch {
 	case c.Name == "":
-		return refuse("name", c.Name, "a name that is not empty")
+		return refuse("name", c.Name, "a non-empty name")
 	case c.Metrics != "" && c.Metrics != "basic" && c.Metrics != "extensive":
 		return refuse("metrics", c.Metrics, "basic or extensive")
 	}
 	for _, domain := range c.KeyspaceDomains() {
 		if !isDomain(domain) {
-			return refuse("keyspace-domain", c.KeyspaceDomain, "names of domains with commas between them, such as stores.example.org,")
+			return refuse("keyspace-domain", c.KeyspaceDomain, "a comma-separated list of domain names such as stores.example.org")
 		}
 	}
 	if _, err := auth.ParseScheme(c.AuthToken); err != nil {
@@ -53,8 +53,9 @@ func (c *Config) validateMember() error {
 	return nil
 }
 
-// KeyspaceDomains are the domains in KeyspaceDomain. An empty part stays, since it may come from a
-// variable that was not set: without its domain, names of keyspaces would lead to the default one.
+// KeyspaceDomains splits KeyspaceDomain into domains. Empty elements are kept so that validation rejects
+// them: they may come from an unset variable, and without its domain a keyspace's host name would route to
+// the default keyspace.
 func (c *Config) KeyspaceDomains() (domains []string) {
 	if c.KeyspaceDomain == "" {
 		return nil
@@ -65,14 +66,14 @@ func (c *Config) KeyspaceDomains() (domains []string) {
 	return domains
 }
 
-// isDomain tells whether a text can be a domain, without wildcard, port or scheme.
+// isDomain reports whether s is a valid domain name, without a wildcard, port or scheme.
 func isDomain(s string) bool {
 	for _, label := range strings.Split(s, ".") {
 		if label == "" || strings.Trim(strings.ToLower(label), "abcdefghijklmnopqrstuvwxyz0123456789-") != "" {
 			return false
 		}
 	}
-	return len(s) < 190 && net.ParseIP(s) == nil // a keyspace's name and a dot come before it
+	return len(s) < 190 && net.ParseIP(s) == nil // leaves space for a keyspace name and a dot in front
 }
 
 func (c *Config) validateBootstrap() error {
@@ -104,7 +105,7 @@ func (c *Config) validateTimes() error {
 	case c.ElectionMillis > maxElectionMillis:
 		return refuse("election-timeout", c.ElectionMillis, fmt.Sprintf("at most %d ms", maxElectionMillis))
 	case c.CompactHashCheckTime <= 0:
-		return refuse("compact-hash-check-time", c.CompactHashCheckTime, "a duration above 0")
+		return refuse("compact-hash-check-time", c.CompactHashCheckTime, "a positive duration")
 	case c.CorruptCheckTime < 0:
 		return refuse("corrupt-check-time", c.CorruptCheckTime, "0 or more")
 	}
@@ -133,7 +134,7 @@ func (c *Config) validateStorage() error {
 	case c.StorageEngine != EngineMemory && c.StorageEngine != EngineRocksDB:
 		return refuse("storage-engine", c.StorageEngine, "rocksdb or memory")
 	case c.StorageEngine == EngineRocksDB && !rocksdb.Built:
-		return errors.New("--storage-engine=rocksdb is not valid: this program was built without RocksDB; use --storage-engine=memory; " + rocksdb.HowToGet)
+		return errors.New("--storage-engine=rocksdb is not valid: this binary was built without RocksDB; use --storage-engine=memory; " + rocksdb.HowToGet)
 	case c.StorageEngine == EngineRocksDB:
 		return c.RocksDB.Validate()
 	}
@@ -150,13 +151,13 @@ func (c *Config) validateSecurity() error {
 		return refuse("tls-max-version", c.TLSMaxVersion, "TLS1.2 or TLS1.3")
 	}
 	if _, err := tlsutil.GetCipherSuites(c.CipherSuites); err != nil {
-		return fmt.Errorf("--cipher-suites=%s is not valid: %w; Go's names of cipher suites are allowed", strings.Join(c.CipherSuites, ","), err)
+		return fmt.Errorf("--cipher-suites=%s is not valid: %w; use Go's cipher suite names", strings.Join(c.CipherSuites, ","), err)
 	}
 	switch {
 	case highest != 0 && lowest > highest:
 		return refuse("tls-min-version", c.TLSMinVersion, "a version up to --tls-max-version="+c.TLSMaxVersion)
 	case lowest == tls.VersionTLS13 && len(c.CipherSuites) > 0:
-		return errors.New("--cipher-suites does not go with --tls-min-version=TLS1.3, whose suites are fixed")
+		return errors.New("--cipher-suites cannot be combined with --tls-min-version=TLS1.3, whose cipher suites are not configurable")
 	case c.SelfSignedYears == 0 && (c.ClientAutoTLS || c.PeerAutoTLS):
 		return refuse("self-signed-cert-validity", c.SelfSignedYears, "1 year or more")
 	case len(c.PeerTLS.AllowedCNs) > 0 && len(c.PeerTLS.AllowedHostnames) > 0:
@@ -165,7 +166,7 @@ func (c *Config) validateSecurity() error {
 	return c.validateTLSFiles()
 }
 
-// validateTLSFiles requires certificates if an address needs them.
+// validateTLSFiles verifies that certificates are configured for every TLS listener.
 func (c *Config) validateTLSFiles() error {
 	if c.ClientTLS.Empty() && !c.ClientAutoTLS {
 		for _, u := range slices.Concat(c.ListenClientURLs, c.ListenClientHTTPURLs) {
@@ -202,7 +203,7 @@ func (c *Config) validateURLs() error {
 		{"initial-advertise-peer-urls", c.AdvertisePeerURLs, false, true},
 	} {
 		if len(l.urls) == 0 && l.need {
-			return refuse(l.flag, "", "one URL or more")
+			return refuse(l.flag, "", "at least one URL")
 		}
 		for _, u := range l.urls {
 			if err := checkURL(l.flag, u, l.listen); err != nil {
@@ -212,13 +213,13 @@ func (c *Config) validateURLs() error {
 	}
 	for _, u := range c.ListenClientHTTPURLs {
 		if slices.ContainsFunc(c.ListenClientURLs, func(o url.URL) bool { return Address(o) == Address(u) }) {
-			return refuse("listen-client-http-urls", u.String(), "an address that --listen-client-urls does not have")
+			return refuse("listen-client-http-urls", u.String(), "an address that is not in --listen-client-urls")
 		}
 	}
 	return nil
 }
 
-// refuse returns an error that names a flag, its value and what is allowed.
+// invalidFlag returns an error that names a flag, its value and the expected values.
 func refuse(flag string, value any, allowed string) error {
-	return fmt.Errorf("--%s=%v is not valid: %s is allowed", flag, value, allowed)
+	return fmt.Errorf("--%s=%v is not valid: expected %s", flag, value, allowed)
 }

@@ -1,6 +1,6 @@
-// Package corruption compares the data of a keyspace between members, as etcd does
-// (etcdserver/corrupt.go of v3.7). node makes a Check for each keyspace, and decides when it runs.
-// No check holds up reads or writes.
+// Package corruption compares the data of a keyspace across members, as etcd does (etcdserver/corrupt.go in
+// v3.7). Package node creates one Check per keyspace and decides when it runs. Checks never block reads or
+// writes.
 package corruption
 
 import (
@@ -16,53 +16,52 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// unknownMember stands for the whole cluster in an alarm: the members' data differ, and no majority
-// agrees on what is right.
+// unknownMember is the member ID of an alarm that applies to the whole cluster: the hashes differ and no
+// majority agrees on one.
 const unknownMember = 0
 
-// Check compares the members' data of one keyspace. One of its methods may run at a time.
+// Check compares one keyspace across members. Its methods must not be called concurrently.
 type Check struct {
 	self  uint64
 	group comparison
 	log   *slog.Logger
-	// patience is the least time that peers get for a hash.
+	// minPeerTimeout is the minimum time that peers get to compute a hash.
 	patience time.Duration
-	// checked is the newest compaction for which all members had the same hash.
+	// verifiedRev is the latest compaction revision at which all members had the same hash.
 	checked int64
 }
 
-// comparison gives access to the members' data of a keyspace. Its methods limit their own time.
+// hashSource provides the members' hashes of a keyspace. Its methods apply their own timeouts.
 type comparison interface {
 	KeysHash(ctx context.Context, rev int64) (driver.KeysHash, error)
 	// PeerHashes returns the hashes of all other members at a revision.
 	PeerHashes(ctx context.Context, rev int64) []driver.PeerHash
-	// CompactionHashes returns this member's hashes, the newest first.
+	// CompactionHashes returns the hashes of this member's compactions, newest first.
 	CompactionHashes() []mvcc.Hash
-	// ReadBarrier returns when everything is applied here that was committed
-	// anywhere before.
+	// ReadBarrier returns once this member has applied everything that was committed before the call.
 	ReadBarrier(ctx context.Context) error
-	// RaiseCorrupt raises the CORRUPT alarm for a member, unless it is on.
+	// RaiseCorrupt raises the CORRUPT alarm for a member, unless it is already active.
 	RaiseCorrupt(ctx context.Context, member uint64) error
 }
 
 const (
-	// A peer may take patientRequests request timeouts for a hash, plus slowerPeers times as long
-	// as this member took. There is a limit because a peer whose disk hangs may never answer.
+	// A peer gets requestTimeoutFactor request timeouts to compute a hash, plus slowPeerFactor times the time
+	// that this member took. The limit exists because a peer with a hung disk may never respond.
 	patientRequests = 3
 	slowerPeers     = 5
 )
 
-// peerHashes asks the peers for the hash at a revision. took is how long this member needed for its
-// own hash.
+// peerHashes asks the peers for their hash at a revision. localDuration is how long this member took to
+// compute its own hash.
 func (c *Check) peerHashes(ctx context.Context, rev int64, took time.Duration) []driver.PeerHash {
 	ctx, cancel := context.WithTimeout(ctx, c.patience+slowerPeers*took)
 	defer cancel()
 	return c.group.PeerHashes(ctx, rev)
 }
 
-// Initial compares this member's data with its peers' before it takes part: it must not serve, vote
-// or lead with data that the others do not have. Peers that do not answer, or are compacted to
-// another revision, do not count.
+// Initial compares this member's data with its peers before it joins Raft: a member must not serve, vote or
+// lead with data that differs from theirs. Peers that do not respond, or that have a different compact
+// revision, are ignored.
 func (c *Check) Initial(ctx context.Context) error {
 	begin := time.Now()
 	own, err := c.group.KeysHash(ctx, 0)
@@ -74,15 +73,15 @@ func (c *Check) Initial(ctx context.Context) error {
 	for _, p := range peers {
 		switch {
 		case p.Err != nil:
-			c.log.Warn("initial corruption check: no hash of a peer", "peer", fmt.Sprintf("%x", p.ID), "revision", own.Hashed, "error", p.Err)
+			c.log.Warn("initial corruption check: failed to get a peer's hash", "peer", fmt.Sprintf("%x", p.ID), "revision", own.Hashed, "error", p.Err)
 		case p.CompactRevision != own.CompactRevision:
-			c.log.Warn("initial corruption check: a peer is compacted to another revision", "peer", fmt.Sprintf("%x", p.ID),
+			c.log.Warn("initial corruption check: a peer has a different compact revision", "peer", fmt.Sprintf("%x", p.ID),
 				"compact-revision", own.CompactRevision, "peer-compact-revision", p.CompactRevision)
 		case p.Hash == own.Hash:
 			agree = append(agree, p.ID)
 		default:
 			differ = append(differ, p)
-			c.log.Error("initial corruption check: the data of this member differ from a peer's", "peer", fmt.Sprintf("%x", p.ID), "revision", own.Hashed,
+			c.log.Error("initial corruption check: this member's data differs from a peer's", "peer", fmt.Sprintf("%x", p.ID), "revision", own.Hashed,
 				"compact-revision", own.CompactRevision, "hash", hashText(own.Hash), "peer-hash", hashText(p.Hash))
 		}
 	}
@@ -93,7 +92,7 @@ func (c *Check) Initial(ctx context.Context) error {
 	if compared := len(agree) - 1 + len(differ); compared > 0 {
 		c.log.Info("initial corruption check passed", "revision", own.Hashed, "peers-compared", compared)
 	} else if len(peers) > 0 {
-		c.log.Warn("initial corruption check: no peer has a hash to compare with, so that damage would not be noticed", "revision", own.Hashed)
+		c.log.Warn("initial corruption check: no peer has a comparable hash, so corruption cannot be detected", "revision", own.Hashed)
 	}
 	return nil
 }
@@ -107,16 +106,17 @@ func (c *Check) refuseStart(own driver.KeysHash, differ []driver.PeerHash, quoru
 			same++
 		}
 	}
-	what := fmt.Sprintf("the data of this member, %x, differ from that of %v at revision %d (hash %s, theirs %s)",
+	what := fmt.Sprintf("the data of this member (%x) differs from that of members %v at revision %d (local hash %s, peer hash %s)",
 		c.self, ids, own.Hashed, hashText(own.Hash), hashText(differ[0].Hash))
 	if same >= quorum {
-		return exit.Errorf(exit.Corrupt, "%s, who are a majority; this member must not serve: replace it", what)
+		return exit.Errorf(exit.Corrupt, "%s; those members are a majority, so this member must not serve requests: replace it", what)
 	}
-	return fmt.Errorf("%s, and no majority tells who is right; start the other members first, or find out which data are right and replace the other members", what)
+	return fmt.Errorf("%s, and no majority agrees on a hash; start the other members first, or determine which data is correct "+
+		"and replace the other members", what)
 }
 
-// Periodic runs on the leader. It compares the newest data, and raises the CORRUPT alarm for members
-// whose data differ.
+// Periodic runs on the leader. It compares hashes at the latest revision and raises the CORRUPT alarm for
+// members whose data differs.
 func (c *Check) Periodic(ctx context.Context) error {
 	begin := time.Now()
 	own, err := c.group.KeysHash(ctx, 0)
@@ -124,7 +124,7 @@ func (c *Check) Periodic(ctx context.Context) error {
 		return err
 	}
 	peers := c.peerHashes(ctx, own.Hashed, time.Since(begin))
-	// Now the leader has applied all that the peers had applied when they answered.
+	// After the barrier, the leader has applied everything that the peers had applied when they responded.
 	if err := c.group.ReadBarrier(ctx); err != nil {
 		return err
 	}
@@ -133,29 +133,29 @@ func (c *Check) Periodic(ctx context.Context) error {
 		return err
 	}
 	if again.Hashed == own.Hashed && again.CompactRevision == own.CompactRevision && again.Hash != own.Hash {
-		return c.raise(ctx, []uint64{c.self}, "the same rows gave two hashes", own)
+		return c.raise(ctx, []uint64{c.self}, "hashing the same revision twice gave different results", own)
 	}
 	hashes := map[uint64]uint32{c.self: own.Hash}
 	var ahead []uint64
 	for _, p := range peers {
 		switch {
 		case p.Err != nil:
-			c.log.Warn("corruption check: no hash of a peer", "peer", fmt.Sprintf("%x", p.ID), "revision", own.Hashed, "error", p.Err)
+			c.log.Warn("corruption check: failed to get a peer's hash", "peer", fmt.Sprintf("%x", p.ID), "revision", own.Hashed, "error", p.Err)
 		case p.Revision > again.Revision || p.CompactRevision > again.CompactRevision:
 			ahead = append(ahead, p.ID)
 		case p.CompactRevision == own.CompactRevision:
 			hashes[p.ID] = p.Hash
 		}
 	}
-	if err := c.raise(ctx, ahead, "it is ahead of its leader", own); err != nil {
+	if err := c.raise(ctx, ahead, "the member's revision is ahead of the leader's", own); err != nil {
 		return err
 	}
 	c.log.Debug("corruption check", "revision", own.Hashed, "members-compared", len(hashes))
-	return c.raise(ctx, oddOnes(len(peers)+1, hashes), "its data differ", own)
+	return c.raise(ctx, oddOnes(len(peers)+1, hashes), "the member's data differs from the majority's", own)
 }
 
-// Compacted also runs on the leader. It compares the rows that the members had before their last
-// compactions. These rows cannot change any more.
+// Compacted runs on the leader. It compares the hashes that the members computed during their recent
+// compactions, which cover rows that can no longer change.
 func (c *Check) Compacted(ctx context.Context) error {
 	for _, own := range c.group.CompactionHashes() {
 		if own.Rev <= c.checked {
@@ -169,7 +169,7 @@ func (c *Check) Compacted(ctx context.Context) error {
 			}
 		}
 		if odd := oddOnes(len(peers)+1, hashes); len(odd) > 0 {
-			return c.raise(ctx, odd, "its compacted data differ",
+			return c.raise(ctx, odd, "the member's compacted data differs from the majority's",
 				driver.KeysHash{Hashed: own.Rev, CompactRevision: own.CompactRev, Hash: own.Sum})
 		}
 		if len(hashes) == len(peers)+1 {
@@ -177,13 +177,13 @@ func (c *Check) Compacted(ctx context.Context) error {
 			c.log.Debug("compaction hash check", "revision", own.Rev, "members-compared", len(hashes))
 			return nil
 		}
-		// A member is new, or has not made this compaction yet. All may have an older one.
+		// Some member is new or has not run this compaction yet. Try an older compaction.
 	}
 	return nil
 }
 
-// oddOnes returns the members whose hash differs from the majority's, in order. If hashes differ
-// and no majority of all members agrees, it returns unknownMember.
+// mismatchedMembers returns the sorted IDs of the members whose hash differs from the majority's. If the
+// hashes differ and no majority of all members agrees, it returns unknownMember.
 func oddOnes(members int, hashes map[uint64]uint32) (odd []uint64) {
 	count := map[uint32]int{}
 	for _, h := range hashes {
@@ -204,12 +204,12 @@ func oddOnes(members int, hashes map[uint64]uint32) (odd []uint64) {
 	return odd
 }
 
-// raise raises the alarm for each of the members.
+// raise raises the CORRUPT alarm for each of the given members.
 func (c *Check) raise(ctx context.Context, members []uint64, why string, own driver.KeysHash) error {
 	var errs []error
 	for _, id := range members {
 		if id == unknownMember {
-			why = "the members' data differ, and no majority of them agrees"
+			why = "the members' data differs, and no majority agrees on a hash"
 		}
 		c.log.Error("corrupt data found", "member", fmt.Sprintf("%x", id), "reason", why,
 			"revision", own.Hashed, "compact-revision", own.CompactRevision, "leader-hash", hashText(own.Hash))

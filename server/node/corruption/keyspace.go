@@ -15,7 +15,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// View is what a member sees of a keyspace. host has one for each.
+// View is a member's view of one keyspace. Package driver implements it.
 type View interface {
 	Keyspace() *state.Keyspace
 	Propose(ctx context.Context, c state.Command) (state.Result, uint64, error)
@@ -24,30 +24,30 @@ type View interface {
 	ReadBarrier(ctx context.Context) error
 }
 
-// Silent has peers by ID. Those with an error are not asked again, since they answer nothing or were
-// late twice. Those without one were late once. nil: all peers are asked each time, since they may
-// answer the next time.
+// UnresponsivePeers tracks slow peers by member ID. A peer with a non-nil error is not queried again, because
+// it is unreachable or has timed out twice. A peer with a nil error has timed out once. If the map is nil,
+// every check queries all peers, since they may have recovered.
 type Silent map[uint64]error
 
-// Options say what a Check compares.
+// Options configures a Check.
 type Options struct {
 	// Self is the ID of this member.
 	Self  uint64
 	View  View
 	Peers driver.Peers
-	// Silent is shared by checks that are made one after the other.
+	// Unresponsive is shared by checks that run sequentially.
 	Silent Silent
-	// RequestTimeout is how long a request may take. Peers get longer for a hash.
+	// RequestTimeout is the timeout of an ordinary request. Peers get longer to compute a hash.
 	RequestTimeout time.Duration
 	Logger         *slog.Logger
 }
 
-// New returns a check of one keyspace.
+// New returns a Check for one keyspace.
 func New(o Options) *Check {
 	return &Check{self: o.Self, group: comparedView{o.View, o.Peers, o.Silent}, log: o.Logger, patience: patientRequests * o.RequestTimeout}
 }
 
-// comparedView implements comparison.
+// viewHashSource adapts a View to hashSource.
 type comparedView struct {
 	View
 	peers  driver.Peers
@@ -72,7 +72,7 @@ func (v comparedView) PeerHashes(ctx context.Context, rev int64) []driver.PeerHa
 
 func (v comparedView) CompactionHashes() []mvcc.Hash { return v.Keyspace().KV().CompactionHashes() }
 
-// RaiseCorrupt raises the alarm in this keyspace only: the others go on.
+// RaiseCorrupt raises the alarm in this keyspace only. Other keyspaces keep serving.
 func (v comparedView) RaiseCorrupt(ctx context.Context, member uint64) error {
 	for _, a := range v.Keyspace().Alarms() {
 		if a.Alarm == pb.AlarmType_CORRUPT && a.MemberID == member {

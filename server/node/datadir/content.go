@@ -13,10 +13,10 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// holdsData tells whether a file of this name has a member's data.
+// isDataEntry reports whether a directory entry with this name holds member data.
 func holdsData(name string) bool { return name == logDir || isEngineDir(name) }
 
-// isEngineDir tells whether a folder of a data dir has a group's engines.
+// isEngineDir reports whether name is the directory of a group's engines.
 func isEngineDir(name string) bool {
 	id, further := strings.CutPrefix(name, engineDir+"-")
 	if !further {
@@ -26,42 +26,43 @@ func isEngineDir(name string) bool {
 	return err == nil
 }
 
-// isContent tells whether a folder that holds a file of this name is in use, by a member or for
+// impliesInUse reports whether an entry with this name shows that its directory is in use, by a member or for
 // anything else.
 func isContent(name string) bool {
 	return name != lockFile && name != newMarkerFile && !isLeftover(name)
 }
 
-// checkUnused refuses a dir that holds data without a marker.
+// checkUnused rejects a directory that contains data but no marker.
 func (d *Dir) checkUnused() error {
 	names, err := d.fs.List(d.path)
 	if err != nil {
-		return fmt.Errorf("list the data dir: %w", err)
+		return fmt.Errorf("list the data directory: %w", err)
 	}
 	for _, n := range names {
 		if holdsData(n) || n == memberDir || n == tmpDir {
-			return exit.Errorf(exit.Foreign, "the data dir %s holds %q but no MetaStore marker; give --data-dir an empty folder or the right one", d.path, n)
+			return exit.Errorf(exit.Foreign, "the data directory %s contains %q but no MetaStore marker; set --data-dir to an empty "+
+				"directory or to the correct one", d.path, n)
 		}
 		below := path.Join(d.path, n)
 		if inside, err := d.fs.List(below); err == nil && (slices.Contains(inside, markerFile) || refuseEtcd(d.fs, below) != nil) {
-			return exit.Errorf(exit.Foreign, "the data dir %s is empty, but the folder %q in it is a data dir; give --data-dir the right one", d.path, n)
+			return exit.Errorf(exit.Foreign, "the data directory %s is empty, but its subdirectory %q is a data directory; set --data-dir to the correct one", d.path, n)
 		}
 	}
 	return nil
 }
 
-// RequireMember requires that a member has used this dir.
+// RequireMember returns an error unless a member has used this directory.
 func (d *Dir) RequireMember() error {
 	if d.Used() {
 		return nil
 	}
 	if names, err := d.fs.List(d.path); err == nil && slices.ContainsFunc(names, isContent) {
-		return exit.Errorf(exit.Foreign, "%s is not a data dir of MetaStore: the file %s is missing", d.path, markerFile)
+		return exit.Errorf(exit.Foreign, "%s is not a MetaStore data directory: the file %s is missing", d.path, markerFile)
 	}
-	return exit.Errorf(exit.Empty, "the data dir %s is empty, there is nothing to check", d.path)
+	return exit.Errorf(exit.Empty, "the data directory %s is empty; there is nothing to check", d.path)
 }
 
-// OpenEmpty is Open for a restore, see RequireEmpty.
+// OpenEmpty opens a directory as the target of a restore; see RequireEmpty.
 func OpenEmpty(f disk.FS, dir string) (*Dir, error) {
 	if err := RequireEmpty(f, dir); err != nil { // before Open writes a lock file
 		return nil, err
@@ -76,35 +77,35 @@ func OpenEmpty(f disk.FS, dir string) (*Dir, error) {
 	return d, nil
 }
 
-// RequireEmpty requires that a restore may write into a dir: it is missing, empty, or left by a restore
-// that was cut off.
+// RequireEmpty returns an error unless a restore may write to dir: the directory must be missing, empty, or
+// left over from an interrupted restore.
 func RequireEmpty(f disk.FS, dir string) error {
 	names, err := f.List(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("list the data dir: %w", err)
+		return fmt.Errorf("list the data directory: %w", err)
 	}
 	d := &Dir{fs: f, path: dir}
 	if err := d.readMarker(); err == nil && d.marker != nil && d.marker.Restoring {
 		return nil
 	}
 	if i := slices.IndexFunc(names, isContent); i >= 0 {
-		return exit.Errorf(exit.Foreign, "the data dir %s is not empty, it holds %q; a snapshot is restored into a new one", dir, names[i])
+		return exit.Errorf(exit.Foreign, "the data directory %s is not empty: it contains %q; restore the snapshot into a new directory", dir, names[i])
 	}
 	return nil
 }
 
-// AbortRestore removes what a failed restore has written. The caller still holds the lock, and
-// closes the Dir next.
+// AbortRestore removes the files that a failed restore wrote. The caller must still hold the lock, and must
+// close the Dir afterwards.
 func (d *Dir) AbortRestore() error {
 	if err := d.Clear(); err != nil {
 		return err
 	}
 	for _, n := range []string{newMarkerFile, markerFile, lockFile} {
 		if err := d.fs.Remove(path.Join(d.path, n)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("clear the data dir: %w", err)
+			return fmt.Errorf("clear the data directory: %w", err)
 		}
 	}
 	return nil

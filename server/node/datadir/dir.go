@@ -1,5 +1,6 @@
-// Package datadir owns the data dir of a member: whose it is, who uses it, and what may lie in it.
-// storage hands its folders to the log and the engines, whose files belong to those rooms.
+// Package datadir manages a member's data directory: its layout, its lock, and the marker file that
+// identifies its owner. The files in the WAL and engine subdirectories belong to those packages; package
+// storage passes them the paths.
 package datadir
 
 import (
@@ -17,31 +18,31 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// A data dir:
+// Layout of a data directory:
 //
-//	LOCK      held while a process uses the dir
-//	MARKER    whose dir this is; two lines: JSON, and its CRC32C in hexadecimal
-//	log/      the raft log
-//	engine/   the engines of the first group, see replica.Engines
+//	LOCK      held while a process is using the directory
+//	MARKER    identifies the owner; two lines: JSON, and its CRC32C in hexadecimal
+//	log/      the WAL
+//	engine/   the engines of the first Raft group; see replica.Engines
 //	engine-N/ the engines of group N
-//	tmp/      files that are made to be sent; each start removes them
-//	member/   a placeholder for scripts, see placeholder.go
+//	tmp/      temporary files for transfers; removed at every start
+//	member/   a placeholder for scripts written for etcd; see placeholder.go
 //
-// Other files may lie beside these.
+// The directory may also contain unrelated files.
 const (
 	lockFile   = "LOCK"
 	markerFile = "MARKER"
-	// newMarkerFile is a marker that was being written.
+	// newMarkerFile is the temporary file used to replace the marker atomically.
 	newMarkerFile = markerFile + ".new"
 	logDir        = "log"
 	engineDir     = "engine"
 	tmpDir        = "tmp"
 )
 
-// FixturesDir has the certificates that auto TLS makes, before anything else is there.
+// FixturesDir holds the certificates that auto TLS generates, before anything else is written.
 const FixturesDir = "fixtures"
 
-// Dir is a locked data dir.
+// Dir is a locked data directory.
 type Dir struct {
 	fs   disk.FS
 	path string
@@ -49,25 +50,25 @@ type Dir struct {
 
 	// mu guards marker, which may change while the member runs.
 	mu sync.Mutex
-	// marker is nil in a dir that no member has used yet.
+	// marker is nil if no member has used the directory yet.
 	marker *Marker
 }
 
-// Open locks a data dir, which it makes when missing, and reads its marker. It writes nothing to
-// a data dir of etcd, not even a lock. Match tells whether the dir is this member's.
+// Open creates the data directory if necessary, locks it and reads its marker. It writes nothing to an etcd
+// data directory, not even a lock file. Use CheckConfig to verify that the directory belongs to this member.
 func Open(f disk.FS, dir string) (*Dir, error) {
 	if err := refuseEtcd(f, dir); err != nil {
 		return nil, err
 	}
 	if err := f.MkdirAll(dir); err != nil {
-		return nil, fmt.Errorf("make the data dir: %w", err)
+		return nil, fmt.Errorf("create the data directory: %w", err)
 	}
 	lock, err := f.Lock(path.Join(dir, lockFile))
 	if errors.Is(err, disk.ErrLocked) {
-		return nil, exit.Errorf(exit.Locked, "the data dir %s is in use by another process", dir)
+		return nil, exit.Errorf(exit.Locked, "the data directory %s is in use by another process", dir)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("lock the data dir: %w", err)
+		return nil, fmt.Errorf("lock the data directory: %w", err)
 	}
 	d := &Dir{fs: f, path: dir, lock: lock}
 	if err := d.readMarker(); err != nil {
@@ -79,40 +80,40 @@ func Open(f disk.FS, dir string) (*Dir, error) {
 	return d, nil
 }
 
-// Close lets another process use the dir.
+// Close releases the directory's lock.
 func (d *Dir) Close() error { return d.lock.Close() }
 
-// FS is the file system with the dir.
+// FS returns the file system that holds the directory.
 func (d *Dir) FS() disk.FS { return d.fs }
 
-// LogPath is the folder of the log.
+// LogPath returns the WAL directory.
 func (d *Dir) LogPath() string { return path.Join(d.path, logDir) }
 
-// EnginePath is the folder of a group's engines.
+// EnginePath returns the directory of a group's engines.
 func (d *Dir) EnginePath(id state.GroupID) string { return path.Join(d.path, EngineDir(id)) }
 
-// TmpPath is the folder of files that only this run of the member needs.
+// TmpPath returns the directory for temporary files, which do not outlive the process.
 func (d *Dir) TmpPath() string { return path.Join(d.path, tmpDir) }
 
-// Sync makes new folders in the dir durable.
+// Sync fsyncs the directory, which makes new subdirectories durable.
 func (d *Dir) Sync() error { return d.fs.SyncDir(d.path) }
 
-// Clear removes what a cut-off first start or restore left.
+// Clear removes the files left by an interrupted first start or restore.
 func (d *Dir) Clear() error {
 	names, err := d.fs.List(d.path)
 	if err != nil {
-		return fmt.Errorf("clear the data dir: %w", err)
+		return fmt.Errorf("clear the data directory: %w", err)
 	}
 	for _, n := range names {
 		if !holdsData(n) {
 			continue
 		}
 		if err := d.fs.RemoveAll(path.Join(d.path, n)); err != nil {
-			return fmt.Errorf("clear the data dir: %w", err)
+			return fmt.Errorf("clear the data directory: %w", err)
 		}
 	}
 	if err := d.removePlaceholder(); err != nil {
-		return fmt.Errorf("clear the data dir: %w", err)
+		return fmt.Errorf("clear the data directory: %w", err)
 	}
 	return d.fs.SyncDir(d.path)
 }
@@ -120,8 +121,8 @@ func (d *Dir) Clear() error {
 // tmpFile matches the names that a member gives its temporary files.
 var tmpFile = regexp.MustCompile(`^(snapshot|import)-\d+\.db$`)
 
-// ClearTmp removes the temporary files of an earlier run. Users also put files into a directory
-// with this name, or restore into it, so everything else stays.
+// ClearTmp removes the temporary files of an earlier run. It keeps all other files, because users sometimes
+// store files in, or restore into, a directory named tmp.
 func (d *Dir) ClearTmp() error {
 	names, err := d.fs.List(d.TmpPath())
 	if errors.Is(err, fs.ErrNotExist) {
@@ -133,12 +134,12 @@ func (d *Dir) ClearTmp() error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("clear the data dir: %w", err)
+		return fmt.Errorf("clear the data directory: %w", err)
 	}
 	return nil
 }
 
-// EngineDir is the name of the folder with a group's engines.
+// EngineDir returns the name of the subdirectory that holds a group's engines.
 func EngineDir(id state.GroupID) string {
 	if id == state.FirstGroup {
 		return engineDir

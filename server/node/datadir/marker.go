@@ -16,69 +16,69 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// maxMarkerBytes is more than any marker has.
+// maxMarkerBytes is an upper bound for the size of a marker file.
 const maxMarkerBytes = 64 << 10
 
-// Marker says whose data dir this is.
+// Marker is the content of the MARKER file, which identifies the member that owns a data directory.
 type Marker struct {
-	// Format is the level of the cluster. Versions that do not know it do not start on the dir.
+	// Format is the cluster's feature level. Versions that do not support it refuse to open the directory.
 	Format    int    `json:"format"`
 	Engine    string `json:"engine"`
 	ClusterID string `json:"cluster_id"` // hexadecimal
 	MemberID  string `json:"member_id"`  // hexadecimal
 	Token     string `json:"initial_cluster_token"`
-	// Starts counts the starts of this member, and Epoch is a random number for this data dir.
-	// Together they are the member's incarnation, so that no proposal's identity is ever used
-	// twice, even after this member has lost its data. Older versions drop Epoch; the next start
-	// then chooses another one.
+	// Starts counts this member's starts, and Epoch is a random number chosen per data directory. Together
+	// they form the member's incarnation, which ensures that proposal IDs are never reused, even after the
+	// member has lost its data. Older versions drop Epoch, in which case the next start chooses a new one.
 	Starts uint64 `json:"starts"`
 	Epoch  uint32 `json:"epoch,omitempty"`
-	// SinceMillis is when the cluster first started after it was created, restored or forced, in
-	// milliseconds since 1970. A member that joins inherits it. An archiver learns from it that the
-	// history may have changed. Earlier releases drop it.
+	// SinceMillis is the Unix time in milliseconds at which the cluster first started after it was created,
+	// restored or forced. A joining member inherits it. An archiver uses it to detect that the history may
+	// have changed. Earlier releases drop it.
 	SinceMillis int64 `json:"since_millis,omitempty"`
 	// InitialLevel is the highest feature level that the cluster may reach without an explicit
 	// upgrade: the newest level of the version that bootstrapped or restored this directory, or less
 	// if another founding member supports less. A member that joins inherits it. Earlier releases
 	// neither write nor keep it, and 0 stands for the first level.
 	InitialLevel state.Level `json:"initial_level,omitempty"`
-	// Ready: the first state is written. A dir whose first start was cut off
-	// before that holds nothing and begins anew.
+	// Ready is true once the initial state has been written. If the first start is interrupted before that,
+	// the directory holds no data and is bootstrapped again.
 	Ready bool `json:"ready"`
-	// Restoring: a restore into this dir has begun and not ended. No member
-	// starts on it; another restore may.
+	// Restoring is true while a restore into this directory is incomplete. No member can start on the
+	// directory, but another restore may overwrite it.
 	Restoring bool `json:"restoring,omitempty"`
-	// Forced is the newest word of --force-new-cluster-once: a start has forced a new cluster with
-	// it, or it was there at the first start.
+	// ForceToken is the latest value of --force-new-cluster-once that was either used to force a new cluster
+	// or already set on the first start.
 	Forced string `json:"forced,omitempty"`
-	// Forcing: this member was being made the only one of all groups. Some groups may still have
-	// other members, so the next start has to go on.
+	// ForceInProgress is true while a new cluster is being forced across several groups. Some groups may
+	// still have other members, so the next start must finish the operation.
 	Forcing bool `json:"forcing,omitempty"`
-	// Alone: the cluster began with this member alone, in this dir.
+	// BootstrappedAlone is true if this member bootstrapped a single-member cluster in this directory.
 	Alone bool `json:"alone,omitempty"`
-	// StrangerID is another member of the cluster that has called this one, although this one's
-	// state has only itself. That proves that this member had lost its data and begun anew in this
-	// dir. It does not start here again, unless it forces a new cluster. In hexadecimal.
+	// UnknownPeerID is the hexadecimal ID of a member of the same cluster that contacted this member although
+	// this member's state lists only itself. That proves that this member lost its data and bootstrapped
+	// again in this directory. The member then refuses to start here unless it forces a new cluster.
 	StrangerID string `json:"stranger_id,omitempty"`
-	// NoVoteTerm is the newest term in which this member does not vote, see host.Newcomer.
+	// NoVoteTerm is the highest term in which this member must not vote; see the admission check in package
+	// node.
 	NoVoteTerm uint64 `json:"no_vote_term,omitempty"`
 	// Placeholder is the ID in member/snap/db, or noPlaceholder. Earlier releases drop it.
 	Placeholder string `json:"placeholder,omitempty"`
 }
 
-// IDs returns the IDs of the cluster and of the member.
+// IDs parses the cluster ID and the member ID.
 func (m Marker) IDs() (cluster, member uint64, err error) {
 	cluster, err1 := strconv.ParseUint(m.ClusterID, 16, 64)
 	member, err2 := strconv.ParseUint(m.MemberID, 16, 64)
 	return cluster, member, errors.Join(err1, err2)
 }
 
-// Incarnation identifies a start of this member, see Starts.
+// Incarnation returns a number that is unique to this start of the member; see Starts.
 func (m Marker) Incarnation() uint64 { return uint64(m.Epoch)<<32 + m.Starts }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Marker returns the marker, which is empty in a dir that no member has used yet.
+// Marker returns the marker, or the zero value if no member has used the directory yet.
 func (d *Dir) Marker() Marker {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -88,22 +88,22 @@ func (d *Dir) Marker() Marker {
 	return *d.marker
 }
 
-// Used tells whether a member has used this dir.
+// HasMarker reports whether the directory has a marker, which means that a member has used it.
 func (d *Dir) Used() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.marker != nil
 }
 
-// Write replaces the marker.
+// WriteMarker atomically replaces the marker.
 func (d *Dir) Write(m Marker) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.write(m)
 }
 
-// Change stores what change does to the marker, unless it returns an error. No other change happens
-// meanwhile.
+// UpdateMarker calls change on a copy of the marker and stores the result, unless change returns an error.
+// Updates are serialized.
 func (d *Dir) Change(change func(*Marker) error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -114,14 +114,14 @@ func (d *Dir) Change(change func(*Marker) error) error {
 	return d.write(m)
 }
 
-// Match requires that the dir belongs to a member with these settings.
+// CheckConfig returns an error if the directory's storage engine or cluster token does not match c.
 func (d *Dir) Match(c *config.Config) error {
 	m := d.Marker()
 	if m.Engine != c.StorageEngine {
-		return exit.Errorf(exit.Foreign, "the data dir %s was written by the %s engine, not by --storage-engine=%s", d.path, m.Engine, c.StorageEngine)
+		return exit.Errorf(exit.Foreign, "the data directory %s was written by the %s engine, not by --storage-engine=%s", d.path, m.Engine, c.StorageEngine)
 	}
 	if c.InitialTokenExplicit && m.Token != c.Token() {
-		return exit.Errorf(exit.Foreign, "the data dir %s belongs to the cluster with the token %q, not to --initial-cluster-token=%s", d.path, m.Token, c.Token())
+		return exit.Errorf(exit.Foreign, "the data directory %s belongs to the cluster with the token %q, not to --initial-cluster-token=%s", d.path, m.Token, c.Token())
 	}
 	return nil
 }
@@ -158,7 +158,7 @@ func (d *Dir) readMarker() error {
 		return exit.Errorf(exit.Corrupt, "%s is not readable: %w; restore the file or replace this member", name, err)
 	}
 	if m.Format > int(state.NewestLevel) {
-		return exit.Errorf(exit.Newer, "the data dir %s has format %d, this version knows up to %d; run a newer version", d.path, m.Format, state.NewestLevel)
+		return exit.Errorf(exit.Newer, "the data directory %s has format %d, but this version supports only up to %d; run a newer version", d.path, m.Format, state.NewestLevel)
 	}
 	d.marker = &m
 	return nil

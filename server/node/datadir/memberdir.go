@@ -13,14 +13,15 @@ import (
 	"metastore.io/metastore/server/node/exit"
 )
 
-// asideDir holds the data that the commands in error messages move away.
+// asideDir is the subdirectory to which the commands suggested in error messages move old data.
 const asideDir = "replaced"
 
 const dataIsElsewhere = "unlike etcd, MetaStore keeps its data next to member/, not in it"
 
-// checkMemberDir refuses a data directory whose member/ was deleted or replaced. A script for etcd
-// did that to wipe or replace the data, which is still the same. The error has a shell command for
-// each thing that the script may have meant. None of them deletes anything.
+// checkMemberDir rejects a data directory whose member/ subdirectory was deleted or replaced. A script
+// written for etcd does that to wipe or replace the data, but MetaStore's data is unaffected. The error
+// suggests a shell command for each thing that the script may have intended. None of the commands deletes
+// anything.
 func (d *Dir) checkMemberDir() error {
 	m := d.Marker()
 	if !d.Used() || m.Restoring {
@@ -30,10 +31,11 @@ func (d *Dir) checkMemberDir() error {
 	var problem string
 	switch {
 	case errors.Is(err, errNotPlaceholder):
-		problem = fmt.Sprintf("holds a database of etcd, but %s. To serve that database, run metastore snapshot restore %s --skip-hash-check --data-dir=NEW with this member's flags, and then: %s",
+		problem = fmt.Sprintf("holds an etcd database, but %s. To serve that database, run metastore snapshot restore %s "+
+			"--skip-hash-check --data-dir=NEW with this member's flags, and then: %s",
 			dataIsElsewhere, quote(d.path, snapDir, placeholderFile), d.replaceCommand())
 	case err != nil:
-		return fmt.Errorf("check the data dir: %w", err)
+		return fmt.Errorf("check the data directory: %w", err)
 	case p == nil && (m.Placeholder == "" || m.Placeholder == noPlaceholder), p != nil && p.belongsTo(m):
 		return nil
 	case p == nil:
@@ -44,7 +46,7 @@ func (d *Dir) checkMemberDir() error {
 	return exit.Errorf(exit.Foreign, "%s %s\nTo keep the previous data instead, run: %s", path.Join(d.path, memberDir), problem, d.keepCommand())
 }
 
-// adviceFor says how to serve the data that a foreign placeholder belongs to.
+// adviceFor explains how to serve the data that belongs to another directory's placeholder.
 func (d *Dir) adviceFor(p *placeholder) string {
 	for _, dir := range []string{p.DataDir, d.asidePath(p.ID)} {
 		origin := &Dir{fs: d.fs, path: dir}
@@ -60,19 +62,19 @@ func (d *Dir) adviceFor(p *placeholder) string {
 	return "To serve a snapshot, run metastore snapshot restore with --data-dir=NEW, and then: " + d.replaceCommand()
 }
 
-// replaceCommand replaces the data by that of the directory NEW.
+// replaceCommand returns a shell command that replaces the data with that of the directory NEW.
 func (d *Dir) replaceCommand() string {
 	return fmt.Sprintf("%s && mv NEW/* %s", d.moveAsideCommand(memberDir), quote(d.path))
 }
 
-// moveAsideCommand moves the data and some more entries to a new directory. It does not move the data
-// directory itself, which may be a mount point and may hold the user's files.
+// moveAsideCommand returns a shell command that moves the data and the extra entries to a new directory. It
+// does not move the data directory itself, which may be a mount point and may contain the user's files.
 func (d *Dir) moveAsideCommand(more ...string) string {
 	aside := quote(d.asidePath(d.Marker().Placeholder))
 	return fmt.Sprintf("mkdir -p %s && mkdir %s && mv %s %s", quote(d.path, asideDir), aside, d.dataPaths(more...), aside)
 }
 
-// keepCommand writes a placeholder that matches the marker.
+// keepCommand returns a shell command that writes a placeholder matching the marker.
 func (d *Dir) keepCommand() string {
 	var steps []string
 	if _, err := d.fs.List(path.Join(d.path, memberDir)); err == nil {
@@ -84,8 +86,9 @@ func (d *Dir) keepCommand() string {
 	return strings.Join(steps, " && ")
 }
 
-// asidePath is where the data with this placeholder ID is moved to. It is inside the data directory,
-// whose parent may be on another volume, and two levels down, because checkUnused looks at the first.
+// asidePath returns the directory to which the data with this placeholder ID is moved. It is inside the data
+// directory, whose parent may be on another volume, and two levels deep, because checkUnused inspects the
+// first level.
 func (d *Dir) asidePath(id string) string {
 	dir := path.Clean(d.path)
 	if abs, err := filepath.Abs(dir); err == nil {
@@ -94,7 +97,8 @@ func (d *Dir) asidePath(id string) string {
 	return path.Join(dir, asideDir, fmt.Sprintf("%.8s", cmp.Or(id, noPlaceholder)))
 }
 
-// dataPaths lists the marker, the WAL, the engines and those of more that exist, for a shell.
+// dataPaths returns the shell-quoted paths of the marker, the WAL, the engines and those extra entries that
+// exist.
 func (d *Dir) dataPaths(more ...string) string {
 	names, _ := d.fs.List(d.path) // the directory was just read
 	var paths []string

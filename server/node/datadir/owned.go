@@ -7,9 +7,9 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// Owned returns the entries of a data directory that a member creates, children before their parents,
-// and the entries that are or contain anything else. Only the former may be deleted. The paths are
-// relative to dir, whose marker may be damaged or missing.
+// ClassifyEntries splits the entries of a data directory into those that a member creates (children before
+// parents) and those that are or contain anything else. Only the former may be deleted. The paths are
+// relative to dir, whose marker may be corrupt or missing.
 func Owned(f disk.FS, dir string) (owned, foreign []string, err error) {
 	names, err := f.List(dir)
 	if err != nil {
@@ -25,7 +25,7 @@ func Owned(f disk.FS, dir string) (owned, foreign []string, err error) {
 	return owned, foreign, nil
 }
 
-// owned returns what a member has created at or below name. all reports that there is nothing else.
+// ownedPaths returns the paths at or below name that a member created. all is true if there are no others.
 func (d *Dir) owned(name string) (paths []string, all bool) {
 	switch name {
 	case lockFile, markerFile, newMarkerFile, snapDir + "/" + placeholderFile + ".new", FixturesDir + "/client", FixturesDir + "/peer":
@@ -49,14 +49,14 @@ func (d *Dir) owned(name string) (paths []string, all bool) {
 	return paths, all
 }
 
-// Recognize reports whether the results of Owned describe an empty directory or a data directory,
-// which may be damaged or half initialized.
+// IsEmptyOrDataDir reports whether the results of ClassifyEntries describe an empty directory or a data
+// directory, which may be corrupt or partly initialized.
 func Recognize(owned, foreign []string) bool {
 	has := func(name string) bool { return slices.Contains(owned, name) }
 	hasEngine := slices.ContainsFunc(owned, isEngineDir)
 	if has(markerFile) || has(logDir) && hasEngine {
 		return true
 	}
-	// Many directories have a log/, so it proves nothing by itself.
+	// Many unrelated directories have a log/ subdirectory, so it proves nothing by itself.
 	return !slices.ContainsFunc(foreign, isContent) && (!has(logDir) || has(lockFile))
 }

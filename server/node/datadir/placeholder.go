@@ -14,17 +14,18 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// Scripts for etcd look for member/snap/db to tell a restart from the start of a new member. So a
-// member that is run with etcd's settings alone has a placeholder there once it has taken part. The
-// first releases take such a data directory for etcd's, which is why other members have none.
+// Scripts written for etcd check for member/snap/db to distinguish a restart from the first start of a
+// member. A member that is configured with etcd's settings alone therefore writes a placeholder file there
+// once it has joined Raft. Other members do not, because the earliest releases mistake such a data directory
+// for etcd's.
 //
-// The same scripts delete, move and copy member/ in the belief that it holds the data. To detect
-// that, the placeholder has a random ID that the marker repeats, and that changes at every start:
+// The same scripts delete, move and copy member/ on the assumption that it holds the data. To detect this,
+// the placeholder contains a random ID that is also stored in the marker and changes at every start:
 //
 //	placeholderText
 //	{"id":"...","previous":"...","cluster_id":"...","member_id":"...","data_dir":"..."}
 //
-// Earlier releases write only the first line, and leave an existing file alone.
+// Earlier releases write only the first line, and do not modify an existing file.
 const (
 	memberDir       = "member"
 	snapDir         = memberDir + "/snap"
@@ -33,13 +34,13 @@ const (
 
 	maxPlaceholderBytes = 16 << 10
 
-	// noPlaceholder is Marker.Placeholder of a data directory that has none.
+	// noPlaceholder is the value of Marker.Placeholder if the data directory has no placeholder.
 	noPlaceholder = "none"
 )
 
 type placeholder struct {
 	ID string `json:"id"`
-	// Previous is the ID that the marker has until it is written, too.
+	// Previous is the former ID, which the marker still holds until it is rewritten.
 	Previous  string `json:"previous,omitempty"`
 	ClusterID string `json:"cluster_id,omitempty"`
 	MemberID  string `json:"member_id,omitempty"`
@@ -47,8 +48,8 @@ type placeholder struct {
 	DataDir string `json:"data_dir,omitempty"`
 }
 
-// errNotPlaceholder means that member/snap/db is some other file, such as a database of etcd.
-var errNotPlaceholder = errors.New("it is not MetaStore's placeholder")
+// errNotPlaceholder means that member/snap/db is some other file, such as an etcd database.
+var errNotPlaceholder = errors.New("the file is not MetaStore's placeholder")
 
 // belongsTo reports whether the placeholder is the one that was last written for a marker.
 func (p *placeholder) belongsTo(m Marker) bool {
@@ -87,7 +88,7 @@ func (d *Dir) readPlaceholder() (*placeholder, error) {
 func (d *Dir) RenewPlaceholder(m *Marker, create bool) error {
 	old, err := d.readPlaceholder()
 	if err == nil && old != nil && !old.belongsTo(*m) {
-		err = errors.New("it was replaced while the member was starting")
+		err = errors.New("the file was replaced while the member was starting")
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", path.Join(d.path, snapDir, placeholderFile), err)

@@ -1,6 +1,6 @@
-// Package discovery finds out, when a member starts for the first time, who the members of its
-// cluster are and which ID it has among them. The settings may list the members, or name DNS records
-// or another cluster that know them. A member that joins a running cluster asks the others.
+// Package discovery determines, on a member's first start, the cluster's members and this member's ID. The
+// configuration either lists the members or names DNS SRV records or a discovery cluster that provide them. A
+// member that joins an existing cluster asks the other members.
 package discovery
 
 import (
@@ -16,12 +16,12 @@ import (
 	"metastore.io/metastore/server/node/config"
 )
 
-// discover fills in InitialCluster, if that has to come from DNS or another cluster.
+// discover fills in InitialCluster from DNS or from a discovery cluster, if either is configured.
 func discover(ctx context.Context, c *config.Config) error {
 	var found string
 	var err error
 	switch {
-	case c.InitialCluster != "": // it was given, or discovered before
+	case c.InitialCluster != "": // configured explicitly, or already discovered
 		return nil
 	case c.Discovery.SRV != "":
 		found, err = discoverSRV(c)
@@ -33,12 +33,12 @@ func discover(ctx context.Context, c *config.Config) error {
 	if err != nil {
 		return err
 	}
-	c.Logger.Info("discovered the first members", "initial-cluster", found)
+	c.Logger.Info("discovered the initial members", "initial-cluster", found)
 	c.InitialCluster = found
 	return nil
 }
 
-// discoverSRV asks DNS for members with TLS and for members without.
+// discoverSRV looks up the SRV records of both TLS and plaintext members.
 func discoverSRV(c *config.Config) (string, error) {
 	d := &c.Discovery
 	suffix := ""
@@ -67,8 +67,7 @@ func discoverSRV(c *config.Config) (string, error) {
 	return list, nil
 }
 
-// discoverMembers registers this member in another cluster and waits there for
-// the others.
+// discoverMembers registers this member in the discovery cluster and waits for the other members to register.
 func discoverMembers(ctx context.Context, c *config.Config) (string, error) {
 	self := types.URLsMap{c.Name: types.URLs(c.AdvertisePeerURLs)}
 	id := memberID(self[c.Name].StringSlice(), c.Token())
@@ -84,7 +83,7 @@ func discoverMembers(ctx context.Context, c *config.Config) (string, error) {
 	return list, checkDistinct(list)
 }
 
-// checkDistinct refuses a list in which two members have the same URL.
+// checkDistinct rejects a list in which two members have the same URL.
 func checkDistinct(list string) error {
 	members, err := types.NewURLsMap(list)
 	if err != nil {

@@ -13,13 +13,13 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Identity is this member's place in its cluster, as a first start finds it out.
+// Identity describes this member and its cluster, as determined on the first start.
 type Identity struct {
 	ClusterID, MemberID uint64
-	// Members are the first members of a new cluster; nil for a joiner, which
-	// gets its state from the leader.
+	// Members holds the initial members of a new cluster. It is nil for a joining member, which receives its
+	// state from the leader.
 	Members []state.Member
-	// Level is the level of the cluster that this member joins.
+	// Level is the feature level of the cluster that this member joins.
 	Level state.Level
 	// InitialLevel is this member's datadir.Marker.InitialLevel.
 	InitialLevel state.Level
@@ -27,7 +27,7 @@ type Identity struct {
 	SinceMillis int64
 }
 
-// RestoredClusterID returns the cluster's ID if it is restored from data with this digest.
+// RestoredClusterID returns the ID that the cluster gets if it is restored from data with the given digest.
 func (id Identity) RestoredClusterID(digest uint64) uint64 {
 	return peer.RestoredClusterID(id.ClusterID, digest)
 }
@@ -41,8 +41,8 @@ func memberID(peerURLs []string, token string) uint64 {
 	return binary.BigEndian.Uint64(sum[:8])
 }
 
-// clusterID returns the ID that etcd would give a cluster: the first eight bytes of a SHA-1 over
-// the sorted IDs of the first members.
+// clusterID returns the ID that etcd would give a cluster: the first eight bytes of a SHA-1 over the sorted
+// IDs of the initial members.
 func clusterID(ids []uint64) uint64 {
 	sorted := slices.Clone(ids)
 	slices.Sort(sorted)
@@ -54,7 +54,7 @@ func clusterID(ids []uint64) uint64 {
 	return binary.BigEndian.Uint64(sum[:8])
 }
 
-// Identify finds this member's place in the cluster, on its first start.
+// Identify determines this member's identity on its first start.
 func Identify(ctx context.Context, c *config.Config, dialer peer.Dialer) (Identity, error) {
 	initial, others, err := initialPeers(ctx, c)
 	if err != nil {
@@ -65,13 +65,12 @@ func Identify(ctx context.Context, c *config.Config, dialer peer.Dialer) (Identi
 	}
 	id := newCluster(c, initial)
 	for i := range id.Members {
-		id.Members[i].Name = "" // a member gets its name when it has started
+		id.Members[i].Name = "" // a member publishes its name after it has started
 	}
 	return id, nil
 }
 
-// initialPeers returns the first members' peer URLs by name, and the URLs of all but this member in
-// one list.
+// initialPeers returns the initial members' peer URLs by name, and a flat list of the other members' URLs.
 func initialPeers(ctx context.Context, c *config.Config) (initial map[string][]string, others []string, err error) {
 	if err := discover(ctx, c); err != nil {
 		return nil, nil, err
@@ -88,7 +87,8 @@ func initialPeers(ctx context.Context, c *config.Config) (initial map[string][]s
 	return initial, others, nil
 }
 
-// NewCluster returns this member's place in a new cluster. All of its members have names already.
+// NewCluster returns this member's identity in a new cluster. Unlike in Identify, the members' names are
+// already set.
 func NewCluster(ctx context.Context, c *config.Config) (Identity, error) {
 	initial, _, err := initialPeers(ctx, c)
 	if err != nil {

@@ -17,21 +17,23 @@ import (
 )
 
 const (
-	// joinTimeout is how long a joining member asks the others for its ID.
+	// joinTimeout is how long a joining member keeps asking the other members for its ID.
 	joinTimeout = 20 * time.Second
 	joinRetry   = 300 * time.Millisecond
 )
 
-// LostData is the error of a member that has started before and whose data are gone.
+// DataLostError returns the error for a member that has started before but whose data is gone.
 func LostData(c *config.Config, member string) error {
-	return exit.Errorf(exit.Empty, "the data dir %s is empty, but member %s has started before and its data is gone; remove the member from the cluster and add it anew", c.DataDir, member)
+	return exit.Errorf(exit.Empty, "the data directory %s is empty, but member %s has started before and its data is gone; "+
+		"remove the member from the cluster and add it again", c.DataDir, member)
 }
 
-// join asks the other members for this member's ID. It has to be added to the cluster before, and
-// they know it by its peer URLs.
+// join asks the other members for this member's ID. The member must already have been added to the cluster,
+// and is identified by its peer URLs.
 func join(ctx context.Context, c *config.Config, dialer peer.Dialer, others []string) (Identity, error) {
 	if len(others) == 0 {
-		return Identity{}, exit.Errorf(exit.Empty, "the data dir %s is empty, and --initial-cluster=%s names no other member to join (--initial-cluster-state=existing); bring the data back, or name the others", c.DataDir, c.InitialCluster)
+		return Identity{}, exit.Errorf(exit.Empty, "the data directory %s is empty, and --initial-cluster=%s names no other member "+
+			"to join (--initial-cluster-state=existing); restore the data, or list the other members", c.DataDir, c.InitialCluster)
 	}
 	var id Identity
 	err := askCluster(ctx, c, dialer, others, func(info peer.ClusterInfo) (err error) {
@@ -41,8 +43,8 @@ func join(ctx context.Context, c *config.Config, dialer peer.Dialer, others []st
 	return id, err
 }
 
-// askCluster asks the other members until use accepts an answer. If use returns an exit.Error, it
-// gives up.
+// pollCluster queries the other members until handle accepts a response. It stops early if handle returns an
+// exit.Error.
 func askCluster(ctx context.Context, c *config.Config, dialer peer.Dialer, others []string, use func(peer.ClusterInfo) error) error {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
@@ -67,28 +69,29 @@ func askCluster(ctx context.Context, c *config.Config, dialer peer.Dialer, other
 	}
 }
 
-// Contacts returns the peer URLs of the members by ID, for a data dir with this marker. A joining
-// member needs them to answer the leader until it has a state, which has them, too.
+// FetchPeerURLs returns the members' peer URLs by ID, for a data directory with the given marker. A joining
+// member needs them to respond to the leader until it has received the state, which contains them.
 func Contacts(ctx context.Context, c *config.Config, dialer peer.Dialer, marker datadir.Marker) (map[uint64][]string, error) {
 	_, others, err := initialPeers(ctx, c)
 	if err != nil {
 		return nil, err
 	}
 	if len(others) == 0 {
-		return nil, exit.Errorf(exit.Empty, "the data dir %s holds no state, and --initial-cluster=%s names no other member that could send it; name the others, or remove this member from the cluster and add it anew", c.DataDir, c.InitialCluster)
+		return nil, exit.Errorf(exit.Empty, "the data directory %s holds no state, and --initial-cluster=%s names no other member "+
+			"that could send it; list the other members, or remove this member from the cluster and add it again", c.DataDir, c.InitialCluster)
 	}
 	urls := map[uint64][]string{}
 	err = askCluster(ctx, c, dialer, others, func(info peer.ClusterInfo) error {
 		if info.ClusterID != marker.ClusterID {
-			return exit.Errorf(exit.Foreign, "the data dir %s belongs to cluster %s, the members of --initial-cluster to %s", c.DataDir, marker.ClusterID, info.ClusterID)
+			return exit.Errorf(exit.Foreign, "the data directory %s belongs to cluster %s, but the members in --initial-cluster belong to %s", c.DataDir, marker.ClusterID, info.ClusterID)
 		}
 		for _, m := range info.Members {
 			id, err := strconv.ParseUint(m.ID, 16, 64)
 			if err != nil {
-				return fmt.Errorf("the cluster answers with the ID %q", m.ID)
+				return fmt.Errorf("the cluster returned the invalid member ID %q", m.ID)
 			}
 			if m.ID == marker.MemberID && m.Name != "" {
-				return LostData(c, m.ID) // the marker is still there, but the state is gone
+				return LostData(c, m.ID) // the marker exists, but the state is gone
 			}
 			urls[id] = m.PeerURLs
 		}
@@ -112,7 +115,7 @@ func findSelf(c *config.Config, info peer.ClusterInfo) (Identity, error) {
 		cluster, err1 := strconv.ParseUint(info.ClusterID, 16, 64)
 		member, err2 := strconv.ParseUint(m.ID, 16, 64)
 		if err1 != nil || err2 != nil {
-			return Identity{}, fmt.Errorf("the cluster answers with the IDs %q and %q", info.ClusterID, m.ID)
+			return Identity{}, fmt.Errorf("the cluster returned an invalid ID: cluster %q, member %q", info.ClusterID, m.ID)
 		}
 		return Identity{
 			ClusterID: cluster, MemberID: member, SinceMillis: info.SinceMillis,
@@ -122,10 +125,10 @@ func findSelf(c *config.Config, info peer.ClusterInfo) (Identity, error) {
 	return Identity{}, fmt.Errorf("no member of cluster %s has the peer URLs %s; add this member first, with metastore ctl member add", info.ClusterID, strings.Join(own, ","))
 }
 
-// mayForget tells whether a member that has taken part, but has not told its name yet, may begin
-// again with an empty disk. A learner has no vote to forget. If there are two voters, the other one
-// has everything that was committed. It also could not remove this one, since that takes both
-// votes. If the leader knows that the member had entries, replica stops it, see ErrDataLost.
+// canRejoinEmpty reports whether a member that has participated in Raft, but has not published its name yet,
+// may start again with an empty data directory. A learner has no vote to forget. With two voters, the other
+// voter has every committed entry, and could not remove this member anyway because that needs both votes. If
+// the leader knows that the member had entries, package replica stops the member; see ErrDataLost.
 func mayForget(m peer.MemberInfo, members []peer.MemberInfo) bool {
 	voters := 0
 	for _, other := range members {

@@ -19,7 +19,7 @@ import (
 	"metastore.io/metastore/server/node/config"
 )
 
-// Errors of the registry that stay when a request is repeated. The texts are etcd's.
+// These discovery errors are permanent, so requests that return them are not retried. The texts match etcd's.
 var (
 	errSizeNotFound = errors.New("discovery: size key not found")
 	errBadSize      = errors.New("discovery: size key is bad")
@@ -28,16 +28,16 @@ var (
 
 const (
 	registryPrefix = "/_etcd/registry"
-	// registryRetry is the first pause after a failure. Each further one is twice as long, up to
-	// registryRetryMax.
+	// registryInitialBackoff is the delay after the first failure. It doubles with each further failure, up
+	// to registryMaxBackoff.
 	registryRetry    = time.Second
 	registryRetryMax = 16 * time.Second
 )
 
-// registry is where the first members of a new cluster find each other. It uses the same
-// keys in another cluster as etcd:
+// registry is a client of the discovery cluster, in which the initial members of a new cluster find each
+// other. It uses the same keys as etcd:
 //
-//	/_etcd/registry/TOKEN/_config/size      how many members there will be
+//	/_etcd/registry/TOKEN/_config/size      the expected number of members
 //	/_etcd/registry/TOKEN/members/ID        name=URL,name=URL of one member
 type registry struct {
 	c       *clientv3.Client
@@ -62,11 +62,11 @@ func openRegistry(d config.Discovery, id string, l *slog.Logger) (*registry, err
 
 func (r *registry) close() {
 	if err := r.c.Close(); err != nil {
-		r.l.Debug("connection to the discovery cluster not closed", "error", err)
+		r.l.Debug("failed to close the connection to the discovery cluster", "error", err)
 	}
 }
 
-// join registers this member, waits until all members have, and returns their list.
+// join registers this member, waits until all members have registered, and returns the member list.
 func (r *registry) join(ctx context.Context, self string) (string, error) {
 	if _, err := r.look(ctx); err != nil { // fails before the Put if the cluster is full
 		return "", err
@@ -91,14 +91,14 @@ func (r *registry) join(ctx context.Context, self string) (string, error) {
 	return strings.Join(view.members[:view.size], ","), nil
 }
 
-// registered is the registry's content at a revision, in the order of registration.
+// registryState is the registry's content at one revision. Members are in registration order.
 type registered struct {
 	members []string
 	size    int
 	rev     int64
 }
 
-// look reads the registry. It fails if there is no place for this member.
+// read reads the registry. It fails if the cluster is already full without this member.
 func (r *registry) look(ctx context.Context) (view registered, err error) {
 	err = r.again(ctx, func(ctx context.Context) error {
 		if view.size, err = r.size(ctx); err != nil {
@@ -141,7 +141,7 @@ func (r *registry) size(ctx context.Context) (int, error) {
 	return n, nil
 }
 
-// wait returns when the registry has changed after a revision, or may have.
+// wait returns when the registry has changed, or may have changed, after rev.
 func (r *registry) wait(ctx context.Context, rev int64) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -159,7 +159,7 @@ func (r *registry) wait(ctx context.Context, rev int64) error {
 	return ctx.Err()
 }
 
-// again repeats a request until it succeeds or fails for good.
+// retry repeats a request until it succeeds or fails permanently.
 func (r *registry) again(ctx context.Context, request func(context.Context) error) error {
 	for wait := registryRetry; ; wait = min(2*wait, registryRetryMax) {
 		attempt, cancel := context.WithTimeout(ctx, r.timeout)

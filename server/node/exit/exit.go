@@ -1,5 +1,5 @@
-// Package exit has the exit codes of the server's process. The rooms that start a member or open its
-// data return errors with a code, and cmd/metastore ends the process with it.
+// Package exit defines the exit codes of the server process. The packages that start a member or open its
+// data return errors that carry a code, and cmd/metastore exits with that code.
 package exit
 
 import (
@@ -13,20 +13,20 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// Exit codes of the process. They tell scripts and administrators what to do.
+// These exit codes tell scripts and administrators which action to take.
 const (
-	Failure = 1 // anything else
+	Failure = 1 // any other error
 	Usage   = 2 // a flag or the config file is not valid
-	Empty   = 3 // the data dir is empty, but this member has started before
-	Foreign = 4 // the data dir is not this member's
-	Newer   = 5 // the data dir was written by a newer version
-	Locked  = 6 // another process uses the data dir
-	Corrupt = 7 // stored data are damaged
+	Empty   = 3 // the data directory is empty, but this member has started before
+	Foreign = 4 // the data directory does not belong to this member
+	Newer   = 5 // the data directory was written by a newer version
+	Locked  = 6 // another process is using the data directory
+	Corrupt = 7 // the stored data is corrupt
 	Removed = 8 // this member was removed from the cluster
-	Full    = 9 // the volume of the data dir has no room left
+	Full    = 9 // the data directory's volume is full
 )
 
-// Error is an error with the exit code of the process.
+// Error is an error that carries a process exit code.
 type Error struct {
 	Code int
 	Err  error
@@ -41,7 +41,7 @@ func Errorf(code int, format string, args ...any) error {
 	return &Error{Code: code, Err: fmt.Errorf(format, args...)}
 }
 
-// WithCode adds the exit code to errors about stored data.
+// WithCode attaches the matching exit code to a storage error. Other errors are returned unchanged.
 func WithCode(err error) error {
 	var coded *Error
 	switch {
@@ -50,7 +50,7 @@ func WithCode(err error) error {
 	case errors.Is(err, engine.ErrCorrupt), errors.Is(err, wal.ErrCorrupt), errors.Is(err, replica.ErrLogBroken):
 		return Errorf(Corrupt, "%w; this member cannot start from its data: replace it", err)
 	case errors.Is(err, replica.ErrDataLost):
-		return Errorf(Empty, "%w; remove the member from the cluster and add it anew", err)
+		return Errorf(Empty, "%w; remove the member from the cluster and add it again", err)
 	case errors.Is(err, state.ErrUnknownCommand), errors.Is(err, state.ErrNewerLevel):
 		return Errorf(Newer, "%w; run a newer version", err)
 	case disk.IsFull(err):

@@ -15,19 +15,19 @@ const (
 	protoHTTP2 = "h2"
 
 	handshakeTimeout = 10 * time.Second
-	// maxAcceptPause is the longest pause after a temporary failure of accept, such as a lack of
-	// file descriptors.
+	// maxAcceptBackoff is the maximum delay after a temporary accept error, such as running out of file
+	// descriptors.
 	maxAcceptPause = time.Second
 )
 
-// tlsAcceptor accepts TLS connections from one listener, and hands each to the server for the
-// protocol that client and member have agreed on.
+// tlsAcceptor accepts TLS connections from one listener and passes each to the server for the protocol
+// negotiated through ALPN.
 type tlsAcceptor struct {
 	l      net.Listener
 	config *tls.Config
 	log    *slog.Logger
 	failed func(*tls.Conn, error)
-	// check may refuse a connection after its handshake; nil: no check.
+	// verifyConn, if not nil, may reject a connection after its handshake.
 	check     func(context.Context, *tls.Conn) error
 	http2     *connQueue // nil where only HTTP/1 is served
 	http1     *connQueue // nil where only gRPC is served
@@ -43,7 +43,7 @@ func newTLSAcceptor(l net.Listener, c *tls.Config, log *slog.Logger, failed func
 	return a
 }
 
-// serve accepts until the listener is closed.
+// serve accepts connections until the listener is closed.
 func (a *tlsAcceptor) serve() error {
 	defer a.shakings.Wait()
 	defer a.cancel()
@@ -54,7 +54,7 @@ func (a *tlsAcceptor) serve() error {
 		//nolint:staticcheck // SA1019: nothing else tells whether accept may be tried again
 		if errors.As(err, &ne) && ne.Temporary() {
 			pause = min(max(2*pause, 5*time.Millisecond), maxAcceptPause)
-			a.log.Warn("connection not accepted", "error", err, "pause", pause)
+			a.log.Warn("failed to accept a connection", "error", err, "pause", pause)
 			select {
 			case <-time.After(pause):
 				continue
@@ -86,7 +86,7 @@ func (a *tlsAcceptor) shake(conn net.Conn) {
 		if a.ctx.Err() == nil {
 			a.failed(t, err)
 		}
-		_ = t.Close() // the reason is err
+		_ = t.Close() // err has already been reported
 		return
 	}
 	to := a.http1
@@ -96,7 +96,7 @@ func (a *tlsAcceptor) shake(conn net.Conn) {
 	to.put(t)
 }
 
-// close ends the listener and the handshakes under way.
+// close closes the listener and cancels the handshakes in progress.
 func (a *tlsAcceptor) close() {
 	a.closeOnce.Do(func() {
 		a.cancel()
@@ -104,7 +104,7 @@ func (a *tlsAcceptor) close() {
 	})
 }
 
-// connQueue is a listener whose connections were accepted elsewhere.
+// connQueue is a net.Listener for connections that were accepted elsewhere.
 type connQueue struct {
 	conns  chan net.Conn
 	closed chan struct{}
@@ -116,7 +116,7 @@ func newConnQueue(addr net.Addr) *connQueue {
 	return &connQueue{conns: make(chan net.Conn), closed: make(chan struct{}), addr: addr}
 }
 
-// put hands a connection over, or closes it when nobody accepts any more.
+// put passes a connection to Accept, or closes the connection if the queue is closed.
 func (q *connQueue) put(c net.Conn) {
 	select {
 	case q.conns <- c:

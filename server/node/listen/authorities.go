@@ -13,14 +13,14 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 )
 
-// authorities has the certificate authorities in a file. It reads the file again whenever a
-// certificate has to be verified, so that authorities can change without a restart. If the file
-// cannot be read or has no certificate, the previous authorities stay: a mistake must not cut off
-// members that trust each other.
+// caBundle holds the CA certificates from a file. It reloads the file whenever a certificate must be
+// verified, so that CAs can be rotated without a restart. If the file is unreadable or contains no
+// certificate, the previous CAs stay in effect: a bad update must not disconnect members that trust each
+// other.
 type authorities struct {
 	file string
 	log  *slog.Logger
-	// checkNames returns an error if a certificate has a name that is not allowed; nil: all are.
+	// checkNames, if not nil, rejects certificates whose names are not allowed.
 	checkNames func(raw [][]byte, chains [][]*x509.Certificate) error
 
 	mu   sync.Mutex
@@ -28,7 +28,7 @@ type authorities struct {
 	pool *x509.CertPool
 }
 
-// openAuthorities reads the file for the first time; nil without a file.
+// loadCABundle loads a CA bundle for the first time. It returns nil if file is empty.
 func openAuthorities(file string, log *slog.Logger) (*authorities, error) {
 	if file == "" {
 		return nil, nil
@@ -49,29 +49,29 @@ func (a *authorities) read() error {
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(text) {
-		return fmt.Errorf("%s: %w", a.file, errors.New("no certificate in PEM"))
+		return fmt.Errorf("%s: %w", a.file, errors.New("no PEM certificate found"))
 	}
 	a.text, a.pool = text, pool
 	return nil
 }
 
-// now returns the present authorities.
+// currentPool reloads the file and returns the current CAs.
 func (a *authorities) now() *x509.CertPool {
 	if err := a.read(); err != nil {
-		a.log.Warn("certificate authorities not read; those that were read before stay trusted", "file", a.file, "error", err)
+		a.log.Warn("failed to reload the CA bundle; keeping the previously loaded CAs", "file", a.file, "error", err)
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.pool
 }
 
-// has tells whether the file has an authority now.
+// contains reports whether the bundle currently contains the given CA certificate.
 func (a *authorities) has(authority *x509.Certificate) bool {
 	return a != nil && contains(a.now(), authority)
 }
 
-// vouchFor tells whether the present authorities have signed a client's certificate, which comes first. The
-// others lead from it to an authority.
+// verifyClient reports whether a client certificate chains to one of the current CAs. certs holds the leaf
+// certificate followed by its intermediates.
 func (a *authorities) vouchFor(certs []*x509.Certificate) bool {
 	if a == nil || len(certs) == 0 {
 		return false
@@ -84,8 +84,8 @@ func (a *authorities) vouchFor(certs []*x509.Certificate) bool {
 	return err == nil && (a.checkNames == nil || a.checkNames(nil, chains) == nil)
 }
 
-// addedTo returns a pool that also has the present authorities of the file. Without a file, it is the
-// same pool.
+// mergeInto returns a copy of pool with the bundle's current CAs added. If the bundle is nil, it returns pool
+// itself.
 func (a *authorities) addedTo(pool *x509.CertPool) *x509.CertPool {
 	if a == nil {
 		return pool
@@ -104,8 +104,8 @@ func contains(pool *x509.CertPool, c *x509.Certificate) bool {
 	return with.Equal(pool)
 }
 
-// serverTLS returns the config for accepting connections. It reads the certificate and the
-// authorities again at each handshake. admins has more authorities for clients; nil: there are none.
+// serverTLS returns the configuration for accepting connections. The certificate and the CA bundle are
+// reloaded on every handshake. adminCAs, if not nil, holds additional client CAs.
 func serverTLS(info *transport.TLSInfo, admins *authorities, protos []string, checkCRL func(tls.ConnectionState) error, log *slog.Logger) (*tls.Config, error) {
 	c, err := info.ServerConfig()
 	if err != nil {
@@ -117,13 +117,13 @@ func serverTLS(info *transport.TLSInfo, admins *authorities, protos []string, ch
 	if err != nil || trusted == nil && admins == nil {
 		return c, err
 	}
-	others := x509.NewCertPool() // whose certificates count if trusted is nil
+	others := x509.NewCertPool() // the CAs to trust if trusted is nil
 	if c.ClientAuth == tls.NoClientCert {
-		// Only administrators need a certificate, and IsAdministrator checks it. The handshake must not, or it
-		// would refuse clients that show one of another authority.
+		// Only administrators need a certificate, and IsAdministrator verifies it. The handshake must not
+		// verify it, or it would reject clients that present a certificate from another CA.
 		admins.checkNames = c.VerifyPeerCertificate
 		c.ClientAuth, c.VerifyPeerCertificate = tls.RequestClientCert, nil
-		c.SessionTicketsDisabled = true // a resumed session would show the certificate of the first one
+		c.SessionTicketsDisabled = true // a resumed session would reuse the original session's certificate
 	} else if trusted == nil {
 		if others, err = x509.SystemCertPool(); err != nil {
 			return nil, err
@@ -140,7 +140,7 @@ func serverTLS(info *transport.TLSInfo, admins *authorities, protos []string, ch
 	return c, nil
 }
 
-// clientTLS returns a function that makes the config for connecting to a peer.
+// clientTLS returns a function that builds the configuration for connecting to a peer.
 func clientTLS(info *transport.TLSInfo, log *slog.Logger) (func() *tls.Config, error) {
 	c, err := info.ClientConfig()
 	if err != nil {

@@ -11,16 +11,15 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 )
 
-// connCredentials tell gRPC about connections whose TLS handshake is already done, since
-// gRPC and HTTP share the port.
+// connCredentials are gRPC transport credentials for connections whose TLS handshake has already completed,
+// which is the case because gRPC and HTTP share a port.
 type connCredentials struct {
 	credentials.TransportCredentials
 }
 
 func newConnCredentials() connCredentials { return connCredentials{insecure.NewCredentials()} }
 
-// ServerHandshake returns the TLS connection, whose handshake is done, with the client's verified
-// certificate.
+// ServerHandshake returns the established TLS connection together with the client's verified certificate.
 func (c connCredentials) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	inner := conn
 	if m, ok := conn.(*cmux.MuxConn); ok {
@@ -41,7 +40,7 @@ func (c connCredentials) ServerHandshake(conn net.Conn) (net.Conn, credentials.A
 	}, nil
 }
 
-// Clone copies the credentials.
+// Clone implements credentials.TransportCredentials.
 func (c connCredentials) Clone() credentials.TransportCredentials {
 	return connCredentials{c.TransportCredentials.Clone()}
 }

@@ -10,7 +10,7 @@ import (
 	"metastore.io/metastore/server/rpc/httpapi"
 )
 
-// addProfiles adds Go's profiles.
+// addProfiles registers the pprof handlers.
 func addProfiles(mux *http.ServeMux) {
 	mux.HandleFunc("/debug/pprof/", pprof.Index)
 	mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
@@ -19,13 +19,13 @@ func addProfiles(mux *http.ServeMux) {
 	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
 }
 
-// addTraces adds the pages of recent requests and events.
+// addTraces registers the pages that show recent requests and events.
 func addTraces(mux *http.ServeMux) {
 	mux.HandleFunc("/debug/requests", func(w http.ResponseWriter, r *http.Request) { trace.Render(w, r, true) })
 	mux.HandleFunc("/debug/events", func(w http.ResponseWriter, r *http.Request) { trace.RenderEvents(w, r, true) })
 }
 
-// clientHandler answers HTTP on the client URLs.
+// clientHandler returns the HTTP handler for the client URLs.
 func (s *Servers) clientHandler(api *rpc.Server) http.Handler {
 	mux := http.NewServeMux()
 	if s.gateway != nil {

@@ -5,7 +5,7 @@ import (
 	"crypto/x509"
 )
 
-// TrustsClientsOf tells whether the members accept clients' certificates from an authority.
+// TrustsClientCA reports whether the members accept client certificates issued by the given CA.
 func (t TLS) TrustsClientsOf(authority *x509.Certificate) bool {
 	c := t.client
 	if c == nil {
@@ -21,8 +21,7 @@ func (t TLS) TrustsClientsOf(authority *x509.Certificate) bool {
 	return now.ClientCAs != nil && contains(now.ClientCAs, authority)
 }
 
-// IsAdministrator tells whether the client of a connection has a certificate from the administrators'
-// authorities.
+// IsAdministrator reports whether the client presented a certificate issued by an administrator CA.
 func (t TLS) IsAdministrator(client *tls.ConnectionState) bool {
 	for _, chain := range client.VerifiedChains {
 		if t.admins.has(chain[len(chain)-1]) {
@@ -32,14 +31,14 @@ func (t TLS) IsAdministrator(client *tls.ConnectionState) bool {
 	return len(client.VerifiedChains) == 0 && t.admins.vouchFor(client.PeerCertificates)
 }
 
-// forKeyspaces returns a config for the clients of all keyspaces. If a keyspace has its own
-// authorities, its clients must show a certificate from one of them. VerifyConnection stays, so
-// that the members' list of revoked certificates applies to them, too. Their TLS sessions are never
-// resumed, since a ticket from one keyspace would open another.
+// withKeyspaceCAs returns a configuration for the clients of all keyspaces. If a keyspace has its own CA
+// bundle, its clients must present a certificate issued by one of those CAs. VerifyConnection is kept, so the
+// members' CRL applies to these clients too. Their TLS sessions are never resumed, because a ticket for one
+// keyspace would grant access to another.
 //
-// Clients of all other keyspaces show a certificate from the members' authorities. It also opens
-// the default keyspace, and with it the management of all keyspaces, unless the default keyspace
-// has users, or administrators have an authority of their own.
+// Clients of all other keyspaces present a certificate from the members' CA. That certificate also grants
+// access to the default keyspace, and thus to the management of all keyspaces, unless the default keyspace
+// has authentication enabled or administrators have their own CA.
 func forKeyspaces(c *tls.Config, authorities func(serverName string) *x509.CertPool) *tls.Config {
 	all := c.Clone()
 	all.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
@@ -60,7 +59,7 @@ func forKeyspaces(c *tls.Config, authorities func(serverName string) *x509.CertP
 		own := now.Clone()
 		own.GetConfigForClient = nil
 		own.ClientAuth, own.ClientCAs, own.SessionTicketsDisabled = tls.RequireAndVerifyClientCert, pool, true
-		own.VerifyPeerCertificate = nil // it checks names that the members' authority gives
+		own.VerifyPeerCertificate = nil // the allowed names apply only to certificates from the members' CA
 		return own, nil
 	}
 	return all

@@ -15,26 +15,25 @@ import (
 	"metastore.io/metastore/server/rpc/grpcserver"
 )
 
-// reservedFiles is how many file descriptors clients' connections leave for everything else: log,
-// engine and peers.
+// reservedFDs is the number of file descriptors that client connections must leave for the WAL, the engines
+// and the peers.
 const reservedFiles = 150
 
-// listeners has the open listeners by the kind of caller: peers, readers of metrics, clients.
+// listeners holds the open peer, metrics and client listeners.
 type listeners struct {
 	peer, metrics, client []*endpoint
-	// splitHTTP: some of the client endpoints are for HTTP only, the others for
-	// gRPC only.
+	// splitHTTP is true if some client endpoints serve only HTTP and the others only gRPC.
 	splitHTTP bool
 }
 
-// endpoint is one address. It serves with TLS, without, or both.
+// endpoint is one listen address. It serves TLS, plaintext or both.
 type endpoint struct {
 	address                 string
 	l                       net.Listener
 	plain, secure, httpOnly bool
 }
 
-// open opens every listener. After an error, close closes those that are open.
+// open opens all listeners. After an error, call close to release those already opened.
 func (ls *listeners) open(c *config.Config) error {
 	for _, u := range c.ListenPeerURLs {
 		if _, err := openEndpoint(c, &ls.peer, u); err != nil {
@@ -60,8 +59,8 @@ func (ls *listeners) open(c *config.Config) error {
 	return nil
 }
 
-// openEndpoint listens at a URL's address, unless it does so already for another URL: one address
-// may serve with TLS and without.
+// openEndpoint listens on a URL's address, unless another URL has already opened it: one address may serve
+// both TLS and plaintext.
 func openEndpoint(c *config.Config, all *[]*endpoint, u url.URL) (opened bool, err error) {
 	i := slices.IndexFunc(*all, func(e *endpoint) bool { return e.address == config.Address(u) })
 	if i < 0 {
@@ -83,13 +82,13 @@ func openEndpoint(c *config.Config, all *[]*endpoint, u url.URL) (opened bool, e
 	return opened, nil
 }
 
-// checkSocketPath protects a file at the path of a Unix socket: etcd's listener deletes whatever is there.
+// checkSocketPath protects an existing file at a Unix socket's path, which etcd's listener would delete.
 func checkSocketPath(u url.URL) error {
 	if u.Scheme != "unix" && u.Scheme != "unixs" {
 		return nil
 	}
 	if info, err := os.Lstat(config.Address(u)); err == nil && info.Mode().IsRegular() && info.Size() > 0 {
-		return fmt.Errorf("%s is a regular file: the path of a socket, or an unused one, is allowed", config.Address(u))
+		return fmt.Errorf("%s is a regular file: expected the path of a socket or an unused path", config.Address(u))
 	}
 	return nil
 }
@@ -110,20 +109,20 @@ func (ls *listeners) openClient(c *config.Config, u url.URL, httpOnly bool) erro
 	return e.limit()
 }
 
-// limit keeps clients from taking all file descriptors.
+// limitConnections prevents clients from exhausting the file descriptors.
 func (e *endpoint) limit() error {
 	n, err := runtime.FDLimit()
 	if err != nil {
-		n = math.MaxInt32 // no limit is known here
+		n = math.MaxInt32 // the limit is unknown on this platform
 	}
 	if n <= reservedFiles {
-		return fmt.Errorf("this process may open %d files: more than %d are needed", n, reservedFiles)
+		return fmt.Errorf("the file descriptor limit is %d, but must be higher than %d", n, reservedFiles)
 	}
 	e.l = grpcserver.LimitListener(e.l, int(min(n-reservedFiles, 1<<30)))
 	return nil
 }
 
-// warnPlain warns about TLS settings that an address without TLS ignores.
+// warnIgnoredTLS warns about TLS settings that a plaintext address ignores.
 func warnPlain(c *config.Config, u url.URL) {
 	if !c.ClientTLS.Empty() {
 		c.Logger.Warn("scheme is http or unix while key and cert files are present; ignoring key and cert files", "client-url", u.String())
@@ -133,7 +132,7 @@ func warnPlain(c *config.Config, u url.URL) {
 	}
 }
 
-// close also ends the connections of clients that have not said anything yet.
+// close closes all listeners, and also the client connections that have not sent anything yet.
 func (ls *listeners) close() {
 	for _, e := range slices.Concat(ls.peer, ls.metrics, ls.client) {
 		_ = e.l.Close() // may be closed already

@@ -17,16 +17,15 @@ import (
 )
 
 const (
-	// lookupTimeout bounds all lookups in DNS for one caller. For each lookup, Go waits 5 seconds
-	// for a dead name server before it asks the next one.
+	// lookupTimeout limits all DNS lookups for one connection. In each lookup, Go waits 5 seconds for an
+	// unresponsive name server before it tries the next one.
 	lookupTimeout = 30 * time.Second
-	// originTime is how long a successful check counts.
+	// sanCacheTTL is how long a successful SAN check is cached.
 	originTime = time.Minute
 )
 
-// origins remembers which certificates are valid for the address of their caller, and until when
-// that counts. A caller may give up before DNS has answered. Its next call then finds the answer
-// here.
+// sanCache records which certificates are valid for which remote address, and until when. A client may give
+// up before DNS responds; its next connection then finds the result here.
 type origins struct {
 	mu    sync.Mutex
 	until map[origin]time.Time
@@ -55,8 +54,8 @@ func (o *origins) check(ctx context.Context, cert *x509.Certificate, host string
 	return nil
 }
 
-// originCheck returns a check that a caller's certificate is valid for the caller's address, as
-// etcd does for peers; nil if that is switched off.
+// newSANVerifier returns a function that verifies that a client certificate is valid for the connection's
+// remote address, as etcd does for peers. It returns nil if this check is disabled.
 func originCheck(info *transport.TLSInfo) func(context.Context, *tls.Conn) error {
 	if info.SkipClientSANVerify {
 		return nil
@@ -75,7 +74,7 @@ func originCheck(info *transport.TLSInfo) func(context.Context, *tls.Conn) error
 	}
 }
 
-// checkOrigin requires that the certificate has the address itself, or a name that belongs to it.
+// verifySAN verifies that the certificate lists the address itself or a DNS name that matches it.
 func checkOrigin(ctx context.Context, cert *x509.Certificate, host string) error {
 	var err error
 	if len(cert.IPAddresses) > 0 {
@@ -93,9 +92,8 @@ func checkOrigin(ctx context.Context, cert *x509.Certificate, host string) error
 	return errors.Join(fmt.Errorf("tls: %q does not match any of DNSNames %q", host, cert.DNSNames), err)
 }
 
-// hasName asks DNS whether one of dnsNames belongs to an address: first for the names of the
-// address, and then for the addresses of dnsNames. As in etcd, *. stands for anything before the
-// rest of a name.
+// matchesDNSName reports whether one of dnsNames belongs to an address. It tries a reverse lookup of the
+// address first, and then forward lookups of dnsNames. As in etcd, a leading "*." matches any prefix.
 func hasName(ctx context.Context, host string, dnsNames []string) (bool, error) {
 	found, err := net.DefaultResolver.LookupAddr(ctx, host)
 	for _, name := range found {

@@ -1,9 +1,8 @@
-// Package listen owns the addresses of a member: the listeners, who may connect, and the servers that
-// answer there. node opens them first, so that an address in use is reported before anything is
-// written. The answers come from rpc and peer.
+// Package listen owns a member's network endpoints: the listeners, their TLS configuration, and the servers
+// that run on them. Package node opens the listeners first, so that an address in use is reported before
+// anything is written to disk. The handlers come from packages rpc and peer.
 //
-// Certificates and trusted authorities are files that may change at any time. They count from the
-// next handshake on.
+// Certificate and CA files may change at any time. Changes take effect at the next handshake.
 package listen
 
 import (
@@ -29,18 +28,18 @@ import (
 // readHeaderTimeout is how long a client may take to send a request's header.
 const readHeaderTimeout = 10 * time.Second
 
-// Servers are this member's listeners and the servers that answer on them.
+// Servers holds a member's listeners and the servers that run on them.
 type Servers struct {
 	listeners
 	c   *config.Config
 	tls TLS
-	// since is when the listeners were opened.
+	// openedAt is when the listeners were opened.
 	since time.Time
-	// failed gets the first error of a server that should still run.
+	// failed receives the error of the first server that exits unexpectedly.
 	failed chan error
 
-	// grpc answers clients over HTTP/2, and clientHTTP over HTTP/1. http2 replaces grpc at
-	// addresses that serve only HTTP; nil without any.
+	// grpc serves clients over HTTP/2, and clientHTTP serves them over HTTP/1. http2 replaces grpc on
+	// HTTP-only addresses, and is nil if there are none.
 	grpc       *grpcserver.Server
 	http2      *grpcserver.Server
 	gateway    *httpapi.Gateway
@@ -49,13 +48,13 @@ type Servers struct {
 	muxes      []cmux.CMux
 	acceptors  []*tlsAcceptor
 	running    sync.WaitGroup
-	// stopping is closed when the servers stop. After that, errors of closed listeners are no
-	// failure.
+	// stopping is closed when shutdown starts. From then on, errors from closed listeners are expected.
 	stopping chan struct{}
 	stopOnce sync.Once
 }
 
-// Open opens every listener, or none. Callers can connect, and wait for an answer until Serve.
+// Open opens all listeners, or none if one fails. Clients can connect immediately, but get no response until
+// Serve is called.
 func Open(c *config.Config, t TLS) (*Servers, error) {
 	s := &Servers{c: c, tls: t, failed: make(chan error, 1), stopping: make(chan struct{})}
 	if err := s.open(c); err != nil {
@@ -66,18 +65,18 @@ func Open(c *config.Config, t TLS) (*Servers, error) {
 	return s, nil
 }
 
-// Since is when the listeners were opened.
+// OpenedAt returns when the listeners were opened.
 func (s *Servers) Since() time.Time { return s.since }
 
-// Failed gets the first error of a server that should still run.
+// Failed returns a channel that receives the error of the first server that exits unexpectedly.
 func (s *Servers) Failed() <-chan error { return s.failed }
 
-// ClientAddress is the first address for clients, with the port that the system has chosen if the
-// settings have port 0.
+// ClientAddress returns the first client address. If port 0 was configured, it has the port that the OS
+// assigned.
 func (s *Servers) ClientAddress() net.Addr { return s.client[0].l.Addr() }
 
-// Serve begins to answer: peers and readers of metrics first, and clients when await returns.
-// keyspacesChanged is for rpc.Server.EndStale.
+// Serve starts serving peers and metrics, and then clients once waitReady returns. keyspacesChanged lets the
+// RPC server close connections that a keyspace change has invalidated.
 func (s *Servers) Serve(api *rpc.Server, peers http.Handler, keyspacesChanged func() <-chan struct{}, await func()) (err error) {
 	if s.tls.client != nil {
 		s.tls.client = forKeyspaces(s.tls.client, api.ClientAuthorities)
@@ -113,9 +112,8 @@ func (s *Servers) Serve(api *rpc.Server, peers http.Handler, keyspacesChanged fu
 	return nil
 }
 
-// serveBoth answers HTTP at one address, with TLS, without, or both. The first bytes of a
-// connection tell which. If a caller's certificate has names or addresses, it must be valid for the
-// caller's address.
+// serveHTTPEndpoint serves HTTP on one address over TLS, plaintext or both, detected from the first bytes of
+// each connection. A client certificate that has SANs must be valid for the remote address.
 func (s *Servers) serveBoth(e *endpoint, config *tls.Config, info *etcdtransport.TLSInfo, h http.Handler) []*http.Server {
 	plain, secure := e.l, e.l
 	if e.plain && e.secure {
@@ -139,8 +137,8 @@ func (s *Servers) serveBoth(e *endpoint, config *tls.Config, info *etcdtransport
 	return out
 }
 
-// serveClients hands the connections at one address to the right servers: without TLS by their
-// first bytes, and with TLS by the protocol that both sides have agreed on.
+// serveClients routes the connections of one address to the gRPC or HTTP server: plaintext connections by
+// their first bytes, and TLS connections by the negotiated protocol.
 func (s *Servers) serveClients(e *endpoint, h http.Handler) {
 	withHTTP, withGRPC := e.httpOnly || !s.splitHTTP, !e.httpOnly
 	traffic := map[[2]bool]string{{true, true}: "grpc+http", {false, true}: "http", {true, false}: "grpc"}[[2]bool{withGRPC, withHTTP}]
@@ -189,7 +187,7 @@ func (s *Servers) serveSecure(l net.Listener, h http.Handler, withGRPC, withHTTP
 	s.run(a.serve)
 }
 
-// httpLog logs the clients' mistakes that HTTP servers report.
+// httpLog returns the logger for the client errors that HTTP servers report.
 func (s *Servers) httpLog() *log.Logger {
 	return slog.NewLogLogger(s.c.Logger.Handler(), slog.LevelDebug)
 }
@@ -213,13 +211,13 @@ func (s *Servers) run(serve func() error) {
 		}
 		select {
 		case s.failed <- err:
-		default: // an earlier failure stops the member already
+		default: // an earlier failure is already stopping the member
 		}
 	}()
 }
 
-// Drain accepts no new connections of clients, and lets requests end until the limit. Then it cuts
-// the rest, such as streams, which never end by themselves.
+// Drain stops accepting client connections and waits up to timeout for in-flight requests. It then aborts the
+// rest, such as streams, which never finish on their own.
 func (s *Servers) Drain(limit time.Duration) {
 	s.stopOnce.Do(func() { close(s.stopping) })
 	if s.grpc == nil {
@@ -232,7 +230,7 @@ func (s *Servers) Drain(limit time.Duration) {
 		drained.Add(1)
 		go func() {
 			defer drained.Done()
-			_ = server.Shutdown(ctx) // Close cuts the rest
+			_ = server.Shutdown(ctx) // Close aborts the remaining requests
 		}()
 	}
 	for _, server := range s.overHTTP2() {
@@ -245,19 +243,19 @@ func (s *Servers) Drain(limit time.Duration) {
 	s.closeGateway()
 }
 
-// overHTTP2 returns the servers for HTTP/2 that were started.
+// http2Servers returns the HTTP/2 servers that were started.
 func (s *Servers) overHTTP2() []*grpcserver.Server {
 	return slices.DeleteFunc([]*grpcserver.Server{s.grpc, s.http2}, func(t *grpcserver.Server) bool { return t == nil })
 }
 
 func (s *Servers) closeGateway() {
 	if s.gateway != nil {
-		_ = s.gateway.Close() // ends its own calls only
+		_ = s.gateway.Close() // cancels only the gateway's own requests
 		s.gateway = nil
 	}
 }
 
-// Close ends every connection and waits for the servers.
+// Close closes all connections and waits for the servers to exit.
 func (s *Servers) Close() {
 	s.stopOnce.Do(func() { close(s.stopping) })
 	s.closeGateway()

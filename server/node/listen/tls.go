@@ -24,18 +24,17 @@ import (
 	"metastore.io/metastore/server/sys/crl"
 )
 
-// TLS has the configs for accepting TLS connections of clients, readers of metrics, and
-// peers; nil without TLS. Dialer connects to peers. Certificates and trusted authorities are read
-// again at each handshake.
+// TLS holds the server configurations for the client, metrics and peer listeners; each is nil if TLS is not
+// used there. Dialer connects to peers. Certificates and CA bundles are reloaded on every handshake.
 type TLS struct {
 	client, metrics, peer *tls.Config
 	Dialer                peer.Dialer
-	// admins are the authorities for administrators; nil: there are none.
+	// adminCAs holds the CAs that issue administrator certificates, or is nil.
 	admins *authorities
 }
 
-// NewTLS reads the certificates that the settings name. With automatic TLS, it makes certificates
-// and adds them to the settings.
+// NewTLS loads the configured certificates. With auto TLS, it generates self-signed certificates and adds
+// them to c.
 func NewTLS(c *config.Config) (TLS, error) {
 	var t TLS
 	if err := completeTLS(c); err != nil {
@@ -76,8 +75,8 @@ func NewTLS(c *config.Config) (TLS, error) {
 	return t, nil
 }
 
-// completeTLS makes missing certificates, and puts the settings for both clients and peers into
-// both configs.
+// completeTLS generates missing certificates and copies the shared TLS settings into the client and peer
+// configurations.
 func completeTLS(c *config.Config) error {
 	if err := selfSign(c, "auto-tls", &c.ClientTLS, c.ClientAutoTLS, slices.Concat(c.ListenClientURLs, c.ListenClientHTTPURLs), "client"); err != nil {
 		return err
@@ -86,13 +85,13 @@ func completeTLS(c *config.Config) error {
 		return err
 	}
 	if c.Discovery.SRV != "" && c.PeerTLS.TrustedCAFile == "" {
-		c.PeerTLS.ServerName = c.Discovery.SRV // the domain vouches for its members
+		c.PeerTLS.ServerName = c.Discovery.SRV // members' certificates must be valid for the discovery domain
 	}
 	suites, err1 := tlsutil.GetCipherSuites(c.CipherSuites)
 	lowest, err2 := tlsutil.GetTLSVersion(c.TLSMinVersion)
 	highest, err3 := tlsutil.GetTLSVersion(c.TLSMaxVersion)
 	if err := errors.Join(err1, err2, err3); err != nil {
-		return err // Validate has checked them before
+		return err // unreachable: Validate has checked these values
 	}
 	for end, info := range map[string]*transport.TLSInfo{"client": &c.ClientTLS, "peer": &c.PeerTLS} {
 		info.CipherSuites, info.MinVersion, info.MaxVersion = suites, lowest, highest
@@ -112,13 +111,13 @@ func badFiles(prefix string, info *transport.TLSInfo, err error) error {
 	return fmt.Errorf("%s: %w", s, err)
 }
 
-// selfSign makes a certificate if auto TLS is on and none is given.
+// selfSign generates a certificate if auto TLS is enabled and no certificate is configured.
 func selfSign(c *config.Config, flag string, info *transport.TLSInfo, auto bool, urls []url.URL, dir string) error {
 	if !auto {
 		return nil
 	}
 	if !info.Empty() {
-		c.Logger.Warn("automatic TLS is not used since certificates are given", "flag", flag)
+		c.Logger.Warn("ignoring auto TLS because certificates are configured", "flag", flag)
 		return nil
 	}
 	hosts := make([]string, len(urls))
@@ -137,12 +136,12 @@ func selfSign(c *config.Config, flag string, info *transport.TLSInfo, auto bool,
 	return nil
 }
 
-// plainWarnings is the time between two warnings about clients that use no TLS.
+// plaintextWarningInterval is the minimum interval between warnings about plaintext clients.
 const plainWarnings = time.Hour
 
-// rejected returns a function that logs a failed handshake, with the caller's address and
-// certificate. Probes may come every few seconds. So there is no warning about callers that only
-// connect, and one an hour about callers that use plain HTTP.
+// handshakeFailureLogger returns a function that logs a failed handshake with the client's address and
+// certificate. Because probes may connect every few seconds, clients that only connect cause no warning, and
+// plaintext HTTP clients cause at most one per hour.
 func rejected(log *slog.Logger, end string) func(*tls.Conn, error) {
 	plain := rate.Sometimes{Interval: plainWarnings}
 	return func(conn *tls.Conn, err error) {
@@ -151,7 +150,7 @@ func rejected(log *slog.Logger, end string) func(*tls.Conn, error) {
 		switch {
 		case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET):
 			tell = log.Debug
-		case errors.As(err, &noTLS) && noTLS.Conn != nil: // the caller does not speak TLS
+		case errors.As(err, &noTLS) && noTLS.Conn != nil: // the client does not speak TLS
 			tell = log.Debug
 			plain.Do(func() { tell = log.Warn })
 		}

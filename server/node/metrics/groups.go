@@ -8,7 +8,7 @@ import (
 	"metastore.io/metastore/server/raft/driver"
 )
 
-// collectGroups returns metrics that add up the counters of all groups at each scrape.
+// groupCollectors returns metrics that sum the counters of all Raft groups on each scrape.
 func collectGroups(g *driver.Groups) []prometheus.Collector {
 	counter := func(name, help string, read func(driver.Counts) uint64) prometheus.Collector {
 		return prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() float64 {
@@ -42,9 +42,9 @@ func collectGroups(g *driver.Groups) []prometheus.Collector {
 	}
 }
 
-var descGroupHasLeader = prometheus.NewDesc("metastore_group_has_leader", "Whether or not a Raft group has a leader. 1 is existence, 0 is not.", []string{"group"}, nil)
+var descGroupHasLeader = prometheus.NewDesc("metastore_group_has_leader", "Whether a Raft group has a leader (1) or not (0).", []string{"group"}, nil)
 
-// groupLeaders has a gauge for each group.
+// groupLeaderCollector exports one has-leader gauge per Raft group.
 type groupLeaders struct{ *driver.Groups }
 
 // Describe implements prometheus.Collector.

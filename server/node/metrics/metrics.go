@@ -1,8 +1,9 @@
-// Package metrics has the metrics of a member that come from the rooms below rpc. These rooms do not
-// know Prometheus, and report to observers that they declare. node hands them the observers of this
-// package. The metrics of what clients ask for are in rpc and rpc/callmetrics. All are in one registry.
+// Package metrics defines the member metrics that come from the packages below rpc. Those packages do not
+// import Prometheus; they report to observer interfaces that they declare, and package node passes them this
+// package's implementations. Client request metrics are defined under package rpc. All metrics share one
+// registry.
 //
-// Names, labels and buckets are etcd's where a metric means the same.
+// A metric that has the same meaning as one of etcd's uses etcd's name, labels and buckets.
 package metrics
 
 import (
@@ -20,7 +21,7 @@ import (
 	"metastore.io/metastore/server/store/lease"
 )
 
-// Metrics has one observer for each room that reports what happens.
+// Metrics holds the registry and one observer per instrumented package.
 type Metrics struct {
 	Registry *prometheus.Registry
 	Log      wal.Observer
@@ -32,7 +33,7 @@ type Metrics struct {
 	peers *peerMetrics // the same as Peers
 }
 
-// New makes the metrics that exist before the member runs.
+// New creates the metrics that do not need a running member.
 func New() *Metrics {
 	log, engine, lease, work, peers := newLogMetrics(), newEngineMetrics(), newLeaseMetrics(), newWorkMetrics(), newPeerMetrics()
 	r := prometheus.NewRegistry()
@@ -43,8 +44,8 @@ func New() *Metrics {
 	return &Metrics{Registry: r, Log: log, Engine: engine, Lease: lease, Host: work, Peers: peers, peers: peers}
 }
 
-// AddMember adds the metrics that read from a running member at each scrape. Call it before the
-// member talks to its peers.
+// AddMember registers the metrics that read from a running member on each scrape. Call it before the member
+// contacts its peers.
 func (m *Metrics) AddMember(id uint64, groups *driver.Groups, features featuregate.MutableFeatureGate) {
 	m.peers.self = strconv.FormatUint(id, 16)
 	m.Registry.MustRegister(append(collectGroups(groups), featureMetrics(features))...)
@@ -58,16 +59,16 @@ func newGauge(name, help string) prometheus.Gauge {
 	return prometheus.NewGauge(prometheus.GaugeOpts{Name: name, Help: help})
 }
 
-// newHistogram returns a histogram whose buckets double from start on.
+// newHistogram returns a histogram with exponential buckets that begin at start and double.
 func newHistogram(name, help string, start float64, buckets int) prometheus.Histogram {
 	return prometheus.NewHistogram(prometheus.HistogramOpts{Name: name, Help: help, Buckets: prometheus.ExponentialBuckets(start, 2, buckets)})
 }
 
-// fileMetrics read the number of open files at each scrape.
+// fdMetrics returns gauges that read the file descriptor usage and limit on each scrape.
 func fileMetrics() []prometheus.Collector {
 	gauge := func(name, help string, read func() (uint64, error)) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 {
-			n, _ := read() // 0 where it is not known
+			n, _ := read() // 0 on platforms where it is unknown
 			return float64(n)
 		})
 	}
@@ -77,7 +78,7 @@ func fileMetrics() []prometheus.Collector {
 	}
 }
 
-// featureMetrics shows the feature gates, which do not change while a member runs.
+// featureMetrics exports the feature gates, which are constant while a member runs.
 func featureMetrics(g featuregate.MutableFeatureGate) prometheus.Collector {
 	vec := prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "etcd_server_feature_enabled", Help: "Whether or not a feature is enabled. 1 is enabled, 0 is not.",
@@ -92,14 +93,14 @@ func featureMetrics(g featuregate.MutableFeatureGate) prometheus.Collector {
 	return vec
 }
 
-// neverHere has etcd's metrics of things that never happen in a MetaStore member. Dashboards and
-// tests look for them, so they exist and stay at 0. Each help text says why.
+// compatibilityMetrics returns the etcd metrics that do not apply to a MetaStore member. Dashboards and tests
+// expect them, so they exist and stay at 0. Each help text gives the reason.
 func neverHere() []prometheus.Collector {
 	const (
-		tree    = "Always empty: the engines have no B+ tree to do this to."
-		records = "Always empty: what is saved is not marshalled, the engine has it."
+		tree    = "Always empty: the storage engines have no B+ tree to rebalance or spill."
+		records = "Always empty: snapshots are not marshalled, because the storage engine holds the state."
 		v2      = "Always 0: there is no v2 store."
-		proxy   = "Always 0 for a member; grpc-proxy counts it."
+		proxy   = "Always 0 on a member; only grpc-proxy updates this metric."
 	)
 	return []prometheus.Collector{
 		newHistogram("etcd_debugging_disk_backend_commit_rebalance_duration_seconds", tree, 0.001, 14),

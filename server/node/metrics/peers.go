@@ -9,8 +9,8 @@ import (
 	"metastore.io/metastore/server/raft/peer"
 )
 
-// peerMetrics observe the traffic between this member and each other one. self is this member's ID,
-// and is set before the first use.
+// peerMetrics observes the traffic between this member and its peers. self is this member's ID and must be
+// set before first use.
 type peerMetrics struct {
 	self string
 
@@ -21,7 +21,7 @@ type peerMetrics struct {
 	sends, receives                               transferMetrics
 }
 
-// transferMetrics observe snapshots in one direction.
+// transferMetrics observes snapshot transfers in one direction.
 type transferMetrics struct {
 	succeeded, failed *prometheus.CounterVec
 	inflight          *prometheus.GaugeVec
@@ -67,7 +67,7 @@ func (m transferMetrics) all() []prometheus.Collector {
 	return []prometheus.Collector{m.succeeded, m.failed, m.inflight, m.took}
 }
 
-// begin counts a snapshot that begins. The caller calls ended with its outcome.
+// begin records the start of a snapshot transfer. The caller must call done with the result.
 func (m transferMetrics) begin(id string) (ended func(error)) {
 	begin := time.Now()
 	m.inflight.WithLabelValues(id).Inc()
@@ -87,8 +87,8 @@ func (m *peerMetrics) all() []prometheus.Collector {
 	return append(append(own, m.sends.all()...), m.receives.all()...)
 }
 
-// Peer looks up the metrics that change with every message. It leaves out the others, since a
-// lookup makes a metric visible before anything has happened.
+// Peer resolves the metrics that change with every message. The others are resolved on demand, because
+// resolving a metric exports it before anything has happened.
 func (m *peerMetrics) Peer(id uint64) peer.PeerObserver {
 	other := strconv.FormatUint(id, 16)
 	return &onePeer{

@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// logMetrics observe the log.
+// walMetrics observes the WAL.
 type logMetrics struct {
 	write, sync prometheus.Histogram
 	bytes       prometheus.Gauge
@@ -30,8 +30,8 @@ func (m logMetrics) Appended(sizeBytes int, write, sync time.Duration) {
 	m.sync.Observe(sync.Seconds())
 }
 
-// engineMetrics observe the engine. A commit is one batch. Engines do not sync it, since the log
-// has the same data.
+// engineMetrics observes the storage engine. A commit is one write batch. Engines do not fsync a commit,
+// because the WAL has the same data.
 type engineMetrics struct {
 	commit, commitWrite, defragment prometheus.Histogram
 	defragmenting, views            prometheus.Gauge
@@ -39,11 +39,12 @@ type engineMetrics struct {
 
 func newEngineMetrics() engineMetrics {
 	return engineMetrics{
-		commit:        newHistogram("etcd_disk_backend_commit_duration_seconds", "The latency distributions of the engine's commit of a batch.", 0.001, 14),
-		commitWrite:   newHistogram("etcd_debugging_disk_backend_commit_write_duration_seconds", "The part of a commit that writes: here, all of it.", 0.001, 14),
+		commit: newHistogram("etcd_disk_backend_commit_duration_seconds", "The latency distributions of batch commits in the storage engine.", 0.001, 14),
+		commitWrite: newHistogram("etcd_debugging_disk_backend_commit_write_duration_seconds", "The latency distributions of the write phase of a "+
+			"commit, which in MetaStore is the whole commit.", 0.001, 14),
 		defragment:    newHistogram("etcd_disk_backend_defrag_duration_seconds", "The latency distribution of backend defragmentation.", 0.1, 13),
 		defragmenting: newGauge("etcd_disk_defrag_inflight", "Whether or not defrag is active on the member. 1 means active, 0 means not."),
-		views:         newGauge("etcd_mvcc_db_open_read_transactions", "The number of currently open frozen views of the engine."),
+		views:         newGauge("etcd_mvcc_db_open_read_transactions", "The number of currently open storage engine snapshots."),
 	}
 }
 
@@ -67,7 +68,7 @@ func (m engineMetrics) DefragmentEnds(took time.Duration) {
 func (m engineMetrics) SnapshotOpened() { m.views.Inc() }
 func (m engineMetrics) SnapshotClosed() { m.views.Dec() }
 
-// leaseMetrics observe leases.
+// leaseMetrics observes lease grants, revocations and renewals.
 type leaseMetrics struct {
 	granted, revoked, renewed prometheus.Counter
 	ttl                       prometheus.Histogram

@@ -11,7 +11,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// workMetrics observe the host.
+// hostMetrics observes applies, compactions, flushes, snapshots and learner promotions.
 type workMetrics struct {
 	apply                    prometheus.Observer
 	applyVec                 *prometheus.HistogramVec
@@ -28,16 +28,19 @@ type workMetrics struct {
 func newWorkMetrics() workMetrics {
 	m := workMetrics{
 		applyVec: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "etcd_server_apply_duration_seconds", Help: "The latency distributions of applying the commands that are applied together.",
+			Name: "etcd_server_apply_duration_seconds", Help: "The latency distributions of applying a batch of committed entries.",
 			Buckets: prometheus.ExponentialBuckets(0.0001, 2, 20),
 		}, []string{"version", "op", "success"}),
-		pause:        newHistogram("etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds", "Bucketed histogram of the pauses of applying while compaction removes rows.", 1, 13),
-		indexPause:   newHistogram("etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds", "Bucketed histogram of index compaction pause duration: the index loses its rows in the pauses of the database.", 0.5, 14),
-		sweep:        newHistogram("etcd_debugging_mvcc_db_compaction_total_duration_milliseconds", "Bucketed histogram of db compaction total duration.", 100, 14),
-		sweptRows:    newCounter("etcd_debugging_mvcc_db_compaction_keys_total", "Total number of db keys compacted."),
-		lastSweep:    newGauge("etcd_debugging_mvcc_db_compaction_last", "The unix time of the last db compaction. Resets to 0 on start."),
-		flush:        newHistogram("etcd_debugging_snap_save_total_duration_seconds", "The total latency distributions of making the state durable and shortening the log.", 0.001, 14),
-		flushSync:    newHistogram("etcd_snap_fsync_duration_seconds", "The latency distributions of making the state durable, so that the log may be shortened.", 0.001, 14),
+		pause: newHistogram("etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds", "Bucketed histogram of apply pauses while compaction removes rows.", 1, 13),
+		indexPause: newHistogram("etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds", "Bucketed histogram of index compaction pause "+
+			"duration. The index is compacted during the same pauses as the database.", 0.5, 14),
+		sweep:     newHistogram("etcd_debugging_mvcc_db_compaction_total_duration_milliseconds", "Bucketed histogram of db compaction total duration.", 100, 14),
+		sweptRows: newCounter("etcd_debugging_mvcc_db_compaction_keys_total", "Total number of db keys compacted."),
+		lastSweep: newGauge("etcd_debugging_mvcc_db_compaction_last", "The unix time of the last db compaction. Resets to 0 on start."),
+		flush: newHistogram("etcd_debugging_snap_save_total_duration_seconds", "The total latency distributions of flushing the "+
+			"state to disk and truncating the Raft log.", 0.001, 14),
+		flushSync: newHistogram("etcd_snap_fsync_duration_seconds", "The latency distributions of flushing the state to disk "+
+			"before the Raft log is truncated.", 0.001, 14),
 		snapshot:     newHistogram("etcd_snap_db_save_total_duration_seconds", "The total latency distributions of storing a received snapshot.", 0.1, 10),
 		snapshotSync: newHistogram("etcd_snap_db_fsync_duration_seconds", "The latency distributions of fsyncing a received snapshot.", 0.001, 14),
 		promoted:     newCounter("etcd_server_learner_promote_successes", "The total number of successful learner promotions while this member is leader."),
@@ -92,7 +95,7 @@ func (m workMetrics) Expiring(_ state.KeyspaceID, _ uint64, leases []lease.ID) {
 	m.expiredLeases.Add(float64(len(leases)))
 }
 
-// promoteReason returns the label for a failed promotion. There are only a few.
+// promoteReason returns the label value for a failed promotion. The set of values is small and fixed.
 func promoteReason(err error) string {
 	for _, known := range []error{replica.ErrLearnerNotReady, state.ErrMemberNotFound, state.ErrNotLearner, replica.ErrUnhealthy, replica.ErrTimeout} {
 		if errors.Is(err, known) {

@@ -9,31 +9,34 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// LogRoom is how many more bytes the log may take for members that catch up after a snapshot, if it
-// has logBytes now. Negative: it has too many already.
+// LogHeadroom returns how many more bytes the WAL may grow, from its current size of logBytes, to retain
+// entries for members that are catching up after a snapshot. The result is negative if the WAL is already too
+// large.
 func (s *Shares) LogRoom(logBytes int64) int64 { return min(maxLogBytes-logBytes, s.spareBytes()) }
 
-// HasImageRoom tells whether the volume has room for images of the keys' index.
+// HasCheckpointSpace reports whether the volume has enough free space for index checkpoints.
 func (s *Shares) HasImageRoom() bool { return s.spareBytes() >= 0 }
 
-// spareBytes is how much of the volume is free beyond reserveFor. Negative: not even that is free.
+// spareBytes returns the volume's free space beyond reservedBytes. It is negative if less than the reserve is
+// free.
 func (s *Shares) spareBytes() int64 {
 	v, err := disk.VolumeOf(s.c.DataDir)
 	if err != nil || v.SizeBytes == 0 {
-		return math.MaxInt64 // it is not known
+		return math.MaxInt64 // the free space is unknown
 	}
 	return v.FreeBytes - volumeBytes(v.SizeBytes).reserveFor(s.c.StorageEngine, s.QuotaBytes())
 }
 
-// CheckRoom fails if the volume has no room for so many more bytes of another member's snapshot.
-// The data in use stay beside it.
+// CheckFreeSpace returns an error if the volume cannot hold this many more bytes of an incoming snapshot in
+// addition to the current data.
 func (s *Shares) CheckRoom(bytes int64) error {
 	v, err := disk.VolumeOf(s.c.DataDir)
 	if err != nil {
-		return nil // the room is not known, as on other systems
+		return nil // the free space is unknown, for example on other operating systems
 	}
 	if reserve := min(v.SizeBytes/reserveShare, maxReserveBytes); v.SizeBytes > 0 && v.FreeBytes-bytes < reserve {
-		return fmt.Errorf("the volume has no room for a snapshot beside the data that it replaces: %s of %s are free; delete keys and compact, replace this member, or grow the volume",
+		return fmt.Errorf("the volume has too little free space for a snapshot in addition to the data that it replaces: %s of %s "+
+			"are free; delete keys and compact, replace this member, or expand the volume",
 			humanize.IBytes(uint64(v.FreeBytes)), humanize.IBytes(uint64(v.SizeBytes)))
 	}
 	return nil

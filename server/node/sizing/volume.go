@@ -7,53 +7,53 @@ import (
 	"metastore.io/metastore/server/raft/driver"
 )
 
-// A member divides its volume, so that even a small one never fills up. A large volume has more
-// room than all parts ever need, so it bounds nothing. The parts are:
+// A member divides its volume so that even a small volume never fills up. A large volume has more space than
+// all parts need, so it imposes no limits. The parts are:
 //
-//	quota      5/8 of the volume; 3/8 with the memory engine, which writes each dump
-//	           beside the one before
-//	log        up to 1/8 that is not flushed yet, 1/32 for members that lag, and four
-//	           segments of 1/128 each that are in use, begun or kept for reuse
-//	the rest   what flushes and compactions write before old files go
+//	quota      5/8 of the volume; 3/8 with the memory engine, which writes each
+//	           snapshot file before it deletes the previous one
+//	WAL        up to 1/8 for unflushed entries, 1/32 for lagging members, and four
+//	           segments of 1/128 each that are in use, started or kept for reuse
+//	remainder  files that flushes and compactions write before old files are deleted
 //
-// While another member catches up after a snapshot, the log may also take the free space of the
-// volume beyond reserveFor. It needs no part of its own for that, since it gives way if the data
-// grow. The same holds for images of the keys' index.
+// While another member is catching up after a snapshot, the WAL may also use the volume's free space beyond
+// reservedBytes. This needs no dedicated part, because the space is released if the data grows. The same
+// applies to index checkpoints.
 //
-// Groups share each part equally. When another group is added, the running ones keep their larger
-// share until the next start. With up to three groups, the rest has room for that.
+// Raft groups share each part equally. When a group is added, the running groups keep their larger shares
+// until the next restart. With up to three groups, the remainder covers the difference.
 const (
 	unflushedShare = 8
 	flushShare     = 32
-	// requestsVolumeShare and pendingVolumeShare bound the requests that are under way.
+	// requestsVolumeDivisor and pendingVolumeDivisor limit in-flight requests.
 	requestsVolumeShare = 32
 	pendingVolumeShare  = 16
 	catchUpShare        = 32
 	segmentShare        = 128
 
-	// reserveShare of the volume, and at most maxReserveBytes, stay free when a snapshot
-	// comes in.
+	// 1/reserveDivisor of the volume, up to maxReserveBytes, must stay free while a snapshot is received.
 	reserveShare    = 16
 	maxReserveBytes = 64 << 20
 
 	minSegmentBytes, maxSegmentBytes = 1 << 20, 64 << 20
 	maxLogPartBytes                  = 64 << 20
-	// keepingShare of the volume, and at most maxKeepingReserveBytes, stay free when the log keeps
-	// entries for members that catch up after a snapshot. A third of this space is for entries that
-	// are not flushed yet, since applying then waits for a flush at half of the usual limit. A
-	// flush and compactions need the rest.
+	// retentionReserveFraction of the volume, up to maxRetentionReserveBytes, must stay free while the WAL
+	// retains entries for members that are catching up after a snapshot. A third of this reserve is for
+	// unflushed entries, because applies then wait for a flush at half the usual limit. Flushes and
+	// compactions need the rest.
 	keepingShare           = 3.0 / 16
 	maxKeepingReserveBytes = maxHeadroomBytes / 2
-	// maxLogBytes is how long the log may become for these members. A start has to read all of it.
+	// maxLogBytes is the maximum size to which the WAL may grow for those members. A restart has to read all
+	// of it.
 	maxLogBytes = 8 << 30
-	// maxHeadroomBytes is the most that a volume needs beside the data.
+	// maxHeadroomBytes is the maximum space that a volume needs in addition to the data.
 	maxHeadroomBytes = 2 << 30
 )
 
-// volumeBytes is the size of the volume with the data dir. 0: it is not known, and bounds nothing.
+// volumeBytes is the size of the data directory's volume. Zero means unknown, and imposes no limits.
 type volumeBytes int64
 
-// segment is the size of the log's files.
+// segmentBytes returns the WAL segment size.
 func (v volumeBytes) segment() int64 {
 	if v == 0 {
 		return 0
@@ -61,7 +61,7 @@ func (v volumeBytes) segment() int64 {
 	return min(max(int64(v)/segmentShare, minSegmentBytes), maxSegmentBytes)
 }
 
-// logLimits returns the limits for the log of each group if there are so many groups.
+// logLimits returns the per-group Raft log limits for the given number of groups.
 func (v volumeBytes) logLimits(groups int) driver.LogLimits {
 	return driver.LogLimits{
 		FlushBytes:        min(int64(v)/flushShare, maxLogPartBytes) / int64(groups),
@@ -70,8 +70,8 @@ func (v volumeBytes) logLimits(groups int) driver.LogLimits {
 	}
 }
 
-// bound lowers a budget for entries that wait for the log to a share of the volume. The budget 0
-// stands for maxPendingBytes.
+// capBudget limits a budget for pending proposals to 1/divisor of the volume. A budget of 0 means
+// maxPendingBytes.
 func (v volumeBytes) bound(budget int64, share int64) int64 {
 	if v == 0 {
 		return budget
@@ -79,7 +79,7 @@ func (v volumeBytes) bound(budget int64, share int64) int64 {
 	return min(cmp.Or(budget, maxPendingBytes), int64(v)/share)
 }
 
-// maxQuota is the largest quota that the volume has room for.
+// maxQuota returns the largest quota that fits on the volume.
 func (v volumeBytes) maxQuota(engine string) int64 {
 	if engine == config.EngineMemory {
 		return (int64(v) - min(int64(v)/4, maxHeadroomBytes)) / 2
@@ -87,8 +87,8 @@ func (v volumeBytes) maxQuota(engine string) int64 {
 	return int64(v) - min(3*int64(v)/8, maxHeadroomBytes)
 }
 
-// reserveFor is how much stays free when the log keeps entries for members that catch up after a
-// snapshot, and when there are images of the keys' index. The memory engine needs room for another dump.
+// reservedBytes returns the space that retained WAL entries and index checkpoints must leave free. The memory
+// engine also needs space to write another snapshot file.
 func (v volumeBytes) reserveFor(engine string, quota int64) int64 {
 	reserve := min(int64(keepingShare*float64(v)), maxKeepingReserveBytes)
 	if engine == config.EngineMemory {

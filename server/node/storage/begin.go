@@ -14,8 +14,8 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Begin is for Dir.Change. It marks the data dir as ready: from then on, a member can start with what
-// it holds.
+// MarkReady is a callback for Dir.UpdateMarker. It marks the data directory as ready, after which a member
+// can start from its contents.
 func (s *Storage) Begin(m *datadir.Marker) error {
 	if err := s.Dir.RenewPlaceholder(m, s.o.Config.AsEtcd); err != nil {
 		return err
@@ -24,8 +24,8 @@ func (s *Storage) Begin(m *datadir.Marker) error {
 	return nil
 }
 
-// Bootstrap writes the state that all first members begin with: applied index 1
-// of term 1, which holds the members.
+// Bootstrap writes the state that all initial members start with: the membership, at applied index 1 of term
+// 1.
 func (s *Storage) Bootstrap(id discovery.Identity) error {
 	if err := s.First.machine.Bootstrap(id.ClusterID, id.Members); err != nil {
 		return fmt.Errorf("bootstrap: %w", err)
@@ -33,7 +33,7 @@ func (s *Storage) Bootstrap(id discovery.Identity) error {
 	return s.beginLog(state.FirstGroup, state.First)
 }
 
-// beginLog makes the empty log of a group begin after an entry.
+// initLog initializes a group's empty Raft log to start after the given entry.
 func (s *Storage) beginLog(id state.GroupID, at mvcc.Applied) error {
 	err := s.Log.Append([]wal.Write{{
 		Group:     replica.LogOf(s.Log, id).ID(),
@@ -46,15 +46,16 @@ func (s *Storage) beginLog(id state.GroupID, at mvcc.Applied) error {
 	return nil
 }
 
-// MatchUp makes sure that marker, log and state belong together.
+// Recover verifies that the marker, the WAL and the state machine are consistent with each other, and
+// recovers the first group.
 func (s *Storage) MatchUp() error {
 	m := s.Dir.Marker()
 	cluster, _, err := m.IDs()
 	if err != nil {
-		return exit.Errorf(exit.Corrupt, "the marker's IDs are not readable: %w", err)
+		return exit.Errorf(exit.Corrupt, "the marker contains invalid IDs: %w", err)
 	}
 	if got := s.First.machine.ClusterID(); got != 0 && got != cluster {
-		return exit.Errorf(exit.Foreign, "the data dir %s is marked as cluster %s but its engine holds cluster %x", s.o.Config.DataDir, m.ClusterID, got)
+		return exit.Errorf(exit.Foreign, "the data directory %s is marked as cluster %s, but its engine holds cluster %x", s.o.Config.DataDir, m.ClusterID, got)
 	}
 	if err := s.PrepareLevel(s.First.machine.Level()); err != nil {
 		return err
@@ -62,14 +63,14 @@ func (s *Storage) MatchUp() error {
 	return replica.Recover(s.Log, s.First.machine)
 }
 
-// PrepareLevel marks the data dir with a level that the cluster uses or is about to use. Versions
-// that do not know this level then do not start on the dir.
+// PrepareLevel records in the marker a feature level that the cluster uses or is about to use. Versions that
+// do not support this level then refuse to open the data directory.
 func (s *Storage) PrepareLevel(l state.Level) error {
 	return s.Dir.Change(func(m *datadir.Marker) error {
 		if m.Format < int(l) {
 			m.Format = int(l)
 			if l > m.InitialLevel { // a new cluster has no older version to roll back to
-				s.o.Config.Logger.Info("older versions cannot use this data dir any more", "format", m.Format)
+				s.o.Config.Logger.Info("older versions can no longer use this data directory", "format", m.Format)
 			}
 		}
 		return nil

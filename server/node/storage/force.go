@@ -14,14 +14,13 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// ForceNewCluster makes this member the only one of all groups, with all its data. Everything in
-// its log counts as committed, whether or not the others had it. The others are removed for ever,
-// and the logs begin anew. Then no other member can tell what this one has missed of a group, so that the
-// groups are made to fit together before.
+// ForceNewCluster makes this member the only member of every group, keeping all its data. Every entry in its
+// log is treated as committed, whether or not it was replicated. The other members are removed permanently
+// and the logs are reset. Afterwards no other member can supply what this member missed in a group, so the
+// groups are reconciled with each other first.
 //
-// A crash on the way leaves a group with either its old members or this one alone. With several
-// groups, some could have their old members and some not. So the marker says beforehand that the
-// next start has to go on.
+// After a crash, each group has either its old membership or only this member. With several groups there can
+// be a mix of both, so the marker records beforehand that the next start must finish the operation.
 func (s *Storage) ForceNewCluster() (err error) {
 	cluster, self, err := s.Dir.Marker().IDs()
 	if err != nil {
@@ -37,11 +36,11 @@ func (s *Storage) ForceNewCluster() (err error) {
 		return err
 	}
 	if _, ok := s.First.machine.Member(self); !ok {
-		return exit.Errorf(exit.Removed, "--force-new-cluster: member %x is not in its own cluster any more", self)
+		return exit.Errorf(exit.Removed, "--force-new-cluster: member %x is no longer a member of its own cluster", self)
 	}
 	machines := []*state.Machine{s.First.machine}
 	defer func() {
-		for _, g := range s.further { // the start opens them again
+		for _, g := range s.further { // startup reopens these groups
 			err = errors.Join(err, g.close())
 		}
 		s.further = nil
@@ -74,47 +73,51 @@ func (s *Storage) ForceNewCluster() (err error) {
 	return nil
 }
 
-// replayAll applies all of a group's entries in the log.
+// replayAll applies all of a group's entries in the WAL.
 func replayAll(all *wal.Log, m *state.Machine) error {
 	log := replica.LogOf(all, m.Group())
 	return replica.Replay(log, m, log.LastIndex())
 }
 
-// prepareForce applies all that this member has of a further group. It removes nobody yet, so that
-// a member that cannot go on alone fails in time.
+// prepareForce applies all local entries of an additional group. It does not remove members yet, so that a
+// member that cannot continue alone fails before any membership changes.
 func (s *Storage) prepareForce(m *state.Machine, cluster, self uint64) error {
 	if index, _ := m.Applied(); index == 0 {
-		s.o.Config.Logger.Error("this member never had the data of a group, whose keyspaces now begin empty", "group", m.Group())
+		s.o.Config.Logger.Error("this member never received the data of a Raft group; that group's keyspaces will start empty", "group", m.Group())
 		return m.Bootstrap(cluster, []state.Member{{ID: self}})
 	}
 	if err := replayAll(s.Log, m); err != nil {
 		return err
 	}
 	if m.Removed(self) {
-		return exit.Errorf(exit.Removed, "--force-new-cluster: member %x was removed from group %d; take another member", self, m.Group())
+		return exit.Errorf(exit.Removed, "--force-new-cluster: member %x was removed from group %d; use another member", self, m.Group())
 	}
 	return nil
 }
 
-// fitTogether makes the first group know what the other groups have. This member may have newer entries of them.
+// reconcileGroups updates the first group's keyspace catalog to match the other groups, for which this member
+// may have newer entries.
 func (s *Storage) fitTogether(first *state.Machine, others []*state.Machine) error {
 	anyMissed := false
 	for _, m := range others {
 		for _, k := range first.MissedRevivals(m) {
-			s.o.Config.Logger.Warn("this member may have missed that a deleted keyspace came back; it counts as deleted now, and can come back for a day, or until the member needs room",
+			s.o.Config.Logger.Warn("this member may have missed that a deleted keyspace was undeleted; the keyspace is now treated as "+
+				"deleted and can be undeleted for a day, or until the member needs the space",
 				"keyspace", k.Info().Name, "id", k.ID(), "group", m.Group())
 		}
 		for _, k := range first.Missed(m) {
 			anyMissed = true
-			s.o.Config.Logger.Warn("this member has a keyspace that is not in its list of keyspaces; it counts as deleted now, and can come back for a day, or until the member needs room, without its settings",
+			s.o.Config.Logger.Warn("this member has a keyspace that is missing from its catalog; the keyspace is now treated as "+
+				"deleted and can be undeleted, without its settings, for a day or until the member needs the space",
 				"keyspace", k.Info().Name, "id", k.ID(), "group", m.Group())
 			if old := frozenFor(k.ID(), first, others); old != nil {
-				s.o.Config.Logger.Warn("this member has missed that a new keyspace replaced an old one, which goes on now and may lack the newest writes; bring back the new one under another name, export it, and restore the old one from the file",
+				s.o.Config.Logger.Warn("this member missed that a new keyspace replaced an old one; the old keyspace stays in service and "+
+					"may lack the latest writes; undelete the new one under another name, export it, and restore the old one from that file",
 					"keyspace", old.Info().Name, "old-id", old.ID(), "new-id", k.ID())
 			}
 		}
 	}
-	if anyMissed && first.Level() < state.RetiringLevel { // no other member is left that would not know it
+	if anyMissed && first.Level() < state.RetiringLevel { // safe, because no older member remains
 		if err := s.PrepareLevel(state.NewestLevel); err != nil {
 			return err
 		}
@@ -125,7 +128,7 @@ func (s *Storage) fitTogether(first *state.Machine, others []*state.Machine) err
 	return first.GoOnWith(others, time.Now())
 }
 
-// frozenFor finds the keyspace that target was to replace; nil: there is none.
+// findReplacedKeyspace returns the keyspace that target was meant to replace, or nil.
 func frozenFor(target state.KeyspaceID, first *state.Machine, others []*state.Machine) *state.Keyspace {
 	for _, m := range append([]*state.Machine{first}, others...) {
 		for _, k := range m.Keyspaces() {
@@ -150,7 +153,7 @@ func raiseLevel(m *state.Machine) error {
 	return err
 }
 
-// forceGroup makes this member the only one of a group.
+// forceGroup makes this member the only member of a group.
 func (s *Storage) forceGroup(m *state.Machine, self uint64) error {
 	if err := forgetOthers(m, self); err != nil {
 		return err
@@ -168,12 +171,12 @@ func (s *Storage) forceGroup(m *state.Machine, self uint64) error {
 	if err := s.Log.Append([]wal.Write{{Group: log.ID(), Reset: &wal.Position{Index: index, Term: term}, HardState: hard}}); err != nil {
 		return err
 	}
-	s.o.Config.Logger.Warn("forced a new cluster of this member alone", "member", fmt.Sprintf("%x", self), "group", m.Group(), "index", index)
+	s.o.Config.Logger.Warn("forced a new cluster with this member as its only member", "member", fmt.Sprintf("%x", self), "group", m.Group(), "index", index)
 	return nil
 }
 
-// forgetOthers removes all other members from a group, by membership changes that it applies as if
-// they were committed.
+// removeOtherMembers removes all other members from a group by applying membership changes as if they were
+// committed.
 func forgetOthers(m *state.Machine, self uint64) error {
 	index, term := m.Applied()
 	var entries []state.Entry
@@ -184,12 +187,12 @@ func forgetOthers(m *state.Machine, self uint64) error {
 	if m.IsLearner(self) {
 		change(state.Promote, self)
 	}
-	members := m.ConfState() // m.Members() would be the members of the first group
+	members := m.ConfState() // m.Members() would return the first group's members
 	for _, id := range append(members.Voters, members.Learners...) {
 		if id == self {
 			continue
 		}
-		if len(m.Groups()) > 0 { // the first group removes only members that are leaving
+		if len(m.Groups()) > 0 { // the first group removes only members that are marked as leaving
 			index++
 			entries = append(entries, state.Entry{Index: index, Term: term, Commands: []state.Command{state.LeaveMember(id)}})
 		}

@@ -9,23 +9,23 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Group has the engines and the state of one group. All groups share the log, and each has an engine
-// of its own.
+// Group holds the engines and the state machine of one Raft group. All groups share the WAL, but each has its
+// own engine.
 type Group struct {
 	Engines *replica.Engines
-	// machine is the state as it was opened. host has the present one, since a snapshot from another
-	// member replaces it.
+	// machine is the state machine as it was opened. host has the current one, because installing a snapshot
+	// replaces it.
 	machine *state.Machine
 	host    Host
 }
 
-// Host runs a group over its state.
+// Host runs a Raft group and owns its current state machine.
 type Host interface{ Machine() *state.Machine }
 
-// HandTo gives the state to a host, before the host starts.
+// SetHost transfers ownership of the state machine to h. Call it before the host starts.
 func (g *Group) HandTo(h Host) { g.host = h }
 
-// Machine returns the present state; nil before it is open.
+// Machine returns the current state machine, or nil if it has not been opened.
 func (g *Group) Machine() *state.Machine {
 	if g.host != nil {
 		return g.host.Machine()
@@ -41,8 +41,8 @@ func (g *Group) close() error {
 	return m.Close()
 }
 
-// OpenGroup opens what this member has of any group except the first one, or makes the group's first
-// state. After an error, Close closes what was opened, and nobody may open the group again before.
+// OpenGroup opens the local data of a group other than the first, or creates the group's initial state. After
+// an error, the group must not be opened again until Close has released what was opened.
 func (s *Storage) OpenGroup(i state.GroupInfo) (*Group, error) {
 	g := &Group{}
 	s.further = append(s.further, g)
@@ -57,17 +57,17 @@ func (s *Storage) OpenGroup(i state.GroupInfo) (*Group, error) {
 	return g, s.matchUpGroup(g.machine, i)
 }
 
-// openGroupEngine opens the engine of any group except the first one, and returns the options for
-// opening its state.
+// openGroupEngine opens the engine of a group other than the first, and returns the options for opening its
+// state machine.
 func (s *Storage) openGroupEngine(g *Group, id state.GroupID) (o state.Options, err error) {
 	if err := s.o.EngineBudget.Divide(1 + len(s.Home().Groups())); err != nil {
-		s.o.Config.Logger.Warn("the engines need more memory than they should until the next start", "error", err)
+		s.o.Config.Logger.Warn("the engines will exceed their memory budget until the next restart", "error", err)
 	}
 	var e engine.Engine
 	if g.Engines, e, err = replica.OpenEngines(s.Dir.FS(), s.Dir.EnginePath(id), s.opener(id)); err != nil {
 		return o, err
 	}
-	// Without this, a power failure could remove the group's engine, but not its log.
+	// Without this fsync, a power failure could lose the group's engine but keep its log.
 	if err := s.Dir.Sync(); err != nil {
 		return o, errors.Join(err, e.Close())
 	}
@@ -76,7 +76,8 @@ func (s *Storage) openGroupEngine(g *Group, id state.GroupID) (o state.Options, 
 	return o, nil
 }
 
-// matchUpGroup makes sure that the log and the state of a group belong together.
+// recoverGroup verifies that a group's log and state machine are consistent with each other, and recovers the
+// group.
 func (s *Storage) matchUpGroup(m *state.Machine, i state.GroupInfo) error {
 	if err := s.beginGroup(m, i); err != nil {
 		return err
@@ -84,14 +85,13 @@ func (s *Storage) matchUpGroup(m *state.Machine, i state.GroupInfo) error {
 	return replica.Recover(s.Log, m)
 }
 
-// Home is the present state of the first group.
+// FirstMachine returns the current state machine of the first group.
 func (s *Storage) Home() *state.Machine { return s.First.Machine() }
 
-// beginGroup writes the first state of a group, if the group began with this member. Any other
-// member gets its state from the group's leader.
+// bootstrapGroup writes a group's initial state if this member is one of the group's initial members. Other
+// members receive their state from the group's leader.
 //
-// An empty log means that this member has never taken part in the group, so that it has forgotten
-// nothing.
+// An empty log means that this member has never participated in the group, so it cannot have lost any state.
 func (s *Storage) beginGroup(m *state.Machine, i state.GroupInfo) error {
 	log := replica.LogOf(s.Log, i.ID)
 	applied, _ := m.Applied()

@@ -18,16 +18,16 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// RestoreOptions say what a data dir is made from.
+// RestoreOptions specifies what a data directory is restored from.
 type RestoreOptions struct {
-	// File is a snapshot of etcd or of MetaStore. It may be compressed, see etcdsnap.OpenSource.
+	// File is an etcd or MetaStore snapshot. It may be compressed; see etcdsnap.OpenInput.
 	File string
-	// Check says how to check the file's SHA-256. A file that was copied from a data dir of etcd
-	// has none.
+	// Check specifies how to verify the file's SHA-256 hash. A file copied from an etcd data directory has no
+	// hash.
 	Check etcdsnap.HashCheck
-	// BumpRevision adds so many revisions, and marks all revisions up to there as compacted. Keyspaces that
-	// are made later begin after them, too, because clients may know their names from before. 0 does
-	// nothing of this.
+	// BumpRevision increases the revision by this amount and marks all revisions up to the new one as
+	// compacted. Keyspaces created later also start above that revision, because clients may have used their
+	// names before. 0 disables all of this.
 	BumpRevision uint64
 	// Keyspaces are restored in addition to the default one.
 	Keyspaces []RestoredKeyspace
@@ -36,14 +36,14 @@ type RestoreOptions struct {
 	MaxLevel state.Level
 }
 
-// Restore makes a data dir with the keys, the history and the leases of a snapshot. It is for one
-// of the first members of a new cluster; each of them restores the same file. c has the member's
-// settings, as for a first start. The cluster ID depends on the restored content, so that members
-// with different data cannot form a cluster.
+// Restore creates a data directory with the keys, history and leases of a snapshot. The directory is for one
+// of the initial members of a new cluster, each of which restores the same file. c holds the member's
+// settings, as for a first start. The cluster ID depends on the restored content, so that members with
+// different data cannot form a cluster.
 //
-// Restore writes nothing until it has checked that the file is complete and the data dir empty. If
-// it fails later, it empties the data dir again. If it is cut off, no member starts on the data
-// dir, and Restore can be called again.
+// Restore writes nothing until it has verified that the file is complete and the data directory is empty. If
+// it fails later, it empties the directory again. If it is interrupted, no member can start on the directory,
+// and Restore can be called again.
 func Restore(ctx context.Context, c config.Config, o RestoreOptions) error {
 	if err := c.Validate(); err != nil {
 		return &exit.Error{Code: exit.Usage, Err: err}
@@ -56,7 +56,7 @@ func Restore(ctx context.Context, c config.Config, o RestoreOptions) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = file.Close() }() // only read from
+	defer func() { _ = file.Close() }() // the file was only read
 	contents, err := file.Inspect(o.BumpRevision)
 	if err != nil {
 		return err
@@ -83,9 +83,9 @@ func Restore(ctx context.Context, c config.Config, o RestoreOptions) error {
 	return nil
 }
 
-// restore fills the storage and writes the first state over it, with the new cluster's members and
-// an empty log. The members already have names. So if somebody forgets to restore one of them, it
-// gets an error instead of beginning empty.
+// restore imports the snapshot and writes the initial state, with the new cluster's members and an empty log.
+// The members' names are already set, so a member that was accidentally not restored fails to start instead
+// of starting empty.
 func (s *Storage) restore(ctx context.Context, file *etcdsnap.File, o RestoreOptions, id discovery.Identity) error {
 	m := datadir.Marker{
 		Format: int(state.FirstLevel), Engine: s.o.Config.StorageEngine, Token: s.o.Config.InitialClusterToken,
@@ -118,7 +118,7 @@ func (s *Storage) restore(ctx context.Context, file *etcdsnap.File, o RestoreOpt
 	})
 }
 
-// fill fills an engine and makes it durable, with an image of the keys for the
+// importSnapshot copies the snapshot into an engine, makes it durable, and writes an index checkpoint for the
 // first start. It returns the ID of the restored cluster.
 func (s *Storage) fill(ctx context.Context, e engine.Engine, file *etcdsnap.File, o RestoreOptions, id discovery.Identity) (uint64, error) {
 	rev, err := file.CopyTo(ctx, e, state.FirstGroup.Prefix(), o.BumpRevision, s.First.Engines.WriteImage)

@@ -10,10 +10,10 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// RestoredKeyspace is a keyspace that a restore makes in addition to the default one.
+// RestoredKeyspace is a keyspace that a restore creates in addition to the default keyspace.
 type RestoredKeyspace struct {
 	Info state.KeyspaceInfo
-	// File is a snapshot of the keyspace, checked like RestoreOptions.File.
+	// File is a snapshot of the keyspace. It is verified like RestoreOptions.File.
 	File string
 }
 
@@ -31,7 +31,7 @@ func (o RestoreOptions) inspectKeyspaces() error {
 	return nil
 }
 
-// withFile calls use with the open file of a keyspace.
+// withFile opens a keyspace's snapshot file and calls use with it.
 func (o RestoreOptions) withFile(k RestoredKeyspace, use func(*etcdsnap.File) error) error {
 	file, err := etcdsnap.Open(k.File, o.Check)
 	if err == nil {
@@ -43,8 +43,8 @@ func (o RestoreOptions) withFile(k RestoredKeyspace, use func(*etcdsnap.File) er
 	return nil
 }
 
-// fillKeyspaces adds the keyspaces to an engine that has the rows of the default one, up to rev.
-// It also adds them to digest.
+// importKeyspaces adds the keyspaces to an engine that already holds the default keyspace up to rev. It also
+// adds them to digest.
 func (s *Storage) fillKeyspaces(ctx context.Context, e engine.Engine, o RestoreOptions, rev int64, digest *restoreDigest) error {
 	lowestRev := int64(0)
 	if o.BumpRevision > 0 {
@@ -69,10 +69,10 @@ func (s *Storage) fillKeyspaces(ctx context.Context, e engine.Engine, o RestoreO
 	return state.FoundKeyspaces(e, state.FirstGroup, made, lowestRev)
 }
 
-// warnLeaseless warns about keys that have lost their lease.
+// warnMissingLeases warns about keys whose lease is not in the snapshot.
 func (s *Storage) warnLeaseless(file *etcdsnap.File, keyspace string) {
 	if keys := file.Leaseless(); keys > 0 {
-		s.o.Config.Logger.Warn("the snapshot lacks the leases of some keys; they are restored without one, and stay until somebody deletes them",
+		s.o.Config.Logger.Warn("the leases of some keys are missing from the snapshot; these keys are restored without a lease and will not expire",
 			"keys", keys, "keyspace", keyspace)
 	}
 }

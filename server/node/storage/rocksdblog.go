@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-// expectedWarning is part of a warning that RocksDB logs at each restore: the table files that it
-// takes over have no ID yet. It verifies their checksums all the same.
+// expectedWarning is part of a warning that RocksDB logs on every restore, because ingested SST files have no
+// unique ID yet. RocksDB still verifies their checksums.
 const expectedWarning = "opened without unique ID to verify"
 
-// rocksDBLog drops that warning.
+// rocksDBLogFilter is a log handler that drops expectedWarning.
 type rocksDBLog struct{ slog.Handler }
 
 func (l rocksDBLog) Handle(ctx context.Context, r slog.Record) error {

@@ -1,6 +1,6 @@
-// Package storage opens what a member has in its data dir: the log, which all groups share, and an
-// engine with the state of each group. node runs hosts over it. The check of a data dir, a restore
-// and --force-new-cluster work on it while nobody takes part in Raft.
+// Package storage opens the contents of a member's data directory: the WAL, which all Raft groups share, and
+// one engine and state machine per group. Package node runs the groups on top of it. The offline data
+// directory check, restore and --force-new-cluster use it while Raft is not running.
 package storage
 
 import (
@@ -24,37 +24,37 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Options say how the data of a member are opened.
+// Options configures how a member's data is opened.
 type Options struct {
 	Config  *config.Config
 	Shares  *sizing.Shares
 	Metrics *metrics.Metrics
-	// EngineBudget is the memory that the RocksDB engines of all groups share; nil: each engine has
+	// EngineBudget is the memory shared by the RocksDB engines of all groups. If it is nil, each engine has
 	// its own.
 	EngineBudget *rocksdb.Budget
-	// Opener returns what opens the engines of a group, given what usually does; nil: the usual.
+	// WrapOpener, if not nil, wraps the default engine opener of a group.
 	Opener func(id state.GroupID, usual engine.Opener) engine.Opener
-	// OpenState opens the state of a group; nil: as quickly as possible. If it returns a state with
-	// an error, Close closes the state.
+	// OpenState, if not nil, replaces the default (fastest) way of opening a group's state machine. If it
+	// returns both a machine and an error, Close closes the machine.
 	OpenState func(*replica.Engines, state.Options) (*state.Machine, error)
 }
 
-// Storage has the open data of a member. Home, Begin and PrepareLevel may run concurrently with
-// everything.
+// Storage holds a member's open data. FirstMachine, MarkReady and PrepareLevel are safe for concurrent use
+// with all other methods.
 type Storage struct {
 	Dir *datadir.Dir
 	Log *wal.Log
-	// First is the first group. It is empty before Open.
+	// First is the first Raft group. It is empty until Open is called.
 	First *Group
 
 	o       Options
 	further []*Group
 }
 
-// New returns the storage in a data dir, without opening it. Close also closes the dir.
+// New returns an unopened Storage for a data directory. Close also closes dir.
 func New(dir *datadir.Dir, o Options) *Storage { return &Storage{Dir: dir, First: &Group{}, o: o} }
 
-// Open opens the log, and engine and state of the first group.
+// Open opens the WAL, and the engine and state machine of the first group.
 func (s *Storage) Open() error {
 	e, err := s.openEngine()
 	if err != nil {
@@ -65,12 +65,12 @@ func (s *Storage) Open() error {
 	return err
 }
 
-// openEngine opens the log, and the engine of the first group.
+// openEngine opens the WAL and the engine of the first group.
 func (s *Storage) openEngine() (e engine.Engine, err error) {
 	c := s.o.Config
 	s.Log, err = wal.Open(wal.Options{FS: s.Dir.FS(), Dir: s.Dir.LogPath(), SegmentSizeBytes: s.o.Shares.SegmentBytes(), Logger: c.Logger, Observer: s.o.Metrics.Log})
 	if err != nil {
-		return nil, fmt.Errorf("open the log: %w", err)
+		return nil, fmt.Errorf("open the WAL: %w", err)
 	}
 	s.First.Engines, e, err = replica.OpenEngines(s.Dir.FS(), s.Dir.EnginePath(state.FirstGroup), s.opener(state.FirstGroup))
 	return e, err
@@ -78,7 +78,7 @@ func (s *Storage) openEngine() (e engine.Engine, err error) {
 
 func (s *Storage) openState(engines *replica.Engines, o state.Options) (*state.Machine, error) {
 	if err := engines.Unremoved; err != nil {
-		s.o.Config.Logger.Warn("could not remove data that are no longer used; the next start tries it again", "error", err)
+		s.o.Config.Logger.Warn("failed to remove obsolete data; will retry at the next start", "error", err)
 	}
 	if s.o.OpenState != nil {
 		return s.o.OpenState(engines, o)
@@ -91,20 +91,21 @@ func (s *Storage) openState(engines *replica.Engines, o state.Options) (*state.M
 }
 
 func (s *Storage) stateOptions(e engine.Engine) state.Options {
-	// Simple tokens end with the process.
+	// Simple tokens do not survive a restart.
 	tokens := auth.NewTokens(time.Duration(s.o.Config.AuthTokenTTLSeconds)*time.Second, time.Now)
 	return state.Options{Engine: e, Group: state.FirstGroup, Tokens: tokens, Leases: s.o.Metrics.Lease, OnImage: s.noteImage}
 }
 
-// noteImage logs whether the start could use the image of the index, which saves time.
+// logCheckpointResult logs whether startup could load the index checkpoint, which is faster than rebuilding
+// the index.
 func (s *Storage) noteImage(err error) {
 	switch {
 	case err == nil:
-		s.o.Config.Logger.Info("the index of the keys was read from its image")
+		s.o.Config.Logger.Info("loaded the key index from its checkpoint")
 	case errors.Is(err, mvcc.ErrNoImage):
-		s.o.Config.Logger.Info("the index of the keys is built from all rows", "reason", err)
+		s.o.Config.Logger.Info("rebuilding the key index from all rows", "reason", err)
 	default:
-		s.o.Config.Logger.Warn("the index of the keys is built from all rows, its image cannot be read", "error", err)
+		s.o.Config.Logger.Warn("rebuilding the key index from all rows because its checkpoint is unreadable", "error", err)
 	}
 }
 
@@ -121,10 +122,10 @@ func (s *Storage) opener(id state.GroupID) engine.Opener {
 	return usual
 }
 
-// Close closes everything that is open. Hosts have to be closed before.
+// Close closes everything that is open. The hosts must be closed first.
 func (s *Storage) Close() error { return errors.Join(s.closeData(), s.Dir.Close()) }
 
-// closeData closes the engines and the log, and keeps the lock of the data directory.
+// closeData closes the engines and the WAL, but keeps the data directory locked.
 func (s *Storage) closeData() error {
 	var errs []error
 	for _, g := range slices.Concat(s.further, []*Group{s.First}) {
