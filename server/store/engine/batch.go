@@ -1,73 +1,73 @@
 package engine
 
-// OpKind is the kind of an operation of a batch.
+// OpKind is the type of a batch operation.
 type OpKind uint8
 
 const (
 	// OpPut sets Key to Value.
 	OpPut OpKind = 1
-	// OpDelete removes Key; a missing key is no error.
+	// OpDelete deletes Key. Deleting a missing key is not an error.
 	OpDelete OpKind = 2
-	// OpDeleteRange removes the rows Key <= k < To; a nil To is unbounded.
+	// OpDeleteRange deletes the rows in [Key, To). A nil To means unbounded.
 	OpDeleteRange OpKind = 3
 )
 
-// Op is one operation of a batch. The slices belong to the batch.
+// Op is one operation of a batch. The batch owns the slices.
 type Op struct {
 	Kind  OpKind
 	Space Space
-	// Key is the row's key, or where a range begins.
+	// Key is the row's key, or the start of a range.
 	Key []byte
-	// Value is set for OpPut and never nil there.
+	// Value is the value of an OpPut, for which it is never nil.
 	Value []byte
-	// To is the end of a range.
+	// To is the exclusive end of a range.
 	To []byte
 }
 
-// opRef is an operation whose bytes lie in the batch's arena.
+// opRef is an operation whose bytes are stored in the batch's arena.
 type opRef struct {
 	kind  OpKind
 	space Space
-	// unbounded marks a range without an end.
+	// unbounded marks a range without an upper bound.
 	unbounded bool
 	// start is the offset of the key. Value or To follows it, unless the value is shared.
 	start, keyLen, restLen int
-	// shared is the value of PutShared.
+	// shared is the value passed to PutShared.
 	shared []byte
 }
 
-// Batch collects operations that Apply writes atomically and in order: a later operation sees
-// the effect of an earlier one. It copies keys and values, so the caller may reuse its
-// buffers. Only PutShared does not copy the value. One goroutine at a time uses a batch.
+// Batch collects operations that Apply writes atomically and in order, so a later operation sees the effect
+// of an earlier one. It copies keys and values, so the caller may reuse its buffers; the exception is the
+// value passed to PutShared. A Batch is not safe for concurrent use.
 type Batch struct {
 	arena []byte
 	ops   []opRef
-	// sharedBytes is the length of all shared values.
+	// sharedBytes is the total length of the shared values.
 	sharedBytes int
 }
 
-// NewBatch makes an empty batch.
+// NewBatch returns an empty batch.
 func NewBatch() *Batch { return &Batch{} }
 
-// Put sets a key.
+// Put sets a key to a value.
 func (b *Batch) Put(s Space, key, value []byte) {
 	b.add(opRef{kind: OpPut, space: s}, key, value)
 }
 
-// PutShared sets a key without copying the value, which must not change any more.
+// PutShared is like Put but does not copy the value, which must not be modified afterwards.
 func (b *Batch) PutShared(s Space, key, value []byte) {
 	b.add(opRef{kind: OpPut, space: s, shared: value}, key, nil)
 	b.sharedBytes += len(value)
 }
 
-// Delete removes a key.
+// Delete deletes a key.
 func (b *Batch) Delete(s Space, key []byte) {
 	b.add(opRef{kind: OpDelete, space: s}, key, nil)
 }
 
-// DeleteRange removes the rows from <= key < to. A nil from or to is
-// unbounded; an empty range is ignored. Apply takes longer the more rows there are, so a
-// running member deletes rows in steps instead, as ScanStep finds them.
+// DeleteRange deletes the rows in [from, to). A nil bound means unbounded, and an empty range is ignored. The
+// time that Apply takes grows with the number of rows, so a running member instead deletes rows
+// incrementally, using ScanStep.
 func (b *Batch) DeleteRange(s Space, from, to []byte) {
 	if to != nil && string(from) >= string(to) {
 		return
@@ -81,20 +81,20 @@ func (b *Batch) add(r opRef, key, rest []byte) {
 	b.ops = append(b.ops, r)
 }
 
-// Reset empties the batch. It keeps the memory for the next operations.
+// Reset empties the batch and keeps its memory for reuse.
 func (b *Batch) Reset() {
 	clear(b.ops)
 	b.arena, b.ops, b.sharedBytes = b.arena[:0], b.ops[:0], 0
 }
 
-// Len is the number of operations.
+// Len returns the number of operations.
 func (b *Batch) Len() int { return len(b.ops) }
 
-// SizeBytes is the length of all keys and values.
+// SizeBytes returns the total length of all keys and values.
 func (b *Batch) SizeBytes() int { return len(b.arena) + b.sharedBytes }
 
-// Each calls fn for every operation in order until fn returns an error, and returns that
-// error. fn must not change the slices, which are valid until Reset.
+// Each calls fn for every operation in order, stopping at and returning the first error. fn must not modify
+// the slices, which are valid until Reset.
 func (b *Batch) Each(fn func(op Op) error) error {
 	for i := range b.ops {
 		if err := fn(b.op(i)); err != nil {

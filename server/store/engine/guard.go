@@ -2,9 +2,9 @@ package engine
 
 import "errors"
 
-// Guard wraps an opener. Its engines call report whenever a read or write finds stored
-// bytes that do not verify. Then the member has to stop; it is not enough that the request
-// fails. report may be called often and concurrently.
+// ReportCorruption wraps an opener so that its engines call report whenever an operation finds corrupt data.
+// Failing the request is not enough in that case: the member must stop. report may be called repeatedly and
+// concurrently.
 func Guard(o Opener, report func(error)) Opener {
 	return guardedOpener{o, guard{report}}
 }
@@ -31,7 +31,7 @@ func (o guardedOpener) Open(dir string) (Engine, error) {
 	return &guardedEngine{e, guardedReader{e, o.guard}}, nil
 }
 
-// guardedReader reads the engine or a snapshot.
+// guardedReader reports the corruption errors of an engine or a snapshot.
 type guardedReader struct {
 	r     Reader
 	guard guard

@@ -8,9 +8,8 @@ import (
 // prefixBytes is the length of a Prefix in a key.
 const prefixBytes = 4
 
-// Prefixes from FirstKeyspace on belong to keyspaces. The lower ones are IDs of Raft groups, and
-// belong to the group's own rows and to its default keyspace. LocalRows is for rows that each
-// member writes for itself.
+// Prefixes from FirstKeyspace upward belong to keyspaces. Lower prefixes are Raft group IDs, and hold the
+// group's own rows and its default keyspace. LocalRows is for rows that are not replicated.
 const (
 	FirstKeyspace Prefix = 1 << 16
 	LocalRows     Prefix = math.MaxUint32
@@ -21,7 +20,7 @@ func (p Prefix) Append(dst []byte) []byte {
 	return binary.BigEndian.AppendUint32(dst, uint32(p))
 }
 
-// Key returns the prefix followed by the parts, in new memory.
+// Key returns a newly allocated key that consists of the prefix followed by the parts.
 func (p Prefix) Key(parts ...[]byte) []byte {
 	n := prefixBytes
 	for _, part := range parts {
@@ -34,9 +33,8 @@ func (p Prefix) Key(parts ...[]byte) []byte {
 	return key
 }
 
-// PrefixEnd returns the smallest key that is greater than every key with the prefix, or nil
-// if there is none. So prefix and PrefixEnd(prefix) are the bounds for a Scan of all keys
-// with the prefix.
+// PrefixEnd returns the smallest key that is greater than every key with the prefix, or nil if there is none.
+// Scanning [prefix, PrefixEnd(prefix)) visits all keys with the prefix.
 func PrefixEnd(prefix []byte) []byte {
 	for i := len(prefix) - 1; i >= 0; i-- {
 		if prefix[i] != 0xff {

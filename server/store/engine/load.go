@@ -5,17 +5,17 @@ import (
 	"fmt"
 )
 
-// loadBytes is the size of the batches of LoadInBatches.
+// loadBatchBytes is the batch size of LoadInBatches.
 const loadBytes = 1 << 20
 
-// LoadInBatches does the same as Engine.Load with batches. Engines use it if they have no
-// faster way, or if they are not empty.
+// LoadInBatches implements Engine.Load with ordinary batches. Engines use it if they have no faster method or
+// are not empty.
 func LoadInBatches(e Engine, s Space, parts ...Part) error {
 	b := NewBatch()
 	var last []byte
 	put := func(key, value []byte) error {
 		if last != nil && bytes.Compare(key, last) <= 0 {
-			return fmt.Errorf("load: key %x comes after %x", key, last)
+			return fmt.Errorf("load: keys are out of order: %x follows %x", key, last)
 		}
 		last = append(last[:0], key...)
 		b.Put(s, key, value)

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Observer learns what engines do and how long it takes. Its methods run concurrently, and the
-// caller of the engine waits for them.
+// Observer is notified of engine operations and their durations. Its methods are called concurrently, and
+// synchronously with the operation.
 type Observer interface {
 	// Applied is called after each Apply.
 	Applied(took time.Duration)
@@ -18,8 +18,8 @@ type Observer interface {
 	SnapshotClosed()
 }
 
-// Observe wraps an opener. Its engines tell o what they do, but not about reads, so that
-// these cost nothing more.
+// Observe wraps an opener so that its engines report their operations to o. Reads are not reported, so they
+// have no overhead.
 func Observe(opener Opener, o Observer) Opener { return observedOpener{opener, o} }
 
 type observedOpener struct {

@@ -1,17 +1,17 @@
 package engine
 
-// maxScratchBytes bounds the memory that a Scratch keeps after Reset.
+// maxScratchBytes limits the memory that a Scratch retains after Reset.
 const maxScratchBytes = 4 << 20
 
-// Scratch is reusable memory for values that the reader does not keep. One goroutine at a
-// time uses it. The zero value is empty.
+// Scratch is a reusable allocator for values that the reader does not retain. It is not safe for concurrent
+// use. The zero value is ready to use.
 type Scratch struct {
-	// blocks is all of its memory. The first used blocks were taken since Reset.
+	// blocks holds all allocated memory. blocks[:used] have been handed out since the last Reset.
 	blocks [][]byte
 	used   int
 }
 
-// Take returns n bytes with undefined contents. With a nil Scratch they are new memory.
+// Alloc returns n bytes with undefined contents. A nil Scratch allocates new memory.
 func (s *Scratch) Take(n int) []byte {
 	if s == nil {
 		return make([]byte, n)
@@ -32,7 +32,7 @@ func (s *Scratch) Take(n int) []byte {
 	return b
 }
 
-// Reset takes back all memory that Take has returned.
+// Reset reclaims all memory that Alloc has returned.
 func (s *Scratch) Reset() {
 	size := 0
 	for i, b := range s.blocks {

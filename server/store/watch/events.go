@@ -9,21 +9,21 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
-// Events are the events of a run that a watcher gets. Watchers share them, so do not
-// change them.
+// Events holds the events of one batch that a watcher receives. They are shared between watchers and must not
+// be modified.
 type Events struct {
 	List []*mvccpb.Event
-	// bytes is the approximate memory of List.
+	// bytes is the approximate memory usage of List.
 	bytes int
-	// memory counts the run's memory; nil: the events come from a replay.
+	// memory accounts for the batch's memory. It is nil for replayed events.
 	memory *runMemory
 
 	once  sync.Once
 	coded []byte
 }
 
-// Coded returns the events as encode encodes them. Only the first call encodes them;
-// all calls share the result.
+// Encoded returns the result of calling encode on the events. Only the first call encodes them; later calls
+// share the result.
 func (e *Events) Coded(encode func([]*mvccpb.Event) []byte) []byte {
 	e.once.Do(func() {
 		e.coded = encode(e.List)
@@ -34,14 +34,14 @@ func (e *Events) Coded(encode func([]*mvccpb.Event) []byte) []byte {
 	return e.coded
 }
 
-// positions is an ascending list of positions in a run's events. It takes no memory for
-// a list as long as there is no gap between them.
+// positions is an ascending list of indexes into a batch's events. It does not allocate while the indexes are
+// contiguous.
 type positions struct {
 	first, n int
-	list     []int // all positions; nil: they are the n ones from first on
+	list     []int // all positions, or nil if they are the n consecutive ones starting at first
 }
 
-// add adds a position, and tells whether it is the first one.
+// add appends a position and reports whether it is the first one.
 func (p *positions) add(i int) bool {
 	switch {
 	case p.n == 0:
@@ -58,7 +58,7 @@ func (p *positions) add(i int) bool {
 	return p.n == 1
 }
 
-// selectFrom returns the events of list at the positions.
+// selectFrom returns the events of list at these positions.
 func (p *positions) selectFrom(list []*mvccpb.Event) []*mvccpb.Event {
 	if p.list == nil {
 		return list[p.first : p.first+p.n : p.first+p.n]
@@ -70,13 +70,13 @@ func (p *positions) selectFrom(list []*mvccpb.Event) []*mvccpb.Event {
 	return out
 }
 
-// run has the events of one or more revisions that are published together.
+// eventBatch holds the events of one or more revisions that are published together.
 type run struct {
 	first        int64 // the first revision
 	withPrevs    []*mvccpb.Event
-	withoutPrevs []*mvccpb.Event // made when the first watcher needs them
-	memory       *runMemory      // nil: it is a replay
-	// lacksPrevs: previous values are missing in withPrevs.
+	withoutPrevs []*mvccpb.Event // built on first use
+	memory       *runMemory      // nil for a replay
+	// missingPrevKVs is true if some events in withPrevKV lack their previous value.
 	lacksPrevs bool
 }
 
@@ -97,8 +97,8 @@ func newRun(revs []state.RevisionEvents) *run {
 	return r
 }
 
-// offer puts the events for a watcher of the group into its stream's outbox, or into its tail. It returns
-// false if that buffer is full.
+// offer adds the events for one watcher of the group to its stream's outbox, or to its tail. It returns false
+// if that buffer is full.
 func (r *run) offer(g *group, w *watcher) bool {
 	evs := g.shared[w.variant()]
 	if evs == nil {
@@ -112,12 +112,12 @@ func (r *run) offer(g *group, w *watcher) bool {
 	return len(evs.List) == 0 || w.stream.offer(w, evs)
 }
 
-// share makes Events of a list, for all watchers that want the same.
+// share wraps a list of events so that all watchers with the same filters can share it.
 func (r *run) share(list []*mvccpb.Event) *Events {
 	return &Events{List: list, bytes: sizeBytes(list), memory: r.memory}
 }
 
-// since returns the events from a revision on.
+// since returns the events at or after rev.
 func (e *Events) since(rev int64) *Events {
 	list := e.List
 	for len(list) > 0 && list[0].Kv.ModRevision < rev {
@@ -129,7 +129,7 @@ func (e *Events) since(rev int64) *Events {
 	return &Events{List: list, bytes: sizeBytes(list), memory: e.memory}
 }
 
-// allFor returns all events of the run, with previous values if the watcher wants them.
+// allFor returns all events of the batch, with previous values if the watcher requested them.
 func (r *run) allFor(w *watcher) []*mvccpb.Event {
 	if w.prevKV {
 		return r.withPrevs
@@ -143,7 +143,7 @@ func (r *run) allFor(w *watcher) []*mvccpb.Event {
 	return r.withoutPrevs
 }
 
-// dropPrev returns an event without its previous value. The rest is shared.
+// dropPrev returns ev without its previous value. The other fields are shared with ev.
 func dropPrev(ev *mvccpb.Event) *mvccpb.Event {
 	if ev.PrevKv == nil {
 		return ev
@@ -151,8 +151,8 @@ func dropPrev(ev *mvccpb.Event) *mvccpb.Event {
 	return &mvccpb.Event{Type: ev.Type, Kv: ev.Kv}
 }
 
-// runMemory counts how often the events of a published run are in use: by Publish, and
-// in outboxes. Their size is part of Hub.unsent and Hub.ownUnsent until nobody uses them.
+// batchMemory reference-counts the events of a published batch, which Publish and the outboxes use. Their
+// size counts toward Hub.unsent and Hub.ownUnsent until the last reference is released.
 type runMemory struct {
 	hub   *Hub
 	bytes atomic.Int64
@@ -161,7 +161,7 @@ type runMemory struct {
 
 func (p *runMemory) hold() { p.holds.Add(1) }
 
-// grow counts more bytes. The caller has called hold.
+// grow accounts for n more bytes. The caller must hold a reference.
 func (p *runMemory) grow(n int) {
 	p.bytes.Add(int64(n))
 	p.hub.unsent.Add(int64(n))
@@ -175,7 +175,7 @@ func (p *runMemory) release() {
 	}
 }
 
-// eventOverheadBytes is about the memory that an event takes without its key and values.
+// eventOverheadBytes is the approximate memory usage of an event, excluding its key and values.
 const eventOverheadBytes = 96
 
 func sizeBytes(evs []*mvccpb.Event) int {

@@ -14,57 +14,55 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
-// ErrClosed is returned by a stream whose hub was closed.
+// ErrClosed is returned by a stream after it or its hub has been closed.
 var ErrClosed = errors.New("watch: closed")
 
-// Source is the store with the history of published revisions: an mvcc.Store. All
-// methods may run concurrently with each other and with writers.
+// Source provides the history of published revisions; mvcc.Store implements it. All methods must be safe for
+// concurrent use with each other and with writers.
 type Source interface {
-	// Rev is the newest readable revision, CompactRev the newest compacted one.
+	// Rev returns the latest readable revision, and CompactRev the latest compacted revision.
 	Rev() int64
 	CompactRev() int64
-	// History calls fn for each revision between from and to, both included, that has wanted events, in order.
-	// It stops after about maxBytes, and returns the next revision to read. fn may keep the
-	// events. If the first revision has more than largeBytes of wanted events, the error may be
-	// mvcc.ErrLargeRevision, and next is that revision. After mvcc.ErrDeleting, a later call succeeds.
+	// History calls fn, in order, for each revision in [from, to] that has matching events. It stops after
+	// about maxBytes and returns the next revision to read. fn may retain the events. If the first revision
+	// has more than largeBytes of matching events, History may return mvcc.ErrLargeRevision, with that
+	// revision as next. After mvcc.ErrDeleting, a later retry succeeds.
 	History(from, to int64, maxBytes, largeBytes int, wanted mvcc.Wanted, fn func(rev int64, evs []*mvccpb.Event) error) (next int64, err error)
 }
 
-// Options are the limits of a hub; 0: the default.
+// Options holds a hub's limits. A zero field selects the default.
 type Options struct {
-	// OutboxBytes and OutboxEvents bound the events that wait in one stream. Its
-	// watchers lag beyond that. Defaults: 2 MiB, 4096.
+	// OutboxBytes and OutboxEvents limit the events queued in one stream. Beyond these limits, its watchers
+	// become unsynced. Defaults: 2 MiB and 4096.
 	OutboxBytes, OutboxEvents int
-	// OutboxesBytes bounds the events that wait in all streams together. Events that
-	// streams share count once. Beyond it, streams with unsent events lag, see Hub.isFull.
-	// Default: 256 MiB.
-	OutboxesBytes int64
-	// ReplayBytes bounds the history that a lagging stream reads in one step. Default:
-	// 128 KiB. ReplaysBytes bounds this history for all streams together. The more
-	// streams replay, the smaller are their steps, down to minReplayBytes, and the
-	// smaller are the revisions for which they take turns, see largeBytes. Default: 128
+	// TotalOutboxBytes limits the events queued in all streams together; shared events count once. Beyond
+	// this limit, the watchers of streams with unsent events become unsynced; see Hub.isFull. Default: 256
 	// MiB.
+	OutboxesBytes int64
+	// ReplayBytes limits the history that a stream reads in one replay step. Default: 128 KiB.
+	//
+	// TotalReplayBytes limits that history for all streams together. The more streams replay, the smaller
+	// their steps become, down to minReplayBytes, and the lower the size at which a revision counts as large;
+	// see largeRevisionBytes. Default: 128 MiB.
 	ReplayBytes  int
 	ReplaysBytes int64
-	// Readers is how many streams of all hubs read history at a time. The others wait without
-	// using a CPU, so that replays cannot starve Raft and requests. Default: half of the
-	// CPUs, at least one.
+	// Readers is the number of streams, across all hubs, that may read history concurrently. The others
+	// block, so that replays cannot starve Raft and requests of CPU. Default: half of the CPUs, at least one.
 	Readers int
-	// After ProgressInterval without events, a watcher gets a progress notification if
-	// it wants any. Up to a tenth is added at random, so that watchers that were
-	// created together are not notified together. Default: 10 minutes; at
-	// least 100 ms.
+	// ProgressInterval is the time without events after which a watcher gets a progress notification, if it
+	// requested them. Up to 10% jitter is added, so that watchers created together are not notified together.
+	// Default: 10 minutes; minimum: 100 ms.
 	ProgressInterval time.Duration
 }
 
 const (
 	minProgressInterval = 100 * time.Millisecond
 	minReplayBytes      = 16 << 10
-	// A run takes at most 1/runShare of an outbox, unless it is a single revision.
+	// A batch may fill at most 1/batchOutboxDivisor of an outbox, unless it is a single revision.
 	runShare = 8
 )
 
-// defaultReaders is computed at startup, because package processors lowers GOMAXPROCS later.
+// defaultReaders is computed at startup, because GOMAXPROCS may be lowered later.
 var defaultReaders = max(runtime.GOMAXPROCS(0)/2, 1)
 
 func (o Options) withDefaults() Options {
@@ -97,69 +95,66 @@ func (o Options) progressInterval() time.Duration {
 	return o.ProgressInterval + rand.N(o.ProgressInterval/10)
 }
 
-// Stats are counts for metrics.
+// Stats holds a hub's counters for metrics.
 type Stats struct {
 	Streams, Watchers, Lagging int
-	// Puts and Deletes count the events published since the start. Sent counts the
-	// events sent to watchers.
+	// Puts and Deletes count the events published since startup. Sent counts the events sent to watchers.
 	Puts, Deletes, Sent uint64
-	// PutBytes is the size of the keys and values of all Puts.
+	// PutBytes is the total size of the keys and values of all puts.
 	PutBytes uint64
-	// Pending counts the events that wait in outboxes now.
+	// Pending is the number of events currently queued in outboxes.
 	Pending int
 }
 
-// Hub passes the events of a store to the streams. All methods may run concurrently,
-// but one goroutine calls Publish and Reset.
+// Hub distributes the events of one store to the watch streams. All methods are safe for concurrent use, but
+// Publish and Reset must be called from a single goroutine.
 type Hub struct {
 	o Options
 
-	// mu guards the fields below, and the fields of watchers and streams that say so.
-	// It is never held while history is read or a response is sent. Lock order: Hub.mu
-	// before Stream.mu.
+	// mu guards the fields below, and those watcher and stream fields whose comments say so. It is never held
+	// while history is read or a response is sent. Lock order: Hub.mu before Stream.mu.
 	mu  sync.Mutex
 	src Source
-	// rev is the newest published revision. Invariant: the events of each live watcher
-	// up to rev were sent, or are in its stream's outbox.
+	// rev is the latest published revision. Invariant: for each synced watcher, all events up to rev have
+	// been sent or are in its stream's outbox.
 	rev int64
-	// held: see Hold.
+	// replaySuspended is true between SuspendReplay and the next Reset.
 	held bool
-	// live holds exactly the live watchers, and the lagging ones that have a tail.
+	// index holds exactly the synced watchers and the unsynced watchers that have a tail.
 	live    *index
 	streams map[*Stream]struct{}
-	// progressRequests has the streams whose client asked for a progress response, and
-	// the revision that it has to reach. It is sent once that revision is published and
-	// all watchers of the stream are live.
+	// progressRequests maps each stream with a pending progress request to the revision that it must reach.
+	// The response is sent once that revision is published and all the stream's watchers are synced.
 	progressRequests map[*Stream]int64
 	// done is closed by Close.
 	done   chan struct{}
 	closed bool
 	stats  Stats
 	*load
-	// ownUnsent is this hub's part of load.unsent.
+	// ownUnsent is this hub's share of sharedLimits.unsent.
 	ownUnsent atomic.Int64
-	// turn and readers are for the streams of this hub, see load.
+	// largeSlot and readers are the per-hub counterparts of the semaphores in sharedLimits.
 	turn, readers semaphore
-	// matched has the groups that want events of the current run. Publish reuses it.
+	// matched holds the groups that match events of the current batch. Publish reuses the slice.
 	matched []*group
 }
 
-// load sums up the memory that the streams of several hubs use. unsent is the size of the runs
-// that have unsent events in any stream. replaying counts the streams that hold replayed
-// events in memory. turn is for large revisions, see Stream.awaitTurn. readers is for other steps,
-// see Options.Readers.
+// sharedLimits tracks the resources used by the streams of several hubs. unsent is the size of the batches
+// with unsent events in any stream. replaying is the number of streams that hold replayed events in memory.
+// largeSlot admits one replay of a large revision at a time; see Stream.queueForLargeSlot. readers admits the
+// other replay steps; see Options.Readers.
 type load struct {
 	unsent, replaying atomic.Int64
 	turn, readers     semaphore
 }
 
-// NewHub starts at the newest revision of the source.
+// NewHub returns a hub that starts at the source's latest revision.
 func NewHub(src Source, o Options) *Hub {
 	o = o.withDefaults()
 	return newHub(src, o, &load{turn: make(semaphore, 1), readers: make(semaphore, o.Readers)})
 }
 
-// Beside returns a hub for another store, which shares the limits for all streams together.
+// NewSibling returns a hub for another store that shares this hub's global limits.
 func (h *Hub) Beside(src Source) *Hub { return newHub(src, h.o, h.load) }
 
 func newHub(src Source, o Options, l *load) *Hub {
@@ -177,9 +172,8 @@ func newHub(src Source, o Options, l *load) *Hub {
 	}
 }
 
-// Publish passes the events of revisions to the watchers. It has to be called with each
-// revision exactly once, in order, after the source can read it. It does not wait for
-// watchers.
+// Publish delivers the events of revisions to the watchers. It must be called exactly once per revision, in
+// order, after the revision is readable from the source. It never blocks on watchers.
 func (h *Hub) Publish(revs []state.RevisionEvents) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -187,7 +181,7 @@ func (h *Hub) Publish(revs []state.RevisionEvents) {
 		return
 	}
 	for len(revs) > 0 && revs[0].Rev <= h.rev {
-		revs = revs[1:] // it came with a snapshot
+		revs = revs[1:] // already included in an installed snapshot
 	}
 	for len(revs) > 0 {
 		n := h.runLength(revs)
@@ -199,16 +193,16 @@ func (h *Hub) Publish(revs []state.RevisionEvents) {
 	}
 }
 
-// WantsPrevs tells whether any live watcher wants previous values. A watcher that comes
-// after the call may still meet events without them; it then replays these events.
+// NeedsPrevKV reports whether any synced watcher has requested previous values. A watcher created after the
+// call may encounter events without them, in which case it replays those events from history.
 func (h *Hub) WantsPrevs() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.live.prevWatchers > 0
 }
 
-// runLength returns how many of the revisions are published as one run. A run takes
-// only a part of an outbox.
+// batchLength returns how many of the revisions to publish as one batch. A batch fills only a fraction of an
+// outbox.
 func (h *Hub) runLength(revs []state.RevisionEvents) int {
 	events, size := 0, 0
 	for i, r := range revs {
@@ -221,15 +215,15 @@ func (h *Hub) runLength(revs []state.RevisionEvents) int {
 	return len(revs)
 }
 
-// isFull tells whether streams of this hub with unsent events have to lag. A hub gets at most eight times
-// as much as is free, and always a little. So clients of one keyspace that read nothing leave room for
-// the clients of other keyspaces.
+// isFull reports whether this hub has used up its share of TotalOutboxBytes, so that streams with unsent
+// events must become unsynced. A hub may use at most eight times the remaining budget, and always a small
+// minimum. This way, stalled clients of one keyspace leave memory for the clients of other keyspaces.
 func (h *Hub) isFull() bool {
 	free := h.o.OutboxesBytes - h.unsent.Load()
 	return h.ownUnsent.Load() > max(8*free, h.o.OutboxesBytes/1024)
 }
 
-// publish publishes a run of revisions. The caller holds h.mu.
+// publish publishes one batch of revisions. The caller must hold h.mu.
 func (h *Hub) publish(revs []state.RevisionEvents) {
 	h.rev = revs[len(revs)-1].Rev
 	r, at := newRun(revs), 0
@@ -263,7 +257,7 @@ func (h *Hub) publish(revs []state.RevisionEvents) {
 		h.matched[i] = nil
 		for w := range g.watchers {
 			if w.prevKV && r.lacksPrevs || !r.offer(g, w) {
-				h.miss(w, r.first) // takes it out of the group
+				h.miss(w, r.first) // removes w from the group
 			}
 		}
 		g.matches, g.shared = positions{}, [variants]*Events{}
@@ -272,8 +266,8 @@ func (h *Hub) publish(revs []state.RevisionEvents) {
 	h.matched = h.matched[:0]
 }
 
-// publishDeletion makes the watchers of a large delete replay the run from first on, since only the
-// history has its events. The caller holds h.mu.
+// publishDeletion makes the watchers affected by a large delete replay the batch starting at revision first,
+// because the delete's events exist only in the history. The caller must hold h.mu.
 func (h *Hub) publishDeletion(d mvcc.Deletion, first int64) {
 	h.stats.Deletes += uint64(d.Keys)
 	var groups []*group
@@ -281,14 +275,14 @@ func (h *Hub) publishDeletion(d mvcc.Deletion, first int64) {
 	for _, g := range groups {
 		for w := range g.watchers {
 			if !w.noDelete {
-				h.miss(w, first) // takes it out of the group
+				h.miss(w, first) // removes w from the group
 			}
 		}
 	}
 }
 
-// miss removes a watcher from the index because Publish cannot give it the events from rev on. The caller
-// holds h.mu.
+// fallBehind removes a watcher from the index because Publish cannot deliver its events from rev onward. The
+// caller must hold h.mu.
 func (h *Hub) miss(w *watcher, rev int64) {
 	if w.state == live {
 		h.startLagging(w, max(w.next, rev))
@@ -297,37 +291,37 @@ func (h *Hub) miss(w *watcher, rev int64) {
 	}
 }
 
-// startLagging makes a live watcher replay history from next on. The caller holds h.mu.
+// markUnsynced makes a synced watcher replay history starting at revision next. The caller must hold h.mu.
 func (h *Hub) startLagging(w *watcher, next int64) {
 	h.live.remove(w)
 	w.stream.addLagging(w, next)
 }
 
-// Hold keeps watchers from replaying history until the next Reset. It is for a source that is
-// closed, or loses its rows, before there is another.
+// SuspendReplay stops watchers from replaying history until the next Reset. Use it when the source is closed,
+// or loses its rows, before a replacement is available.
 func (h *Hub) Hold() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.held = true
 }
 
-// Held tells whether the hub waits for a Reset.
+// IsReplaySuspended reports whether the hub is waiting for a Reset.
 func (h *Hub) Held() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.held
 }
 
-// has tells whether watchers replay from a source.
+// isCurrentSource reports whether watchers currently replay from src.
 func (h *Hub) has(src Source) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.src == src && !h.held
 }
 
-// Reset replaces the source after a snapshot was installed. All watchers then lag: they
-// replay from the new source, or learn that their next revision is compacted. Call it
-// before the old source is closed.
+// Reset replaces the source after a snapshot has been installed. All watchers become unsynced: they replay
+// from the new source, or learn that their next revision is compacted. Call Reset before closing the old
+// source.
 func (h *Hub) Reset(src Source) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -341,21 +335,21 @@ func (h *Hub) Reset(src Source) {
 	}
 }
 
-// Rev is the newest published revision.
+// Rev returns the latest published revision.
 func (h *Hub) Rev() int64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.rev
 }
 
-// Watchers counts the watchers of all streams. Unlike Stats, it takes no longer with more of them.
+// Watchers returns the number of watchers in all streams. Unlike Stats, it takes constant time.
 func (h *Hub) Watchers() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.stats.Watchers
 }
 
-// Stats returns the current counts.
+// Stats returns the current counters.
 func (h *Hub) Stats() Stats {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -368,8 +362,8 @@ func (h *Hub) Stats() Stats {
 	return st
 }
 
-// Close ends all streams with ErrClosed. They may read history until their Run returns,
-// so close the source after that.
+// Close terminates all streams with ErrClosed. A stream may read history until its Run returns, so close the
+// source only after that.
 func (h *Hub) Close() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -379,8 +373,8 @@ func (h *Hub) Close() {
 	}
 }
 
-// answerProgress sends the progress response that a client asked for, if the revision
-// atLeast is published, and no watcher of the stream lags or begins later. The caller holds h.mu.
+// maybeSendProgress responds to a progress request if revision minRev has been published and no watcher of
+// the stream is unsynced or starts at a future revision. The caller must hold h.mu.
 func (h *Hub) answerProgress(s *Stream, atLeast int64) {
 	if h.rev < atLeast {
 		return

@@ -4,24 +4,22 @@ import (
 	"go.etcd.io/etcd/pkg/v3/adt"
 )
 
-// group has the watchers of one key or one range. An event is matched once for all of
-// them.
+// watcherGroup holds the watchers of one key or key range, so that an event is matched once for all of them.
 type group struct {
 	watchers map[*watcher]struct{}
-	// prevWatchers is how many of them want previous values.
+	// prevKVWatchers is the number of watchers that requested previous values.
 	prevWatchers int
-	// Publish uses matches and shared under Hub.mu. matches has the events of the
-	// current run that the group watches. shared has, for each variant, the events that
-	// its watchers share.
+	// matches and shared are scratch state of Publish, guarded by Hub.mu. matches holds the events of the
+	// current batch that match the group. shared holds the events that the watchers of each variant share.
 	matches positions
 	shared  [variants]*Events
 }
 
-// index finds the watchers of a key.
+// watcherIndex finds the watchers of a key.
 type index struct {
-	keys   map[string]*group // the groups of a single key
-	ranges adt.IntervalTree  // the groups of a range
-	// rangeCount is the number of ranges in the tree. prevWatchers is how many watchers want
+	keys   map[string]*group // groups that watch a single key
+	ranges adt.IntervalTree  // groups that watch a range
+	// rangeCount is the number of ranges in the tree. prevKVWatchers is the number of watchers that requested
 	// previous values.
 	rangeCount, prevWatchers int
 }
@@ -30,7 +28,7 @@ func newIndex() *index {
 	return &index{keys: make(map[string]*group), ranges: adt.NewIntervalTree()}
 }
 
-// interval returns a watcher's range for the tree, where an empty end means no end.
+// interval returns a watcher's range as a tree interval, in which an empty end means unbounded.
 func interval(w *watcher) adt.Interval {
 	return adt.NewStringAffineInterval(string(w.key), string(w.end))
 }
@@ -71,7 +69,7 @@ func (x *index) remove(w *watcher) {
 	}
 }
 
-// find returns the group for a watcher; nil: there is none.
+// find returns the group for a watcher's key or range, or nil.
 func (x *index) find(w *watcher) *group {
 	if w.single {
 		return x.keys[string(w.key)]
@@ -82,8 +80,8 @@ func (x *index) find(w *watcher) *group {
 	return nil
 }
 
-// wantsPrev returns a function that tells whether any watcher wants the previous value of a key;
-// nil: none wants any.
+// prevKVPredicate returns a function that reports whether any watcher needs the previous value of a key. It
+// returns nil if no watcher requested previous values.
 func (x *index) wantsPrev() func(key []byte) bool {
 	if x.prevWatchers == 0 {
 		return nil
@@ -94,15 +92,14 @@ func (x *index) wantsPrev() func(key []byte) bool {
 	}
 }
 
-// matchRange calls fn once for each group that watches any key of from <= key < to; a nil to is
-// unbounded.
+// matchRange calls fn once for each group that watches any key in [from, to). A nil to means unbounded.
 func (x *index) matchRange(from, to []byte, fn func(*group)) {
 	for key, g := range x.keys {
 		if key >= string(from) && (to == nil || key < string(to)) {
 			fn(g)
 		}
 	}
-	if len(from) == 0 { // the tree takes an empty key for the largest one
+	if len(from) == 0 { // the tree treats an empty key as the largest key
 		from = []byte{0}
 	}
 	x.ranges.Visit(adt.NewStringAffineInterval(string(from), string(to)), func(n *adt.IntervalValue) bool {

@@ -6,9 +6,10 @@ import (
 	"time"
 )
 
-// turnTime is how long a stream may take to send a large revision before the next stream begins
-// with one. It is for clients that do not read. The time to read the revision from disk does not
-// count: if others began meanwhile, all of them would be slow, and hold what they have read.
+// largeSlotTimeout is how long a stream may take to send a large revision before the slot passes to the next
+// stream. It protects against clients that do not read. The time to read the revision from disk is excluded:
+// if other streams started in the meantime, all of them would be slow and would hold their partial results in
+// memory.
 const turnTime = 10 * time.Second
 
 const (
@@ -17,20 +18,20 @@ const (
 	maxLargeBytes = 4 << 20
 )
 
-// largeBytes is the size beyond which a stream replays a revision only in turn. share is the
-// memory that the stream may use; it shrinks as more streams replay.
+// largeRevisionBytes returns the size above which a stream needs the large-revision slot to replay a
+// revision. share is the memory that the stream may use, which shrinks as more streams replay.
 func largeBytes(share int64) int {
 	return int(min(max(share, minLargeBytes), maxLargeBytes))
 }
 
-// semaphore holds a token for each stream that has entered. Streams enter in the order of their arrival.
+// semaphore holds one token per stream that has acquired it. Streams acquire it in FIFO order.
 type semaphore chan struct{}
 
-// awaitTurn sets aside the watchers that need a large revision next, and returns the others. The
-// watchers set aside wait until no other stream has a large revision in memory. A large revision
-// may delete many keys, and then all streams that watch these keys with previous values have to
-// replay it. Hubs take turns, so a hub with many streams does not delay the others. The streams
-// of a hub take turns as well. Meanwhile the stream serves its other watchers.
+// queueForLargeSlot parks the watchers whose next revision is large, and returns the others. Parked watchers
+// wait until no other stream has a large revision in memory. This matters because a revision may delete many
+// keys, and every stream that watches those keys with previous values must replay it. The slot rotates among
+// hubs, so that a hub with many streams does not delay the others, and among the streams of each hub.
+// Meanwhile, the stream keeps serving its other watchers.
 func (s *Stream) awaitTurn(ctx context.Context, group []*watcher, large int64) (others []*watcher) {
 	for _, w := range group {
 		if w.next <= large {
@@ -48,10 +49,10 @@ func (s *Stream) awaitTurn(ctx context.Context, group []*watcher, large int64) (
 	return others
 }
 
-// offerTurn waits for the turn and passes it to Run, as the function that ends it. It runs on a
-// goroutine of its own, so that the stream keeps its place in the queue while Run does other work.
-// If Run waits for a client that does not read, the stream loses the turn: offerTurn closes turn,
-// and Run later asks for a new turn.
+// acquireLargeSlot waits for the large-revision slot and sends Run the function that releases it. It runs on
+// its own goroutine, so that the stream keeps its place in the queue while Run does other work. If Run is
+// blocked on a client that does not read, the stream loses the slot: acquireLargeSlot closes granted, and Run
+// requests the slot again later.
 func (s *Stream) offerTurn(ctx context.Context, turn chan<- func()) {
 	end, err := s.enterBoth(ctx, s.hub.turn, s.hub.load.turn)
 	if err != nil {
@@ -67,15 +68,15 @@ func (s *Stream) offerTurn(ctx context.Context, turn chan<- func()) {
 	}
 }
 
-// takeTurn begins a step for the watchers that were set aside. endTurn is nil if the turn was lost.
+// useLargeSlot starts a replay step for the parked watchers. releaseSlot is nil if the slot was lost.
 func (s *Stream) takeTurn(ctx context.Context, endTurn func()) {
 	s.lagging = append(s.aside, s.lagging...)
 	s.aside, s.turn = nil, nil
 	s.beginStep(ctx, endTurn)
 }
 
-// enterBoth enters the semaphore of the stream's hub, and then the one that all hubs share. So a hub
-// with many streams does not delay the others. It fails only if the stream has ended.
+// acquireBoth acquires the hub's semaphore and then the global one, so that a hub with many streams does not
+// delay the others. It fails only if the stream has terminated.
 func (s *Stream) enterBoth(ctx context.Context, own, all semaphore) (end func(), err error) {
 	if err := s.enter(ctx, own); err != nil {
 		return nil, err

@@ -13,30 +13,30 @@ import (
 )
 
 const (
-	// joinRevisions is how many revisions apart watchers may be to replay history
+	// maxGroupSpanRevisions is the maximum distance, in revisions, between watchers that replay history
 	// together.
 	joinRevisions = 1024
-	// farRevisions is how far behind a watcher must be for its replay to be slowed down
-	// in favor of requests. Others catch up as fast as they can.
+	// farBehindRevisions is how far behind a watcher must be before its replay is throttled in favor of
+	// requests. Other watchers catch up at full speed.
 	farRevisions = 10_000
-	// minReplaySpeed is how many revisions a replay must have covered for each one written meanwhile
-	// before it may pause. So pauses never keep a watcher from catching up.
+	// minReplaySpeed is the minimum ratio of replayed to newly written revisions at which a replay may pause.
+	// This ensures that pauses never prevent a watcher from catching up.
 	minReplaySpeed = 2
-	// pollersPerPause is how many lagging watchers may check for the rows of a large delete in each
-	// state.DeletePause. If there are more, each checks less often, so that waiting has a fixed cost.
+	// pollersPerPause is how many unsynced watchers may poll for the rows of a large delete per
+	// state.DeletePause. With more watchers, each polls less often, so the total cost of waiting is constant.
 	pollersPerPause = 100
 )
 
-// step is one read of history for a group of lagging watchers. It runs on a goroutine of its own, so
-// that the stream serves its live watchers while the step waits for a reader slot or for the disk.
-// That goroutine owns the step until it closes done.
+// replayStep is one read of history for a group of unsynced watchers. It runs on its own goroutine, so that
+// the stream keeps serving its synced watchers while the step waits for a reader slot or for the disk. That
+// goroutine owns the step until it closes done.
 type step struct {
 	group    []*watcher
 	src      Source
 	from, to int64
-	// lagging is how many watchers of the hub lagged when the step began.
+	// unsyncedCount is the number of unsynced watchers in the hub when the step started.
 	lagging int
-	// endTurn is set if the stream has the turn for a large revision.
+	// releaseSlot is non-nil if the stream holds the large-revision slot.
 	endTurn func()
 	done    chan struct{}
 
@@ -44,12 +44,13 @@ type step struct {
 	next int64
 	err  error
 	took time.Duration
-	// release is called once the events are sent or discarded.
+	// release is called once the events have been sent or discarded.
 	release func()
 }
 
-// beginStep starts a step for some of the lagging watchers, if any still need one. Watchers that need a
-// large revision wait for a turn, unless the stream has it: then endTurn ends it.
+// beginStep starts a replay step for some of the unsynced watchers, if any still need one. Watchers whose
+// next revision is large must wait for the large-revision slot, unless the stream already holds it, in which
+// case releaseSlot releases it.
 func (s *Stream) beginStep(ctx context.Context, endTurn func()) {
 	st := s.nextStep()
 	if st == nil {
@@ -66,11 +67,10 @@ func (s *Stream) beginStep(ctx context.Context, endTurn func()) {
 	}()
 }
 
-// nextStep first makes all watchers live that have caught up with the published events. It holds
-// the lock of Publish, so that such a watcher has replayed all earlier events and gets all later
-// ones. Then nextStep removes the next lagging watcher from the queue, with others that are
-// about as far behind. Watchers of a single key, such as locks, are not grouped with watchers of
-// a range, because those may have to wait for a turn.
+// nextStep first marks all watchers that have caught up as synced. It holds the same lock as Publish, so such
+// a watcher has replayed all earlier events and will receive all later ones. It then dequeues the next
+// unsynced watcher, along with others that are about as far behind. Single-key watchers, such as those of
+// locks, are not grouped with range watchers, which may have to wait for the large-revision slot.
 func (s *Stream) nextStep() *step {
 	h := s.hub
 	h.mu.Lock()
@@ -105,8 +105,8 @@ func (s *Stream) nextStep() *step {
 	return &step{group: group, src: h.src, from: group[0].next, to: h.rev, lagging: h.stats.Lagging}
 }
 
-// runStep waits for a reader slot and reads. A large revision needs no slot: the turn already
-// limits those reads, and they would block the slot for long.
+// runStep waits for a reader slot and reads history. A large revision needs no reader slot: the
+// large-revision slot already limits those reads, and they would occupy a reader slot for a long time.
 func (s *Stream) runStep(ctx context.Context, st *step) {
 	h := s.hub
 	if st.endTurn == nil {
@@ -135,8 +135,8 @@ func (s *Stream) runStep(ctx context.Context, st *step) {
 	}
 }
 
-// read collects the events of the group, up to about maxBytes, and returns the next revision to read,
-// as Source.History does. It does not change the watchers' next.
+// read collects up to about maxBytes of the group's events and, like Source.History, returns the next
+// revision to read. It does not advance watcher.next.
 func (st *step) read(maxBytes, largeBytes int) (int64, error) {
 	x := newIndex()
 	ranges := make([]mvcc.KeyRange, len(st.group))
@@ -164,7 +164,7 @@ func (st *step) read(maxBytes, largeBytes int) (int64, error) {
 	return next, err
 }
 
-// abandonStep waits for the running step, and discards its events. The stream is closed.
+// abandonStep waits for the running step and discards its events. The stream must be closed.
 func (s *Stream) abandonStep() {
 	if s.step != nil {
 		<-s.step.done
@@ -172,19 +172,19 @@ func (s *Stream) abandonStep() {
 	}
 }
 
-// finishStep sends the events of the step that is done, and queues its watchers again.
+// finishStep sends the events of the completed step and requeues its watchers.
 func (s *Stream) finishStep(ctx context.Context, c *clock, send func(Response) error) error {
 	st, begin := s.step, time.Now()
 	s.step = nil
 	defer st.release()
-	replaced := !s.hub.has(st.src) // then it may have lacked rows
+	replaced := !s.hub.has(st.src) // the old source may have been missing rows
 	if st.err != nil || replaced {
 		for _, w := range st.group {
 			w.replayed = nil
 		}
 	}
 	if errors.Is(st.err, mvcc.ErrLargeRevision) && !replaced {
-		for _, w := range st.group { // nothing before it is wanted
+		for _, w := range st.group { // no earlier revision has matching events
 			w.next = max(w.next, st.next)
 		}
 		s.lagging = append(s.lagging, s.awaitTurn(ctx, st.group, st.next)...)
@@ -221,8 +221,8 @@ func (s *Stream) finishStep(ctx context.Context, c *clock, send func(Response) e
 	return nil
 }
 
-// mayPause reports whether all lagging watchers of the stream are far behind, and have gained enough on
-// the writers since they began to lag.
+// mayPause reports whether all of the stream's unsynced watchers are far behind and have gained enough on the
+// writers since they became unsynced.
 func (s *Stream) mayPause() bool {
 	rev := s.hub.Rev()
 	for _, w := range s.lagging {
@@ -233,7 +233,7 @@ func (s *Stream) mayPause() bool {
 	return true
 }
 
-// endCompacted ends the watchers of a step whose next revision is compacted.
+// cancelCompacted cancels those watchers of a step whose next revision has been compacted.
 func (s *Stream) endCompacted(st *step, send func(Response) error) error {
 	h := s.hub
 	h.mu.Lock()

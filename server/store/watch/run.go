@@ -9,16 +9,15 @@ import (
 )
 
 const (
-	// joinedBytes limits the events that are joined into a single response.
+	// maxCoalescedBytes limits the size of the events that are coalesced into one response.
 	joinedBytes = 256 << 10
-	// keepItems is the largest outbox that is reused.
+	// maxReusedOutboxItems is the largest outbox capacity that is kept for reuse.
 	keepItems = 256
 )
 
-// Run sends the stream's responses, in order, until ctx ends, send fails, the hub is closed,
-// or history cannot be read. Then it closes the stream. Call it once. send may block; other
-// streams do not wait for it. pacer slows down the replay for watchers that are far behind;
-// nil: no slowdown.
+// Run sends the stream's responses in order until ctx is canceled, send fails, the hub is closed, or history
+// cannot be read. It then closes the stream. Call it only once. send may block without affecting other
+// streams. pacer, if not nil, throttles the replay of watchers that are far behind.
 func (s *Stream) Run(ctx context.Context, pacer *pace.Pacer, send func(Response) error) error {
 	defer s.asking.Wait()
 	defer s.abandonStep()
@@ -30,11 +29,11 @@ func (s *Stream) Run(ctx context.Context, pacer *pace.Pacer, send func(Response)
 		if err := s.deliverAll(items, send); err != nil {
 			return err
 		}
-		// The events that the lagging watchers got while they were live have been sent: take
-		// returned them together with the watchers.
+		// All events that the unsynced watchers received while they were synced have now been sent, because
+		// drainOutbox returned them together with the watchers.
 		if s.step == nil {
 			select {
-			case endTurn := <-s.turn: // before all else, since others wait for it
+			case endTurn := <-s.turn: // has priority, because other streams are waiting for the slot
 				s.takeTurn(ctx, endTurn)
 			default:
 				if len(s.lagging) > 0 && !c.paused {
@@ -48,20 +47,20 @@ func (s *Stream) Run(ctx context.Context, pacer *pace.Pacer, send func(Response)
 	}
 }
 
-// clock has the timers of a stream.
+// streamTimers holds a stream's timers.
 type clock struct {
 	progress *time.Timer
 	pacer    *pace.Pacer
-	// replay ends a pause of the replay; nil: there was none yet.
+	// resumeReplay fires when a replay pause is over. It is nil before the first pause.
 	replay <-chan time.Time
-	paused bool // the replay waits for that
+	paused bool // the replay is waiting for resumeReplay
 }
 
-// pause delays the next step of the replay.
+// pause delays the next replay step by d.
 func (c *clock) pause(d time.Duration) { c.replay, c.paused = time.After(d), true }
 
-// wait handles a timer, a turn or the end of a step, and returns an error if the stream has to end.
-// If the stream is idle, it waits until there is work.
+// wait handles one timer, slot grant or completed step, and returns an error if the stream must terminate. If
+// the stream is idle, it blocks until there is work.
 func (s *Stream) wait(ctx context.Context, c *clock, idle bool, send func(Response) error) error {
 	wake, turn := s.wake, s.turn
 	if !idle {
@@ -88,17 +87,16 @@ func (s *Stream) wait(ctx context.Context, c *clock, idle bool, send func(Respon
 	case <-c.replay:
 		c.paused = false
 	case <-wake:
-		// Let others run first, so that there is more to send at once.
+		// Yield first, so that more responses accumulate and can be sent together.
 		runtime.Gosched()
 	}
 	return nil
 }
 
-// workToDo is always ready. A stream that has work uses it in place of wake.
+// alwaysReady is a closed channel. A stream that has pending work selects on it instead of wake.
 var workToDo = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
 
-// take removes and returns the responses in the outbox, and takes over the watchers
-// that began to lag.
+// drainOutbox removes and returns the responses in the outbox, and takes over the newly unsynced watchers.
 func (s *Stream) take() []item {
 	if cap(s.spare) > keepItems {
 		s.spare = nil
@@ -119,7 +117,7 @@ func (s *Stream) take() []item {
 	return items
 }
 
-// deliverAll sends items, and releases their events.
+// deliverAll sends items and releases their events.
 func (s *Stream) deliverAll(items []item, send func(Response) error) error {
 	s.join(items)
 	for i := range items {
@@ -133,9 +131,9 @@ func (s *Stream) deliverAll(items []item, send func(Response) error) error {
 	return nil
 }
 
-// join merges the items with events for the same watcher into the first of them, so
-// that a client that is behind gets fewer and larger responses. It does not move events
-// past a reply or a progress notification, since those tell what was sent before them.
+// coalesce merges the event items of each watcher into its first item, so that a slow client gets fewer and
+// larger responses. It never moves events past a reply or a progress notification, because those make
+// guarantees about the events sent before them.
 func (s *Stream) join(items []item) {
 	s.joinRound++
 	for i := range items {
@@ -158,7 +156,7 @@ func (s *Stream) join(items []item) {
 	}
 }
 
-// parts returns the events of an item and of the items that were joined to it.
+// parts returns the events of an item and of the items that were coalesced into it.
 func (it *item) parts(items []item) []*Events {
 	parts := make([]*Events, 0, 1+it.joined)
 	for {
@@ -170,7 +168,7 @@ func (it *item) parts(items []item) []*Events {
 	}
 }
 
-// deliver sends the item at a position.
+// deliver sends items[at].
 func (s *Stream) deliver(items []item, at int, send func(Response) error) error {
 	it := &items[at]
 	r := Response{WatchID: it.id, Revision: it.rev}
@@ -184,7 +182,7 @@ func (s *Stream) deliver(items []item, at int, send func(Response) error) error 
 		r.Canceled = it.err != nil
 	case canceledItem:
 		r.Canceled = true
-		it.w.dropped = true // a step may be reading events for it
+		it.w.dropped = true // a replay step may still be reading its events
 	}
 	return send(r)
 }

@@ -10,13 +10,13 @@ import (
 )
 
 const (
-	// AutoID asks for an ID chosen by the stream.
+	// AutoID requests a watch ID chosen by the stream.
 	AutoID = 0
 	// InvalidID is the watch ID of responses that belong to no watcher.
 	InvalidID = -1
 )
 
-// Reasons why a watcher is not created, with the same texts as in etcd.
+// These errors explain why a watcher was not created. The texts match etcd's.
 var (
 	ErrEmptyRange  = errors.New("mvcc: watcher range is empty")
 	ErrDuplicateID = errors.New("mvcc: duplicate watch ID provided on the WatchStream")
@@ -27,23 +27,21 @@ type Response struct {
 	WatchID int64
 	// Watcher is set if the response creates a watcher or has events for it.
 	Watcher *watcher
-	// Revision: the watcher has all events up to it after this response. With
-	// InvalidID, that holds for all watchers of the stream.
+	// Revision is the revision up to which the watcher has received all events, including this response. With
+	// InvalidID, it applies to all watchers of the stream.
 	Revision int64
-	// Parts has the events, in order. No revision is split between parts.
+	// Parts holds the events in order. No revision is split across parts.
 	Parts             []*Events
 	Created, Canceled bool
-	// CompactRevision is set when the watcher ended because its next revision
-	// is compacted.
+	// CompactRevision is set if the watcher was canceled because its next revision has been compacted.
 	CompactRevision int64
-	// Err is why a watcher was not created.
+	// Err is the reason why a watcher was not created.
 	Err error
-	// Fragment: the client allows this response to be split.
+	// Fragment is true if the client allows this response to be split.
 	Fragment bool
 }
 
-// Events returns the events of all parts. Other watchers share them, so do not change
-// them.
+// Events returns the events of all parts. They are shared with other watchers and must not be modified.
 func (r Response) Events() []*mvccpb.Event {
 	if len(r.Parts) == 1 {
 		return r.Parts[0].List
@@ -55,7 +53,7 @@ func (r Response) Events() []*mvccpb.Event {
 	return all
 }
 
-// Count is how many events there are.
+// Count returns the number of events.
 func (r Response) Count() int {
 	n := 0
 	for _, p := range r.Parts {
@@ -64,20 +62,18 @@ func (r Response) Count() int {
 	return n
 }
 
-// Request describes a watcher, in etcd's terms.
+// Request describes a watcher, like etcd's WatchCreateRequest.
 type Request struct {
 	ID int64 // AutoID, or chosen by the client
-	// An empty Key means the lowest key. An empty End means the single key Key, and {0}
-	// means no end.
+	// An empty Key means the smallest key. An empty End watches only Key, and {0} means no upper bound.
 	Key, End []byte
-	// StartRevision is the first revision to send; 0: the next one.
+	// StartRevision is the first revision to send, or 0 for the next revision.
 	StartRevision              int64
 	NoPut, NoDelete            bool
 	PrevKV, Progress, Fragment bool
 }
 
-// maxReplies is how many replies to requests may wait in a stream. Further requests
-// then wait.
+// maxReplies is the maximum number of replies queued in a stream. Further requests block.
 const maxReplies = 128
 
 type itemKind uint8
@@ -87,69 +83,69 @@ const (
 	createdItem
 	canceledItem
 	progressItem
-	joinedItem // its events are sent with an earlier item
+	joinedItem // its events were merged into an earlier item
 )
 
-// item is a response that waits to be sent.
+// outboxItem is a queued response.
 type item struct {
 	kind itemKind
 	id   int64
 	rev  int64
-	w    *watcher // of an eventsItem, or one that was created or canceled
-	evs  *Events  // of an eventsItem; released once they are sent
-	err  error    // of a createdItem: why the watcher was not created
-	// joined counts the later items whose events are sent with this one. last is the
-	// last of them, and next the next one after this item. bytes is the size of all.
+	w    *watcher // the watcher that gets the events, or that was created or canceled
+	evs  *Events  // for an eventsItem; released after sending
+	err  error    // for a createdItem: why the watcher was not created
+	// coalesced is the number of later items whose events are sent with this one. next and last are the
+	// indexes of the next and the last item in that chain, and bytes is the chain's total size.
 	joined, last, next int
 	bytes              int
 }
 
-// Stream has the watchers of one client and the responses to it. The goroutine that
-// reads the client's requests calls Create, Cancel and RequestProgress. The one that
-// writes calls Run.
+// Stream holds one client's watchers and queued responses. The goroutine that reads the client's requests
+// calls Create, Cancel and RequestProgress; the goroutine that writes responses calls Run.
 type Stream struct {
 	hub *Hub
-	// watchers by ID and nextID are guarded by Hub.mu. Compacted ones stay
-	// until the client cancels them.
+	// watchers and nextID are guarded by Hub.mu. Compacted watchers stay in the map until the client cancels
+	// them.
 	watchers map[int64]*watcher
 	nextID   int64
 	sent     atomic.Uint64
-	// tailEvents and tailBytes are the size of all tails of the watchers, guarded by Hub.mu.
+	// tailEvents and tailBytes are the combined size of the watchers' tails. They are guarded by Hub.mu.
 	tailEvents, tailBytes int
 
-	// mu guards the fields up to newLagging. It is held only for a few instructions.
+	// mu guards the fields down to newlyUnsynced. It is held only briefly.
 	mu sync.Mutex
-	// outbox has the responses to send, in order. Invariant: its events stay within the
-	// hub's limits, or belong to a single run.
+	// outbox holds the responses to send, in order. Invariant: its events are within the hub's limits or
+	// belong to a single batch.
 	outbox                    []item
 	outboxBytes, outboxEvents int
-	// sending: Run has not sent all that it took from the outbox.
+	// sending is true while Run is sending the items that it took from the outbox.
 	sending bool
-	// replies counts the responses without events in the outbox. room is closed when
-	// there is room for more; nil: nobody waits.
+	// replies is the number of responses without events in the outbox. drained is closed when the outbox is
+	// emptied; it is nil if nobody is waiting.
 	replies int
 	room    chan struct{}
-	// newLagging has watchers that lag since Run last looked. All their earlier events
-	// were sent or are in the outbox.
+	// newlyUnsynced holds the watchers that became unsynced since Run last drained the outbox. All their
+	// earlier events have been sent or are in the outbox.
 	newLagging []*watcher
 
-	wake      chan struct{} // has a token when there may be work
+	wake      chan struct{} // holds a token when there may be work
 	done      chan struct{} // closed by Close
 	closeOnce sync.Once
 
 	// Run owns the fields below.
-	spare     []item     // the last outbox, empty, for reuse
-	lagging   []*watcher // the watchers that replay, in turn
-	step      *step      // the running step; its watchers are not in lagging
-	joinRound uint64     // see join
-	// aside has the lagging watchers that wait for a turn, see awaitTurn. The turn comes through
-	// the channel turn; nil: none wait. asking waits for the goroutine that offers it.
+	spare     []item     // the previous outbox, kept for reuse
+	lagging   []*watcher // the watchers that replay, in round-robin order
+	step      *step      // the running step; its watchers are not in unsynced
+	joinRound uint64     // see coalesce
+	// parked holds the unsynced watchers that wait for the large-revision slot; see queueForLargeSlot. The
+	// slot is delivered on slotGranted, which is nil if no watcher is parked. slotWaiter tracks the goroutine
+	// that acquires it.
 	aside  []*watcher
 	turn   <-chan func()
 	asking sync.WaitGroup
 }
 
-// NewStream returns a stream without watchers. The caller has to call Run or Close.
+// NewStream returns a stream without watchers. The caller must call Run or Close.
 func (h *Hub) NewStream() *Stream {
 	s := &Stream{
 		hub:      h,
@@ -163,9 +159,9 @@ func (h *Hub) NewStream() *Stream {
 	return s
 }
 
-// Create adds a watcher. The response to that, with a reason if there is no watcher, is
-// sent before any of its events. Create waits while the client does not read its
-// responses. It returns an error only if ctx or the stream ends.
+// Create adds a watcher. The create response, which carries the reason if the watcher is rejected, is sent
+// before any of its events. Create blocks while the client is not reading its responses. It returns an error
+// only if ctx is canceled or the stream is closed.
 func (s *Stream) Create(ctx context.Context, r Request) error {
 	if err := s.awaitRoom(ctx); err != nil {
 		return err
@@ -215,7 +211,7 @@ func newWatcher(s *Stream, r Request) *watcher {
 	return w
 }
 
-// admit gives a new watcher its ID. The caller holds Hub.mu.
+// assignID validates a new watcher and assigns its ID. The caller must hold Hub.mu.
 func (s *Stream) admit(w *watcher) error {
 	if emptyRange(w.key, w.end) {
 		return ErrEmptyRange
@@ -232,7 +228,7 @@ func (s *Stream) admit(w *watcher) error {
 	return nil
 }
 
-// Refuse answers a create request that the caller found invalid.
+// Reject responds to a create request that the caller found invalid.
 func (s *Stream) Refuse(ctx context.Context, reason error) error {
 	if err := s.awaitRoom(ctx); err != nil {
 		return err
@@ -247,8 +243,8 @@ func (s *Stream) Refuse(ctx context.Context, reason error) error {
 	return nil
 }
 
-// Cancel ends a watcher. No events of it are sent after the response. As in etcd, there
-// is a response for a watcher that compaction has ended, but none for an unknown ID.
+// Cancel cancels a watcher. None of its events are sent after the cancel response. As in etcd, there is a
+// response for a watcher that was canceled by compaction, but none for an unknown ID.
 func (s *Stream) Cancel(ctx context.Context, id int64) error {
 	if err := s.awaitRoom(ctx); err != nil {
 		return err
@@ -270,8 +266,8 @@ func (s *Stream) Cancel(ctx context.Context, id int64) error {
 	return nil
 }
 
-// End ends a watcher without a response. Events that still wait for it are not sent. Only the function
-// that Run calls may call it.
+// Drop removes a watcher without a response and discards its queued events. It may be called only from the
+// send function passed to Run.
 func (s *Stream) End(w *watcher) {
 	w.dropped = true
 	h := s.hub
@@ -284,7 +280,7 @@ func (s *Stream) End(w *watcher) {
 	}
 }
 
-// end ends a watcher. The caller holds h.mu.
+// removeWatcher stops event delivery to a watcher. The caller must hold h.mu.
 func (h *Hub) end(w *watcher) {
 	switch w.state {
 	case live:
@@ -296,10 +292,9 @@ func (h *Hub) end(w *watcher) {
 	w.state = gone
 }
 
-// RequestProgress asks for a response with InvalidID. The response names a revision up to
-// which all watchers of the stream have their events. It is sent once none of them lags. As in
-// etcd, there is no response if the stream has no watchers, or one that waits for a future
-// revision.
+// RequestProgress requests a response with InvalidID and a revision up to which all watchers of the stream
+// have received their events. The response is sent once all watchers are synced. As in etcd, there is no
+// response if the stream has no watchers, or has one that starts at a future revision.
 func (s *Stream) RequestProgress(ctx context.Context) error {
 	if err := s.awaitRoom(ctx); err != nil {
 		return err
@@ -324,7 +319,7 @@ func (s *Stream) RequestProgress(ctx context.Context) error {
 	return nil
 }
 
-// Close ends the stream and all its watchers. It does not wait for Run.
+// Close closes the stream and cancels all its watchers. It does not wait for Run to return.
 func (s *Stream) Close() {
 	s.closeOnce.Do(func() {
 		close(s.done)
@@ -343,7 +338,7 @@ func (s *Stream) Close() {
 	})
 }
 
-// dropOutbox drops the responses that will not be sent.
+// dropOutbox discards the queued responses.
 func (s *Stream) dropOutbox() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -360,14 +355,13 @@ func releaseAll(items []item) {
 	}
 }
 
-// open tells whether neither the stream nor the hub was closed. The caller holds
-// Hub.mu.
+// isOpen reports whether both the stream and its hub are still open. The caller must hold Hub.mu.
 func (s *Stream) open() bool {
 	_, ok := s.hub.streams[s]
 	return ok && !s.hub.closed
 }
 
-// awaitRoom waits while maxReplies replies wait to be sent.
+// waitForReplyCapacity blocks while maxReplies replies are queued.
 func (s *Stream) awaitRoom(ctx context.Context) error {
 	for {
 		s.mu.Lock()
@@ -392,8 +386,8 @@ func (s *Stream) awaitRoom(ctx context.Context) error {
 	}
 }
 
-// offer puts events of a run into the outbox. It returns false if the outbox is full,
-// or if all outboxes together are and this stream has unsent events.
+// offer adds a batch's events to the outbox. It returns false if the outbox is full, or if the global budget
+// is exhausted and this stream has unsent events.
 func (s *Stream) offer(w *watcher, evs *Events) bool {
 	n, size := len(evs.List), evs.bytes
 	o, full := &s.hub.o, s.hub.isFull()
@@ -414,14 +408,14 @@ func (s *Stream) offer(w *watcher, evs *Events) bool {
 	return true
 }
 
-// pending returns how many events wait in the outbox.
+// pending returns the number of events in the outbox.
 func (s *Stream) pending() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.outboxEvents
 }
 
-// reply puts a response without events into the outbox.
+// reply adds a response without events to the outbox.
 func (s *Stream) reply(it item) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -430,7 +424,7 @@ func (s *Stream) reply(it item) {
 	s.signal()
 }
 
-// addLagging makes Run replay history for a watcher from next on. The caller holds Hub.mu.
+// addUnsynced makes Run replay history for a watcher, starting at revision next. The caller must hold Hub.mu.
 func (s *Stream) addLagging(w *watcher, next int64) {
 	w.state, w.next = lagging, next
 	w.lagFrom, w.lagHubRev = next, s.hub.rev
@@ -448,8 +442,8 @@ func (s *Stream) signal() {
 	}
 }
 
-// progressTick notifies watchers of their progress, if they want that and got no events
-// since the last tick. Run calls it.
+// progressTick sends a progress notification to each watcher that requested them and has received no events
+// since the last tick. Only Run calls it.
 func (s *Stream) progressTick() {
 	h := s.hub
 	h.mu.Lock()

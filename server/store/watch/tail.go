@@ -1,25 +1,26 @@
 package watch
 
-// tail buffers the events that are published for a lagging watcher while it replays the revisions before
-// them. Without it, a watcher could become live only if nothing was published between two steps
-// of its replay, and that never happens on a busy member with many replays.
+// tail buffers the events published for an unsynced watcher while it replays the earlier revisions. Without a
+// tail, a watcher could become synced only if nothing was published between two replay steps, which never
+// happens on a busy member with many replays.
 //
-// A watcher with a tail is in the hub's index. The tails of a stream together have the limits of
-// an outbox; a tail that exceeds them is dropped, and the next step starts a new one. Hub.mu guards
-// tails, and the callers of all functions in this file hold it.
+// A watcher with a tail is in the hub's index. All tails of a stream together have the same limits as an
+// outbox. A tail that exceeds them is dropped, and the next step starts a new one. Hub.mu guards tails, and
+// callers of all functions in this file must hold it.
 type tail struct {
-	// from is the first revision that the tail covers. It has all events of the watcher from there to Hub.rev.
+	// from is the first revision that the tail covers. The tail has all of the watcher's events from there to
+	// Hub.rev.
 	from int64
 	runs []*Events
 }
 
-// startTail makes Publish buffer all later events of a lagging watcher.
+// startTail makes Publish buffer all subsequent events of an unsynced watcher.
 func (h *Hub) startTail(w *watcher) {
 	w.tail = &tail{from: h.rev + 1}
 	h.live.add(w)
 }
 
-// appendTail buffers the events of a run. It returns false if the buffer is full.
+// appendTail buffers the events of one batch. It returns false if the buffer is full.
 func (h *Hub) appendTail(w *watcher, evs *Events) bool {
 	if len(evs.List) == 0 {
 		return true
@@ -43,13 +44,13 @@ func (h *Hub) dropTail(w *watcher) {
 	}
 }
 
-// hasCaughtUp reports whether a lagging watcher needs nothing more from the history.
+// hasCaughtUp reports whether an unsynced watcher has replayed all the history that it needs.
 func (h *Hub) hasCaughtUp(w *watcher) bool {
 	return w.next > h.rev || w.tail != nil && w.next >= w.tail.from
 }
 
-// makeLive ends the replay of a watcher that has caught up, and moves its tail to the outbox.
-// If the outbox is full, the watcher lags again.
+// markSynced finishes the replay of a watcher that has caught up, and moves its tail to the outbox. If the
+// outbox is full, the watcher becomes unsynced again.
 func (h *Hub) makeLive(w *watcher) {
 	w.state = live
 	h.stats.Lagging--

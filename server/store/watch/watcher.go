@@ -13,9 +13,9 @@ type watcherState uint8
 
 const (
 	live      watcherState = iota // in the hub's index
-	lagging                       // replays history
-	compacted                     // ended because its next revision is compacted; the client still has to cancel it
-	gone                          // canceled, or its stream has ended
+	lagging                       // replaying history
+	compacted                     // its next revision is compacted; the client still has to cancel it
+	gone                          // canceled, or its stream was closed
 )
 
 // watcher is one watched key or range of a stream.
@@ -23,43 +23,43 @@ type watcher struct {
 	stream *Stream
 	id     int64
 	key    []byte
-	end    []byte // nil: no end, unless single
-	single bool   // it watches key only
-	start  int64  // the first revision that the client wants
+	end    []byte // nil means unbounded, unless singleKey is set
+	single bool   // watches only key, not a range
+	start  int64  // the start revision that the client requested
 
 	noPut, noDelete            bool
 	prevKV, progress, fragment bool
 
 	// state is guarded by Hub.mu.
 	state watcherState
-	// next is the first revision that the watcher still needs. While it lags, next
-	// belongs to the stream's goroutine. While it is live, next is guarded by Hub.mu
-	// and may be too low, since the watcher has everything up to Hub.rev.
+	// next is the first revision that the watcher still needs. While the watcher is unsynced, the stream's
+	// goroutine owns next. While it is synced, next is guarded by Hub.mu and may be stale, because the
+	// watcher has all events up to Hub.rev.
 	next int64
-	// lagFrom and lagHubRev are next and Hub.rev at the time when the watcher last began to lag. They
-	// are guarded like next.
+	// unsyncedFromRev and unsyncedAtHubRev are the values of next and Hub.rev when the watcher last became
+	// unsynced. They are guarded like next.
 	lagFrom, lagHubRev int64
-	// tail is guarded by Hub.mu. Only a lagging watcher may have one.
+	// tail is guarded by Hub.mu. Only an unsynced watcher may have one.
 	tail *tail
 
 	// The stream's goroutine owns the fields below.
 
-	// Note is free for the function that Run calls.
+	// UserData is reserved for the send function passed to Run.
 	Note any
-	// dropped: End was called, or the response to Cancel was sent.
+	// dropped is true once Drop has been called or the cancel response has been sent.
 	dropped bool
-	// busy: events were sent since the last progress notification was due.
+	// sentSinceTick is true if events were sent since the last progress tick.
 	busy bool
-	// replayed has the events of the current replay step, and belongs to that step until it is done.
+	// replayed holds the events of the current replay step, which owns it until the step is done.
 	replayed []*mvccpb.Event
-	// joinInto is the item that Stream.join adds the watcher's later events to. It is
-	// valid in the round joinRound.
+	// coalesceInto is the index of the item into which Stream.coalesce merges the watcher's later events. It
+	// is valid only during round coalesceRound.
 	joinRound uint64
 	joinInto  int
 }
 
-// Range returns what the watcher watches. As in a request, end is empty for a single key, and {0} if
-// there is no end.
+// Range returns the watched key range. As in a request, end is empty for a single key and {0} for no upper
+// bound.
 func (w *watcher) Range() (key, end []byte) {
 	if !w.single && w.end == nil {
 		return w.key, []byte{0}
@@ -67,7 +67,7 @@ func (w *watcher) Range() (key, end []byte) {
 	return w.key, w.end
 }
 
-// keyRange returns the watched keys in the form of package mvcc.
+// keyRange returns the watched keys as an mvcc.KeyRange.
 func (w *watcher) keyRange() mvcc.KeyRange {
 	if w.single {
 		return mvcc.KeyRange{From: w.key, To: append(slices.Clip(w.key), 0)}
@@ -75,10 +75,11 @@ func (w *watcher) keyRange() mvcc.KeyRange {
 	return mvcc.KeyRange{From: w.key, To: w.end}
 }
 
-// variants is the number of different event sets that watchers of the same keys may want.
+// numVariants is the number of combinations of the noPut, noDelete and prevKV options.
 const variants = 8
 
-// variant returns the number of the event set that the watcher wants.
+// variant returns the index of the watcher's combination of options. Watchers with the same keys and variant
+// receive the same events.
 func (w *watcher) variant() (kind int) {
 	for i, on := range []bool{w.noPut, w.noDelete, w.prevKV} {
 		if on {
@@ -88,7 +89,7 @@ func (w *watcher) variant() (kind int) {
 	return kind
 }
 
-// filter removes the events that the watcher does not want.
+// filter returns the events that pass the watcher's filters.
 func (w *watcher) filter(list []*mvccpb.Event) []*mvccpb.Event {
 	if !w.noPut && !w.noDelete {
 		return list
@@ -102,7 +103,7 @@ func (w *watcher) filter(list []*mvccpb.Event) []*mvccpb.Event {
 	return out
 }
 
-// filtered tells whether the watcher does not want this kind of event.
+// excludes reports whether the watcher filters out this type of event.
 func (w *watcher) filtered(ev *mvccpb.Event) bool {
 	if ev.Type == mvccpb.Event_DELETE {
 		return w.noDelete
@@ -110,7 +111,7 @@ func (w *watcher) filtered(ev *mvccpb.Event) bool {
 	return w.noPut
 }
 
-// emptyRange tells whether the range from key to end has no keys.
+// isEmptyRange reports whether the range [key, end) contains no keys.
 func emptyRange(key, end []byte) bool {
 	return len(end) != 0 && bytes.Compare(key, end) >= 0
 }

@@ -12,7 +12,8 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// A dump file holds all rows as of a certain moment. Integers are little endian.
+// A snapshot file (named "dump" on disk) holds all rows as of one point in time. Integers are
+// little endian.
 //
 //	file    = header block* trailer
 //
@@ -33,11 +34,11 @@ import (
 //	          | all rows (8)  | sum (4)    |
 //	          +---------------+------------+
 //
-// A payload is rows times (key length uvarint, value length uvarint, key,
-// value). Keys ascend strictly within a space, and blocks ascend by space. The crc of
-// a header is the CRC32C of what precedes it there; the crc of a block also covers the
-// payload. sum is the CRC32C of all crcs of blocks, so that a missing or foreign block
-// is found. Nothing follows the trailer.
+// A payload is a sequence of rows, each encoded as (key length uvarint, value length uvarint,
+// key, value). Keys are strictly ascending within a space, and blocks are ordered by space. The
+// header's crc is the CRC32C of the preceding header bytes; a block's crc also covers its
+// payload. sum is the CRC32C of all block crcs, which detects a missing or misplaced block.
+// Nothing follows the trailer.
 const (
 	dumpMagic   = "MSMEMDMP"
 	dumpVersion = 1
@@ -49,7 +50,7 @@ const (
 	kindRows    = 1
 	kindTrailer = 2
 
-	// targetBlockBytes is the greatest length of a block with more than one row.
+	// targetBlockBytes is the maximum size of a block that has more than one row.
 	targetBlockBytes = 256 << 10
 )
 
@@ -63,38 +64,38 @@ func appendHeader(dst []byte) []byte {
 	return binary.LittleEndian.AppendUint32(dst, crc32.Checksum(dst[start:], castagnoli))
 }
 
-// blockCRC is the checksum over a block's header up to the crc, and payload.
+// blockCRC returns the checksum of a block's header (excluding the crc field) and payload.
 func blockCRC(header, payload []byte) uint32 {
 	return crc32.Update(crc32.Checksum(header[:12], castagnoli), castagnoli, payload)
 }
 
-// addCRC adds a block's crc to the sum.
+// addCRC folds a block's crc into the file checksum.
 func addCRC(sum, crc uint32) uint32 {
 	return crc32.Update(sum, castagnoli, binary.LittleEndian.AppendUint32(nil, crc))
 }
 
-// decoder reads a dump front to back.
+// decoder reads a snapshot file sequentially.
 type decoder struct {
 	r io.Reader
-	// offset is the position of the next unread byte, and remaining is how many bytes
-	// are unread. A length in the file is not trusted if it is greater than remaining.
+	// offset is the position of the next unread byte, and remaining is the number of unread bytes. A length
+	// field that exceeds remaining is treated as corruption.
 	offset, remaining int64
 	sum               uint32
 	rows              uint64
 	space             engine.Space
-	// last is the last key of space, nil before the first.
+	// lastKey is the previous key in the current space, or nil before the first.
 	last    []byte
 	payload []byte
 }
 
-// dumpRow is a row of a dump. Key and value are valid during the call.
+// fileRow is one row of a snapshot file. key and value are valid only during the callback.
 type dumpRow struct {
 	space      engine.Space
 	key, value []byte
 }
 
-// decodeDump checks a dump of size bytes and calls fn for each row in order. An
-// error that wraps engine.ErrCorrupt names the offset.
+// decodeFile verifies a snapshot file of the given size and calls fn for each row in order. Corruption errors
+// wrap engine.ErrCorrupt and include the offset.
 func decodeDump(r io.Reader, size int64, fn func(dumpRow)) error {
 	d := &decoder{r: r, remaining: size}
 	if err := d.header(); err != nil {
@@ -114,11 +115,11 @@ func corrupt(offset int64, format string, args ...any) error {
 // read fills buf from the file.
 func (d *decoder) read(buf []byte, what string) error {
 	if int64(len(buf)) > d.remaining {
-		return corrupt(d.offset, "the file ends within a %s", what)
+		return corrupt(d.offset, "unexpected end of file in a %s", what)
 	}
 	if _, err := io.ReadFull(d.r, buf); err != nil {
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-			return corrupt(d.offset, "the file ends within a %s", what)
+			return corrupt(d.offset, "unexpected end of file in a %s", what)
 		}
 		return fmt.Errorf("read a %s at offset %d: %w", what, d.offset, err)
 	}
@@ -133,13 +134,13 @@ func (d *decoder) header() error {
 		return err
 	}
 	if string(h[:8]) != dumpMagic {
-		return corrupt(0, "not a dump of the memory engine")
+		return corrupt(0, "not a memory-engine snapshot file")
 	}
 	if crc32.Checksum(h[:12], castagnoli) != binary.LittleEndian.Uint32(h[12:]) {
 		return corrupt(0, "the file header does not match its checksum")
 	}
 	if v := binary.LittleEndian.Uint32(h[8:]); v != dumpVersion {
-		return fmt.Errorf("dump has format version %d, this program reads %d", v, dumpVersion)
+		return fmt.Errorf("the snapshot file has format version %d, but this binary supports only version %d", v, dumpVersion)
 	}
 	return nil
 }
@@ -152,7 +153,7 @@ func (d *decoder) block(fn func(dumpRow)) (done bool, err error) {
 	}
 	size := binary.LittleEndian.Uint32(h[4:])
 	if int64(size) > d.remaining {
-		return false, corrupt(start, "a block of %d bytes, only %d follow", size, d.remaining)
+		return false, corrupt(start, "a block has a size of %d bytes, but only %d bytes remain", size, d.remaining)
 	}
 	d.payload = slices.Grow(d.payload[:0], int(size))[:size]
 	if err := d.read(d.payload, "block"); err != nil {
@@ -175,7 +176,7 @@ func (d *decoder) block(fn func(dumpRow)) (done bool, err error) {
 
 func (d *decoder) rowsBlock(start int64, s engine.Space, rows uint32, fn func(dumpRow)) error {
 	if s >= engine.SpaceCount || s < d.space {
-		return corrupt(start, "space %d after space %d", s, d.space)
+		return corrupt(start, "invalid space %d after space %d", s, d.space)
 	}
 	if s != d.space {
 		d.space, d.last = s, nil
@@ -185,10 +186,10 @@ func (d *decoder) rowsBlock(start int64, s engine.Space, rows uint32, fn func(du
 		key, value, n := cutRow(rest)
 		at := start + blockHeaderBytes + int64(len(d.payload)-len(rest))
 		if n == 0 || n != rowLen(len(key), len(value)) {
-			return corrupt(at, "a row does not fit its block")
+			return corrupt(at, "a row does not fit in its block")
 		}
 		if d.last != nil && string(key) <= string(d.last) {
-			return corrupt(at, "keys do not ascend")
+			return corrupt(at, "keys are not in ascending order")
 		}
 		fn(dumpRow{s, key, value})
 		d.last = append(d.last[:0], key...)
@@ -198,20 +199,20 @@ func (d *decoder) rowsBlock(start int64, s engine.Space, rows uint32, fn func(du
 		rest = rest[n:]
 	}
 	if len(rest) != 0 {
-		return corrupt(start, "%d bytes follow the last row of a block", len(rest))
+		return corrupt(start, "%d unexpected bytes follow the last row of a block", len(rest))
 	}
 	d.rows += uint64(rows)
 	return nil
 }
 
-// appendRow appends a row of a block's payload.
+// appendRow appends an encoded row to a block's payload.
 func appendRow(dst, key, value []byte) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(key)))
 	dst = binary.AppendUvarint(dst, uint64(len(value)))
 	return append(append(dst, key...), value...)
 }
 
-// cutRow decodes the row at the start of b. n is its length, 0 if there is no valid row.
+// cutRow decodes the row at the start of b. n is its encoded length, or 0 if there is no valid row.
 func cutRow(b []byte) (key, value []byte, n int) {
 	keyLen, i := binary.Uvarint(b)
 	if i <= 0 {
@@ -231,7 +232,7 @@ func cutRow(b []byte) (key, value []byte, n int) {
 	return b[k:v:v], b[v:n:n], n
 }
 
-// rowLen is the length of a row in a payload.
+// rowLen returns the encoded length of a row.
 func rowLen(keyLen, valLen int) int {
 	return uvarintLen(keyLen) + uvarintLen(valLen) + keyLen + valLen
 }
@@ -240,16 +241,16 @@ func uvarintLen(n int) int { return max(1, (bits.Len(uint(n))+6)/7) }
 
 func (d *decoder) trailer(start int64) error {
 	if len(d.payload) != trailerBytes {
-		return corrupt(start, "a trailer of %d bytes, want %d", len(d.payload), trailerBytes)
+		return corrupt(start, "the trailer has %d bytes, want %d", len(d.payload), trailerBytes)
 	}
 	if n := binary.LittleEndian.Uint64(d.payload); n != d.rows {
-		return corrupt(start, "the trailer counts %d rows, the file holds %d", n, d.rows)
+		return corrupt(start, "the trailer counts %d rows, but the file holds %d", n, d.rows)
 	}
 	if binary.LittleEndian.Uint32(d.payload[8:]) != d.sum {
 		return corrupt(start, "the blocks do not match the checksum of the trailer")
 	}
 	if d.remaining != 0 {
-		return corrupt(d.offset, "%d bytes follow the trailer", d.remaining)
+		return corrupt(d.offset, "%d unexpected bytes follow the trailer", d.remaining)
 	}
 	return nil
 }

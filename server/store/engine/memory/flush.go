@@ -16,16 +16,16 @@ import (
 
 const (
 	dumpName = "dump"
-	// partName is the name of a dump while it is written. A crash may leave it behind.
+	// tempFileName is the name of a snapshot file while it is being written. A crash may leave it behind.
 	partName = "dump.part"
 
-	// writeBytes is how much is written and synced at once. The raft log on the same disk
-	// waits for each sync, and would wait for the whole dump if there were only one.
+	// syncChunkBytes is how much is written per fsync. The WAL on the same disk waits for each fsync, so a
+	// single fsync would stall it for the whole file.
 	writeBytes = 1 << 20
 )
 
-// Flush writes a new dump beside the old one and then replaces it. That takes no more
-// memory than a block and a write buffer.
+// Flush writes a new snapshot file and atomically replaces the old one. It needs memory only for one block
+// and a write buffer.
 func (e *memory) Flush() error {
 	e.dumping.Lock()
 	defer e.dumping.Unlock()
@@ -37,7 +37,7 @@ func (e *memory) Flush() error {
 	if err := e.writeDump(snap); err != nil {
 		return fmt.Errorf("flush memory engine: %w", err)
 	}
-	e.log.Debug("wrote a dump", "dir", e.dir)
+	e.log.Debug("wrote a memory-engine snapshot", "dir", e.dir)
 	return nil
 }
 
@@ -58,15 +58,15 @@ func (e *memory) writeDump(snap *snapshot) error {
 	return e.fs.SyncDir(e.dir)
 }
 
-// dumpWriter writes a dump front to back.
+// fileWriter writes a snapshot file sequentially.
 type dumpWriter struct {
 	f disk.File
-	// offset is the length written.
+	// offset is the number of bytes written.
 	offset int64
-	// out holds whole blocks that are not written yet.
+	// out buffers complete blocks that have not been written yet.
 	out []byte
 	sum uint32
-	// all is the number of rows in the file. rows and payload belong to the open block.
+	// totalRows is the number of rows in the file. rows and payload belong to the current block.
 	all     uint64
 	rows    uint32
 	payload []byte
@@ -99,7 +99,7 @@ func (w *dumpWriter) row(s engine.Space, key, value []byte) error {
 	}
 	w.payload = appendRow(w.payload, key, value)
 	if uint64(len(w.payload)) > math.MaxUint32 {
-		return fmt.Errorf("a row of %d bytes does not fit a block", len(w.payload))
+		return fmt.Errorf("a row of %d bytes does not fit in a block", len(w.payload))
 	}
 	w.rows++
 	w.all++
@@ -140,7 +140,7 @@ func appendBlock(dst []byte, kind byte, s engine.Space, rows uint32, payload []b
 	return append(dst, payload...), crc
 }
 
-// load fills an empty engine from its dump, if there is one.
+// load fills an empty engine from its snapshot file, if there is one.
 func (e *memory) load() error {
 	if err := e.prepareDir(); err != nil {
 		return err
@@ -159,8 +159,7 @@ func (e *memory) load() error {
 	return nil
 }
 
-// prepareDir makes the folder, durably, and removes what an interrupted Flush
-// left there.
+// prepareDir creates the directory durably and removes the temporary file of an interrupted Flush.
 func (e *memory) prepareDir() error {
 	if err := e.fs.MkdirAll(e.dir); err != nil {
 		return err
@@ -168,8 +167,8 @@ func (e *memory) prepareDir() error {
 	if err := e.fs.SyncDir(path.Dir(e.dir)); err != nil {
 		return err
 	}
-	// An earlier process may have renamed a dump and been killed before the folder was
-	// synced. The dump that is read now must still be there after a power failure.
+	// An earlier process may have been killed between renaming a snapshot file and syncing the directory. The
+	// file that is read now must survive a power failure.
 	if err := e.fs.SyncDir(e.dir); err != nil {
 		return err
 	}

@@ -6,72 +6,67 @@ import (
 )
 
 const (
-	// firstChunkBytes is the size of a heap's first chunk. Later ones double up to
-	// chunkBytes.
+	// firstChunkBytes is the size of an arena's first chunk. Later chunks double in size, up to chunkBytes.
 	firstChunkBytes, chunkBytes = 4 << 10, 256 << 10
-	// ownChunkBytes is the least size of a row that gets a chunk of its own.
+	// dedicatedChunkBytes is the row size from which a row gets its own chunk.
 	ownChunkBytes = chunkBytes / 8
-	// maxHeaderBytes is the greatest size of a row without key and value.
+	// maxHeaderBytes is the maximum size of a row, excluding its key and value.
 	maxHeaderBytes = 2 * binary.MaxVarintLen64
 )
 
-// place is the position of a row's bytes in a heap.
+// location is the position of a row's bytes in an arena.
 type place struct{ chunk, at uint32 }
 
-// placed is a row in a heap that takes size bytes there.
+// allocation is the location and encoded size of a row in an arena.
 type placed struct {
 	place
 	size int
 }
 
-// heap holds the bytes of a space's rows in large chunks, so that millions of rows are few
-// objects to the garbage collector, and have no pointers. Bytes that were written
-// never change, so readers keep slices of them without a lock; these keep the chunk in
-// memory. When too few rows of a chunk are still needed, space.sweep moves them to another
-// chunk, as a log-structured file system does.
+// arena stores the bytes of a space's rows in large chunks, so that the garbage collector sees millions of
+// rows as a few pointer-free objects. Written bytes are immutable, so readers can retain slices of them
+// without a lock; such slices keep the chunk alive. When too few rows of a chunk are still live, space.sweep
+// moves them to another chunk, as in a log-structured file system.
 //
-//	row      = whole | numbered
-//	whole    = key length<<2 uvarint | value length uvarint | key | value
-//	numbered = main<<2 + 1 uvarint | value length uvarint | value
+//	row      = full | revision
+//	full     = key length<<2 uvarint | value length uvarint | key | value
+//	revision = main<<2 + 1 uvarint | value length uvarint | value
 //	         | main<<2 + 2 uvarint | sub uvarint | value length uvarint | value
 //
-// In a numbered row, main is the difference between the key's main and the chunk's, in zigzag
-// encoding. All numbered rows of a chunk have the same prefix. sub is numbered.sub, which is 0
-// in the first form.
+// In a revision row, main is the zigzag-encoded difference between the key's main revision and the chunk's.
+// All revision rows of a chunk have the same prefix. sub is revisionKey.sub, which is 0 in the first form.
 //
-// The writer adds rows while others read. Readers only look at rows that they found in the
-// tree, and the writer holds the lock when it puts a row there.
+// The writer appends rows concurrently with readers. Readers access only rows that they found in the tree,
+// and the writer holds the engine's lock when it inserts a row there.
 type heap struct {
-	// chunks is a slice that is replaced when a chunk is added. Readers may go on with the
-	// old one.
+	// chunks is replaced whenever a chunk is added. Readers may keep using the old slice.
 	chunks atomic.Pointer[[]chunk]
-	// bytes is the length of all chunks.
+	// bytes is the total size of all chunks.
 	bytes atomic.Int64
 
-	// Only the writer uses the rest.
+	// Only the writer uses the fields below.
 
-	// spare are the numbers of chunks that were freed.
+	// freeChunks holds the indexes of freed chunks, for reuse.
 	spare []uint32
-	// open is the chunk that rows are appended to.
+	// active is the index of the chunk to which rows are appended.
 	open uint32
-	// sparse are the chunks to be emptied, without duplicates.
+	// sparse holds the indexes of the chunks to evacuate, without duplicates.
 	sparse []uint32
-	// next receives the memory for the next chunk from a goroutine, which then ends. It is
-	// nil while the heap is small.
+	// nextChunk receives the memory for the next chunk from a short-lived goroutine. It is nil while the
+	// arena is small.
 	next chan []byte
 }
 
 // chunk is a large block of memory for rows.
 type chunk struct {
 	data []byte
-	// main and prefix come from the chunk's first numbered key. based is set once there is
-	// such a key.
+	// main and prefix come from the chunk's first revision key. hasBase is true once there is such a key.
 	main   uint64
 	prefix uint32
 	based  bool
-	// Only the writer uses the rest. queued is set while the chunk is in sparse. used is
-	// the length of all rows, and live the length of those that were not dropped.
-	// Invariant: 0 <= live <= used <= len(data).
+	// Only the writer uses the fields below. queued is true while the chunk is in arena.sparse. used is the
+	// size of all rows, and live is the size of those that have not been dropped. Invariant: 0 <= live <=
+	// used <= len(data).
 	queued     bool
 	used, live int
 }
@@ -91,7 +86,7 @@ func newHeap() *heap {
 
 func (h *heap) chunk(number uint32) *chunk { return &(*h.chunks.Load())[number] }
 
-// put writes a row.
+// put appends a row and returns its location.
 func (h *heap) put(key, value []byte) placed {
 	size := maxHeaderBytes + len(key) + len(value)
 	p := place{chunk: h.open}
@@ -101,7 +96,7 @@ func (h *heap) put(key, value []byte) placed {
 		was := h.open
 		h.open = h.add(max(size, h.nextBytes()))
 		p.chunk = h.open
-		h.check(was) // check skips the open chunk
+		h.check(was) // checkOccupancy skipped this chunk while it was active
 	}
 	c := h.chunk(p.chunk)
 	p.at = uint32(c.used)
@@ -139,8 +134,8 @@ func (c *chunk) appendRow(b, key, value []byte) []byte {
 func zigzag(d uint64) uint64   { return d<<1 ^ uint64(int64(d)>>63) }
 func unzigzag(z uint64) uint64 { return z>>1 ^ -(z & 1) }
 
-// row returns the key and value at p, and the size of the row in the heap. The value is
-// never nil. The key may lie in buf.
+// row returns the key and value at p, and the row's encoded size. The value is never nil. The key may be
+// stored in buf.
 func (h *heap) row(p place, buf *keyBuffer) (key, value []byte, size int) {
 	c := h.chunk(p.chunk)
 	b := c.data[p.at:]
@@ -164,13 +159,13 @@ func (h *heap) row(p place, buf *keyBuffer) (key, value []byte, size int) {
 	return id.key(buf), b[n:size:size], size
 }
 
-// nextBytes is the size of the next chunk.
+// nextChunkBytes returns the size of the next chunk.
 func (h *heap) nextBytes() int {
 	return int(min(max(h.bytes.Load(), firstChunkBytes), chunkBytes))
 }
 
-// prepare gets memory for the next chunk while the open one is in use. On a virtual machine,
-// new memory can take several milliseconds, for which all writes would wait.
+// preallocate allocates the next chunk in the background. On a virtual machine, faulting in new memory can
+// take several milliseconds, which would stall all writes.
 func (h *heap) prepare() {
 	next := make(chan []byte, 1)
 	h.next = next
@@ -183,7 +178,7 @@ func newPages(size int) []byte {
 	return b
 }
 
-// close waits for the goroutine that prepare has started.
+// close waits for the goroutine that preallocate started.
 func (h *heap) close() {
 	if h.next != nil {
 		<-h.next
@@ -220,7 +215,8 @@ func (h *heap) drop(p place, size int) {
 	h.check(p.chunk)
 }
 
-// check frees a chunk without live rows, and adds one with few to sparse.
+// checkOccupancy frees a chunk that has no live rows, and queues a chunk that is less than half live for
+// evacuation.
 func (h *heap) check(number uint32) {
 	if int(number) >= len(*h.chunks.Load()) {
 		return
@@ -236,7 +232,7 @@ func (h *heap) check(number uint32) {
 	}
 }
 
-// noteGarbage adds to sparse every chunk of which more than an eighth is garbage.
+// queueFragmentedChunks queues every chunk that is more than one eighth garbage for evacuation.
 func (h *heap) noteGarbage() {
 	for i := range uint32(len(*h.chunks.Load())) {
 		if c := h.chunk(i); i != h.open && !c.queued && c.live < c.used-c.used/8 {

@@ -1,12 +1,12 @@
-// Package memory is the engine that keeps its rows in memory. Flush makes them durable: it
-// writes all of them to one file with checksums (dump.go). Later writes are
-// replayed from the raft log.
+// Package memory implements an in-memory storage engine. Flush makes the rows durable by writing all of them
+// to one checksummed snapshot file (see snapshot_file.go). After a restart, later writes are replayed from
+// the Raft log.
 //
-// A snapshot is a sequence number. It costs nothing to take, never blocks the writer, and
-// keeps only those old versions of rows that it sees.
+// An engine.Snapshot is just a sequence number. It is free to take, never blocks the writer, and retains only
+// the old row versions that are visible to it.
 //
-// Only the packages storage and check open this engine. The engine does not lock its folder, since that lies
-// in a data dir that is locked.
+// Only packages storage and check open this engine. It does not lock its directory, because the enclosing
+// data directory is already locked.
 package memory
 
 import (
@@ -19,19 +19,17 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// Opener opens memory engines. The zero value works on the operating system's
-// files and logs nothing.
+// Opener opens memory engines. The zero value uses the OS file system and discards logs.
 type Opener struct {
 	FS     disk.FS
 	Logger *slog.Logger
 }
 
-// Name is the engine's name in flags and markers.
+// Name returns the engine's name, as used in flags and in the data directory's marker.
 func (o Opener) Name() string { return "memory" }
 
-// Open loads the dump in a folder; without one the engine is empty. A dump that
-// does not verify is an error that wraps engine.ErrCorrupt and names the file
-// and the offset.
+// Open loads the snapshot file in dir, or returns an empty engine if there is none. If the file is corrupt,
+// the error wraps engine.ErrCorrupt and includes the file name and offset.
 func (o Opener) Open(dir string) (engine.Engine, error) {
 	if o.FS == nil {
 		o.FS = disk.OS()
@@ -55,46 +53,45 @@ type memory struct {
 	dir string
 	log *slog.Logger
 
-	// The locks are taken in this order: dumping, writing, mu.
+	// Lock order: flushMu, writeMu, mu.
 
-	// dumping keeps Flush and Defragment apart: the snapshot of Flush keeps deleted rows,
-	// which Defragment is to free.
+	// flushMu makes Flush and Defragment mutually exclusive, because the snapshot that Flush takes retains
+	// deleted rows that Defragment should free.
 	dumping sync.Mutex
-	// writing is held by Apply and Defragment, which change rows.
+	// writeMu is held by Apply and Defragment, which modify rows.
 	writing sync.Mutex
-	// mu is held for writing while a whole batch is applied, and for reading while a reader
-	// collects references to rows. So a reader sees all of a batch or nothing of it. Nobody
-	// holds mu during a callback or I/O. The bytes of a batch are copied to the heap before
-	// mu is taken.
+	// mu is write-locked while a whole batch is applied, and read-locked while a reader collects references
+	// to rows, so a reader sees all of a batch or none of it. It is never held during a callback or I/O. A
+	// batch's bytes are copied to the arena before mu is taken.
 	mu sync.RWMutex
-	// spaces are guarded by mu.
+	// spaces is guarded by mu.
 	spaces [engine.SpaceCount]*space
-	// seq is the number of the newest batch. Guarded by mu.
+	// seq is the sequence number of the latest batch. It is guarded by mu.
 	seq uint64
 	// closed is guarded by mu.
 	closed bool
-	// dumpBytes is the length of the newest dump, 0 if there is none.
+	// fileBytes is the size of the latest snapshot file, or 0 if there is none.
 	dumpBytes atomic.Int64
 
 	snapshots snapshots
-	// Apply uses current and placed. They are kept to save allocations.
+	// current and allocations are scratch state of Apply, kept to avoid allocating.
 	current write
 	placed  []placed
 }
 
-// collectRows is how many old versions an Apply frees in addition to four per operation.
-// That is enough to keep up, and too few to make the Apply noticeably slower.
+// gcRowsPerApply is how many old versions each Apply frees, in addition to four per operation. That is enough
+// to keep up without making Apply noticeably slower.
 const collectRows = 128
 
-// moveBytes is how many bytes of rows an Apply moves in addition to the size of its batch, to
-// empty sparse chunks. Requests wait meanwhile. Each move frees more memory than it takes, so
-// this keeps up with puts of any size.
+// gcMoveBytesPerApply is how many bytes of rows each Apply moves out of sparse chunks, in addition to the
+// size of its batch. Requests are blocked meanwhile. Each move frees more memory than it uses, so this keeps
+// up with puts of any size.
 const moveBytes = 1 << 20
 
-// keptPlaces is the greatest capacity of placed that is kept for the next batch.
+// maxRetainedAllocations is the largest capacity of memory.allocations that is kept for the next batch.
 const keptPlaces = 16 << 10
 
-// Apply writes a batch.
+// Apply writes a batch atomically.
 func (e *memory) Apply(b *engine.Batch) error {
 	e.writing.Lock()
 	defer e.writing.Unlock()
@@ -107,7 +104,7 @@ func (e *memory) Apply(b *engine.Batch) error {
 		return engine.ErrClosed
 	}
 	w, rows := e.begin(), e.placed
-	_ = b.Each(func(op engine.Op) error { // the function returns no error
+	_ = b.Each(func(op engine.Op) error { // the callback never fails
 		s := e.spaces[op.Space]
 		switch op.Kind {
 		case engine.OpPut:
@@ -124,9 +121,8 @@ func (e *memory) Apply(b *engine.Batch) error {
 	return nil
 }
 
-// place copies the rows of a batch to the heaps. Readers do not find them before they are
-// in the tree. If the batch names an unknown space, it returns an error and takes the rows
-// back.
+// allocate copies a batch's rows into the arenas. Readers cannot see them until they are in the tree. If the
+// batch refers to an unknown space, allocate drops the copied rows and returns an error.
 func (e *memory) place(b *engine.Batch) error {
 	if cap(e.placed) > keptPlaces {
 		e.placed = nil
@@ -147,12 +143,12 @@ func (e *memory) place(b *engine.Batch) error {
 	return err
 }
 
-// unplace drops the rows that place has copied before it found an error.
+// undoAllocate drops the rows that allocate copied before it failed.
 func (e *memory) unplace(b *engine.Batch) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	rows := e.placed
-	_ = b.Each(func(op engine.Op) error { // the function returns no error
+	_ = b.Each(func(op engine.Op) error { // the callback never fails
 		if op.Kind == engine.OpPut && len(rows) > 0 {
 			e.spaces[op.Space].heap.drop(rows[0].place, rows[0].size)
 			rows = rows[1:]
@@ -161,7 +157,7 @@ func (e *memory) unplace(b *engine.Batch) {
 	})
 }
 
-// begin starts the next batch. The caller holds mu for writing.
+// begin starts the next batch. The caller must hold mu for writing.
 func (e *memory) begin() *write {
 	e.seq++
 	e.current = write{seq: e.seq, open: e.snapshots.list(e.current.open[:0])}
@@ -175,8 +171,8 @@ func (e *memory) collect(w *write, limit, maxBytes int) (more bool) {
 	return more
 }
 
-// Size counts keys, values and the tree. Up to a quarter of the used size may be unused in
-// addition.
+// Size counts the keys, the values and the tree. The engine may additionally hold unused space of up to a
+// quarter of the used size.
 func (e *memory) Size(int64) engine.Size {
 	e.mu.RLock()
 	defer e.mu.RUnlock()
@@ -189,9 +185,9 @@ func (e *memory) Size(int64) engine.Size {
 	return size
 }
 
-// FlushCostBytes estimates how much of the next dump is in the newest one already. If it
-// were the whole next dump, an engine that only grows would never be dumped, and a start
-// would have to replay everything.
+// FlushCostBytes estimates how much of the next snapshot file is already in the current one. If it returned
+// the full size of the next file, an engine that only grows would never be flushed, and a restart would have
+// to replay everything.
 func (e *memory) FlushCostBytes() int64 {
 	e.mu.RLock()
 	defer e.mu.RUnlock()
@@ -202,12 +198,11 @@ func (e *memory) FlushCostBytes() int64 {
 	return min(n, e.dumpBytes.Load())
 }
 
-// InMemory is true.
+// InMemory returns true.
 func (e *memory) InMemory() bool { return true }
 
-// Defragment frees old versions that no snapshot needs, and empties chunks with garbage, a
-// few rows at a time. Go's garbage collector then returns the memory. Defragment waits for
-// a dump that is being written.
+// Defragment incrementally frees old versions that no snapshot needs and evacuates fragmented chunks. Go's
+// garbage collector then releases the memory. Defragment waits for a Flush in progress.
 func (e *memory) Defragment(int64) error {
 	e.dumping.Lock()
 	defer e.dumping.Unlock()
@@ -234,7 +229,7 @@ func (e *memory) defragment(first bool) (more bool, err error) {
 	return e.collect(&write{seq: e.seq, open: e.snapshots.list(nil)}, collectRows, moveBytes), nil
 }
 
-// Close frees the rows. Open snapshots return ErrClosed from then on.
+// Close frees the rows. Open snapshots return ErrClosed afterwards.
 func (e *memory) Close() error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -251,7 +246,7 @@ func (e *memory) Close() error {
 
 func checkSpace(s engine.Space) error {
 	if s >= engine.SpaceCount {
-		return fmt.Errorf("space %d: there are %d", s, engine.SpaceCount)
+		return fmt.Errorf("invalid space %d: there are only %d spaces", s, engine.SpaceCount)
 	}
 	return nil
 }

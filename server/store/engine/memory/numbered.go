@@ -2,14 +2,14 @@ package memory
 
 import "encoding/binary"
 
-// The keys of Revisions are numbers that count up, so the heap can store them in a short
-// form. A key is numbered if it has this form:
+// The keys in Revisions contain increasing revision numbers, so the arena can store them in a compact
+// encoding. A revision key has this form:
 //
 //	+----------+---------+---------+---------+--------------+
 //	|prefix (4)| main (8)| '_' (1) | sub (8) | nothing, 't' |
 //	+----------+---------+---------+---------+--------------+
 //
-// Integers are big endian, and sub is below 2^32.
+// Integers are big endian, and sub is less than 2^32.
 const (
 	numberedLen    = 4 + 8 + 1 + 8
 	maxNumberedLen = numberedLen + 1
@@ -18,18 +18,18 @@ const (
 	lastByte  = 't'
 )
 
-// keyBuffer has room for a key that the heap stores in the short form.
+// keyBuffer holds a revision key decoded from the compact encoding.
 type keyBuffer [maxNumberedLen]byte
 
-// numbered is a decoded key of this form.
+// revisionKey is a parsed revision key.
 type numbered struct {
 	main   uint64
 	prefix uint32
-	// sub is twice the key's sub, plus one if the key ends with 't'. It is mostly 0.
+	// sub is twice the key's sub-revision, plus one for a tombstone (suffix 't'). It is usually 0.
 	sub uint64
 }
 
-// parseNumbered decodes a key; ok tells whether it is numbered.
+// parseRevisionKey parses key. ok reports whether it is a revision key.
 func parseNumbered(key []byte) (n numbered, ok bool) {
 	if len(key) != numberedLen && (len(key) != maxNumberedLen || key[numberedLen] != lastByte) || key[12] != separator {
 		return numbered{}, false
@@ -42,7 +42,7 @@ func parseNumbered(key []byte) (n numbered, ok bool) {
 	return n, sub < 1<<32
 }
 
-// key writes the key to buf.
+// key encodes the key into buf.
 func (n numbered) key(buf *keyBuffer) []byte {
 	binary.BigEndian.PutUint32(buf[:], n.prefix)
 	binary.BigEndian.PutUint64(buf[4:], n.main)

@@ -8,23 +8,23 @@ import (
 )
 
 const (
-	// A scan reads firstChunkRows when it first holds the lock, since many scans stop
-	// early, and then more each time, up to maxChunkRows.
+	// A scan reads firstChunkRows rows under its first lock acquisition, because many scans stop early, and
+	// then more each time, up to maxChunkRows.
 	firstChunkRows, maxChunkRows = 16, 512
-	// getChunkKeys is how many keys GetMany looks up while it holds the lock.
+	// getChunkKeys is how many keys GetMany looks up per lock acquisition.
 	getChunkKeys = 256
 )
 
-// newest is a sequence number at which reads find the newest version.
+// latestSeq is a sequence number at which reads see the latest version.
 const newest = seqMask
 
-// Get reads the newest version of a key.
+// Get reads the latest value of a key.
 func (e *memory) Get(s engine.Space, key []byte) ([]byte, bool, error) {
 	return e.get(s, key, newest)
 }
 
-// GetMany reads several keys as of the same moment. It copies no values, so it always looks
-// up all keys.
+// GetMany reads several keys from one consistent view. It does not copy values, so it always looks up all
+// keys.
 func (e *memory) GetMany(s engine.Space, keys, values [][]byte, _ *engine.Scratch) (int, error) {
 	if len(keys) <= getChunkKeys {
 		return len(keys), e.getMany(s, keys, values, newest)
@@ -37,7 +37,7 @@ func (e *memory) GetMany(s engine.Space, keys, values [][]byte, _ *engine.Scratc
 	return snap.GetMany(s, keys, values, nil)
 }
 
-// Scan reads rows as of the same moment, from a snapshot.
+// Scan reads rows from a temporary snapshot.
 func (e *memory) Scan(s engine.Space, from, to []byte, fn func(key, value []byte) (bool, error)) error {
 	snap, err := e.snapshot()
 	if err != nil {
@@ -47,7 +47,7 @@ func (e *memory) Scan(s engine.Space, from, to []byte, fn func(key, value []byte
 	return snap.Scan(s, from, to, fn)
 }
 
-// ScanStep is one step of a scan. It needs no snapshot, which would keep deleted rows.
+// ScanStep implements engine.Engine. It takes no snapshot, which would retain deleted rows.
 func (e *memory) ScanStep(s engine.Space, from, to []byte, maxRows int, fn func(key, value []byte) error) (next []byte, err error) {
 	if err := checkSpace(s); err != nil {
 		return nil, err
@@ -73,7 +73,7 @@ func (e *memory) ScanStep(s engine.Space, from, to []byte, maxRows int, fn func(
 	}
 }
 
-// Snapshot returns a view of the newest state.
+// Snapshot returns a view of the current state.
 func (e *memory) Snapshot() (engine.Snapshot, error) {
 	s, err := e.snapshot()
 	if err != nil {
@@ -112,7 +112,7 @@ func (e *memory) get(s engine.Space, key []byte, seq uint64) ([]byte, bool, erro
 	return nil, false, nil
 }
 
-// getMany looks up keys while it holds the lock.
+// getMany looks up keys under one lock acquisition.
 func (e *memory) getMany(s engine.Space, keys, values [][]byte, seq uint64) error {
 	if err := checkSpace(s); err != nil {
 		return err
@@ -136,7 +136,7 @@ func (e *memory) getMany(s engine.Space, keys, values [][]byte, seq uint64) erro
 	return nil
 }
 
-// chunk returns references to the next rows of a scan. It looks at up to limit rows.
+// scanChunk returns references to the next rows of a scan. It examines up to limit rows.
 func (e *memory) chunk(s engine.Space, dst []pair, buffers []keyBuffer, from, to []byte, seq uint64, limit int) (rows []pair, next []byte, err error) {
 	e.mu.RLock()
 	defer e.mu.RUnlock()
@@ -151,7 +151,7 @@ func (e *memory) chunk(s engine.Space, dst []pair, buffers []keyBuffer, from, to
 type snapshot struct {
 	e   *memory
 	seq uint64
-	// closed makes a second Close harmless.
+	// closed makes Close idempotent.
 	closed atomic.Bool
 }
 
@@ -176,8 +176,8 @@ func (s *snapshot) GetMany(sp engine.Space, keys, values [][]byte, _ *engine.Scr
 	return len(keys), nil
 }
 
-// Scan takes references to some rows under the lock, calls fn for them without it, and goes
-// on with the next rows. The rows that it refers to never change.
+// Scan repeatedly collects references to a chunk of rows under the lock, and calls fn for them without the
+// lock. This is safe because row bytes are immutable.
 func (s *snapshot) Scan(sp engine.Space, from, to []byte, fn func(key, value []byte) (bool, error)) error {
 	if err := checkSpace(sp); err != nil {
 		return err
@@ -207,7 +207,7 @@ func (s *snapshot) Scan(sp engine.Space, from, to []byte, fn func(key, value []b
 	}
 }
 
-// Close lets the engine free the rows that only this snapshot sees.
+// Close lets the engine free the versions that only this snapshot can see.
 func (s *snapshot) Close() error {
 	s.release()
 	return nil

@@ -6,17 +6,17 @@ import (
 	"encoding/binary"
 )
 
-// searchKey is a key with its first bytes as numbers. These are compared first, since the
-// bytes behind a pointer are often not in the processor's cache.
+// searchKey is a key with its first 12 bytes cached as integers. These are compared first, because
+// dereferencing the key often misses the CPU cache.
 type searchKey struct {
 	key []byte
-	// prefix has the bytes 0 to 3 of the key and head the bytes 4 to 11, big endian. A
-	// shorter key is filled up with zeros.
+	// prefix holds bytes 0 to 3 of the key and head holds bytes 4 to 11, big endian. A shorter key is padded
+	// with zeros.
 	head   uint64
 	prefix uint32
 }
 
-// sep is a key that separates two children of a node.
+// separatorKey is a key that separates two children of a node.
 type sep searchKey
 
 func newSearchKey(key []byte) searchKey {
@@ -33,7 +33,7 @@ func head(key []byte) uint64 {
 	return t.head
 }
 
-// compare orders a separator and a key as their bytes are ordered.
+// compare compares a separator with a key in byte order.
 func (s *sep) compare(key *searchKey) int {
 	if s.prefix != key.prefix {
 		return cmp.Compare(s.prefix, key.prefix)
@@ -44,8 +44,8 @@ func (s *sep) compare(key *searchKey) int {
 	return bytes.Compare(s.key, key.key)
 }
 
-// guess estimates the index of a key among n keys from its head, as if their heads were
-// spread evenly from low to high. A search begins there, so the guess need not be right.
+// interpolate estimates the index of a key among n keys, assuming that their heads are evenly distributed
+// from low to high. The estimate is only the starting point of a search, so it need not be exact.
 func guess(low, high uint64, n int, head uint64) int {
 	switch {
 	case head <= low:

@@ -6,10 +6,10 @@ import (
 	"sync"
 )
 
-// snapshots are the sequence numbers at which snapshots are open.
+// snapshotSet tracks the sequence numbers of the open snapshots.
 type snapshots struct {
 	mu sync.Mutex
-	// open ascends. Snapshots with the same number share an element.
+	// open is in ascending order. Snapshots with the same sequence number share an element.
 	open []openSeq
 }
 
@@ -18,8 +18,8 @@ type openSeq struct {
 	refs int
 }
 
-// add opens a snapshot at the newest sequence number. The caller holds the
-// engine's lock for reading, so that no batch is under way.
+// add registers a snapshot at the latest sequence number. The caller must hold the engine's read lock, so
+// that no batch is being applied.
 func (s *snapshots) add(seq uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -39,13 +39,13 @@ func (s *snapshots) remove(seq uint64) {
 	}
 }
 
-// from is the index of the first open number that is not below seq.
+// lowerBound returns the index of the first open sequence number that is at least seq.
 func (s *snapshots) from(seq uint64) int {
 	return sort.Search(len(s.open), func(i int) bool { return s.open[i].seq >= seq })
 }
 
-// list appends the open numbers to dst, for an Apply. No snapshot is opened during an
-// Apply. If one is closed meanwhile, its rows are kept a little longer.
+// list appends the open sequence numbers to dst, for use by Apply. No snapshot can be opened during an Apply.
+// If one is closed meanwhile, its rows are retained slightly longer.
 func (s *snapshots) list(dst []uint64) []uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -2,36 +2,36 @@ package memory
 
 import "sort"
 
-// space is one key space. The tree has the newest version of every key. Older versions that
-// an open snapshot still sees are in a map beside it, so that rows stay small and old
-// versions cost nothing while no snapshot is open.
+// space is one key space. The tree holds the latest version of every key. Older versions that are still
+// visible to an open snapshot are kept in a separate map, so that rows stay small and versioning is free
+// while no snapshot is open.
 type space struct {
 	heap *heap
 	tree tree
-	// older holds the older versions of a key, the oldest first. A key is in it if and only
-	// if its row has olderFlag.
+	// older holds the older versions of each key, oldest first. A key is in the map if and only if its row
+	// has olderFlag.
 	older map[string][]row
-	// retired has the keys of older, in the order in which their versions were replaced. A
-	// key may be there more often than it has versions.
+	// retired queues the keys of older in the order in which their versions were replaced. A key may appear
+	// more often than it has versions.
 	retired retiredKeys
-	// liveRows is the number of rows that are not deleted, liveBytes the length of their
-	// keys and values, heldBytes their size in the heap.
+	// liveRows is the number of rows that are not deleted, liveBytes is the length of their keys and values,
+	// and arenaBytes is their encoded size in the arena.
 	liveRows, liveBytes, heldBytes int64
-	// sweptTo is the offset up to which the first sparse chunk is emptied.
+	// sweepOffset is the offset up to which the first sparse chunk has been evacuated.
 	sweptTo int
 }
 
 type retired struct {
 	key string
-	// seq is the batch that replaced the version.
+	// seq is the sequence number of the batch that replaced the version.
 	seq uint64
 }
 
-// retiredKeys is a queue. It lies in parts of retiredPart keys, so that a long one is never copied
-// while readers wait.
+// retiredQueue is a FIFO queue. It is stored in segments of retiredSegmentLen keys, so that a long queue is
+// never copied while readers are blocked.
 type retiredKeys struct {
 	parts [][]retired
-	// taken is how many keys of the first part were taken.
+	// head is the number of keys already removed from the first segment.
 	taken, len int
 }
 
@@ -49,7 +49,7 @@ func (q *retiredKeys) add(r retired) {
 
 func (q *retiredKeys) first() *retired { return &q.parts[0][q.taken] }
 
-// take removes the first key.
+// pop removes and returns the first key.
 func (q *retiredKeys) take() (r retired) {
 	r, *q.first() = *q.first(), retired{}
 	q.len--
@@ -65,21 +65,22 @@ func newSpace() *space {
 	return &space{heap: h, tree: newTree(h), older: map[string][]row{}}
 }
 
-// write is a batch that is being applied.
+// writeContext describes the batch that is being applied.
 type write struct {
 	seq uint64
-	// open are the numbers of the open snapshots, in ascending order and all below seq.
+	// openSnapshots holds the sequence numbers of the open snapshots, in ascending order. All are less than
+	// seq.
 	open []uint64
 }
 
-// seen tells whether an open snapshot sees a version that batch seq wrote and batch next
-// replaced.
+// isVisible reports whether any open snapshot can see a version that was written by batch seq and replaced by
+// batch next.
 func (w *write) seen(seq, next uint64) bool {
 	i := sort.Search(len(w.open), func(i int) bool { return w.open[i] >= seq })
 	return i < len(w.open) && w.open[i] < next
 }
 
-// put sets a key whose row is in the heap already.
+// put sets a key whose row has already been written to the arena.
 func (s *space) put(w *write, p placed, key, value []byte) {
 	r := row{p.place, w.seq}
 	s.count(1, len(key)+len(value), p.size)
@@ -102,7 +103,7 @@ func (s *space) put(w *write, p placed, key, value []byte) {
 	}
 }
 
-// count adds a live row to the totals with n = 1, and removes it with n = -1.
+// count adds a live row to the totals if n is 1, and subtracts it if n is -1.
 func (s *space) count(n, dataBytes, heldBytes int) {
 	s.liveRows += int64(n)
 	s.liveBytes += int64(n * dataBytes)
@@ -135,9 +136,9 @@ func (s *space) remove(w *write, key []byte) {
 	}
 }
 
-// retire is called for a row that is being replaced. If a snapshot sees the row, it is
-// moved to older, and kept is true; otherwise the caller drops its bytes. retire also drops
-// the older versions that no snapshot sees, and tells whether any are left.
+// retire handles a row that is being replaced. If a snapshot can see the row, it moves to s.older and
+// retained is true; otherwise the caller must drop its bytes. retire also drops the older versions that no
+// snapshot can see, and hasOlder reports whether any remain.
 func (s *space) retire(w *write, key []byte, old *row) (older, kept bool) {
 	if !old.deleted() {
 		var buf keyBuffer
@@ -161,8 +162,8 @@ func (s *space) retire(w *write, key []byte, old *row) (older, kept bool) {
 	return s.prune(w, key, versions, w.seq), kept
 }
 
-// prune drops the versions of a key that no open snapshot sees, and tells whether any are
-// left. next is the batch that replaced the last of them.
+// prune drops the versions of a key that no open snapshot can see, and reports whether any remain. next is
+// the batch that replaced the last of the versions.
 func (s *space) prune(w *write, key []byte, versions []row, next uint64) bool {
 	kept := len(versions)
 	for i := len(versions) - 1; i >= 0; i-- {
@@ -185,9 +186,9 @@ func (s *space) prune(w *write, key []byte, versions []row, next uint64) bool {
 	return true
 }
 
-// collect frees versions that were replaced before the oldest snapshot, and empties sparse
-// chunks, up to limit rows each. It moves about maxBytes at most, and tells whether there is
-// more to free.
+// collectGarbage frees versions that were replaced before the oldest snapshot, and evacuates sparse chunks,
+// handling up to limit rows in each phase. It moves at most about maxBytes, and reports whether more work
+// remains.
 func (s *space) collect(w *write, limit, maxBytes int) (more bool) {
 	oldest := w.seq
 	if len(w.open) > 0 {
@@ -216,7 +217,7 @@ func (s *space) collectKey(w *write, key []byte) {
 	}
 }
 
-// at returns the version of r that a snapshot at seq sees, nil if it sees none.
+// versionAt returns the version of r that is visible at seq, or nil.
 func (s *space) at(r *row, seq uint64) *row {
 	if r.seq() <= seq {
 		return undeleted(r)
@@ -242,9 +243,9 @@ func undeleted(r *row) *row {
 	return r
 }
 
-// chunk fills the empty slice dst with rows that a snapshot at seq sees, for from <= key < to.
-// It stops when dst is full or after it has looked at limit rows, and returns the key to go on
-// with, nil at the end. Keys may lie in buffers, whose length is the capacity of dst.
+// scanChunk fills the empty slice dst with the rows in [from, to) that are visible at seq. It stops when dst
+// is full or after examining limit rows, and returns the key to resume from, or nil at the end. Keys may be
+// stored in buffers, whose length must equal the capacity of dst.
 func (s *space) chunk(dst []pair, buffers []keyBuffer, from, to []byte, seq uint64, limit int) (rows []pair, next []byte) {
 	l, i := s.tree.seek(from)
 	for looked := 0; l != nil; l, i = l.next, 0 {
@@ -267,7 +268,7 @@ func (s *space) chunk(dst []pair, buffers []keyBuffer, from, to []byte, seq uint
 	return dst, nil
 }
 
-// removeRange deletes the keys from <= key < to.
+// removeRange deletes the keys in [from, to).
 func (s *space) removeRange(w *write, from, to []byte) {
 	rows, buffers := make([]pair, 0, rangeChunkRows), make([]keyBuffer, rangeChunkRows)
 	for more := true; more; more = from != nil {
@@ -278,10 +279,10 @@ func (s *space) removeRange(w *write, from, to []byte) {
 	}
 }
 
-// rangeChunkRows bounds the memory of a range delete.
+// rangeChunkRows limits the memory used by a range delete.
 const rangeChunkRows = 256
 
-// totalBytes is the memory of the space. usedBytes is the part for its live rows.
+// totalBytes returns the memory used by the space. usedBytes returns the part used by live rows.
 func (s *space) totalBytes() int64 {
 	return s.heap.bytes.Load() + int64(s.tree.leaves)*leafBytes
 }

@@ -2,8 +2,8 @@ package memory
 
 import "slices"
 
-// sweep moves the live rows of sparse chunks to the open chunk. It looks at no more than
-// limit rows, ends once it has moved maxBytes, and tells whether there are more.
+// sweep moves the live rows of sparse chunks to the active chunk. It examines at most limit rows, stops after
+// moving maxBytes, and reports whether more work remains.
 func (s *space) sweep(limit, maxBytes int) (more bool) {
 	h := s.heap
 	var buf keyBuffer
@@ -34,8 +34,8 @@ func (s *space) sweep(limit, maxBytes int) (more bool) {
 	return false
 }
 
-// holder returns the version of a key whose bytes are at p, nil if they were dropped, and tells
-// whether it is the newest one.
+// versionStoredAt returns the version of a key whose bytes are at p, or nil if they were dropped, and reports
+// whether it is the latest version.
 func (s *space) holder(key []byte, p place) (r *row, newest bool) {
 	r = s.tree.get(key)
 	if r == nil || r.place == p {

@@ -6,16 +6,16 @@ import (
 	"unsafe"
 )
 
-// tree is a B+ tree of rows by key. Rows are only in the leaves, which are linked in order.
-// Keys that arrive in ascending order fill every leaf, and cost one comparison each, since
-// the tree knows its last leaf. The tree takes no locks.
+// tree is a B+ tree of rows, ordered by key. Rows are stored only in the leaves, which are linked in order.
+// Keys inserted in ascending order fill each leaf completely and cost one comparison each, because the tree
+// tracks its last leaf. The tree does no locking.
 type tree struct {
-	// heap holds the rows' keys.
+	// arena holds the rows' keys.
 	heap *heap
 	root *node
 	// last is the rightmost leaf.
 	last *leaf
-	// rows and leaves count what is in the tree.
+	// rows and leaves are the numbers of rows and leaves in the tree.
 	rows, leaves int
 }
 
@@ -30,14 +30,14 @@ const (
 
 type leaf struct {
 	next *leaf
-	// Invariant: rows[:n] ascend strictly by key; n > 0 unless the tree is empty.
+	// Invariant: rows[:n] are in strictly ascending key order, and n > 0 unless the tree is empty.
 	n int
-	// low and high are the heads of the first and of the last key.
+	// low and high are the searchKey.head values of the first and last keys.
 	low, high uint64
 	rows      [leafRows]row
 }
 
-// node is an inner node. Its children are nodes (kids) or, at the lowest level, leaves.
+// node is an inner node. Its children are nodes or, at the lowest level, leaves.
 type node struct {
 	// Invariant: seps[i] is greater than every key under child i and not
 	// greater than any under child i+1; len(seps) is the number of children - 1.
@@ -51,15 +51,15 @@ func newTree(h *heap) tree {
 	return tree{heap: h, root: &node{leaves: []*leaf{l}}, last: l, leaves: 1}
 }
 
-// childOf returns the index of the only child that can hold key. This index equals the number
-// of separators <= key.
+// childIndex returns the index of the only child that can contain key, which equals the number of separators
+// <= key.
 func (n *node) childOf(key *searchKey) int {
 	lo, hi := 0, len(n.seps)
 	if hi == 0 {
 		return 0
 	}
-	// The keys of Revisions count up, with few gaps. So the key is near the place where it
-	// would be without gaps.
+	// The keys in Revisions are increasing numbers with few gaps, so interpolation gives a good starting
+	// point.
 	at := guess(n.seps[0].head, n.seps[hi-1].head, hi, key.head)
 	for step := 1; lo < hi; step *= 2 {
 		if n.seps[at].compare(key) <= 0 {
@@ -82,15 +82,15 @@ func (t *tree) compare(r *row, key []byte) int {
 	return bytes.Compare(have, key)
 }
 
-// keyOf is a copy of a row's key.
+// keyOf returns a copy of a row's key.
 func (t *tree) keyOf(r *row) []byte {
 	var buf keyBuffer
 	key, _, _ := t.heap.row(r.place, &buf)
 	return append(make([]byte, 0, len(key)), key...)
 }
 
-// search returns the position of the first row of a leaf that is not below key. The
-// search starts at the position first, if the leaf has it.
+// search returns the position of the first row in a leaf whose key is >= key. The search starts at position
+// hint, if that is within the leaf.
 func (t *tree) search(l *leaf, key *searchKey, first int) (i int, found bool) {
 	lo, hi := 0, l.n
 	if hi == 0 {
@@ -130,9 +130,9 @@ func (t *tree) setBounds(l *leaf) {
 	}
 }
 
-// leafOf returns the only leaf that can hold key. at is the position of key if the keys of the
-// leaf have no gaps, and -1 if they seem to have some. leafOf does not read the leaf, so that
-// the processor can fetch the row at that position at once.
+// findLeaf returns the only leaf that can contain key. at is the position of key assuming that the leaf's
+// keys have no gaps, or -1 if they appear to have gaps. findLeaf does not read the leaf, so the CPU can fetch
+// the row at that position right away.
 func (t *tree) leafOf(key *searchKey) (l *leaf, at int) {
 	n := t.root
 	for n.kids != nil {
@@ -146,8 +146,7 @@ func (t *tree) leafOf(key *searchKey) (l *leaf, at int) {
 	return l, int(min(key.head-n.seps[i-1].head, uint64(leafRows)))
 }
 
-// get returns the row of a key, nil if there is none. The pointer is valid until the tree
-// changes.
+// get returns the row of a key, or nil. The pointer is valid until the tree changes.
 func (t *tree) get(key []byte) *row {
 	k := newSearchKey(key)
 	l, at := t.leafOf(&k)
@@ -157,14 +156,14 @@ func (t *tree) get(key []byte) *row {
 	return nil
 }
 
-// finger is the position after the last key that getNear has found.
+// cursor is the position after the last key that getNear found.
 type finger struct {
 	leaf *leaf
 	next int
 }
 
-// getNear is get for several keys in ascending order. A key that directly follows the last
-// one in the tree costs a single comparison.
+// getNear is like get, but optimized for ascending keys: a key that directly follows the previous one in the
+// tree costs a single comparison.
 func (t *tree) getNear(f *finger, key []byte) *row {
 	if f.leaf != nil && f.next == f.leaf.n {
 		f.leaf, f.next = f.leaf.next, 0
@@ -181,8 +180,8 @@ func (t *tree) getNear(f *finger, key []byte) *row {
 	return &f.leaf.rows[f.next-1]
 }
 
-// seek returns the position of the first row that is not below key. It may be behind the
-// last row of the leaf.
+// seek returns the position of the first row whose key is >= key. The position may be past the last row of
+// the leaf.
 func (t *tree) seek(key []byte) (*leaf, int) {
 	k := newSearchKey(key)
 	l, at := t.leafOf(&k)
@@ -190,8 +189,8 @@ func (t *tree) seek(key []byte) (*leaf, int) {
 	return l, i
 }
 
-// append adds a row if its key is greater than all others and the last leaf has room.
-// Otherwise it returns false.
+// append adds a row if its key is greater than all others and the last leaf is not full. Otherwise it returns
+// false.
 func (t *tree) append(key []byte, r row) bool {
 	l := t.last
 	if l.n == leafRows || (l.n > 0 && t.compare(&l.rows[l.n-1], key) >= 0) {
@@ -239,8 +238,8 @@ func (t *tree) insertUnder(n *node, key *searchKey, r row) (sep, *node) {
 	return n.split()
 }
 
-// insertLeaf adds a row to a leaf. It splits a full one in half, or, if the row comes after
-// all others of the tree, begins a new leaf with it.
+// insertLeaf adds a row to a leaf. A full leaf is split in half, unless the row is the largest in the tree,
+// in which case it starts a new leaf.
 func (t *tree) insertLeaf(l *leaf, key *searchKey, r row) (sep, *leaf) {
 	i, _ := t.search(l, key, -1)
 	if l.n < leafRows {
@@ -277,8 +276,8 @@ func (l *leaf) insertAt(i int, r row) {
 	l.n++
 }
 
-// split moves the upper half of a node to a new one. With ascending keys the left half
-// stays half full. That matters little, since there are few inner nodes.
+// split moves the upper half of a node to a new node. With ascending keys, the left half stays half full,
+// which matters little because there are few inner nodes.
 func (n *node) split() (sep, *node) {
 	mid := len(n.seps) / 2
 	middle := n.seps[mid]

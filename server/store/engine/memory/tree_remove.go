@@ -2,16 +2,15 @@ package memory
 
 import "slices"
 
-// A leaf with fewer than sparseLeaf rows, or a node with fewer than sparseNode children, is
-// merged with a neighbour, so that a tree that loses most rows also loses most leaves. The
-// limits are well below half, so that alternate deletes and inserts do not cause alternate
-// merges and splits.
+// A leaf with fewer than minLeafRows rows, or a node with fewer than minNodeChildren children, is merged with
+// a sibling, so that a tree that loses most of its rows also frees most of its leaves. The thresholds are
+// well below half, so that alternating deletes and inserts do not cause alternating merges and splits.
 const (
 	sparseLeaf = leafRows / 4
 	sparseNode = nodeChildren / 4
 )
 
-// remove removes the row of a key, and tells whether there was one.
+// remove removes the row of a key and reports whether it existed.
 func (t *tree) remove(key []byte) bool {
 	k := newSearchKey(key)
 	if !t.removeUnder(t.root, &k) {
@@ -50,9 +49,9 @@ func (l *leaf) removeAt(i int) {
 	l.rows[l.n] = row{}
 }
 
-// mergeLeaves joins leaf i with a neighbour if it is sparse and both together fill at most
-// three quarters of a leaf. An empty leaf is always joined. It has a neighbour, since every
-// node but the root has several children (see mergeKids).
+// mergeLeaves merges leaf i with a sibling if it is underfull and the result is at most three quarters full.
+// An empty leaf is always merged. It has a sibling, because every node except the root has several children
+// (see mergeChildren).
 func (t *tree) mergeLeaves(n *node, i int) {
 	if n.leaves[i].n >= sparseLeaf {
 		return
@@ -83,12 +82,11 @@ func (t *tree) joinLeaves(l, r *leaf) {
 	t.leaves--
 }
 
-// children is the number of children.
+// childCount returns the number of children.
 func (n *node) children() int { return len(n.seps) + 1 }
 
-// mergeKids joins kid i with a neighbour if it is sparse. If the two do not fit into one
-// node, it takes some of the neighbour's children instead. So no node but the root keeps
-// fewer than sparseNode children.
+// mergeChildren merges child i with a sibling if it is underfull. If the two do not fit in one node, it
+// rebalances them instead. So every node except the root keeps at least minNodeChildren children.
 func (n *node) mergeKids(i int) {
 	if n.kids[i].children() >= sparseNode || len(n.kids) == 1 {
 		return

@@ -12,34 +12,35 @@
 #include <new>
 #include <vector>
 
-// Memtables grow by arrays of kArenaBlock bytes, see arenaBlockBytes in pieces.go. This file
-// replaces the operators for all arrays, so that the next memtable uses the arrays of the last
-// one again. New memory from the system costs as much as all else about a small row.
+// Memtables grow in arena blocks of kArenaBlock bytes; see arenaBlockBytes in compaction_sizes.go. This
+// file replaces the global array new and delete operators, so that a new memtable reuses the blocks of
+// the previous one. For a small row, getting fresh memory from the OS costs as much as all other work
+// combined.
 
 namespace {
 
 constexpr size_t kArenaBlock = 256 << 10;
 
-// Blocks are the arrays that no memtable uses.
+// Blocks is the pool of arena blocks that no memtable is using.
 struct Blocks {
   std::mutex mu;
   std::vector<void*> spare;
-  // idle is the least that spare has had since the last call of ms_free_blocks.
+  // idle is the minimum size of spare since the last call to ms_free_blocks.
   size_t idle = 0;
 };
 
-Blocks& TheBlocks() {
-  static auto* blocks = new Blocks;  // never deleted, since arrays may be freed until the end
+Blocks& BlockPool() {
+  static auto* blocks = new Blocks;  // never deleted, because arrays may be freed until the process exits
   return *blocks;
 }
 
-// Populate has the system give all pages of a block in one call, which costs much less than a
-// page fault for each.
+// Populate faults in all pages of a block with one system call, which is much cheaper than one page
+// fault per page.
 void Populate(char* block) {
 #ifdef MADV_POPULATE_WRITE
   constexpr uintptr_t kPage = 4096;
   char* from = block + (-reinterpret_cast<uintptr_t>(block) & (kPage - 1));
-  madvise(from, (block + kArenaBlock - from) & ~(kPage - 1), MADV_POPULATE_WRITE);  // older systems refuse
+  madvise(from, (block + kArenaBlock - from) & ~(kPage - 1), MADV_POPULATE_WRITE);  // older kernels reject this
 #endif
 }
 
@@ -47,7 +48,7 @@ void Populate(char* block) {
 
 void* operator new[](size_t n) {
   if (n != kArenaBlock) return operator new(n);
-  Blocks& blocks = TheBlocks();
+  Blocks& blocks = BlockPool();
   {
     std::lock_guard<std::mutex> lock(blocks.mu);
     if (!blocks.spare.empty()) {
@@ -65,13 +66,13 @@ void* operator new[](size_t n) {
 #ifdef __GLIBC__
 void operator delete[](void* array) noexcept {
   if (array == nullptr) return;
-  // An array of nearly the same size will do, too.
+  // Any array of about the right size can serve as a block.
   const size_t size = malloc_usable_size(array);
   if (size < kArenaBlock || size > kArenaBlock + 4096) {
     operator delete(array);
     return;
   }
-  Blocks& blocks = TheBlocks();
+  Blocks& blocks = BlockPool();
   std::lock_guard<std::mutex> lock(blocks.mu);
   blocks.spare.push_back(array);
 }
@@ -80,12 +81,12 @@ void operator delete[](void* array, size_t) noexcept { operator delete[](array);
 #endif
 
 size_t ms_free_blocks() {
-  Blocks& blocks = TheBlocks();
+  Blocks& blocks = BlockPool();
   std::vector<void*> unused;
   size_t left;
   {
     std::lock_guard<std::mutex> lock(blocks.mu);
-    // The last ones were used last.
+    // The least recently used blocks are at the front.
     const auto end = blocks.spare.begin() + blocks.idle;
     unused.assign(blocks.spare.begin(), end);
     blocks.spare.erase(blocks.spare.begin(), end);

@@ -10,14 +10,14 @@ import (
 	"time"
 )
 
-// spareTime is how long the memory of an old memtable is kept for the next one, at least. It
-// goes back to the system within twice the time.
+// blockRetention is the minimum time for which the arena blocks of a flushed memtable are kept for reuse.
+// They are returned to the OS within twice this time.
 const spareTime = 3 * time.Second
 
-// freeing is set while a call of freeBlocks is due.
+// freeScheduled is true while a call to freeBlocks is scheduled.
 var freeing atomic.Bool
 
-// freeBlocksLater is called when memtables may have changed.
+// freeBlocksLater schedules freeBlocks. It is called whenever memtables may have changed.
 func freeBlocksLater() {
 	if !freeing.Load() && !freeing.Swap(true) {
 		time.AfterFunc(spareTime, freeBlocks)
@@ -31,6 +31,6 @@ func freeBlocks() {
 	}
 }
 
-// freeUnusedBlocks frees the memory that no memtable has needed since the last call. It returns
-// how many blocks are left.
+// freeUnusedBlocks frees the arena blocks that no memtable has used since the previous call, and returns the
+// number of remaining blocks.
 func freeUnusedBlocks() int { return int(C.ms_free_blocks()) }

@@ -10,18 +10,18 @@ import (
 	"github.com/linxGnu/grocksdb"
 )
 
-// Budget is shared by the engines of a member. It covers the block cache, the memory for the
-// newest rows, and the room for compactions. Together they need no more than one engine would.
-// All of them have the same Options and VolumeBytes.
+// Budget divides resources among the engines of a member: the block cache, memtable memory, and disk space
+// for compactions. Together, the engines use no more than a single engine would. All of them must have the
+// same Options and VolumeBytes.
 //
-// Each engine has an equal part of the memory for rows. RocksDB's WriteBufferManager would give
-// more to busy engines, but it flushes only the engine that is being written to. While
-// idle engines held most of the memory, a busy one would be flushed after every few rows.
+// Each engine gets an equal share of memtable memory. RocksDB's WriteBufferManager would give more to busy
+// engines, but it flushes only the engine that is being written to. If idle engines held most of the memory,
+// a busy engine would be flushed every few rows.
 type Budget struct {
 	mu sync.Mutex
-	// parts is how many parts the budget is divided into.
+	// parts is the number of shares into which the budget is divided.
 	parts int
-	// users counts the engines that are open or being opened. cache exists while there are any.
+	// refs counts the engines that are open or being opened. cache exists while refs is positive.
 	cache *grocksdb.Cache
 	users int
 	// open maps each open engine to its Opener.
@@ -31,11 +31,10 @@ type Budget struct {
 // NewBudget returns a budget for one engine.
 func NewBudget() *Budget { return &Budget{parts: 1, open: map[*rocks]Opener{}} }
 
-// minWriteBufferBytes is the least that Options allow, too.
+// minWriteBufferBytes matches the minimum that Options.Validate allows.
 const minWriteBufferBytes = 64 << 10
 
-// Divide divides the budget into so many equal parts, one for each engine. Open engines change
-// their buffers at once.
+// Divide splits the budget into equal shares, one per engine. Open engines resize their buffers immediately.
 func (b *Budget) Divide(parts int) error {
 	if b == nil {
 		return nil
@@ -53,15 +52,15 @@ func (b *Budget) Divide(parts int) error {
 	return errors.Join(errs...)
 }
 
-// part returns the options and pieces of an engine if the budget is divided into the given
-// number of parts.
+// share returns the options and compaction sizes of one engine when the budget is divided into the given
+// number of shares.
 func (o Opener) part(parts int) (Options, pieces) {
 	o.Options.WriteBufferBytes = max(o.Options.WriteBufferBytes/int64(parts), minWriteBufferBytes)
 	return o.Options, piecesOn(o.VolumeBytes / int64(parts))
 }
 
-// use returns the number of parts and the cache for an engine that is about to be opened. add or
-// leave follows.
+// acquire returns the number of shares and the block cache for an engine that is about to be opened. It must
+// be followed by register or release.
 func (b *Budget) use(o Options) (parts int, cache *grocksdb.Cache) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -71,8 +70,7 @@ func (b *Budget) use(o Options) (parts int, cache *grocksdb.Cache) {
 	return b.parts, b.cache
 }
 
-// add notes an engine that was opened while the budget was divided into the given number of
-// parts.
+// register records an engine that was opened while the budget had the given number of shares.
 func (b *Budget) add(e *rocks, o Opener, parts int) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -83,7 +81,7 @@ func (b *Budget) add(e *rocks, o Opener, parts int) error {
 	return e.resize(o.part(b.parts)) // Divide was called meanwhile
 }
 
-// leave notes that an engine is closed. It is nil if it could not be opened.
+// release records that an engine was closed. e is nil if the engine failed to open.
 func (b *Budget) leave(e *rocks) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -96,7 +94,7 @@ func (b *Budget) leave(e *rocks) {
 // resize changes the options of an open engine.
 func (e *rocks) resize(o Options, p pieces) error {
 	if !e.gate.enter() {
-		return nil // it is closed
+		return nil // the engine is closed
 	}
 	defer e.gate.leave()
 	e.pieces.Store(&p)
@@ -104,9 +102,9 @@ func (e *rocks) resize(o Options, p pieces) error {
 	for name, value := range p.resizable(o) {
 		names, values = append(names, name), append(values, fmt.Sprint(value))
 	}
-	for _, cf := range e.cfs[1:] { // the first one has no rows
+	for _, cf := range e.cfs[1:] { // the default column family has no rows
 		if err := e.db.SetOptionsCF(cf, names, values); err != nil {
-			return fmt.Errorf("change the options of RocksDB: %w", err)
+			return fmt.Errorf("set RocksDB options: %w", err)
 		}
 	}
 	return nil

@@ -15,20 +15,20 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// minReserveBytes is how much a defragmentation leaves free at least, unless the volume is
-// too small for that.
+// minReserveBytes is the minimum space that defragmentation leaves free, unless the volume is too small for
+// that.
 const minReserveBytes = 16 << 20
 
-// recoveryPatience is how long to wait until RocksDB notices that there is room again. It
+// noSpaceRecoveryTimeout is how long to wait for RocksDB to notice that space is available again. RocksDB
 // checks every five seconds.
 const recoveryPatience = 10 * time.Second
 
-// errRecovering says that RocksDB still refuses to compact after it found no room.
-var errRecovering = fmt.Errorf("%w: RocksDB has not recovered yet from a full volume", engine.ErrNoRoom)
+// errRecovering means that RocksDB still refuses to compact after running out of space.
+var errRecovering = fmt.Errorf("%w: RocksDB has not yet recovered from a full volume", engine.ErrNoRoom)
 
-// Defragment rewrites all table files without deleted rows. It needs room for the new files
-// beside the old ones. If there is not enough room it does not begin, and if others use the
-// room meanwhile it ends early, since a full volume would stop the member.
+// Defragment rewrites all SST files without the deleted rows. It needs space for the new files in addition to
+// the old ones. It does not start if there is too little, and it stops early if the space is used up in the
+// meantime, because a full volume would stop the member.
 func (e *rocks) Defragment(rowBytes int64) error {
 	if !e.gate.enter() {
 		return engine.ErrClosed
@@ -40,16 +40,16 @@ func (e *rocks) Defragment(rowBytes int64) error {
 		if !errors.Is(err, errRecovering) || time.Now().After(deadline) {
 			return err
 		}
-		time.Sleep(100 * time.Millisecond) // between two tries
+		time.Sleep(100 * time.Millisecond) // before retrying
 	}
 }
 
-// rewrite compacts all rows once.
+// compactAll runs one manual compaction of all rows.
 func (e *rocks) rewrite(rowBytes int64) error {
 	e.sizes.expire()
 	size := e.sizes.get()
 	p := e.pieces.Load()
-	piece := p.compactionBytes + p.compactionBytes/4 // files are rewritten as a whole
+	piece := p.compactionBytes + p.compactionBytes/4 // files are rewritten whole
 	need := min(size.holding(rowBytes).UsedBytes, piece) + size.memoryBytes
 	reserve := min(minReserveBytes+need/8, p.reserveBytes)
 	if room := e.h.room(); room < need+reserve {
@@ -67,7 +67,7 @@ func (e *rocks) rewrite(rowBytes int64) error {
 		case compactionRefused:
 			return errRecovering
 		case compactionCanceled:
-			return fmt.Errorf("the volume filled up meanwhile: %w", noRoom(need+reserve, e.h.room()))
+			return fmt.Errorf("the volume filled up during defragmentation: %w", noRoom(need+reserve, e.h.room()))
 		}
 	}
 	return nil
@@ -76,17 +76,16 @@ func (e *rocks) rewrite(rowBytes int64) error {
 func noRoom(need, room int64) error {
 	const mib = 1 << 20
 	missing := max(need-room+mib-1, mib) / mib
-	return fmt.Errorf("%w: %d MiB are missing: it needs up to %d MiB on the volume, which has %d MiB left",
+	return fmt.Errorf("%w: %d MiB are missing: defragmentation needs up to %d MiB, and the volume has %d MiB free",
 		engine.ErrNoRoom, missing, (need+mib-1)/mib, room/mib)
 }
 
-// outliveFullVolume makes a database that is opened with opts go on after a compaction
-// found no room.
+// tolerateFullVolume configures opts so that the database stays usable after a compaction runs out of space.
 func outliveFullVolume(opts *grocksdb.Options) error {
 	c := (*C.rocksdb_options_t)(cPointer(opts))
 	if c == nil {
-		return errors.New("grocksdb's options have no field c")
+		return errors.New("grocksdb.Options has no field named c")
 	}
-	C.ms_outlive_full_volume(c)
+	C.ms_tolerate_full_volume(c)
 	return nil
 }

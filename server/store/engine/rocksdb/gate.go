@@ -4,13 +4,13 @@ package rocksdb
 
 import "sync/atomic"
 
-// gate counts the running calls, so that close can wait for them: RocksDB must not be freed
-// during a call. No call can enter once close has begun. A running call may enter a second
-// time; while the gate closes, this is refused and does not block close.
+// gate counts in-flight calls so that close can wait for them: RocksDB must not be freed during a call. No
+// call can enter once close has started. Nested entry is allowed; while the gate is closing, it fails instead
+// of blocking close.
 type gate struct {
-	// state is the number of running calls, plus gateClosed once the gate is closed.
+	// state is the number of in-flight calls, plus gateClosed once the gate is closed.
 	state atomic.Int64
-	// drained gets a value when the last call leaves a closed gate.
+	// drained is signaled when the last call leaves a closed gate.
 	drained chan struct{}
 }
 
@@ -18,7 +18,7 @@ const gateClosed = 1 << 40
 
 func newGate() gate { return gate{drained: make(chan struct{}, 1)} }
 
-// enter tells whether the gate is open. If so, the caller has to call leave.
+// enter reports whether the gate is open. If so, the caller must call leave.
 func (g *gate) enter() bool {
 	if g.state.Add(1) >= gateClosed {
 		g.leave()
@@ -31,13 +31,12 @@ func (g *gate) leave() {
 	if g.state.Add(-1) == gateClosed {
 		select {
 		case g.drained <- struct{}{}:
-		default: // the value of an earlier call is still there
+		default: // an earlier signal is still pending
 		}
 	}
 }
 
-// close closes the gate and waits for all running calls. It returns false if the gate was
-// closed already.
+// close closes the gate and waits for all in-flight calls. It returns false if the gate was already closed.
 func (g *gate) close() bool {
 	for {
 		n := g.state.Load()

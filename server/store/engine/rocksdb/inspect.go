@@ -13,7 +13,7 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// Open verifies the database in a folder without changing it, and opens it.
+// Open verifies and opens the database in dir without modifying it.
 func (i Inspector) Open(dir string) (engine.Engine, error) {
 	o, err := i.withDefaults()
 	if err != nil {
@@ -33,8 +33,8 @@ func (i Inspector) Open(dir string) (engine.Engine, error) {
 	return e, nil
 }
 
-// stage fills work with links to the table files of a folder and with copies of its other
-// files. A missing folder counts as empty, as for a member.
+// stage fills workDir with symlinks to the SST files in dir and copies of its other files. A missing
+// directory is treated as empty, as it is by a member.
 func stage(dir, work string) error {
 	if err := os.MkdirAll(work, 0o700); err != nil {
 		return err
@@ -68,7 +68,7 @@ func copyFile(from, to string) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = src.Close() }() // only read from
+	defer func() { _ = src.Close() }() // the file was only read
 	dst, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err

@@ -19,8 +19,8 @@ import (
 // loadChunkBytes is the size of the chunks in which rows are passed to RocksDB.
 const loadChunkBytes = 256 << 10
 
-// Load writes table files without going through the memtables, and adds them in one step.
-// Each part has its own files and its own goroutine, since writing is most of the work.
+// Load writes SST files directly, bypassing the memtables, and ingests them in one step. Each part has its
+// own files and goroutine, because writing the files is most of the work.
 func (e *rocks) Load(s engine.Space, parts ...engine.Part) error {
 	if err := checkSpace(s); err != nil {
 		return fmt.Errorf("load: %w", err)
@@ -41,10 +41,10 @@ func (e *rocks) Load(s engine.Space, parts ...engine.Part) error {
 	return nil
 }
 
-// load is one call of Load.
+// bulkLoad is the state of one call to Load.
 type load struct {
 	loaders []*loader
-	// failed is set when a part has failed, so that the others end early.
+	// failed is set when a part fails, so that the other parts stop early.
 	failed atomic.Bool
 }
 
@@ -82,16 +82,16 @@ func (l *load) run(parts []engine.Part) error {
 	return takeError(text)
 }
 
-// loader writes the files of one part.
+// partLoader writes the SST files of one part.
 type loader struct {
 	load *load
 	c    unsafe.Pointer
-	// chunk has the rows that are passed on next, encoded as for a scan.
+	// chunk buffers the rows to pass to RocksDB next, in the same encoding as scan results.
 	chunk []byte
 }
 
-// errOtherPart ends a part after another part has failed.
-var errOtherPart = errors.New("another part of the rows failed")
+// errOtherPart stops a part after another part has failed.
+var errOtherPart = errors.New("canceled because another part of the load failed")
 
 func (l *loader) fill(rows engine.Part) error {
 	l.chunk = make([]byte, 0, loadChunkBytes)
@@ -118,14 +118,14 @@ func (l *loader) put(key, value []byte) error {
 	return nil
 }
 
-// write passes the chunk to RocksDB.
+// write passes the buffered chunk to RocksDB.
 func (l *loader) write() error {
 	if l.load.failed.Load() {
 		return errOtherPart
 	}
 	var text *C.char
 	C.ms_load_rows(l.c, chars(l.chunk), C.size_t(len(l.chunk)), &text)
-	if cap(l.chunk) > loadChunkBytes { // it had a single large row
+	if cap(l.chunk) > loadChunkBytes { // it held a single large row
 		l.chunk = make([]byte, 0, loadChunkBytes)
 	}
 	l.chunk = l.chunk[:0]

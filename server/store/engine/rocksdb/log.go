@@ -15,11 +15,11 @@ import (
 	"github.com/linxGnu/grocksdb"
 )
 
-// logTo makes a database that is opened with opts log its warnings to logger.
+// logTo configures opts so that the database logs its warnings to logger.
 func logTo(opts *grocksdb.Options, logger *slog.Logger) error {
 	c := (*C.rocksdb_options_t)(cPointer(opts))
 	if c == nil {
-		return errors.New("grocksdb's options have no field c")
+		return errors.New("grocksdb.Options has no field named c")
 	}
 	C.ms_log_to(c, C.uintptr_t(cgo.NewHandle(logger)))
 	return nil
@@ -34,7 +34,7 @@ func msLog(logger C.uintptr_t, isError C.int, text *C.char, n C.size_t) {
 		level = slog.LevelError
 	}
 	message := string(unsafe.Slice((*byte)(unsafe.Pointer(text)), n))
-	cgo.Handle(logger).Value().(*slog.Logger).Log(context.Background(), level, "RocksDB tells", "text", message)
+	cgo.Handle(logger).Value().(*slog.Logger).Log(context.Background(), level, "RocksDB log message", "text", message)
 }
 
 //export msLogDone

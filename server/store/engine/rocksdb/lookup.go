@@ -12,7 +12,7 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// lookup has the memory in which keys are passed to the shim and lengths returned.
+// lookup holds the reusable buffers in which keys are passed to the shim and value lengths are returned.
 type lookup struct {
 	keys   []byte
 	lens   []uint32
@@ -33,7 +33,7 @@ func (l *lookup) set(keys [][]byte) {
 	l.values = l.values[:len(keys)]
 }
 
-// walkKeys is the least number of keys for which get tries a walk first.
+// minIteratorKeys is the minimum number of keys for which get tries an iterator first.
 const walkKeys = 16
 
 // get sets values[i] to the value of keys[i], as Reader.GetMany does.
@@ -53,8 +53,8 @@ func (h *handle) get(s engine.Space, at view, keys, values [][]byte, mem *engine
 	return done + n, err
 }
 
-// find looks up each key by itself, and returns how many it has looked up. The values share an
-// allocation.
+// multiGet does a point lookup for each key and returns the number of keys that it looked up. The values
+// share one allocation.
 func (h *handle) find(l *lookup, s engine.Space, at view, keys, values [][]byte, mem *engine.Scratch) (done int, err error) {
 	l.set(keys)
 	var text *C.char
@@ -77,8 +77,8 @@ func (h *handle) find(l *lookup, s engine.Space, at view, keys, values [][]byte,
 	return len(lens), nil
 }
 
-// cutValues divides all among the values by their lengths, and returns the sum of these. A
-// value with a negative length does not exist.
+// splitValues slices all into values according to lens, and returns their total length. A negative length
+// means that the key does not exist.
 func cutValues(all []byte, lens []int64, values [][]byte) (sum int) {
 	for i, n := range lens {
 		if n < 0 {
@@ -92,15 +92,15 @@ func cutValues(all []byte, lens []int64, values [][]byte) (sum int) {
 }
 
 const (
-	// firstWalkBytes is the size of the first buffer for the values of a walk. The values that
-	// fit tell how large the next buffer has to be. It has at most maxWalkBytes, since whoever
-	// keeps one value keeps the whole buffer in memory.
+	// initialIteratorBufferBytes is the size of the first value buffer of getByIterator. The values that fit
+	// determine the size of the next buffer, up to maxIteratorBufferBytes, because retaining one value
+	// retains the whole buffer.
 	firstWalkBytes = 2 << 10
 	maxWalkBytes   = 1 << 20
 )
 
-// walk looks up keys with an iterator as long as they ascend and are close together, up to
-// engine.ManyBytes. It returns how many keys it has looked up, and the bytes of their values.
+// getByIterator looks up keys with an iterator as long as they are ascending and close together, up to
+// engine.MaxGetManyBytes. It returns the number of keys that it looked up and the total size of their values.
 func (h *handle) walk(l *lookup, s engine.Space, at view, keys, values [][]byte, mem *engine.Scratch) (done, bytes int, err error) {
 	size := firstWalkBytes
 	for done < len(keys) && bytes < engine.ManyBytes {
@@ -119,7 +119,7 @@ func (h *handle) walk(l *lookup, s engine.Space, at view, keys, values [][]byte,
 		if need == 0 {
 			break
 		}
-		// The rest probably has values like these. Add a sixteenth for larger ones.
+		// The remaining values are probably of similar size. Add 1/16 for larger ones.
 		each := max(used/max(n, 1), int(need))
 		size = max(int(need), min(maxWalkBytes, (len(keys)-done)*(each+each/16+1)))
 	}

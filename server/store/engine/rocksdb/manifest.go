@@ -16,21 +16,21 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// A manifest is RocksDB's list of its table files, in the format of its logs
-// (doc/log_format.txt there): blocks of 32 KiB of records
+// A manifest is RocksDB's list of its SST files. It uses RocksDB's log format (doc/log_format.txt in its
+// repository): 32 KiB blocks of records
 //
 //	masked CRC32C of type and payload 4 | length 2 | type 1 | payload    little endian
 //
-// that do not cross blocks; fewer than 7 bytes at a block's end are not used.
-// RocksDB takes a record that reaches beyond the end of the file for a torn tail:
-// it silently drops the record and everything behind it, and goes on with the files
-// that are left. So a single damaged length could make rows vanish.
+// that do not cross block boundaries; a remainder of fewer than 7 bytes in a block is unused. RocksDB treats
+// a record that extends beyond the end of the file as a torn tail: it silently drops that record and
+// everything after it, and continues with the remaining files. A single corrupt length field could therefore
+// make rows vanish.
 const (
 	manifestBlockBytes  = 32 << 10
 	manifestHeaderBytes = 7
-	// maxManifestBytes is more than RocksDB has ever let a manifest grow to.
+	// maxManifestBytes is larger than any manifest that RocksDB writes.
 	maxManifestBytes = 2 << 30
-	// manifestTypes are the types of records: whole, first, middle, last.
+	// manifestTypes is the number of record types: full, first, middle and last.
 	manifestTypes = 4
 )
 
@@ -39,8 +39,8 @@ var (
 	manifestName = regexp.MustCompile(`^MANIFEST-[0-9]{6,20}\n$`)
 )
 
-// checkManifest verifies the file CURRENT in a folder and the manifest that it names, since
-// RocksDB would not notice all damage. A folder without CURRENT is valid.
+// checkManifest verifies the CURRENT file in dir and the manifest that it names, because RocksDB does not
+// detect all corruption. A directory without CURRENT is valid.
 func checkManifest(dir string) error {
 	current := filepath.Join(dir, "CURRENT")
 	text, err := os.ReadFile(current)
@@ -56,32 +56,32 @@ func checkManifest(dir string) error {
 	name := filepath.Join(dir, string(text[:len(text)-1]))
 	f, err := os.Open(name)
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%w: %s names %s, which is not there", engine.ErrCorrupt, current, name)
+		return fmt.Errorf("%w: %s names %s, which does not exist", engine.ErrCorrupt, current, name)
 	}
 	if err != nil {
 		return err
 	}
-	defer func() { _ = f.Close() }() // it was only read from
+	defer func() { _ = f.Close() }() // the file was only read
 	info, err := f.Stat()
 	if err != nil {
 		return err
 	}
 	if info.Size() > maxManifestBytes {
-		return fmt.Errorf("%w: %s has %d bytes", engine.ErrCorrupt, name, info.Size())
+		return fmt.Errorf("%w: %s is too large: %d bytes", engine.ErrCorrupt, name, info.Size())
 	}
 	at, err := damagedRecord(f, info.Size())
 	if err != nil {
 		return fmt.Errorf("read %s: %w", name, err)
 	}
 	if at >= 0 {
-		return fmt.Errorf("%w: %s: offset %d: the record does not verify", engine.ErrCorrupt, name, at)
+		return fmt.Errorf("%w: %s: offset %d: invalid manifest record", engine.ErrCorrupt, name, at)
 	}
 	return nil
 }
 
-// damagedRecord returns the offset of the first record that does not verify and is no torn
-// tail, or a negative number if there is none. It has one block in memory at a time, since
-// manifests of earlier versions can have 1 GiB.
+// findCorruptRecord returns the offset of the first invalid record that is not a torn tail, or a negative
+// number if there is none. It reads one block at a time, because manifests written by earlier versions can
+// reach 1 GiB.
 func damagedRecord(manifest io.Reader, sizeBytes int64) (int64, error) {
 	buffer := make([]byte, manifestBlockBytes)
 	for begin := int64(0); begin < sizeBytes; begin += manifestBlockBytes {
@@ -97,7 +97,7 @@ func damagedRecord(manifest io.Reader, sizeBytes int64) (int64, error) {
 	return -1, nil
 }
 
-// damagedInBlock is damagedRecord for a single block. Only the last block can have a torn tail.
+// findCorruptRecordInBlock is findCorruptRecord for a single block. Only the last block can have a torn tail.
 func damagedInBlock(block []byte, isLast bool) int {
 	at := 0
 	for len(block)-at >= manifestHeaderBytes {
@@ -117,14 +117,14 @@ func damagedInBlock(block []byte, isLast bool) int {
 	return -1
 }
 
-// recordLength returns the length of the record at the start of a block's rest. ok is false
-// if the block has the whole record and it does not verify.
+// recordLength returns the length of the record at the start of block. ok is false if the record is complete
+// but invalid.
 func recordLength(block []byte) (n int, ok bool) {
 	n = manifestHeaderBytes + int(binary.LittleEndian.Uint16(block[4:]))
 	return n, n > len(block) || verifies(block, n)
 }
 
-// verifies tells whether a block's rest begins with a valid record of n bytes.
+// isValidRecord reports whether block starts with a valid record of n bytes.
 func verifies(block []byte, n int) bool {
 	if n > len(block) || block[6] == 0 || block[6] > manifestTypes {
 		return false
@@ -133,9 +133,8 @@ func verifies(block []byte, n int) bool {
 	return binary.LittleEndian.Uint32(block) == (sum>>15|sum<<17)+0xa282ead8
 }
 
-// tailIsDamaged tells whether a record that reaches beyond the end of the file is damaged rather
-// than torn. It is damaged if it verifies with one bit of its length flipped, or if a valid record
-// follows.
+// isCorruptTail reports whether a record that extends beyond the end of the file is corrupt rather than torn.
+// It is corrupt if flipping one bit of its length makes it valid, or if a valid record follows it.
 func tailIsDamaged(rest []byte) bool {
 	length := binary.LittleEndian.Uint16(rest[4:])
 	for bit := range 16 {

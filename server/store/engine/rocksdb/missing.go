@@ -8,24 +8,24 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// Built tells whether this program holds RocksDB.
+// Built reports whether this binary was built with RocksDB.
 const Built = false
 
 // Version returns "none", since this binary does not link RocksDB.
 func Version() string { return "none" }
 
-// Open returns an error, since this program has no RocksDB.
+// Open returns an error, because this binary was built without RocksDB.
 func (o Opener) Open(string) (engine.Engine, error) {
 	if _, err := o.withDefaults(); err != nil {
 		return nil, err
 	}
-	return nil, errors.New("this program was built without RocksDB: use the memory engine; " + HowToGet)
+	return nil, errors.New("this binary was built without RocksDB: use the memory engine; " + HowToGet)
 }
 
-// Open returns an error, since this program has no RocksDB.
+// Open returns an error, because this binary was built without RocksDB.
 func (i Inspector) Open(dir string) (engine.Engine, error) { return i.Opener.Open(dir) }
 
-// Budget has no use without RocksDB.
+// Budget is a stub in builds without RocksDB.
 type Budget struct{}
 
 // NewBudget returns an empty budget.

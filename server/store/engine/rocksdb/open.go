@@ -14,14 +14,14 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// Built tells whether this program holds RocksDB.
+// Built reports whether this binary was built with RocksDB.
 const Built = true
 
-// familyNames are the column families, which are part of the stored format. RocksDB
-// requires the default one, which has no rows. The spaces follow.
+// familyNames lists the column families, which are part of the on-disk format. RocksDB requires the default
+// column family, which stays empty. The others correspond to the spaces.
 var familyNames = [1 + engine.SpaceCount]string{"default", "meta", "revisions"}
 
-// Open opens the database in a folder, or creates one if the folder is empty.
+// Open opens the database in dir, or creates one if dir is empty.
 func (o Opener) Open(dir string) (engine.Engine, error) {
 	o, err := o.withDefaults()
 	if err != nil {
@@ -35,7 +35,7 @@ func (o Opener) Open(dir string) (engine.Engine, error) {
 	return e, nil
 }
 
-// open opens the database. Without compact, RocksDB does not rewrite table files by itself.
+// open opens the database. If autoCompact is false, automatic compactions are disabled.
 func (o Opener) open(dir string, compact bool) (*rocks, error) {
 	if err := prepareDir(dir); err != nil {
 		return nil, err
@@ -59,8 +59,7 @@ func (o Opener) open(dir string, compact bool) (*rocks, error) {
 	return e, nil
 }
 
-// openWith opens the database with its part of a budget that is divided into the given number
-// of parts.
+// openWith opens the database with one share of a budget that has the given number of shares.
 func (o Opener) openWith(dir string, compact bool, parts int, cache *grocksdb.Cache) (*rocks, error) {
 	part, p := o.part(parts)
 	s, err := newSettings(part, p, cache)
@@ -95,9 +94,8 @@ func (o Opener) openWith(dir string, compact bool, parts int, cache *grocksdb.Ca
 	return e, nil
 }
 
-// prepareDir makes the folder durable. It refuses a folder that has table files but not the
-// file CURRENT, which names the manifest: RocksDB would treat it as empty and begin a new
-// database over the old one.
+// prepareDir creates dir durably. It rejects a directory that has SST files but no CURRENT file, which names
+// the manifest: RocksDB would treat the directory as empty and create a new database over the old one.
 func prepareDir(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
@@ -115,31 +113,31 @@ func prepareDir(dir string) error {
 	}
 	tables, err := filepath.Glob(filepath.Join(dir, "*.sst"))
 	if err == nil && len(tables) > 0 {
-		err = fmt.Errorf("%w: %s is missing beside %d table files", engine.ErrCorrupt, current, len(tables))
+		err = fmt.Errorf("%w: %s is missing, but %d table files exist", engine.ErrCorrupt, current, len(tables))
 	}
 	return err
 }
 
-// openError explains an error of RocksDB.
+// openError translates an error from opening RocksDB.
 func openError(err error) error {
 	text := err.Error()
 	for _, sign := range []string{"While lock file", "lock hold by current process", "No locks available"} {
 		if strings.Contains(text, sign) {
-			return fmt.Errorf("another process has it open (%s)", text)
+			return fmt.Errorf("another process has the database open (%s)", text)
 		}
 	}
 	return wrapError(err)
 }
 
-// settings holds grocksdb's values for opening a database. RocksDB copies them.
+// settings holds the grocksdb option objects for opening a database. RocksDB copies them.
 type settings struct {
 	opts  *grocksdb.Options
 	table *grocksdb.BlockBasedTableOptions
 }
 
-// fixedOptions are options without a setter in grocksdb. Close need not flush, since the
-// raft log has the rows. Flushes run one after the other. With two at a time, the later one
-// could end first, and batches would become durable out of order.
+// fixedOptions holds options that have no setter in grocksdb. Close need not flush, because the Raft log has
+// the rows. Flushes run sequentially: with two at a time, the later one could finish first, and batches would
+// become durable out of order.
 const fixedOptions = "avoid_flush_during_shutdown=true;max_background_flushes=1"
 
 func newSettings(o Options, p pieces, cache *grocksdb.Cache) (*settings, error) {
@@ -160,17 +158,16 @@ func newSettings(o Options, p pieces, cache *grocksdb.Cache) (*settings, error) 
 	return s, nil
 }
 
-// blockBytes is the size of the blocks in which rows are compressed and read. With
-// RocksDB's default of 4 KiB, writing a million rows takes a quarter longer, and the
-// indexes need four times the memory.
+// blockBytes is the SST block size, the unit of compression and reads. With RocksDB's default of 4 KiB,
+// writing a million rows takes 25% longer and the indexes need four times the memory.
 const blockBytes = 16 << 10
 
 // tableFormatVersion is the newest SST format that RocksDB 7.8 reads. Later releases default to
 // newer formats, which would prevent a rollback to a binary that links an older RocksDB.
 const tableFormatVersion = 5
 
-// setTable keeps indexes and filters in the block cache, so that its size
-// bounds the memory of reads.
+// setTable sets the SST options. Indexes and filters are kept in the block cache, so that the cache size
+// limits the memory used by reads.
 func (s *settings) setTable(o Options, cache *grocksdb.Cache) {
 	s.table.SetBlockCache(cache)
 	s.table.SetCacheIndexAndFilterBlocks(true)
@@ -196,8 +193,8 @@ func (s *settings) setKnobs(o Options) {
 	s.opts.SetBytesPerSync(uint64(o.BytesPerSync))
 }
 
-// setJobs divides the background jobs as RocksDB does by itself: a quarter of them flush. An
-// engine has only one flush at a time (fixedOptions), but all engines share the threads.
+// setJobs divides the background jobs as RocksDB does by default, with a quarter for flushes. Each engine
+// runs only one flush at a time (see fixedOptions), but all engines share the thread pool.
 func (s *settings) setJobs(n int) {
 	flushes := max(n/4, 1)
 	s.opts.SetMaxBackgroundJobs(n)
@@ -207,13 +204,13 @@ func (s *settings) setJobs(n int) {
 	env.SetHighPriorityBackgroundThreads(flushes)
 }
 
-// manifestStepBytes is how much room RocksDB reserves for a manifest at a time. Each opening
-// begins a manifest, also on a nearly full volume. RocksDB's default is 4 MiB.
+// manifestPreallocationBytes is how much space RocksDB preallocates for a manifest at a time. Every open
+// starts a new manifest, even on a nearly full volume. RocksDB's default is 4 MiB.
 const manifestStepBytes = 64 << 10
 
-// newManifestBytes is the size at which RocksDB begins another manifest, which lists only the files
-// that are left. That is enough for 20,000 files. RocksDB's default is 1 GiB, which a small volume
-// does not have, and which each start would have to read.
+// manifestRolloverBytes is the size at which RocksDB starts a new manifest that lists only the live files. It
+// is enough for 20,000 files. RocksDB's default is 1 GiB, which does not fit on a small volume and would have
+// to be read at every start.
 const newManifestBytes = 4 << 20
 
 // setFixed sets the options that the contract of package engine depends on.

@@ -398,7 +398,7 @@ func TestWarningsReachTheLogger(t *testing.T) {
 	if _, err := (Opener{Logger: slog.New(slog.NewTextHandler(&out, nil))}).Open(dir); err == nil {
 		t.Fatal("a database without its table was opened")
 	}
-	if !strings.Contains(out.String(), "RocksDB tells") {
+	if !strings.Contains(out.String(), "RocksDB log message") {
 		t.Errorf("it logged %q", out.String())
 	}
 }

@@ -7,10 +7,10 @@ import (
 	"strings"
 )
 
-// Compression names how blocks of table files are compressed.
+// Compression is the compression algorithm for SST blocks.
 type Compression string
 
-// The compressions that RocksDB is built with.
+// These are the algorithms that RocksDB is built with.
 const (
 	None   Compression = "none"
 	Snappy Compression = "snappy"
@@ -20,38 +20,33 @@ const (
 
 var compressions = []Compression{None, Snappy, LZ4, ZSTD}
 
-// Options are the settings that adapt an engine to its container. Others are fixed in
-// open.go, since the contract of package engine depends on them. A member shows the options
-// as JSON.
+// Options holds the settings that size an engine for its container. The other RocksDB options are fixed in
+// open.go, because the contract of package engine depends on them. A member reports its Options as JSON.
 type Options struct {
-	// BlockCacheBytes bounds the cache of uncompressed blocks, indexes and
-	// filters of all spaces together.
+	// BlockCacheBytes limits the cache of uncompressed blocks, indexes and filters, across all spaces.
 	BlockCacheBytes int64 `json:"blockCacheBytes"`
-	// WriteBufferBytes is the size of the buffers in which the newest rows of a space stay
-	// in memory before they are written out. A space has up to MaxWriteBufferNumber of
-	// them; then writes wait.
+	// WriteBufferBytes is the size of a memtable, which holds the latest rows of a space until they are
+	// flushed. A space has up to MaxWriteBufferNumber memtables; beyond that, writes stall.
 	WriteBufferBytes     int64 `json:"writeBufferBytes"`
 	MaxWriteBufferNumber int   `json:"maxWriteBufferNumber"`
-	// MaxBackgroundJobs bounds the threads that flush and compact.
+	// MaxBackgroundJobs limits the number of flush and compaction threads.
 	MaxBackgroundJobs int `json:"maxBackgroundJobs"`
-	// BloomBitsPerKey is the size of the Bloom filters, which save reads of keys that do not
-	// exist; 0: no filters.
+	// BloomBitsPerKey is the size of the Bloom filters, which avoid reads for missing keys; 0 disables them.
 	BloomBitsPerKey int         `json:"bloomBitsPerKey"`
 	Compression     Compression `json:"compression"`
-	// Level0FileNumCompactionTrigger is how many files of flushed rows start a compaction.
-	// With Level0SlowdownWritesTrigger files writes are slowed down, and with
-	// Level0StopWritesTrigger files they wait.
+	// Level0FileNumCompactionTrigger is the number of level-0 files that triggers a compaction. Writes are
+	// slowed down at Level0SlowdownWritesTrigger files, and stall at Level0StopWritesTrigger files.
 	Level0FileNumCompactionTrigger int `json:"level0FileNumCompactionTrigger"`
 	Level0SlowdownWritesTrigger    int `json:"level0SlowdownWritesTrigger"`
 	Level0StopWritesTrigger        int `json:"level0StopWritesTrigger"`
-	// MaxOpenFiles bounds the open table files; -1 keeps all open.
+	// MaxOpenFiles limits the number of open SST files; -1 keeps all of them open.
 	MaxOpenFiles int `json:"maxOpenFiles"`
-	// BytesPerSync is how much of a file is written before the operating system is asked to
-	// write it to the disk; 0 means that it decides itself.
+	// BytesPerSync is how many bytes are written to a file before the OS is asked to write them back; 0
+	// leaves that to the OS.
 	BytesPerSync int64 `json:"bytesPerSync"`
 }
 
-// DefaultOptions fit a container of about 1 GiB.
+// DefaultOptions returns options suitable for a container with about 1 GiB of memory.
 func DefaultOptions() Options {
 	return Options{
 		BlockCacheBytes:                128 << 20,
@@ -68,7 +63,7 @@ func DefaultOptions() Options {
 	}
 }
 
-// Validate returns an error that names every invalid field, its value and the allowed ones.
+// Validate returns an error that lists every invalid field, with its value and the allowed values.
 func (o Options) Validate() error {
 	errs := []error{
 		within("BlockCacheBytes", o.BlockCacheBytes, 1<<20, 1<<44),
@@ -87,7 +82,7 @@ func (o Options) Validate() error {
 		errs = append(errs, within("MaxOpenFiles", int64(o.MaxOpenFiles), 64, 10_000_000))
 	}
 	if !slices.Contains(compressions, o.Compression) {
-		errs = append(errs, fmt.Errorf("rocksdb option Compression is %q; allowed are %s",
+		errs = append(errs, fmt.Errorf("rocksdb option Compression is %q; allowed values are %s",
 			o.Compression, listed(compressions)))
 	}
 	return errors.Join(errs...)
@@ -101,7 +96,7 @@ func within(field string, value, low, high int64) error {
 	if field == "MaxOpenFiles" {
 		allowed = "-1 and " + allowed
 	}
-	return fmt.Errorf("rocksdb option %s is %d; allowed are %s", field, value, allowed)
+	return fmt.Errorf("rocksdb option %s is %d; allowed values are %s", field, value, allowed)
 }
 
 func listed(cs []Compression) string {

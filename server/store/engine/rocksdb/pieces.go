@@ -2,37 +2,36 @@
 
 package rocksdb
 
-// pieces says how much RocksDB rewrites at a time. It removes the old files only when the
-// new ones are complete, so the volume needs that much room beside the data.
+// compactionSizes limits how much RocksDB rewrites at a time. RocksDB deletes the old files only when the new
+// ones are complete, so the volume needs that much space in addition to the data.
 type pieces struct {
-	// fileBytes is the approximate size of a table file. levelBytes is the size of the
-	// first level after the files of flushed rows. That level is rewritten as a whole.
+	// fileBytes is the target size of an SST file. levelBytes is the size of the base level (the first below
+	// level 0), which is rewritten as a whole.
 	fileBytes, levelBytes int64
-	// compactionBytes is how much a compaction of later levels reads at most.
+	// compactionBytes is the maximum input size of a compaction of the lower levels.
 	compactionBytes int64
-	// bufferBytes is the greatest size of a write buffer, which becomes a file.
-	// flushedBytes bounds all files of flushed rows, since a compaction rewrites them
-	// together. When it is reached, writes wait for that compaction.
+	// bufferBytes is the maximum size of a memtable, which becomes one level-0 file. level0Bytes limits the
+	// total size of the level-0 files, because one compaction rewrites them together. At that limit, writes
+	// stall until the compaction finishes.
 	bufferBytes, flushedBytes int64
-	// reserveBytes are left free for the log and for rows that are written meanwhile.
+	// reserveBytes is left free for the WAL and for concurrent writes.
 	reserveBytes int64
 }
 
 const (
-	// A compaction may use 1/pieceShare of the volume.
+	// A compaction may use 1/compactionVolumeDivisor of the volume.
 	pieceShare = 32
-	// minPieceBytes is the least size of a piece. Smaller ones would only mean more of
-	// them.
+	// minCompactionBytes is the lower bound for that limit. Smaller compactions would only be more numerous.
 	minPieceBytes = 2 << 20
 )
 
-// usual are RocksDB's defaults, for a volume that is large enough.
+// defaultCompactionSizes holds RocksDB's defaults, which apply on a large enough volume.
 var usual = pieces{
 	fileBytes: 64 << 20, levelBytes: 256 << 20, compactionBytes: 25 * 64 << 20,
 	bufferBytes: 64 << 30, flushedBytes: 1 << 50, reserveBytes: 64 << 20,
 }
 
-// piecesOn returns the pieces for a volume of this size, 0 if it is unknown.
+// compactionSizesFor returns the sizes for a volume of volumeBytes, which is 0 if unknown.
 func piecesOn(volumeBytes int64) pieces {
 	if volumeBytes == 0 {
 		return usual
@@ -48,12 +47,12 @@ func piecesOn(volumeBytes int64) pieces {
 	}
 }
 
-// arenaBlockBytes is by how much a memtable grows at a time, unless it is small. blocks.cc
-// knows such blocks by their size.
+// arenaBlockBytes is the unit in which a memtable grows, unless it is small. blocks.cc recognizes arena
+// blocks by this size.
 const arenaBlockBytes = 256 << 10
 
-// resizable returns the options that follow from the pieces. RocksDB takes new ones while it is
-// open.
+// dynamicOptions returns the RocksDB options derived from the sizes. They can be changed while the database
+// is open.
 func (p pieces) resizable(o Options) map[string]int64 {
 	buffer := min(o.WriteBufferBytes, p.bufferBytes)
 	files := p.flushedBytes / buffer

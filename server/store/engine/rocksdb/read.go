@@ -6,26 +6,26 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// getManyKeys is how many keys a GetMany looks up at most. Their values are in memory twice
-// for a moment, in RocksDB and here.
+// maxGetManyKeys is the maximum number of keys that one GetMany call looks up. Their values are briefly in
+// memory twice, in RocksDB and in Go.
 const getManyKeys = 4096
 
-// Get reads the newest version of a key.
+// Get reads the latest value of a key.
 func (e *rocks) Get(s engine.Space, key []byte) ([]byte, bool, error) {
 	return e.get(s, nil, key)
 }
 
-// GetMany reads several keys as of the same moment.
+// GetMany reads several keys from one consistent view.
 func (e *rocks) GetMany(s engine.Space, keys, values [][]byte, mem *engine.Scratch) (int, error) {
 	return e.getMany(s, nil, keys, values, mem)
 }
 
-// Scan reads rows as of the same moment, since an iterator does not see later writes.
+// Scan reads rows from one consistent view, because an iterator does not see later writes.
 func (e *rocks) Scan(s engine.Space, from, to []byte, fn func(key, value []byte) (bool, error)) error {
 	return e.scan(s, nil, from, to, fn)
 }
 
-// Snapshot returns a view of the newest state.
+// Snapshot returns a view of the current state.
 func (e *rocks) Snapshot() (engine.Snapshot, error) {
 	if !e.gate.enter() {
 		return nil, engine.ErrClosed
@@ -70,7 +70,7 @@ func (e *rocks) scan(s engine.Space, at view, from, to []byte, fn func(key, valu
 	sc := e.h.openScan(s, at, from, to)
 	defer sc.close()
 	return sc.each(func(key, value []byte) (bool, error) {
-		if e.closing.Load() { // Close waits, and fn may take its time
+		if e.closing.Load() { // Close is waiting, and fn may be slow
 			return false, engine.ErrClosed
 		}
 		return fn(key, value)
@@ -81,7 +81,7 @@ func (e *rocks) scan(s engine.Space, at view, from, to []byte, fn func(key, valu
 type snapshot struct {
 	e  *rocks
 	at view
-	// gate makes Close wait for running reads before it releases the snapshot.
+	// gate makes Close wait for in-flight reads before it releases the snapshot.
 	gate gate
 }
 
@@ -109,7 +109,7 @@ func (s *snapshot) Scan(sp engine.Space, from, to []byte, fn func(key, value []b
 	return s.e.scan(sp, s.at, from, to, fn)
 }
 
-// Close releases the snapshot, unless the engine has done so when it was closed.
+// Close releases the snapshot, unless closing the engine has already released it.
 func (s *snapshot) Close() error {
 	if !s.gate.close() {
 		return nil

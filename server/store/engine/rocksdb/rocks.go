@@ -13,25 +13,25 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// rocks implements engine.Engine.
+// rocksEngine implements engine.Engine.
 type rocks struct {
 	db  *grocksdb.DB
 	cfs []*grocksdb.ColumnFamilyHandle
 	h   handle
-	// budget is shared with the member's other engines. pieces says how much compactions
-	// rewrite at a time, and changes with the budget.
+	// budget is shared with the member's other engines. compactionSizes changes whenever the budget is
+	// divided.
 	budget *Budget
 	pieces atomic.Pointer[pieces]
-	// gate makes Close wait for running calls before it frees the database.
+	// gate makes Close wait for in-flight calls before it frees the database.
 	gate gate
-	// closing is set before the gate closes, so that defragmentations and scans end early.
+	// closing is set before the gate closes, so that defragmentation and scans stop early.
 	closing atomic.Bool
 	// Only Apply uses batch.
 	batch batchBuilder
 	sizes sizeCache
 
 	mu sync.Mutex
-	// snapshots are open; Close releases them. Guarded by mu.
+	// snapshots holds the open snapshots, which Close releases. It is guarded by mu.
 	snapshots map[*snapshot]struct{}
 }
 
@@ -49,7 +49,7 @@ func newRocks(db *grocksdb.DB, cfs []*grocksdb.ColumnFamilyHandle, w writers, p 
 	return e, nil
 }
 
-// Apply writes a batch in one call of RocksDB, without its write-ahead log.
+// Apply writes a batch with a single call into RocksDB, bypassing RocksDB's WAL.
 func (e *rocks) Apply(b *engine.Batch) error {
 	if !e.gate.enter() {
 		return engine.ErrClosed
@@ -67,7 +67,7 @@ func (e *rocks) Apply(b *engine.Batch) error {
 	return nil
 }
 
-// Flush writes the memtables of both spaces to table files as one step.
+// Flush atomically writes the memtables of both spaces to SST files.
 func (e *rocks) Flush() error {
 	if !e.gate.enter() {
 		return engine.ErrClosed
@@ -79,14 +79,14 @@ func (e *rocks) Flush() error {
 	return nil
 }
 
-// FlushCostBytes is 0: a flush writes the new rows only.
+// FlushCostBytes returns 0, because a flush writes only the new rows.
 func (e *rocks) FlushCostBytes() int64 { return 0 }
 
-// InMemory is false. RocksDB has a cache, but a row takes long to find there.
+// InMemory returns false. RocksDB has a block cache, but lookups in it are comparatively slow.
 func (e *rocks) InMemory() bool { return false }
 
-// Close waits for running calls, releases the snapshots and closes the database. It does
-// not flush: the raft log has the rows that were not flushed.
+// Close waits for in-flight calls, releases the snapshots and closes the database. It does not flush, because
+// the Raft log has the unflushed rows.
 func (e *rocks) Close() error {
 	if e.closing.Swap(true) {
 		return engine.ErrClosed
@@ -109,7 +109,7 @@ func (e *rocks) Close() error {
 
 func checkSpace(s engine.Space) error {
 	if s >= engine.SpaceCount {
-		return fmt.Errorf("space %d: there are %d", s, engine.SpaceCount)
+		return fmt.Errorf("invalid space %d: there are only %d spaces", s, engine.SpaceCount)
 	}
 	return nil
 }

@@ -38,8 +38,8 @@ using rocksdb::Slice;
 using rocksdb::Snapshot;
 using rocksdb::Status;
 
-// The handles of RocksDB's C interface are structs with one member (db/c.cc). These copies
-// must match them. Every test that opens a database would fail if they did not.
+// The handles of RocksDB's C API are structs with one member (db/c.cc). These copies must match them;
+// otherwise every test that opens a database would fail.
 struct rocksdb_t {
   DB* rep;
 };
@@ -56,15 +56,15 @@ extern "C" void msLogDone(uintptr_t logger);
 
 namespace {
 
-// kKeptBatch is the size up to which the memory of a batch is used again.
-constexpr size_t kKeptBatch = 1 << 20;
+// kMaxRetainedBatchBytes is the largest batch buffer that is reused.
+constexpr size_t kMaxRetainedBatchBytes = 1 << 20;
 
 void SetError(const Status& s, char** err) {
   if (!s.ok()) *err = strdup(s.ToString().c_str());
 }
 
-// At returns the options for reads. They ignore range tombstones, which are never written:
-// iterators that look for them drop the error of a damaged table file.
+// At returns the options for reading at a snapshot. Reads ignore range tombstones, which this engine
+// never writes, because iterators that check for them lose the error from a corrupt SST file.
 ReadOptions At(const void* snapshot) {
   ReadOptions o;
   o.ignore_range_deletions = true;
@@ -77,9 +77,9 @@ struct Values {
   std::vector<PinnableSlice> rows;
 };
 
-// Scan holds an iterator. An iterator keeps the table files that it began with even after a
-// compaction has replaced them, which can fill a small volume. So a scan of a snapshot opens a
-// new iterator from time to time.
+// Scan wraps an iterator. An iterator pins the SST files that it started with even after a compaction
+// has replaced them, which can fill a small volume. So a scan of a snapshot periodically reopens its
+// iterator.
 class Scan {
  public:
   Scan(DB* db, ColumnFamilyHandle* cf, const ReadOptions& o, const Slice& from, const char* to, size_t to_len)
@@ -93,14 +93,14 @@ class Scan {
   }
 
   rocksdb::Iterator* Next() {
-    if (options_.snapshot != nullptr && it_->Valid() && std::chrono::steady_clock::now() - opened_ > kOldest) {
+    if (options_.snapshot != nullptr && it_->Valid() && std::chrono::steady_clock::now() - opened_ > kMaxIteratorAge) {
       Open(it_->key().ToString());
     }
     return it_.get();
   }
 
  private:
-  static constexpr std::chrono::milliseconds kOldest{100};
+  static constexpr std::chrono::milliseconds kMaxIteratorAge{100};
 
   void Open(const Slice& from) {
     it_.reset(db_->NewIterator(options_, cf_));
@@ -122,7 +122,7 @@ struct Load {
   ~Load() {
     Finished();
     writer.reset();
-    for (const std::string& name : files) db->GetEnv()->DeleteFile(name);  // files that were added have moved
+    for (const std::string& name : files) db->GetEnv()->DeleteFile(name);  // ingested files were already moved
   }
 
   Status Add(const Slice& key, const Slice& value) {
@@ -135,19 +135,19 @@ struct Load {
     }
     bytes += key.size() + value.size();
     Status s = writer->Put(key, value);
-    // A file ends at the same size as in a compaction.
+    // Use the same file size as compactions.
     return s.ok() && bytes >= options.target_file_size_base ? Finish() : s;
   }
 
-  // Finish starts a thread that completes the open file and waits for the disk, while the
-  // next file is written. It returns the status of the file before.
+  // Finish starts a thread that completes and syncs the open file while the next file is written. It
+  // returns the status of the previous file.
   Status Finish() {
     const Status s = Finished();
     if (writer) finishing = std::async([w = std::move(writer)] { return w->Finish(); });
     return s;
   }
 
-  // Finished waits for that thread and returns its status.
+  // Finished waits for the thread that Finish started and returns its status.
   Status Finished() { return finishing.valid() ? finishing.get() : Status::OK(); }
 
   DB* const db;
@@ -155,7 +155,7 @@ struct Load {
   const size_t part;
   const rocksdb::Options options;
   std::vector<std::string> files;
-  std::string first, last;  // keys; ms_load_rows updates last at its end
+  std::string first, last;  // smallest and largest key; ms_load_rows updates last before it returns
   std::unique_ptr<rocksdb::SstFileWriter> writer;
   std::future<Status> finishing;
   uint64_t bytes = 0;
@@ -166,11 +166,12 @@ class GoLogger : public rocksdb::Logger {
   explicit GoLogger(uintptr_t logger) : Logger(rocksdb::WARN_LEVEL), logger_(logger) {}
   ~GoLogger() override { msLogDone(logger_); }
   rocksdb::Status Close() override { return Status::OK(); }
-  void LogHeader(const char*, va_list) override {}  // it would log all settings at each opening
+  void LogHeader(const char*, va_list) override {}  // would log all options on every open
   using Logger::Logv;
   void Logv(const rocksdb::InfoLogLevel level, const char* format, va_list ap) override {
     if (level < rocksdb::WARN_LEVEL || level > rocksdb::FATAL_LEVEL) return;
-    // Newer releases warn about this read-ahead estimate for every ingested file, so in each restore.
+    // Newer releases warn about this read-ahead estimate for every ingested file, and thus on every
+    // restore.
     if (strstr(format, "Tail prefetch size") != nullptr) return;
     char text[1024];
     const int n = vsnprintf(text, sizeof(text), format, ap);
@@ -182,22 +183,22 @@ class GoLogger : public rocksdb::Logger {
   const uintptr_t logger_;
 };
 
-uint64_t Room(DB* db) {
+uint64_t FreeSpace(DB* db) {
   uint64_t bytes = 0;
   return db->GetEnv()->GetFreeSpace(db->GetName(), &bytes).ok() ? bytes : UINT64_MAX;
 }
 
-// RoomWatch sets low when the volume has less room than reserve. It checks that as long as it
-// exists, and so often that a disk can write little between two checks.
-class RoomWatch {
+// FreeSpaceMonitor sets low when the volume's free space falls below reserve. It polls for as long as it
+// exists, often enough that little can be written between two checks.
+class FreeSpaceMonitor {
  public:
-  RoomWatch(DB* db, uint64_t reserve) : thread_([this, db, reserve] {
+  FreeSpaceMonitor(DB* db, uint64_t reserve) : thread_([this, db, reserve] {
     std::unique_lock<std::mutex> lock(mu_);
     while (!low && !wake_.wait_for(lock, std::chrono::milliseconds(5), [this] { return done_; })) {
-      low = Room(db) < reserve;
+      low = FreeSpace(db) < reserve;
     }
   }) {}
-  ~RoomWatch() {
+  ~FreeSpaceMonitor() {
     {
       std::lock_guard<std::mutex> lock(mu_);
       done_ = true;
@@ -212,24 +213,24 @@ class RoomWatch {
   std::mutex mu_;
   std::condition_variable wake_;
   bool done_ = false;
-  std::thread thread_;  // declared last, since it uses the others
+  std::thread thread_;  // declared last, because it uses the other members
 };
 
-// Writers keeps writes away while a compaction begins its flush. RocksDB before 8.1 lists the
-// column families that have unflushed rows before it stops writes. If a batch wrote the first
-// row of another one in between, the flush would tear that batch.
+// Writers blocks writes while a manual compaction starts its flush. RocksDB before 8.1 selects the
+// column families that have unflushed rows before it stops writes. If a batch wrote the first row of
+// another column family in between, the flush would persist only part of that batch.
 class Writers : public rocksdb::EventListener {
  public:
-  // Each write holds it.
+  // Every write holds mu.
   std::mutex mu;
 
-  // Compact calls compact, and keeps writes away until RocksDB itself has stopped them for the
-  // flush. It does not wait for the flush.
+  // Compact calls compact, and blocks writes until RocksDB itself has stopped them for the flush.
+  // Writes do not wait for the flush to finish.
   template <typename F>
   Status Compact(DB* db, F compact) {
     std::unique_lock<std::mutex> lock(mu);
-    // OnMemTableSealed needs a memtable that is not empty. The default column family has no
-    // rows, so that this deletes nothing.
+    // OnMemTableSealed fires only for a non-empty memtable. The default column family has no rows, so
+    // this deletes nothing.
     rocksdb::WriteOptions o;
     o.disableWAL = true;
     Status s = db->Delete(o, Slice());
@@ -240,21 +241,21 @@ class Writers : public rocksdb::EventListener {
     return s;
   }
 
-  // OnMemTableSealed is called by the thread that begins a flush, after it has stopped writes.
+  // OnMemTableSealed is called by the thread that starts a flush, after it has stopped writes.
   void OnMemTableSealed(const rocksdb::MemTableInfo&) override {
     if (stopped_ != nullptr && stopped_->owns_lock()) stopped_->unlock();
   }
 
  private:
-  // stopped_ is the lock of the call of Compact on this thread.
+  // stopped_ is the lock held by this thread's call to Compact.
   static thread_local std::unique_lock<std::mutex>* stopped_;
 };
 
 thread_local std::unique_lock<std::mutex>* Writers::stopped_ = nullptr;
 
-// FinalErrors makes an error that stops writes final, so that it stops the member. RocksDB would
-// recover by itself from a flush without room. After that, version 7.8 no longer waits for
-// flushes: it says that rows are durable before they are.
+// FinalErrors makes every error that stops writes fatal, so that it stops the member. RocksDB would
+// otherwise recover by itself from a flush that ran out of space. After such a recovery, version 7.8 no
+// longer waits for flushes, and reports rows as durable before they are.
 class FinalErrors : public rocksdb::EventListener {
  public:
   void OnBackgroundError(rocksdb::BackgroundErrorReason, Status* error) override {
@@ -281,13 +282,13 @@ Families FamiliesOf(rocksdb_column_family_handle_t** cfs, size_t n) {
 Status Flush(DB* db, const Families& families) {
   rocksdb::FlushOptions o;
   o.wait = true;
-  // Writes go on during a flush. If the memtables are full, this flush waits for the running
-  // one instead of making writes stall.
+  // Writes continue during a flush. If the memtables are full, this flush waits for the running one
+  // instead of stalling writes.
   o.allow_write_stall = false;
   return db->Flush(o, families);
 }
 
-// Flushing tells whether a flush is running or about to.
+// Flushing reports whether a flush is running or pending.
 bool Flushing(DB* db, const Families& families) {
   return std::any_of(families.begin(), families.end(), [db](ColumnFamilyHandle* cf) {
     uint64_t full = 0;
@@ -296,12 +297,11 @@ bool Flushing(DB* db, const Families& families) {
 }
 
 #ifdef __GLIBC__
-// BoundAllocator limits the unused memory that glibc's allocator keeps, for the whole process.
-// Goroutines call from many threads, and glibc gives threads several arenas, each of which
-// keeps the memory that was freed in it. That took twice the memory of the block cache. Buffers
-// of 128 KiB and more are mapped, so that they go back to the system when they are freed; glibc
-// would raise that limit by itself. This runs before there is a second thread, since a thread
-// keeps its arena.
+// BoundAllocator limits the unused memory that glibc's allocator retains, for the whole process.
+// Goroutines call in from many threads, and glibc spreads threads over several arenas, each of which
+// retains the memory freed in it. That used twice the size of the block cache. Buffers of 128 KiB or
+// more are mmapped, so that freeing them returns them to the OS; glibc would otherwise raise that
+// threshold dynamically. This runs before a second thread exists, because a thread keeps its arena.
 __attribute__((constructor)) void BoundAllocator() {
   mallopt(M_ARENA_MAX, 1);
   mallopt(M_MMAP_THRESHOLD, 128 << 10);
@@ -316,7 +316,7 @@ void ms_log_to(rocksdb_options_t* options, uintptr_t logger) {
   options->rep.info_log = std::make_shared<GoLogger>(logger);
 }
 
-void ms_outlive_full_volume(rocksdb_options_t* options) {
+void ms_tolerate_full_volume(rocksdb_options_t* options) {
   options->rep.sst_file_manager.reset(rocksdb::NewSstFileManager(options->rep.env));
   options->rep.listeners.push_back(std::make_shared<FinalErrors>());
 }
@@ -328,13 +328,14 @@ void* ms_writers(rocksdb_options_t* options) {
 }
 
 void ms_write(rocksdb_t* db, void* writers, const char* rep, size_t len, char** err) {
-  // New memory for a large batch costs more than to copy it. Most writes come one by one.
+  // Allocating memory for a large batch costs more than copying it, so one buffer is reused. Writes are
+  // rarely concurrent.
   static std::mutex mu;
-  static std::string kept;
+  static std::string retained;
   std::string copy;
   {
     std::lock_guard<std::mutex> lock(mu);
-    copy.swap(kept);
+    copy.swap(retained);
   }
   copy.assign(rep, len);
   rocksdb::WriteOptions o;
@@ -345,9 +346,9 @@ void ms_write(rocksdb_t* db, void* writers, const char* rep, size_t len, char** 
     SetError(db->rep->Write(o, &batch), err);
   }
   copy.swap(const_cast<std::string&>(batch.Data()));
-  if (copy.capacity() <= kKeptBatch) {
+  if (copy.capacity() <= kMaxRetainedBatchBytes) {
     std::lock_guard<std::mutex> lock(mu);
-    copy.swap(kept);
+    copy.swap(retained);
   }
 }
 
@@ -358,15 +359,16 @@ void ms_flush(rocksdb_t* db, rocksdb_column_family_handle_t** cfs, size_t n, cha
 int ms_compact(rocksdb_t* db, void* writers, rocksdb_column_family_handle_t** cfs, size_t n, size_t which,
                uint64_t reserve, char** err) {
   rocksdb::CompactRangeOptions o;
-  o.allow_write_stall = true;  // do not wait while writes are kept away
+  o.allow_write_stall = true;  // do not wait while writes are blocked
   o.exclusive_manual_compaction = false;
   o.bottommost_level_compaction = rocksdb::BottommostLevelCompaction::kForceOptimized;
   int end = MS_COMPACTED;
   Status s;
   {
-    RoomWatch watch(db->rep, reserve);
+    FreeSpaceMonitor watch(db->rep, reserve);
     o.canceled = &watch.low;
-    // Flushes one after the other do not use up the memtables, so that writes do not stall.
+    // Wait for a running flush first. Sequential flushes do not use up the memtables, so writes do not
+    // stall.
     const Families families = FamiliesOf(cfs, n);
     if (Flushing(db->rep, families)) s = Flush(db->rep, families);
     if (s.ok()) {
@@ -380,8 +382,8 @@ int ms_compact(rocksdb_t* db, void* writers, rocksdb_column_family_handle_t** cf
     SetError(s, err);
     return end;
   }
-  // A canceled compaction leaves its files until RocksDB next looks for obsolete files, which
-  // is hours later. It does so at once when deletions are turned off and on again.
+  // A canceled compaction leaves its files until RocksDB next scans for obsolete files, which is hours
+  // later. Disabling and re-enabling file deletions triggers that scan immediately.
   s = db->rep->DisableFileDeletions();
 #if ROCKSDB_MAJOR < 9
   if (s.ok()) s = db->rep->EnableFileDeletions(/*force=*/false);
@@ -392,11 +394,11 @@ int ms_compact(rocksdb_t* db, void* writers, rocksdb_column_family_handle_t** cf
   return end;
 }
 
-void ms_end_compactions(rocksdb_t* db) { db->rep->DisableManualCompaction(); }
+void ms_cancel_compactions(rocksdb_t* db) { db->rep->DisableManualCompaction(); }
 
-uint64_t ms_room(rocksdb_t* db) { return Room(db->rep); }
+uint64_t ms_free_space(rocksdb_t* db) { return FreeSpace(db->rep); }
 
-void ms_packing(rocksdb_t* db, rocksdb_column_family_handle_t* cf, uint64_t* rows, uint64_t* packed) {
+void ms_table_sizes(rocksdb_t* db, rocksdb_column_family_handle_t* cf, uint64_t* rows, uint64_t* packed) {
   constexpr uint64_t kSequenceBytes = 8;  // RocksDB appends them to every key
   rocksdb::TablePropertiesCollection tables;
   *rows = *packed = 0;
@@ -420,8 +422,8 @@ void ms_release(rocksdb_t* db, const void* snapshot) {
   db->rep->ReleaseSnapshot(static_cast<const Snapshot*>(snapshot));
 }
 
-// kGetKeys is how many keys are passed to MultiGet at a time. For more it would need so much
-// memory that the allocator maps it anew for each call.
+// kGetKeys is how many keys are passed to MultiGet at a time. With more, it would need so much memory
+// that the allocator would mmap it on every call.
 constexpr size_t kGetKeys = 64;
 
 void* ms_get(rocksdb_t* db, rocksdb_column_family_handle_t* cf, const void* snapshot,
@@ -429,10 +431,10 @@ void* ms_get(rocksdb_t* db, rocksdb_column_family_handle_t* cf, const void* snap
              char** err) {
   std::unique_ptr<Values> values(new Values);
   values->rows.resize(n);
-  std::unique_ptr<rocksdb::ManagedSnapshot> moment;
+  std::unique_ptr<rocksdb::ManagedSnapshot> temp_snapshot;
   if (snapshot == nullptr && n > kGetKeys) {
-    moment.reset(new rocksdb::ManagedSnapshot(db->rep));
-    snapshot = moment->snapshot();
+    temp_snapshot.reset(new rocksdb::ManagedSnapshot(db->rep));
+    snapshot = temp_snapshot->snapshot();
   }
   Slice slices[kGetKeys];
   Status statuses[kGetKeys];
@@ -470,17 +472,17 @@ void* ms_get(rocksdb_t* db, rocksdb_column_family_handle_t* cf, const void* snap
   return values.release();
 }
 
-// A walk steps over at most kSteps rows that are not wanted before it seeks. It ends when it
-// has needed kSeeks more seeks than it has found keys without one.
+// ms_walk steps over at most kSteps unwanted rows before it seeks. It gives up once it has needed
+// kSeeks more seeks than it has found keys without seeking.
 constexpr int kSteps = 3, kSeeks = 8;
 
 size_t ms_walk(rocksdb_t* db, rocksdb_column_family_handle_t* cf, const void* snapshot,
                const char* keys, const uint32_t* key_lens, size_t n, char* buf, size_t cap,
                int64_t* value_lens, size_t* need, char** err) {
   ReadOptions o = At(snapshot);
-  o.max_skippable_internal_keys = MS_LEAST_SKIPS;
+  o.max_skippable_internal_keys = MS_MIN_SKIPS;
   std::unique_ptr<rocksdb::Iterator> it(db->rep->NewIterator(o, cf->rep));
-  // After so many deleted rows the iterator stops, and a seek is faster.
+  // The iterator stops after skipping that many deleted rows; a seek is then faster.
   const auto stopped = [&it] { return !it->Valid() && it->status().IsIncomplete(); };
   *need = 0;
   Slice last;
@@ -505,7 +507,7 @@ size_t ms_walk(rocksdb_t* db, rocksdb_column_family_handle_t* cf, const void* sn
       it->Seek(key);
       seeks += 2;
     }
-    if (!it->Valid() && !it->status().ok() && !stopped()) {  // if it stops again, the key has no row
+    if (!it->Valid() && !it->status().ok() && !stopped()) {  // if it stops again, the key does not exist
       SetError(it->status(), err);
       return i;
     }
@@ -533,7 +535,7 @@ void ms_take(void* values, char* dst) {
 void* ms_scan_open(rocksdb_t* db, rocksdb_column_family_handle_t* cf, const void* snapshot,
                    const char* from, size_t from_len, const char* to, size_t to_len) {
   ReadOptions o = At(snapshot);
-  o.fill_cache = false;  // the scan of all rows at a start would fill the whole cache
+  o.fill_cache = false;  // the full scan at startup would flood the cache
   return new Scan(db->rep, cf->rep, o, Slice(from, from_len), to, to_len);
 }
 
@@ -588,21 +590,21 @@ void ms_load_end(void* l, char** err) {
 
 void ms_load_add(void** loads, size_t n, char** err) {
   std::vector<std::string> files;
-  const Load* before = nullptr;
+  const Load* previous = nullptr;
   for (size_t i = 0; i < n; i++) {
     const Load* load = static_cast<Load*>(loads[i]);
     if (load->files.empty()) continue;
-    if (before != nullptr && before->last >= load->first) {
+    if (previous != nullptr && previous->last >= load->first) {
       return SetError(Status::InvalidArgument("the parts do not ascend"), err);
     }
     files.insert(files.end(), load->files.begin(), load->files.end());
-    before = load;
+    previous = load;
   }
   if (files.empty()) return;
   rocksdb::IngestExternalFileOptions o;
   o.move_files = true;
-  o.write_global_seqno = false;  // an empty column family needs none, and the files stay as they were written
-  SetError(before->db->IngestExternalFile(before->cf, files, o), err);
+  o.write_global_seqno = false;  // an empty column family needs none, and the files stay unmodified
+  SetError(previous->db->IngestExternalFile(previous->cf, files, o), err);
 }
 
 void ms_load_close(void* l) { delete static_cast<Load*>(l); }

@@ -2,10 +2,10 @@
 
 package rocksdb
 
-// RocksDB is opened and configured through grocksdb. Rows are read and written through a
-// few functions of this package (shim.cc). The C interface of RocksDB 7.8 cannot flush
-// several column families in one step, which this engine needs to be safe in a crash. It
-// also takes several calls and copies for each row, where one call can serve many rows.
+// RocksDB is opened and configured through grocksdb, but rows are read and written through a small C++ shim
+// (shim.cc). The C API of RocksDB 7.8 cannot flush several column families atomically, which this engine
+// needs for crash safety. It also needs several cgo calls and copies per row, whereas one shim call can
+// handle many rows.
 
 // #cgo CXXFLAGS: -std=c++20 -O2
 // #include <stdlib.h>
@@ -34,44 +34,43 @@ func Version() string {
 	return C.GoString(text)
 }
 
-// handle has the C pointers of the database and its column families, for the shim.
+// handle holds the C pointers of the database and its column families, for use with the shim.
 type handle struct {
 	db *C.rocksdb_t
-	// cfs are the spaces, and the default column family at the end. A flush has to name all of
-	// them: RocksDB 7.8 aborts if a flush that waits for its turn has more column families than
-	// the next one.
+	// cfs holds the column families of the spaces, followed by the default one. A flush must include all of
+	// them: RocksDB 7.8 aborts if a queued flush has more column families than the next one.
 	cfs     [engine.SpaceCount + 1]*C.rocksdb_column_family_handle_t
 	writers writers
 }
 
-// writers keeps writes away while a compaction begins its flush.
+// writeBarrier blocks writes while a manual compaction starts its flush.
 type writers unsafe.Pointer
 
-// newWriters returns the writers of the database that is opened with opts next.
+// newWriteBarrier returns the write barrier of the database that is next opened with opts.
 func newWriters(opts *grocksdb.Options) (writers, error) {
 	c := (*C.rocksdb_options_t)(cPointer(opts))
 	if c == nil {
-		return nil, errors.New("grocksdb's options have no field c")
+		return nil, errors.New("grocksdb.Options has no field named c")
 	}
 	return writers(C.ms_writers(c)), nil
 }
 
-// newHandle reads the C pointers from private fields of grocksdb's values. The database is
-// still closed through grocksdb.
+// newHandle extracts the C pointers from unexported fields of the grocksdb objects. The database is still
+// closed through grocksdb.
 func newHandle(db *grocksdb.DB, cfs []*grocksdb.ColumnFamilyHandle, w writers) (h handle, err error) {
 	h.writers = w
 	if h.db = (*C.rocksdb_t)(cPointer(db)); h.db == nil {
-		return h, errors.New("grocksdb's database has no field c")
+		return h, errors.New("grocksdb.DB has no field named c")
 	}
 	for i, cf := range append(cfs[1:len(cfs):len(cfs)], cfs[0]) {
 		if h.cfs[i] = (*C.rocksdb_column_family_handle_t)(cPointer(cf)); h.cfs[i] == nil {
-			return h, errors.New("grocksdb's column family has no field c")
+			return h, errors.New("grocksdb.ColumnFamilyHandle has no field named c")
 		}
 	}
 	return h, nil
 }
 
-// cPointer returns the field c of a value of grocksdb, nil if there is none.
+// cPointer returns the field named c of a grocksdb object, or nil if there is none.
 func cPointer(v any) unsafe.Pointer {
 	f := reflect.ValueOf(v).Elem().FieldByName("c")
 	if !f.IsValid() || f.Kind() != reflect.Pointer {
@@ -80,10 +79,10 @@ func cPointer(v any) unsafe.Pointer {
 	return f.UnsafePointer()
 }
 
-// view is the state that a read sees: a snapshot, or the newest state if it is nil.
+// view is the state that a read sees: a snapshot, or the latest state if it is nil.
 type view unsafe.Pointer
 
-// takeError returns a Go error with a C text, and frees the text.
+// takeError converts a C error string to a Go error and frees the string.
 func takeError(text *C.char) error {
 	if text == nil {
 		return nil
@@ -122,13 +121,13 @@ func (h *handle) verify() error {
 	return takeError(text)
 }
 
-// compactionEnd is how a compaction ended.
+// compactionResult is the outcome of a manual compaction.
 type compactionEnd int
 
 const (
-	// compactionCanceled says that the volume had less room than the reserve.
+	// compactionCanceled means that the volume's free space fell below the reserve.
 	compactionCanceled compactionEnd = C.MS_CANCELED
-	// compactionRefused says that RocksDB found no room, now or for an earlier compaction.
+	// compactionRefused means that RocksDB ran out of space, in this or an earlier compaction.
 	compactionRefused compactionEnd = C.MS_REFUSED
 )
 
@@ -139,15 +138,15 @@ func (h *handle) compact(s engine.Space, reserve int64) (compactionEnd, error) {
 	return compactionEnd(end), takeError(text)
 }
 
-func (h *handle) endCompactions() { C.ms_end_compactions(h.db) }
+func (h *handle) endCompactions() { C.ms_cancel_compactions(h.db) }
 
-// room is the free space of the volume in bytes.
-func (h *handle) room() int64 { return int64(min(uint64(C.ms_room(h.db)), math.MaxInt64)) }
+// freeBytes returns the free space of the volume.
+func (h *handle) room() int64 { return int64(min(uint64(C.ms_free_space(h.db)), math.MaxInt64)) }
 
-// packing is how many bytes of table files a byte of rows needs in a space.
+// compressionRatio returns the ratio of SST file size to row size in a space.
 func (h *handle) packing(s engine.Space) float64 {
 	var rows, packed C.uint64_t
-	C.ms_packing(h.db, h.cfs[s], &rows, &packed)
+	C.ms_table_sizes(h.db, h.cfs[s], &rows, &packed)
 	if rows == 0 {
 		return 1
 	}
@@ -157,18 +156,17 @@ func (h *handle) packing(s engine.Space) float64 {
 func (h *handle) snapshot() view  { return view(C.ms_snapshot(h.db)) }
 func (h *handle) release(at view) { C.ms_release(h.db, unsafe.Pointer(at)) }
 
-// scan reads rows in chunks of one call each.
+// scan reads rows in chunks, with one cgo call per chunk.
 type scan struct {
 	c   unsafe.Pointer
 	buf *[]byte
 }
 
 const (
-	// scanBufferBytes is the size of the buffer for a chunk of a scan. A longer row gets a
-	// buffer of its own.
+	// scanBufferBytes is the size of a scan's chunk buffer. A larger row gets its own buffer.
 	scanBufferBytes = 64 << 10
-	// A scan reads chunks of firstChunkRows rows at first, since many scans stop early, and
-	// then larger ones, up to maxChunkRows.
+	// A scan starts with chunks of firstChunkRows rows, because many scans stop early, and grows them up to
+	// maxChunkRows.
 	firstChunkRows, maxChunkRows = 8, 1024
 
 	rowHeaderBytes = 8
@@ -226,7 +224,7 @@ func cutRow(b []byte) (key, value, rest []byte) {
 	return b[rowHeaderBytes:k:k], b[k:v:v], b[v:]
 }
 
-// scan reads the newest rows from <= key < to.
+// scan reads the latest rows in [from, to).
 func (h *handle) scan(s engine.Space, from, to []byte, fn func(key, value []byte) (bool, error)) error {
 	sc := h.openScan(s, nil, from, to)
 	defer sc.close()

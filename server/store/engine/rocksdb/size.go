@@ -10,35 +10,34 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// measured are RocksDB's figures about its size.
+// sizeStats holds the size statistics that RocksDB reports.
 type measured struct {
-	// tableBytes and memoryBytes are the sizes of the table files and of the memtables.
+	// tableBytes and memoryBytes are the sizes of the SST files and of the memtables.
 	tableBytes, memoryBytes int64
-	// otherBytes is the size of everything but revisions.
+	// otherBytes is the size of everything except the Revisions space.
 	otherBytes int64
-	// packing is the ratio of the size of the table files to the size of the revisions in
-	// them. Compression makes it less than 1.
+	// compressionRatio is the size of the SST files divided by the size of the revisions in them. It is less
+	// than 1 if the data compresses.
 	packing float64
-	// roomBytes is the free space of the volume, reserveBytes the part that is not for
-	// rows.
+	// freeBytes is the free space of the volume, and reserveBytes is the part of it that rows must not use.
 	roomBytes, reserveBytes int64
 }
 
-// holding returns the size if rowBytes of revisions are in use. RocksDB cannot tell that,
-// since it counts a deleted row until a compaction removes it.
+// toSize returns the engine size, given rowBytes of live revisions. RocksDB does not know that number,
+// because it counts a deleted row until a compaction removes it.
 func (m measured) holding(rowBytes int64) engine.Size {
 	total := m.tableBytes + m.memoryBytes
 	return engine.Size{
 		TotalBytes: total,
 		UsedBytes:  min(total, m.otherBytes+int64(float64(rowBytes)*m.packing)),
-		// A written byte takes room three times: in the raft log, in a table file, and in
-		// another one when that is compacted. The memtables are still to be written.
+		// A written byte occupies space three times: in the WAL, in an SST file, and in another SST file
+		// during compaction. The memtables have yet to be written.
 		SpareBytes: max(m.roomBytes-m.memoryBytes-m.reserveBytes, 0) / 3,
 	}
 }
 
-// sizeCache keeps the last measured size and adds what was written since. Measuring takes
-// a lock of RocksDB, which is too slow for every request.
+// sizeCache caches the last measured size and adds the bytes written since. Measuring takes a RocksDB lock,
+// which is too slow to do on every request.
 type sizeCache struct {
 	measure func(last measured) measured
 	now     func() time.Time
@@ -46,12 +45,12 @@ type sizeCache struct {
 	added atomic.Int64
 
 	mu sync.Mutex
-	// last and at are the last measurement and its time. Guarded by mu.
+	// last and measuredAt are the last measurement and its time. They are guarded by mu.
 	last measured
 	at   time.Time
 }
 
-// sizeAge is how long a measurement is used.
+// sizeCacheTTL is how long a measurement is reused.
 const sizeAge = time.Second
 
 func (c *sizeCache) get() measured {
@@ -63,18 +62,18 @@ func (c *sizeCache) get() measured {
 	}
 	m, added := c.last, c.added.Load()
 	m.memoryBytes += added
-	m.roomBytes -= added // the raft log has taken as much
+	m.roomBytes -= added // the WAL has grown by the same amount
 	return m
 }
 
-// expire makes the next get measure.
+// expire forces the next get to measure again.
 func (c *sizeCache) expire() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.at = time.Time{}
 }
 
-// Size returns the size of table files and memtables, from at most a second ago.
+// Size returns the size of the SST files and memtables, measured at most a second ago.
 func (e *rocks) Size(rowBytes int64) engine.Size {
 	if !e.gate.enter() {
 		return engine.Size{}
@@ -87,7 +86,7 @@ func (e *rocks) measure(last measured) measured {
 	m := measured{packing: last.packing, roomBytes: e.h.room(), reserveBytes: e.pieces.Load().reserveBytes}
 	for i, cf := range e.cfs {
 		property := func(name string) int64 {
-			n, _ := e.db.GetIntPropertyCF("rocksdb."+name, cf) // 0 where there is none
+			n, _ := e.db.GetIntPropertyCF("rocksdb."+name, cf) // 0 if the property is unavailable
 			return int64(n)
 		}
 		memory := property("cur-size-all-mem-tables")
@@ -97,8 +96,7 @@ func (e *rocks) measure(last measured) measured {
 			m.otherBytes += property("estimate-live-data-size") + memory
 		}
 	}
-	// packing reads properties of all table files, which takes a while if there are
-	// thousands.
+	// compressionRatio reads the properties of all SST files, which is slow if there are thousands.
 	if change := m.tableBytes - last.tableBytes; m.packing == 0 || max(change, -change) > last.tableBytes/10 {
 		m.packing = e.h.packing(engine.Revisions)
 	}

@@ -26,14 +26,14 @@ struct rocksdb_column_family_handle_t {
 
 namespace {
 
-// Looks counts the rows that iterators of this thread look at, deleted ones included.
-class Looks {
+// ExaminedRows counts the rows that this thread's iterators examine, including deleted rows.
+class ExaminedRows {
  public:
-  Looks() : level_(rocksdb::GetPerfLevel()) {
+  ExaminedRows() : level_(rocksdb::GetPerfLevel()) {
     rocksdb::SetPerfLevel(rocksdb::PerfLevel::kEnableCount);
     before_ = Now();
   }
-  ~Looks() { rocksdb::SetPerfLevel(level_); }
+  ~ExaminedRows() { rocksdb::SetPerfLevel(level_); }
   uint64_t Count() const { return Now() - before_; }
 
  private:
@@ -45,7 +45,7 @@ class Looks {
   uint64_t before_;
 };
 
-void Return(const Slice& key, char** next, size_t* next_len) {
+void CopyResumeKey(const Slice& key, char** next, size_t* next_len) {
   *next = static_cast<char*>(malloc(key.size() + 1));
   memcpy(*next, key.data(), key.size());
   *next_len = key.size();
@@ -56,14 +56,14 @@ void Return(const Slice& key, char** next, size_t* next_len) {
 size_t ms_scan_step(rocksdb_t* db, rocksdb_column_family_handle_t* cf, const char* from, size_t from_len,
                     const char* to, size_t to_len, char* buf, size_t cap, size_t* looks, size_t* need,
                     char** next, size_t* next_len, char** err) {
-  const uint64_t most = std::max<uint64_t>(*looks, 1);
+  const uint64_t max_rows = std::max<uint64_t>(*looks, 1);
   rocksdb::ReadOptions o;
   o.ignore_range_deletions = true;  // see At in shim.cc
   o.fill_cache = false;
-  o.max_skippable_internal_keys = std::max<uint64_t>(most, MS_LEAST_SKIPS);
+  o.max_skippable_internal_keys = std::max<uint64_t>(max_rows, MS_MIN_SKIPS);
   const Slice bound(to, to_len);
   if (to != nullptr) o.iterate_upper_bound = &bound;
-  const Looks looked;
+  const ExaminedRows examined;
   const std::unique_ptr<rocksdb::Iterator> it(db->rep->NewIterator(o, cf->rep));
   size_t rows = 0;
   *need = 0;
@@ -72,8 +72,8 @@ size_t ms_scan_step(rocksdb_t* db, rocksdb_column_family_handle_t* cf, const cha
     const uint32_t lens[2] = {static_cast<uint32_t>(key.size()), static_cast<uint32_t>(value.size())};
     const size_t size = sizeof(lens) + key.size() + value.size();
     if (size > cap) *need = size;
-    if (size > cap || looked.Count() >= most) {
-      Return(key, next, next_len);
+    if (size > cap || examined.Count() >= max_rows) {
+      CopyResumeKey(key, next, next_len);
       break;
     }
     memcpy(buf, lens, sizeof(lens));
@@ -82,12 +82,12 @@ size_t ms_scan_step(rocksdb_t* db, rocksdb_column_family_handle_t* cf, const cha
     buf += size;
     cap -= size;
   }
-  *looks = looked.Count();
+  *looks = examined.Count();
   const rocksdb::Status s = it->status();
-  if (s.IsIncomplete()) {  // it has stepped over as many deleted rows as it may
+  if (s.IsIncomplete()) {  // the iterator reached its limit of skipped deleted rows
     std::string at;
     const rocksdb::Status known = it->GetProperty("rocksdb.iterator.internal-key", &at);
-    if (known.ok()) Return(at, next, next_len);
+    if (known.ok()) CopyResumeKey(at, next, next_len);
     else *err = strdup(known.ToString().c_str());
   } else if (!s.ok()) {
     *err = strdup(s.ToString().c_str());

@@ -12,8 +12,8 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// ScanStep is one step of a scan. RocksDB steps over deleted rows until a compaction of their
-// table files, which takes as long as reading them.
+// ScanStep implements engine.Engine. RocksDB has to skip over deleted rows until their SST files are
+// compacted, which costs as much as reading them.
 func (e *rocks) ScanStep(s engine.Space, from, to []byte, maxRows int, fn func(key, value []byte) error) (next []byte, err error) {
 	if err := checkSpace(s); err != nil {
 		return nil, err
@@ -51,16 +51,16 @@ func (e *rocks) ScanStep(s engine.Space, from, to []byte, maxRows int, fn func(k
 	}
 }
 
-// scanned is the result of a call of scanStep.
+// scanStepResult is the result of one call to scanStep.
 type scanned struct {
 	rows int
-	// next is the key to go on with, nil at the end. need is the size of its row if that did not
-	// fit into the buffer, and otherwise 0.
+	// next is the key to resume from, or nil at the end. neededBytes is the size of its row if that did not
+	// fit in the buffer, and 0 otherwise.
 	next []byte
 	need int
 }
 
-// scanStep reads rows to buf, and returns how many it has looked at.
+// scanStep reads rows into buf and also returns the number of rows that it examined.
 func (h *handle) scanStep(s engine.Space, from, to, buf []byte, maxLooks int) (r scanned, looked int, err error) {
 	toChars := chars(to)
 	if to == nil {

@@ -8,14 +8,14 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// RocksDB's own form of a write batch (db/write_batch.cc), little endian:
+// RocksDB's write batch encoding (db/write_batch.cc), little endian:
 //
 //	batch  = sequence (8, set by RocksDB) | operations (4) | operation*
 //	put    = tagPut    | column family varint | key | value
 //	delete = tagDelete | column family varint | key
 //
-// where keys and values follow their lengths as varints. Since it is built here, a batch
-// needs one call of RocksDB instead of one for each operation.
+// Keys and values are prefixed with their lengths as varints. Building the encoding in Go takes one cgo call
+// per batch instead of one per operation.
 const (
 	tagDelete = 0x4
 	tagPut    = 0x5
@@ -23,22 +23,22 @@ const (
 	batchHeaderBytes = 12
 )
 
-// batchBuilder builds write batches in memory that it keeps.
+// batchBuilder encodes write batches into a reused buffer.
 type batchBuilder struct {
 	rep []byte
 	// ops counts the operations in rep.
 	ops uint32
-	// families are the numbers of the spaces' column families.
+	// families holds the column family ID of each space.
 	families [engine.SpaceCount]uint32
 }
 
-// rowReader reads the rows of the database for a builder.
+// rowReader gives a batchBuilder read access to the database.
 type rowReader interface {
-	// scan reads the newest rows.
+	// scan reads the latest rows.
 	scan(s engine.Space, from, to []byte, fn func(key, value []byte) (bool, error)) error
 }
 
-// build encodes a batch. It must be written before rows change again.
+// build encodes a batch. The result must be written before any other write.
 func (w *batchBuilder) build(b *engine.Batch, rows rowReader) ([]byte, error) {
 	w.rep, w.ops = append(w.rep[:0], make([]byte, batchHeaderBytes)...), 0
 	i := 0
@@ -61,11 +61,11 @@ func (w *batchBuilder) build(b *engine.Batch, rows rowReader) ([]byte, error) {
 	return w.rep, err
 }
 
-// deleteRange adds operation i of the batch, a range delete, row by row. RocksDB's range
-// tombstones would make every read of their space slower until a compaction removes them.
-// Also, iterators of 7.8 that look for range tombstones end without an error when the next
-// table file is damaged (https://github.com/facebook/rocksdb/pull/11782). So none are
-// written, and iterators ignore them; see At in shim.cc.
+// deleteRange encodes operation i of the batch, a range delete, as point deletes. RocksDB's range tombstones
+// would slow down every read of their space until a compaction removes them. In addition, RocksDB 7.8
+// iterators that check for range tombstones stop without an error if the next SST file is corrupt
+// (https://github.com/facebook/rocksdb/pull/11782). So this engine writes no range tombstones, and its
+// iterators ignore them; see At in shim.cc.
 func (w *batchBuilder) deleteRange(b *engine.Batch, i int, op engine.Op, rows rowReader) error {
 	one := func(key, _ []byte) (bool, error) {
 		w.add(tagDelete, op.Space, key)
@@ -77,8 +77,7 @@ func (w *batchBuilder) deleteRange(b *engine.Batch, i int, op engine.Op, rows ro
 	return putsBefore(b, i, op, one)
 }
 
-// putsBefore calls fn for the rows that the batch puts into the range of op
-// before operation i.
+// putsBefore calls fn for each row in op's range that the batch puts before operation i.
 func putsBefore(b *engine.Batch, i int, op engine.Op, fn func(key, value []byte) (bool, error)) error {
 	return b.Each(func(p engine.Op) error {
 		i--
@@ -101,7 +100,7 @@ func (w *batchBuilder) add(tag byte, s engine.Space, parts ...[]byte) {
 	}
 }
 
-// shrink frees the memory of an unusually large batch.
+// shrink releases the buffer after an unusually large batch.
 func (w *batchBuilder) shrink() {
 	if cap(w.rep) > keptBatchBytes {
 		w.rep = nil
