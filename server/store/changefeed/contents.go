@@ -17,7 +17,7 @@ import (
 	"metastore.io/metastore/server/store/lease"
 )
 
-// unknownTTLSeconds is the time to live of a lease that had ended when its keys were read.
+// unknownTTLSeconds is the TTL given to a lease that had already expired when its keys were read.
 const unknownTTLSeconds = 60
 
 // Contents replays the responses of Read and keeps the newest row of each key. Its memory does not grow with the
@@ -27,7 +27,7 @@ const unknownTTLSeconds = 60
 type Contents struct {
 	Cursor
 	o ContentsOptions
-	// generations holds the current generation of each wanted keyspace, by origin.
+	// generations holds the current generation of each selected keyspace, by origin.
 	generations    map[uint32]*generation
 	lastGeneration uint32
 	// byKey holds the rows of all keyspaces, in the format described in record.go.
@@ -35,29 +35,31 @@ type Contents struct {
 	// compacted is the result of the last compaction of byKey. dirty is set if byKey has changed since.
 	compacted *spool
 	dirty     bool
-	// byRevision holds the rows of the last call of Parts.
+	// byRevision holds the rows of the last call to Export.
 	byRevision sorter
 }
 
-// ContentsOptions say what Contents keeps.
+// ContentsOptions configures what Contents retains.
 type ContentsOptions struct {
-	// Wanted tells whether the keys of a keyspace are kept; nil keeps all keyspaces.
+	// Filter reports whether to retain the keys of a keyspace. If it is nil, all keyspaces are retained.
 	Wanted func(origin uint32) bool
-	// Dir is the directory for temporary files; the system's if empty. Small contents need no files.
+	// Dir is the directory for temporary files, or empty for the system default. Small contents need no
+	// files.
 	Dir string
-	// SizesOnly keeps only a hash of each key and the size of its row. Parts must not be called.
+	// SizesOnly retains only a hash of each key and the size of its row. Export must not be called.
 	SizesOnly bool
 }
 
-// generation is a keyspace from the point where its changes last began. Dropping a generation discards its rows
-// without touching them: the next compaction skips the IDs that it does not know.
+// generation holds a keyspace's rows since its change stream last restarted. Dropping a generation discards
+// its rows without touching them: the next compaction skips unknown generation IDs.
 type generation struct {
 	id uint32
-	// start is the offset of the generation's records in Contents.compacted. keys and rowBytes measure them.
+	// start is the offset of the generation's records in Contents.compacted. keys and rowBytes are their
+	// count and size.
 	start, keys, rowBytes int64
 }
 
-// NewContents returns empty contents. The caller must close them.
+// NewContents returns an empty Contents. The caller must close it.
 func NewContents(o ContentsOptions) *Contents {
 	empty := sorter{dir: o.Dir, bufferBytes: sortBufferBytes}
 	return &Contents{o: o, generations: map[uint32]*generation{}, byKey: empty, compacted: &spool{}, byRevision: empty}
@@ -66,7 +68,7 @@ func NewContents(o ContentsOptions) *Contents {
 // Close releases the buffers and temporary files.
 func (c *Contents) Close() error { return errors.Join(c.byKey.close(), c.byRevision.close()) }
 
-// Add takes the next answer.
+// Add applies the next response.
 func (c *Contents) Add(r *metastorepb.ChangesResponse) error {
 	if r.ClusterId != c.ClusterID {
 		clear(c.generations)
@@ -88,8 +90,8 @@ func (c *Contents) Add(r *metastorepb.ChangesResponse) error {
 	return nil
 }
 
-// AddUpTo takes from the next answer only the keys of one keyspace, up to a revision. It tells whether that
-// revision is reached. The keyspace must not begin anew before.
+// AddUpTo applies only one keyspace's rows from the next response, up to revision rev, and reports whether
+// rev was reached. The keyspace's change stream must not restart before rev.
 func (c *Contents) AddUpTo(r *metastorepb.ChangesResponse, origin uint32, rev int64) (reached bool, err error) {
 	k := c.Get(origin)
 	for _, changed := range r.Keyspaces {
@@ -97,7 +99,7 @@ func (c *Contents) AddUpTo(r *metastorepb.ChangesResponse, origin uint32, rev in
 			continue
 		}
 		if Begins(changed) || changed.AfterRevision != k.Position.Revision {
-			return false, fmt.Errorf("%w: they end at revision %d", ErrDamaged, k.Position.Revision)
+			return false, fmt.Errorf("%w: the changes end at revision %d", ErrDamaged, k.Position.Revision)
 		}
 		k.Position = proto.CloneOf(k.Position)
 		k.Position.Revision = min(changed.GetPosition().GetRevision(), rev)
@@ -106,14 +108,15 @@ func (c *Contents) AddUpTo(r *metastorepb.ChangesResponse, origin uint32, rev in
 	return k.Position.Revision == rev, err
 }
 
-// Size returns the number of keys of a keyspace, and the length of their rows.
+// Size returns the number of keys in a keyspace and the total size of their rows.
 func (c *Contents) Size(origin uint32) (keys, rowBytes int64, err error) {
 	g, err := c.compactedGeneration(origin)
 	return g.keys, g.rowBytes, err
 }
 
-// Parts returns a keyspace that is Whole, as etcdfile writes it. It has no history, and only the leases that have
-// keys. Its Rows can be called repeatedly, until the next call of Parts or Close.
+// Export returns a complete keyspace in the form that package etcdsnap writes. It has no history, and only
+// the leases that have keys. Its Rows function can be called repeatedly, until the next call to Export or
+// Close.
 func (c *Contents) Parts(origin uint32) (p etcdsnap.Parts, err error) {
 	k := c.Get(origin)
 	d := k.Description
@@ -137,7 +140,7 @@ func (c *Contents) Parts(origin uint32) (p etcdsnap.Parts, err error) {
 	return p, nil
 }
 
-// compactionSlack is by how many sort buffers byKey may exceed twice its compacted size.
+// compactionSlack is the number of sort buffers by which byKey may exceed twice its compacted size.
 const compactionSlack = 4
 
 func (c *Contents) addRows(changed *metastorepb.KeyspaceChanges, upTo int64) error {
@@ -238,7 +241,7 @@ func decodeAll[M any, P interface {
 	for _, b := range encoded {
 		m := P(new(M))
 		if err := proto.Unmarshal(b, m); err != nil {
-			return nil, fmt.Errorf("%w: a user or a role: %w", ErrDamaged, err)
+			return nil, fmt.Errorf("%w: decode a user or role: %w", ErrDamaged, err)
 		}
 		all = append(all, m)
 	}

@@ -11,29 +11,30 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// Cursor follows the answers of Read, without their rows. The zero value knows no keyspace.
+// Cursor tracks the positions in the responses of Read, ignoring their rows. The zero value tracks no
+// keyspaces.
 type Cursor struct {
 	ClusterID uint64
 	keyspaces map[uint32]*Keyspace
-	// lacking counts the keyspaces that are not Whole.
+	// incomplete is the number of keyspaces that are not Complete.
 	lacking int
 }
 
-// Keyspace is what a Cursor knows of a keyspace. Its messages are replaced, and never changed.
+// Keyspace is a Cursor's state for one keyspace. Its protobuf messages are replaced, never modified.
 type Keyspace struct {
 	Position *metastorepb.ChangesPosition
-	// Description is nil until an answer has brought it.
+	// Description is nil until a response has included it.
 	Description *metastorepb.KeyspaceDescription
-	// Whole says that the answers so far hold all keys.
+	// Complete is true if the responses so far contain all of the keyspace's keys.
 	Whole bool
 }
 
-// Resume adds a keyspace that an earlier cursor has followed.
+// Resume adds a keyspace at the position that an earlier cursor had reached.
 func (c *Cursor) Resume(p *metastorepb.ChangesPosition, whole bool) {
 	c.set(p.Origin, &Keyspace{Position: p, Whole: whole})
 }
 
-// set replaces a keyspace; nil removes it.
+// set replaces a keyspace, or removes it if k is nil.
 func (c *Cursor) set(origin uint32, k *Keyspace) {
 	if was := c.keyspaces[origin]; was != nil && !was.Whole {
 		c.lacking--
@@ -60,8 +61,8 @@ func (c *Cursor) Request(caller uint64) *metastorepb.ChangesRequest {
 	return r
 }
 
-// BeginCopy makes the next requests ask for all keys and descriptions. A new cursor can then follow the answers
-// from here on.
+// BeginCopy makes the next requests ask for all keys and descriptions, so that a new cursor can follow the
+// responses from this point on.
 func (c *Cursor) BeginCopy() {
 	for _, k := range c.keyspaces {
 		k.Position = proto.CloneOf(k.Position)
@@ -69,8 +70,8 @@ func (c *Cursor) BeginCopy() {
 	}
 }
 
-// Add takes the next answer. An answer of another cluster makes the cursor forget all keyspaces first. The error
-// says that the answer does not follow the last one.
+// Add applies the next response. A response from a different cluster resets the cursor first. Add returns an
+// error if the response does not continue the previous one.
 func (c *Cursor) Add(r *metastorepb.ChangesResponse) error {
 	if r.ClusterId != c.ClusterID {
 		*c = Cursor{ClusterID: r.ClusterId}
@@ -85,7 +86,7 @@ func (c *Cursor) Add(r *metastorepb.ChangesResponse) error {
 		k := &Keyspace{Position: changed.Position, Description: changed.Description, Whole: changed.Copied}
 		if was := c.keyspaces[k.Position.Origin]; was != nil && !Begins(changed) {
 			if changed.AfterRevision != was.Position.Revision {
-				return fmt.Errorf("%w: those after revision %d follow revision %d", ErrDamaged, changed.AfterRevision, was.Position.Revision)
+				return fmt.Errorf("%w: the changes after revision %d follow revision %d", ErrDamaged, changed.AfterRevision, was.Position.Revision)
 			}
 			k.Description, k.Whole = cmp.Or(k.Description, was.Description), k.Whole || was.Whole
 		}
@@ -112,12 +113,12 @@ func (c *Cursor) Checkpoint() *metastorepb.ChangesResponse {
 	return r
 }
 
-// Begins tells whether the earlier changes of a keyspace no longer count.
+// Restarts reports whether c restarts the keyspace's change stream, which invalidates its earlier changes.
 func Begins(c *metastorepb.KeyspaceChanges) bool {
 	return c.Beginning != metastorepb.ChangesBeginning_CHANGES_GO_ON
 }
 
-// Keyspaces lists the keyspaces by their origin. So the default one is the first.
+// Keyspaces returns the keyspaces ordered by origin, so the default keyspace comes first.
 func (c *Cursor) Keyspaces() []*Keyspace {
 	all := make([]*Keyspace, 0, len(c.keyspaces))
 	for _, origin := range slices.Sorted(maps.Keys(c.keyspaces)) {
@@ -126,13 +127,13 @@ func (c *Cursor) Keyspaces() []*Keyspace {
 	return all
 }
 
-// Len is the number of keyspaces.
+// Len returns the number of keyspaces.
 func (c *Cursor) Len() int { return len(c.keyspaces) }
 
-// Get returns the keyspace with an origin, nil if there is none.
+// Get returns the keyspace with the given origin, or nil.
 func (c *Cursor) Get(origin uint32) *Keyspace { return c.keyspaces[origin] }
 
-// Find returns the keyspace with a name, nil if there is none.
+// Find returns the keyspace with the given name, or nil.
 func (c *Cursor) Find(name string) *Keyspace {
 	for _, k := range c.keyspaces {
 		if k.Description.GetName() == name {
@@ -142,10 +143,10 @@ func (c *Cursor) Find(name string) *Keyspace {
 	return nil
 }
 
-// Whole tells whether the answers so far hold all keys of all keyspaces.
+// Complete reports whether the responses so far contain all keys of all keyspaces.
 func (c *Cursor) Whole() bool { return len(c.keyspaces) > 0 && c.lacking == 0 }
 
-// Copying tells whether a copy is under way.
+// Copying reports whether a base snapshot of any keyspace is being copied.
 func (c *Cursor) Copying() bool {
 	for _, k := range c.keyspaces {
 		if k.Position.Copying {

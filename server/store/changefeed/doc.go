@@ -1,17 +1,18 @@
-// Package changefeed reads what happens to keyspaces, and puts their contents at any moment together again.
+// Package changefeed reads the changes of keyspaces and reconstructs their contents at any revision.
 //
-// A caller asks a member again and again for the changes after its positions. Read answers, from the
-// rows of the revisions. So the member stores nothing for the caller, any member can answer, and it does not
-// matter in which Raft group a keyspace is. Raft's log would have leases and users, too. But it is of use
-// only with the whole state of a group, and one keyspace could not be restored alone.
+// A client polls a member for the changes after its positions, and Read builds each response from the MVCC
+// history. The member therefore stores no per-client state, any member can respond, and it does not matter
+// which Raft group a keyspace is in. The Raft log would also contain leases and users, but it is useful only
+// together with the whole state of a group, so a single keyspace could not be restored from it.
 //
-// Changes alone restore nothing: a copy of all keys comes with them, a part in each answer. Each part has
-// the keys as they are at that time, and later changes are applied on top of it. So once the last part has
-// come, the caller has the exact contents, and the member never has to hold an old state.
+// Changes alone are not enough for a restore, so the responses also carry a base snapshot of all keys, one
+// chunk at a time. Each chunk has the keys as of the response's revision, and later changes are applied on
+// top. Once the last chunk has arrived, the client has the exact contents, and the member never has to retain
+// an old state.
 //
-// A Cursor follows the answers and makes the next request. Contents follows them with their rows, and
-// writes snapshots. Package rpc calls Read; package backup stores the answers and replays them. The package
-// starts no goroutine and reads no clock.
+// A Cursor tracks the responses and builds the next request. Contents also retains their rows and produces
+// snapshots. Package rpc calls Read; package backup stores the responses and replays them. This package
+// starts no goroutines and does not read the clock.
 package changefeed
 
 import (
@@ -25,11 +26,11 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// DefaultName is the name of the default keyspace. A keyspace that is followed alone has it, too.
+// DefaultName is the name of the default keyspace. It is also used for a keyspace that is read on its own.
 const DefaultName = "default"
 
-// ErrDamaged is wrapped by errors about answers that no member gives.
-var ErrDamaged = errors.New("the changes are damaged")
+// ErrCorrupt is wrapped by errors about responses that no member would produce.
+var ErrDamaged = errors.New("the changes are corrupt")
 
 // appendRow appends a row to KeyspaceChanges.Rows.
 func appendRow(rows []byte, rev int64, deleted bool, row []byte) []byte {
@@ -40,10 +41,10 @@ func appendRow(rows []byte, rev int64, deleted bool, row []byte) []byte {
 	return append(binary.AppendUvarint(binary.AppendUvarint(rows, head), uint64(len(row))), row...)
 }
 
-// maxRowHead is the most that appendRow adds beside the row.
+// maxRowHeaderBytes is the maximum overhead that appendRow adds to a row.
 const maxRowHead = 2 * binary.MaxVarintLen64
 
-// CheckRows returns an error unless all rows of an answer can be decoded.
+// CheckRows returns an error unless all rows of a response can be decoded.
 func CheckRows(r *metastorepb.ChangesResponse) error {
 	var kv mvccpb.KeyValue
 	for _, k := range r.Keyspaces {
@@ -54,7 +55,7 @@ func CheckRows(r *metastorepb.ChangesResponse) error {
 	return nil
 }
 
-// decodeRow sets the key and the lease of kv, and maybe more.
+// decodeRow decodes at least the key and the lease of a row into kv.
 func decodeRow(row []byte, kv *mvccpb.KeyValue) error {
 	kv.Key, kv.Lease = nil, 0
 	if err := mvcc.DecodeRow(row, kv); err != nil {
@@ -69,7 +70,7 @@ func eachRow(rows []byte, fn func(rev int64, deleted bool, row []byte) error) er
 		head, n := binary.Uvarint(rows)
 		length, m := binary.Uvarint(rows[max(n, 0):])
 		if n <= 0 || m <= 0 || length > uint64(len(rows)-n-m) {
-			return fmt.Errorf("%w: a row is cut off", ErrDamaged)
+			return fmt.Errorf("%w: a row is truncated", ErrDamaged)
 		}
 		rows = rows[n+m:]
 		if err := fn(int64(head>>1), head&1 == 1, rows[:length]); err != nil {

@@ -18,26 +18,27 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Source is a keyspace on a member that has all of its acknowledged changes.
+// Source is a keyspace on a member that has applied all of the keyspace's acknowledged writes.
 type Source struct {
-	// Origin is the first ID of the keyspace, Name its name, and Settings its settings.
+	// Origin is the ID that the keyspace was created with. It is stable across moves and restores.
 	Origin   state.KeyspaceID
 	Name     string
 	Settings state.KeyspaceSettings
-	// Keyspace is nil if the member does not have it yet, or has just replaced it. Origin may be wrong then.
+	// Keyspace is nil if the member does not have the keyspace yet or has just replaced it. Origin may then
+	// be wrong.
 	Keyspace *state.Keyspace
 }
 
-// ReadOptions say how much Read returns.
+// ReadOptions configures Read.
 type ReadOptions struct {
 	ClusterID uint64
-	// MaxBytes is about the size of the largest answer.
+	// MaxBytes is the approximate maximum size of a response.
 	MaxBytes int
 	Now      time.Time
 }
 
-// Read answers a request. The sources are all keyspaces that the caller follows. The rows of the answer may be
-// given to mvcc.Recycle.
+// Read builds the response to a request. sources lists all keyspaces that the client reads. The rows of the
+// response may be passed to mvcc.Recycle.
 func Read(sources []Source, r *metastorepb.ChangesRequest, o ReadOptions) (*metastorepb.ChangesResponse, error) {
 	resp := &metastorepb.ChangesResponse{ClusterId: o.ClusterID}
 	if r.ClusterId != o.ClusterID {
@@ -61,20 +62,20 @@ func Read(sources []Source, r *metastorepb.ChangesRequest, o ReadOptions) (*meta
 		case k.Keyspace.Gone(): // its rows may have been removed meanwhile, which also explains an error
 			resp.More = true
 		case err != nil:
-			return nil, fmt.Errorf("read the changes of the keyspace %q: %w", s.Name, err)
+			return nil, fmt.Errorf("read the changes of keyspace %q: %w", s.Name, err)
 		default:
 			resp.More = resp.More || !k.current
 			all = append(all, k)
 		}
 	}
-	for _, k := range all { // the copies get the room that the changes have left
+	for _, k := range all { // base snapshots get the space that the changes have left
 		err := k.readCopy()
 		if k.Keyspace.Gone() {
 			resp.More = true
 			continue
 		}
 		if err != nil {
-			return nil, fmt.Errorf("copy the keyspace %q: %w", k.Name, err)
+			return nil, fmt.Errorf("copy keyspace %q: %w", k.Name, err)
 		}
 		k.Keyspace.KeepChanges(state.ChangesReader{ID: r.Caller, OfCluster: k.Origin != state.DefaultKeyspace}, k.out.Position.Revision+1, o.Now)
 		if len(k.out.Rows) > 0 || !proto.Equal(k.out.Position, k.was) || k.out.Beginning != metastorepb.ChangesBeginning_CHANGES_GO_ON {
@@ -88,23 +89,24 @@ func Read(sources []Source, r *metastorepb.ChangesRequest, o ReadOptions) (*meta
 	return resp, nil
 }
 
-// answer is the room in a response.
+// responseBudget tracks the remaining space in a response.
 type answer struct {
 	leftBytes int
 }
 
-// reading reads one keyspace for a response.
+// keyspaceReader reads one keyspace for a response.
 type reading struct {
 	*answer
 	Source
-	// was is the position in the request; nil: the caller does not know the keyspace.
+	// requested is the position in the request, or nil if the client does not know the keyspace.
 	was *metastorepb.ChangesPosition
 	out *metastorepb.KeyspaceChanges
-	// current says that out reaches the newest revision.
+	// upToDate is true if out reaches the latest revision.
 	current bool
 }
 
-// readChanges reads the changes after the position. If they are not there, the keyspace begins anew.
+// readChanges reads the changes after the requested position. If they are unavailable, it restarts the
+// keyspace's change stream.
 func (k *reading) readChanges() error {
 	kv, beginning := k.Keyspace.KV(), metastorepb.ChangesBeginning_CHANGES_BEGIN_NEW
 	newest := kv.Rev()
@@ -129,11 +131,11 @@ func (k *reading) readChanges() error {
 	return errors.Join(err, k.describe())
 }
 
-// errOtherHistory says that the keyspace has other revisions than those that the caller has read. That
-// happens after a member that lacked some has begun the cluster anew.
-var errOtherHistory = errors.New("changes: another history")
+// errHistoryDiverged means that the keyspace's revisions differ from those that the client has read. This
+// happens after a new cluster is forced from a member that was missing some revisions.
+var errOtherHistory = errors.New("changes: the history has diverged")
 
-// goOn reads the changes after the position, up to the revision newest.
+// readFromPosition reads the changes after the requested position, up to revision latest.
 func (k *reading) goOn(newest int64) error {
 	p := k.out.Position
 	if p.Revision < 0 || p.Revision > newest || p.Revision == newest && p.Sub > 0 {
@@ -173,18 +175,18 @@ func (k *reading) goOn(newest int64) error {
 	return k.noteLeases(rows)
 }
 
-// usualRowBytes is a guess of the length of a revision's rows.
+// typicalRowBytes is an estimate of the size of one revision's rows.
 const usualRowBytes = 384
 
-// guessBytes is how much room the rows of so many revisions get at first. A list that grows takes twice
-// the processor time.
+// estimateBytes returns the buffer size to preallocate for the given number of revisions. Growing the buffer
+// instead would double the CPU cost.
 func (k *reading) guessBytes(revisions int64) int {
 	return min(int(min(revisions, int64(k.leftBytes)))*usualRowBytes, k.leftBytes)
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// sumOf returns ChangesPosition.Sum for a revision.
+// checksumAt returns ChangesPosition.Sum for a revision.
 func (k *reading) sumOf(rev int64) (sum uint32, err error) {
 	_, err = k.Keyspace.KV().Changes(mvcc.Revision{Main: rev}, rev, func(_ mvcc.Revision, row []byte) bool {
 		sum = crc32.Checksum(row, castagnoli)
@@ -196,7 +198,7 @@ func (k *reading) sumOf(rev int64) (sum uint32, err error) {
 	return sum, err
 }
 
-// noteLeases adds the leases of some rows to the response.
+// addLeases adds the TTLs of the leases that the rows refer to to the response.
 func (k *reading) noteLeases(rows []byte) error {
 	leases := k.Keyspace.Leases()
 	if leases.Len() == 0 {
@@ -217,12 +219,12 @@ func (k *reading) noteLeases(rows []byte) error {
 	})
 }
 
-// describe adds the description of the keyspace, unless the caller has it.
+// describe adds the keyspace's description, unless the client already has it.
 func (k *reading) describe() error {
 	p, users, s := k.out.Position, k.Keyspace.Auth(), k.Settings
 	p.Id = uint32(k.Keyspace.ID())
 	h := fnv.New64a()
-	_, _ = fmt.Fprintln(h, k.Name, s.QuotaBytes, s.RequestsPerSecond, s.Watchers, s.HistorySeconds, users.Enabled(), users.Revision()) // a hash does not fail
+	_, _ = fmt.Fprintln(h, k.Name, s.QuotaBytes, s.RequestsPerSecond, s.Watchers, s.HistorySeconds, users.Enabled(), users.Revision()) // writing to a hash never fails
 	_, _ = h.Write(s.ClientCA)
 	if p.Description == h.Sum64()|1 {
 		return nil
@@ -254,12 +256,12 @@ func encodeAll[M proto.Message](all []M) (encoded [][]byte, err error) {
 	return encoded, nil
 }
 
-// copyKeys is how many keys are read at once for a copy, at most.
+// maxCopyKeys is the maximum number of keys that one Range call reads for a base snapshot.
 const copyKeys = 256
 
-var errTooLarge = errors.New("changes: too many bytes at once")
+var errTooLarge = errors.New("changes: the range exceeds the response size")
 
-// readCopy adds the next part of the copy, as the keys are at the revision of the position.
+// readCopy adds the next chunk of the base snapshot, with the keys as of the position's revision.
 func (k *reading) readCopy() error {
 	p := k.out.Position
 	for limit := int64(copyKeys); p.Copying && k.current && k.leftBytes > 0; {
@@ -279,7 +281,7 @@ func (k *reading) readCopy() error {
 		case errors.Is(err, errTooLarge):
 			limit = max(limit/4, 1)
 			continue
-		case errors.Is(err, mvcc.ErrCompacted): // the next answer has a newer revision
+		case errors.Is(err, mvcc.ErrCompacted): // the next response will use a newer revision
 			return nil
 		case err != nil:
 			return err

@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// sortBufferBytes is how much a sorter collects in memory before it writes a run.
+	// sortBufferBytes is how much a sorter buffers in memory before it writes a run.
 	sortBufferBytes = 2 << 20
 	// mergeFanIn runs of one level are merged into one run of the next level. That bounds open files and read
 	// buffers: 8 GiB need three levels, with up to 15 runs each.
@@ -22,7 +22,7 @@ const (
 type sorter struct {
 	dir         string
 	bufferBytes int
-	// buffer holds the keys and values that are in no run yet, and entries locates them.
+	// buffer holds the keys and values that are not in a run yet, and entries locates them.
 	buffer  []byte
 	entries []entry
 	// runs are ordered from oldest to newest.
@@ -57,8 +57,8 @@ func (s *sorter) each(fn func(key, value []byte) error) error {
 	return merge(s.runs, fn)
 }
 
-// compact merges all records into one run, which it returns. keep selects the records of that run, and is told the
-// offset that each would get.
+// compact merges all records into one run and returns it. keep selects the records to retain, and receives
+// the offset that each would have.
 func (s *sorter) compact(keep func(key, value []byte, offset int64) bool) (*spool, error) {
 	if err := s.flush(); err != nil {
 		return nil, err

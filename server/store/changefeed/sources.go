@@ -6,8 +6,8 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Catalog has the keyspaces of a member, except for the default one. See rpc.Keyspaces for the methods. The
-// member goes on applying entries between two calls.
+// Catalog lists a member's keyspaces, except the default one. See rpc.Keyspaces for the methods. The member
+// keeps applying entries between calls.
 type Catalog interface {
 	Keyspaces() []*state.Keyspace
 	Find(name string) *state.Keyspace
@@ -15,11 +15,12 @@ type Catalog interface {
 	Origin(id state.KeyspaceID) state.KeyspaceID
 }
 
-// Barrier returns when the member has all acknowledged writes of a keyspace that is Ready.
+// Barrier blocks until the member has applied all acknowledged writes of a ready keyspace.
 type Barrier func(ctx context.Context, k *state.Keyspace) error
 
-// Sources returns the default keyspace and all others, when the member has all that they have
-// acknowledged. The caller has passed a read barrier of the default keyspace. A nil catalogue has no keyspaces.
+// Sources returns the default keyspace and all other keyspaces, once the member has applied all their
+// acknowledged writes. The caller must have passed a read barrier on the default keyspace. A nil catalog has
+// no keyspaces.
 func Sources(ctx context.Context, own *state.Keyspace, catalog Catalog, barrier Barrier) ([]Source, error) {
 	all := []Source{{Name: DefaultName, Keyspace: own}}
 	if catalog == nil {
@@ -36,11 +37,11 @@ func Sources(ctx context.Context, own *state.Keyspace, catalog Catalog, barrier 
 		}
 		switch {
 		case catalog.Find(i.Name) != k:
-			// A snapshot, a move or a restore has replaced it meanwhile. So its origin may be wrong, and the barrier
-			// may have followed it to another group.
+			// A snapshot, a move or a restore has replaced the keyspace in the meantime. Its origin may be
+			// wrong, and the barrier may have followed it to another group.
 		case i.Filling:
 			continue
-		case ready && !listed[source.Origin]: // the list has both places while a move ends
+		case ready && !listed[source.Origin]: // while a move completes, the list has both the source and the target
 			source.Keyspace, current[k.Group()] = k, true
 		}
 		all, listed[source.Origin] = append(all, source), true

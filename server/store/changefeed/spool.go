@@ -11,7 +11,7 @@ import (
 	"slices"
 )
 
-// readBufferBytes is the largest buffer of a spoolReader. A merge has one reader for each run.
+// readBufferBytes is the maximum buffer size of a spoolReader. A merge has one reader per run.
 const readBufferBytes = 32 << 10
 
 // spool is a sequence of records that is written once and then read any number of times. It stays in memory while it
@@ -64,7 +64,7 @@ func (s *spool) finish() error {
 	return err
 }
 
-// read returns a reader of the records from an offset on, which is an earlier value of sizeBytes.
+// read returns a reader of the records starting at offset, which must be an earlier value of sizeBytes.
 func (s *spool) read(offset int64) *spoolReader {
 	var from io.ReaderAt = s.file
 	if s.file == nil {

@@ -13,7 +13,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// authRows returns the rows of users and roles, and whether authentication is on.
+// authRows returns the bucket rows for the users, the roles and the authentication state.
 func authRows(s *state.Snapshot) ([]rowPut, error) {
 	a, err := auth.Open(s, s.Prefix)
 	if err != nil {
@@ -48,7 +48,7 @@ func usersRows(isEnabled bool, revision uint64, users []*authpb.User, roles []*a
 	return puts, nil
 }
 
-// auth stages users and roles.
+// copyAuth adds the users and roles to the batch.
 func (c *copier) auth(tx *bbolt.Tx) error {
 	b := tx.Bucket(bucketAuth)
 	if b == nil {
@@ -89,7 +89,7 @@ func readUsers(tx *bbolt.Tx) ([]*authpb.User, error) {
 	return users, nil
 }
 
-// named is a message that is stored under its name.
+// namedMessage is a protobuf message that is stored under its name.
 type named interface {
 	proto.Message
 	GetName() []byte
@@ -112,7 +112,7 @@ func decodeNamed(name, value []byte, m named) error {
 		return fmt.Errorf("%q: %w: %w", name, err, engine.ErrCorrupt)
 	}
 	if string(m.GetName()) != string(name) {
-		return fmt.Errorf("%q: its row names %q: %w", name, m.GetName(), engine.ErrCorrupt)
+		return fmt.Errorf("%q: the stored name is %q: %w", name, m.GetName(), engine.ErrCorrupt)
 	}
 	return nil
 }

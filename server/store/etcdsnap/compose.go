@@ -16,10 +16,10 @@ import (
 	"metastore.io/metastore/server/store/lease"
 )
 
-// Parts are the contents of a keyspace at one revision, without its history.
+// KeyspaceData is the content of a keyspace at one revision, without its history.
 type Parts struct {
 	Revision int64
-	// Rows calls put for the mvccpb.KeyValue of each key, in the order of their revisions.
+	// Rows calls put with the encoded mvccpb.KeyValue of each key, in revision order.
 	Rows         func(put func(rev int64, row []byte) error) error
 	Leases       []lease.Lease
 	AuthEnabled  bool
@@ -28,7 +28,7 @@ type Parts struct {
 	Roles        []*authpb.Role
 }
 
-// CompactRevision is the revision to which Compose compacts; 0: to none.
+// CompactRevision returns the compact revision that Compose records, or 0 for none.
 func (p *Parts) CompactRevision() int64 {
 	if p.Revision <= 1 { // nothing was ever written
 		return 0
@@ -36,7 +36,7 @@ func (p *Parts) CompactRevision() int64 {
 	return p.Revision
 }
 
-// Compose writes a snapshot file with its SHA-256. It calls p.Rows once. After an error, the
+// Compose writes a snapshot file, followed by its SHA-256 hash. It calls p.Rows once. After an error, the
 // file is incomplete.
 func Compose(ctx context.Context, path string, p Parts) error {
 	small, err := usersRows(p.AuthEnabled, p.AuthRevision, p.Users, p.Roles)
@@ -57,7 +57,8 @@ func Compose(ctx context.Context, path string, p Parts) error {
 	return nil
 }
 
-// write writes the pages in one pass, fills in the meta pages, and reads the file back for its SHA-256.
+// write writes the pages in one pass, fills in the meta pages, and rereads the file to compute its SHA-256
+// hash.
 func (p *Parts) write(ctx context.Context, f *os.File, small []rowPut) error {
 	w := newTreeWriter(pageBytes, false)
 	w.out = make([]byte, metaPages*pageBytes)
@@ -107,7 +108,7 @@ func (p *Parts) eachLease(fn func(lease.Lease) error) error {
 	return nil
 }
 
-// eachKey numbers the rows of each revision.
+// eachKey calls fn for each row with its bucket key, assigning sub-revisions within each revision.
 func (p *Parts) eachKey(fn func(key, row []byte) error) error {
 	var key []byte
 	var last int64

@@ -7,7 +7,7 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// Counters reflect the writes that do not change the revision.
+// Counters summarizes the state that can change without changing the revision.
 type Counters struct {
 	AuthEnabled  bool   `json:"authEnabled"`
 	AuthRevision uint64 `json:"authRevision"`

@@ -14,25 +14,25 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// Demand is what a member needs to hold the contents of a file.
+// Requirements describes the resources that a member needs to hold a file's contents.
 type Demand struct {
-	// Revision is the newest revision.
+	// Revision is the latest revision.
 	Revision int64
-	// Rows is the number of all revisions of the keys, and RowBytes their length.
+	// Rows is the number of key revisions, and RowBytes is their total size.
 	Rows, RowBytes int64
 	Leases         int
-	// Leaseless is the number of revisions whose lease the file does not have. Each may take as much memory as a
-	// lease while the file is imported.
+	// RowsWithMissingLease is the number of revisions whose lease is not in the file. During an import, each
+	// may use as much memory as a lease.
 	Leaseless int
-	// RightsBytes is the size of the users and roles, see auth.State.SizeBytes.
+	// AuthBytes is the size of the users and roles; see auth.State.SizeBytes.
 	RightsBytes int
 }
 
-// errEnough ends the reading of users and roles.
+// errAuthLimitReached stops the scan of users and roles.
 var errEnough = errors.New("enough")
 
-// Demand reads the whole file, but has only a small part of it in memory. If RightsBytes is above
-// mostRightsBytes, not all users and roles were counted.
+// Requirements scans the whole file, keeping only a small part of it in memory. If AuthBytes exceeds
+// maxAuthBytes, not all users and roles were counted.
 func (f *File) Demand(mostRightsBytes int) (d Demand, err error) {
 	err = f.view(func(tx *bbolt.Tx) error {
 		c, err := readContents(tx)
@@ -58,8 +58,8 @@ func (f *File) Demand(mostRightsBytes int) (d Demand, err error) {
 	return d, err
 }
 
-// checkRow refuses revisions that no store gives to a key. Some steps of a store add to them. It returns the key's
-// lease.
+// checkRow rejects a row whose revisions or version no store could have produced, because the store later
+// does arithmetic on them. It returns the key's lease.
 func checkRow(at, row []byte) (lease.ID, error) {
 	main, err := revisionMain(at)
 	if err != nil {
@@ -70,25 +70,25 @@ func checkRow(at, row []byte) (lease.ID, error) {
 		return 0, fmt.Errorf("revision %x: %w", at, err)
 	}
 	deleted := len(at) > revisionBytes
-	if len(kv.Key) == 0 || deleted { // a new revision without a key comes from a restore
+	if len(kv.Key) == 0 || deleted { // a revision without a key comes from a restore with a revision bump
 		if kv.Lease != 0 {
 			return 0, fmt.Errorf("revision %x has a lease, but no live key: %w", at, engine.ErrCorrupt)
 		}
 		return 0, nil
 	}
 	if kv.ModRevision != main || kv.CreateRevision < 0 || kv.CreateRevision > main || kv.Version < 0 || kv.Version > main {
-		return 0, fmt.Errorf("revision %x says that it is revision %d and version %d: %w", at, kv.ModRevision, kv.Version, engine.ErrCorrupt)
+		return 0, fmt.Errorf("revision %x has an inconsistent mod revision %d or version %d: %w", at, kv.ModRevision, kv.Version, engine.ErrCorrupt)
 	}
 	return lease.ID(kv.Lease), nil
 }
 
-// rightsBytes reads users and roles until they take more than most bytes.
+// authBytes measures the users and roles, and stops once their size exceeds limit.
 func (f *File) rightsBytes(tx *bbolt.Tx, most int) (int, error) {
 	var s auth.Sizer
 	size := 0
 	count := func(bucket []byte, add func(name, value []byte) error) error {
 		return f.eachRow(tx, bucket, func(k, v []byte) error {
-			if size = s.Bytes() + len(v); size > most { // a long one is not even decoded
+			if size = s.Bytes() + len(v); size > most { // do not even decode an oversized row
 				return errEnough
 			}
 			err := add(k, v)
@@ -118,7 +118,7 @@ func (f *File) rightsBytes(tx *bbolt.Tx, most int) (int, error) {
 	return size, err
 }
 
-// eachRow calls fn for the rows of a bucket, if there is one, and pauses now and then.
+// eachRow calls fn for the rows of a bucket, if the bucket exists, and pauses periodically.
 func (f *File) eachRow(tx *bbolt.Tx, bucket []byte, fn func(k, v []byte) error) error {
 	b := tx.Bucket(bucket)
 	if b == nil {

@@ -1,12 +1,11 @@
-// Package etcdsnap reads and writes snapshots in etcd's own format, a bbolt database, which
-// the Snapshot call of etcd v3.7 sends and etcdutl restores. So users can move from etcd to
-// MetaStore and back. Prepare and Stream generate such a file from a frozen view of the state,
-// and Compose writes one from the parts of a keyspace. Open and CopyTo fill an engine from a
-// file of etcd v3.5 to v3.7, or of this package. Both directions keep only a batch of rows in
-// memory, besides the keys that CopyTo sorts.
+// Package etcdsnap reads and writes snapshots in etcd's format: the bbolt database that the Snapshot RPC of
+// etcd v3.7 streams and that etcdutl restores. This lets users migrate from etcd to MetaStore and back.
+// Prepare and Stream generate such a file from an immutable view of the state, and Compose writes one from a
+// KeyspaceData. Open and CopyTo load a file from etcd v3.5 to v3.7, or from this package, into an engine.
+// Both directions keep only one batch of rows in memory, apart from the keys that CopyTo sorts.
 //
-// Packages rpc and backup write these files, storage and backup read them, and cmd/metastore shows their
-// status. CopyTo starts goroutines and waits for them. The buckets are:
+// Packages rpc and backup write these files, packages storage and backup read them, and cmd/metastore shows
+// their status. CopyTo starts goroutines and waits for them. The buckets are:
 //
 //	key              main 8 | '_' | sub 8 | 't' for a tombstone    mvccpb.KeyValue
 //	meta             consistent_index, term                        8 bytes
@@ -14,9 +13,9 @@
 //	                 scheduledCompactRev, finishedCompactRev       main 8 | '_' | sub 8
 //	                 storageVersion                                "3.7.0", or "3.6.0" in a downgrade
 //	lease            ID 8                                          leasepb.Lease
-//	alarm            etcdserverpb.AlarmMember                      nothing
+//	alarm            etcdserverpb.AlarmMember                      empty
 //	cluster          clusterVersion                                "3.7.0"
-//	                 downgrade                                     target and that it is allowed, in JSON
+//	                 downgrade                                     target version and enabled flag in JSON
 //	members          ID in hexadecimal                             member in JSON
 //	members_removed  ID in hexadecimal                             "removed"
 //	auth             authEnabled                                   1 byte: 0 or 1
@@ -24,14 +23,14 @@
 //	authUsers        name                                          authpb.User
 //	authRoles        name                                          authpb.Role
 //
-// Integers are big endian. Rows of the bucket key are the rows of engine.Revisions
-// without the keyspace's prefix. A snapshot is the database, whose size is a multiple
-// of 512, and the 32 bytes of its SHA-256.
+// Integers are big endian. The rows of the key bucket are the rows of engine.Revisions without the keyspace's
+// prefix. A snapshot consists of the database, whose size is a multiple of 512, followed by its 32-byte
+// SHA-256 hash.
 package etcdsnap
 
 import "crypto/sha256"
 
-// StorageVersion is the version of the buckets that this package writes.
+// StorageVersion is the etcd storage version that this package writes.
 const StorageVersion = "3.7.0"
 
 var (
@@ -64,12 +63,12 @@ var (
 )
 
 const (
-	// sumBytes is the length of the SHA-256 at the end of a snapshot. A file has one if its
-	// size is a multiple of sectorBytes plus sumBytes.
+	// hashBytes is the length of the SHA-256 hash at the end of a snapshot. A file has a hash if its size is
+	// a multiple of sectorBytes plus hashBytes.
 	sumBytes    = sha256.Size
 	sectorBytes = 512
 
-	// batchBytes bounds the rows that one batch of CopyTo holds.
+	// batchBytes limits the size of one batch in CopyTo.
 	batchBytes = 4 << 20
 	// rowOverheadBytes estimates the memory of a row in a batch, without its key and value.
 	rowOverheadBytes = 96

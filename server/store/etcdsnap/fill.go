@@ -12,12 +12,11 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// fillBytes is about how much one call of Fill's put gets.
+// exportChunkBytes is the approximate size of the rows that Export passes to put in one call.
 const fillBytes = 32 << 10
 
-// Fill calls put, in parts, for everything that CopyTo would copy: the rows of the keys in
-// order, and other rows of engine.Meta for a keyspace with the prefix. put must not keep
-// them.
+// Export calls put, in chunks, with everything that CopyTo would copy: the key revisions in order, and the
+// engine.Meta rows for a keyspace with the given prefix. put must not retain its arguments.
 func (f *File) Fill(prefix engine.Prefix, put func(revisions []mvcc.Row, others *engine.Batch) error) error {
 	return f.view(func(tx *bbolt.Tx) error {
 		c := copier{prefix: prefix, batch: engine.NewBatch(), store: func(b *engine.Batch) error { return put(nil, b) }}
@@ -44,7 +43,7 @@ func (f *File) Fill(prefix engine.Prefix, put func(revisions []mvcc.Row, others 
 	})
 }
 
-// fillKeys passes on the rows of the keys. The rows in free lose their lease.
+// exportKeys passes the key revisions to put. The rows in detach are stripped of their lease.
 func fillKeys(tx *bbolt.Tx, free map[string]bool, put func([]mvcc.Row, *engine.Batch) error) error {
 	var part []mvcc.Row
 	size, none := 0, engine.NewBatch()
@@ -69,7 +68,7 @@ func fillKeys(tx *bbolt.Tx, free map[string]bool, put func([]mvcc.Row, *engine.B
 	return put(part, none)
 }
 
-// lostHolders returns the newest rows of live keys whose lease the file does not have.
+// rowsWithMissingLease returns the latest rows of the live keys whose lease is not in the file.
 func (f *File) lostHolders(tx *bbolt.Tx) (map[string]bool, error) {
 	leases, held := tx.Bucket(bucketLease), map[string][]byte{}
 	err := tx.Bucket(bucketKey).ForEach(func(k, v []byte) error {
@@ -83,7 +82,7 @@ func (f *File) lostHolders(tx *bbolt.Tx) (map[string]bool, error) {
 		if kv.Lease != 0 && (leases == nil || leases.Get(leaseKey(lease.ID(kv.Lease))) == nil) {
 			held[string(kv.Key)] = bytes.Clone(k)
 		} else if len(held) > 0 {
-			delete(held, string(kv.Key)) // it is overwritten or deleted
+			delete(held, string(kv.Key)) // the key was overwritten or deleted
 		}
 		return nil
 	})

@@ -7,11 +7,11 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// leafReadBytes is how much is read at once if leaf pages follow each other.
+// leafReadBytes is how much is read at once when leaf pages are consecutive.
 const leafReadBytes = 256 << 10
 
-// leaves lists the leaf pages of a tree in the order of their keys. All leaves are on the
-// same level, so it reads only the branches and the first leaf.
+// leaves returns the leaf page IDs of a tree in key order. All leaves are on the same level, so it reads only
+// the branch pages and the first leaf.
 func (w *pageWalk) leaves(root uint64) ([]uint64, error) {
 	var p page
 	for level := []uint64{root}; ; {
@@ -25,7 +25,7 @@ func (w *pageWalk) leaves(root uint64) ([]uint64, error) {
 				return level, nil
 			}
 			if p.flags() != branchPage || p.count() == 0 {
-				return nil, fmt.Errorf("%w: page %d is no branch", errPage, id)
+				return nil, fmt.Errorf("%w: page %d is not a branch", errPage, id)
 			}
 			for e := range p.count() {
 				below = append(below, p.u64(p.element(e)+8))
@@ -35,21 +35,20 @@ func (w *pageWalk) leaves(root uint64) ([]uint64, error) {
 	}
 }
 
-// leafReader reads the rows of leaf pages. It reads them into the same memory again and
-// again. That costs a fraction of mapping the file, where the system has to set up each
-// page when it is first used.
+// leafReader reads the rows of leaf pages into a reused buffer. That is much cheaper than mmap, which incurs
+// a page fault on the first access to each page.
 type leafReader struct {
 	file io.ReaderAt
 	// pages is the number of pages in the file.
 	pages, pageSize uint64
-	// ids are the leaves that are still to be read.
+	// ids lists the leaves that remain to be read.
 	ids []uint64
-	// buffer has some pages of the file, beginning with the page first.
+	// buffer holds consecutive pages of the file, starting at page first.
 	buffer []byte
 	first  uint64
 }
 
-// rows calls fn for all rows. fn must not keep the slices.
+// rows calls fn for all rows. fn must not retain the slices.
 func (r *leafReader) rows(fn func(key, value []byte) error) error {
 	for ; len(r.ids) > 0; r.ids = r.ids[1:] {
 		p, err := r.page()
@@ -63,7 +62,7 @@ func (r *leafReader) rows(fn func(key, value []byte) error) error {
 	return nil
 }
 
-// page returns the next page with its overflow.
+// page returns the next page, including its overflow pages.
 func (r *leafReader) page() (page, error) {
 	id := r.ids[0]
 	if p, ok := r.buffered(id); ok {
@@ -81,7 +80,7 @@ func (r *leafReader) page() (page, error) {
 	return r.buffer, r.check(r.buffer, id)
 }
 
-// buffered returns a page if the buffer has all of it.
+// buffered returns a page if it is entirely in the buffer.
 func (r *leafReader) buffered(id uint64) (page, bool) {
 	if id < r.first || id-r.first >= uint64(len(r.buffer))/r.pageSize {
 		return nil, false
@@ -94,8 +93,7 @@ func (r *leafReader) buffered(id uint64) (page, bool) {
 	return rest[:size], true
 }
 
-// near is how many pages to read at once: the next leaf and the leaves that directly
-// follow it.
+// readAheadPages returns how many pages to read at once: the next leaf and the leaves that closely follow it.
 func (r *leafReader) near() uint64 {
 	first, end := r.ids[0], r.ids[0]+1
 	for _, id := range r.ids[1:] {
@@ -107,10 +105,10 @@ func (r *leafReader) near() uint64 {
 	return end - first
 }
 
-// fill reads n pages, beginning with the page id.
+// fill reads n pages into the buffer, starting at page id.
 func (r *leafReader) fill(id, n uint64) error {
 	if id >= r.pages || n > r.pages-id {
-		return fmt.Errorf("%w: page %d of %d", errPage, id+n-1, r.pages)
+		return fmt.Errorf("%w: page %d is out of range (%d pages)", errPage, id+n-1, r.pages)
 	}
 	size := n * r.pageSize
 	if uint64(cap(r.buffer)) < size {
@@ -126,7 +124,7 @@ func (r *leafReader) fill(id, n uint64) error {
 
 func (r *leafReader) check(p page, id uint64) error {
 	if p.u64(0) != id || p.flags() != leafPage || !p.holds(p.count()) {
-		return fmt.Errorf("%w: page %d is no leaf", errPage, id)
+		return fmt.Errorf("%w: page %d is not a leaf", errPage, id)
 	}
 	return nil
 }
@@ -139,7 +137,7 @@ func (p page) rows(fn func(key, value []byte) error) error {
 		key, ok := p.part(at, pos, keyLen)
 		value, ok2 := p.part(at, pos+keyLen, valueLen)
 		if !ok || !ok2 {
-			return fmt.Errorf("%w: row %d of page %d", errPage, i, p.u64(0))
+			return fmt.Errorf("%w: row %d of page %d is invalid", errPage, i, p.u64(0))
 		}
 		if err := fn(key, value); err != nil {
 			return err
@@ -148,17 +146,17 @@ func (p page) rows(fn func(key, value []byte) error) error {
 	return nil
 }
 
-// rowSource calls fn for its rows in ascending order. fn must not keep the slices.
+// rowSource calls fn for its rows in ascending order. fn must not retain the slices.
 type rowSource func(fn func(key, value []byte) error) error
 
-// sourceLeaves is the number of leaves for which another source is worth its goroutine.
+// leavesPerSource is the number of leaves that justifies another source and its goroutine.
 const sourceLeaves = 1 << 10
 
-// sources divides the rows of a bucket, in their order, into up to most sources, which can
-// be read concurrently.
+// sources splits the rows of a bucket into up to maxSources consecutive ranges, which can be read
+// concurrently.
 func (f *File) sources(tx *bbolt.Tx, b *bbolt.Bucket, most int) ([]rowSource, error) {
 	root := uint64(b.Root())
-	if root == 0 { // it is so small that it has no page
+	if root == 0 { // an inline bucket has no page of its own
 		return []rowSource{b.ForEach}, nil
 	}
 	w := newPageWalk(f.file, tx)

@@ -15,13 +15,13 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// In a database of etcd, the lease of a key can be missing. etcd serves such a key: no
-// lease ends it, and TimeToLive says that the lease does not exist. Here a key and its
-// lease are written in the same batch, and a member does not start if the lease is missing.
-// So such a key is copied without its lease.
+// In an etcd database, a key may refer to a lease that does not exist. etcd serves such a key: it never
+// expires, and TimeToLive reports that the lease was not found. MetaStore writes a key and its lease in the
+// same batch, and a member refuses to start if a lease is missing. Such a key is therefore copied without its
+// lease.
 
-// freeKeys removes leases that the file does not have from the copied keys, and returns the
-// number of these keys.
+// detachMissingLeases removes the leases that are not in the file from the copied keys, and returns the
+// number of affected keys.
 func (c *copier) freeKeys(tx *bbolt.Tx) (keys int, err error) {
 	lost := c.lostLeases(tx)
 	if len(lost) == 0 {
@@ -55,8 +55,8 @@ func (c *copier) lostLeases(tx *bbolt.Tx) map[int64]bool {
 	return lost
 }
 
-// heldBy returns the live keys that have one of the leases, each with the engine key of its
-// newest row.
+// keysWithLeases returns the live keys that are attached to one of the leases, each with the engine key of
+// its latest row.
 func (c *copier) heldBy(leases map[int64]bool) (map[string][]byte, error) {
 	held := map[string][]byte{}
 	return held, c.eachRow(func(key, row []byte) error {
@@ -81,7 +81,7 @@ func (c *copier) eachRow(fn func(key, row []byte) error) error {
 	})
 }
 
-// freeRow writes a row again without its lease.
+// detachLease rewrites a row without its lease.
 func (c *copier) freeRow(key []byte) error {
 	row, ok, err := c.engine.Get(engine.Revisions, key)
 	if err != nil || !ok {
@@ -102,7 +102,7 @@ func withoutLease(row []byte) ([]byte, error) {
 	return proto.Marshal(&kv)
 }
 
-// imageAgain replaces the image and the note of the rows' length, since rows have changed.
+// rewriteCheckpoint regenerates the index checkpoint and the stored total row size after rows have changed.
 func (c *copier) imageAgain() error {
 	c.loader = mvcc.NewLoader(c.prefix)
 	part := c.loader.Part()

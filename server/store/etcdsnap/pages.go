@@ -11,18 +11,17 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// bbolt trusts the pages that it reads. With a damaged page it panics, perhaps in a
-// goroutine of its own, or follows pages in a circle. So a file is checked here first, page
-// by page, if no SHA-256 has verified it, or if a client has sent it. The integers of the format are little
-// endian on all machines for which this program is built.
+// bbolt trusts the pages that it reads. On a corrupt page it panics, possibly in its own goroutine, or
+// follows a cycle of pages forever. So a file is first checked here, page by page, if no SHA-256 hash has
+// verified it or if a client uploaded it. The format's integers are little endian on all supported
+// architectures.
 //
 //	page    id 8 | flags 2 | count 2 | overflow 4 | count elements | their bytes
 //	branch  position 4 | key length 4 | page id 8
 //	leaf    flags 4 | position 4 | key length 4 | value length 4
-//	bucket  root page id 8 | sequence 8 | the page itself, when its id is 0
+//	bucket  root page id 8 | sequence 8 | the inline page, if the root id is 0
 //
-// A position is relative to its own element. overflow is the number of further pages that
-// belong to this one.
+// A position is relative to its element. overflow is the number of additional pages that belong to this page.
 const (
 	pageHeaderBytes = 16
 	elementBytes    = 16
@@ -32,35 +31,33 @@ const (
 	leafPage   = 2
 	bucketLeaf = 1
 
-	// maxDepth is more than the depth of any tree, since a branch has at least two
-	// children.
+	// maxDepth exceeds the depth of any valid tree, because a branch has at least two children.
 	maxDepth = 64
 
-	// minPageBytes is the smallest page that bbolt looks for.
+	// minPageBytes is the smallest page size that bbolt supports.
 	minPageBytes = 1 << 10
-	// maxPageBytes is the largest page of an operating system, which etcd's files have. maxBranchBytes is more
-	// than a branch for short keys takes.
+	// maxPageBytes is the largest OS page size, which determines the page size of etcd's files.
+	// maxBranchBytes exceeds the size of any branch page with short keys.
 	maxPageBytes   = 64 << 10
 	maxBranchBytes = 256 << 10
-	// maxLargeRows is how many rows a page may have that is longer than usual: bbolt does not
-	// divide pages with fewer than five rows.
+	// maxLargeRows is the maximum number of rows in an oversized page: bbolt does not split pages with fewer
+	// than five rows.
 	maxLargeRows = 4
 )
 
 var (
-	errPage    = errors.New("it is damaged: its pages do not form a database")
-	errLongRow = errors.New("it has a row that is too long")
+	errPage    = errors.New("the file is corrupt: its pages do not form a database")
+	errLongRow = errors.New("the file has a row that is too long")
 )
 
-// pageWalk walks the trees of a file.
+// pageWalker traverses and validates the B+ trees of a file.
 type pageWalk struct {
 	file     io.ReaderAt
 	pageSize uint64
-	// seen tells for each page of the file whether it was met already. A page must not be
-	// in two places.
+	// seen records which pages have been visited. No page may be referenced twice.
 	seen []bool
-	// rowBytes is the length of the longest row that may be there, and maxPages how many pages such rows
-	// may take together; 0: there is no limit.
+	// maxRowBytes is the maximum allowed row size, and maxPages is the maximum number of pages that a leaf
+	// with such rows may span. 0 means no limit.
 	rowBytes, maxPages uint64
 }
 
@@ -69,7 +66,7 @@ func newPageWalk(file io.ReaderAt, tx *bbolt.Tx) *pageWalk {
 	return &pageWalk{file: file, pageSize: size, seen: make([]bool, uint64(tx.Size())/size)}
 }
 
-// checkPages checks all buckets. rowBytes is the length of the longest row; 0: there is no limit.
+// checkPages validates all buckets. maxRowBytes is the maximum allowed row size, or 0 for no limit.
 func checkPages(file io.ReaderAt, tx *bbolt.Tx, rowBytes int) error {
 	w := newPageWalk(file, tx)
 	if rowBytes > 0 {
@@ -79,14 +76,14 @@ func checkPages(file io.ReaderAt, tx *bbolt.Tx, rowBytes int) error {
 	return w.tree(uint64(tx.Cursor().Bucket().Root()), w.bucket)
 }
 
-// A bucketCheck checks the value of a bucket that is found in another one.
+// A bucketCheck validates the value of a nested bucket.
 type bucketCheck func(value page) error
 
-// noBucket refuses buckets inside the buckets of etcd, which has none there. Without a limit, they could be so
-// deep that the stack of a goroutine does not suffice, which ends the process.
-func noBucket(page) error { return fmt.Errorf("%w: a bucket inside a bucket", errPage) }
+// rejectNestedBucket rejects buckets inside etcd's buckets, which never have any. Unlimited nesting could
+// overflow the goroutine stack and crash the process.
+func noBucket(page) error { return fmt.Errorf("%w: unexpected nested bucket", errPage) }
 
-// tree checks the pages of one bucket, whose keys must ascend over all of them.
+// tree validates the pages of one bucket, whose keys must be ascending across all pages.
 func (w *pageWalk) tree(root uint64, inner bucketCheck) error {
 	var last []byte
 	return w.page(root, 0, &last, inner)
@@ -98,10 +95,10 @@ func (w *pageWalk) page(id uint64, depth int, last *[]byte, inner bucketCheck) e
 		return err
 	}
 	if depth > maxDepth {
-		return fmt.Errorf("%w: too deep at page %d", errPage, id)
+		return fmt.Errorf("%w: the tree is too deep at page %d", errPage, id)
 	}
 	if p.flags() == leafPage {
-		if depth > 0 && p.count() == 0 { // bbolt writes no such page, and may look for the last row for ever
+		if depth > 0 && p.count() == 0 { // bbolt never writes such a page, and may loop forever looking for the last row
 			return fmt.Errorf("%w: leaf %d is empty", errPage, id)
 		}
 		return w.leaf(p, last, inner)
@@ -109,13 +106,13 @@ func (w *pageWalk) page(id uint64, depth int, last *[]byte, inner bucketCheck) e
 	if p.flags() != branchPage || p.count() == 0 {
 		return fmt.Errorf("%w: page %d is neither branch nor leaf", errPage, id)
 	}
-	if w.rowBytes > 0 && len(p) > maxBranchBytes { // it stays in memory with all branches above it
+	if w.rowBytes > 0 && len(p) > maxBranchBytes { // the page stays in memory together with all its ancestors
 		return fmt.Errorf("%w: branch %d has %d bytes", errPage, id, len(p))
 	}
 	for i := range p.count() {
 		at := p.element(i)
 		if _, ok := p.part(at, p.u32(at), p.u32(at+4)); !ok {
-			return fmt.Errorf("%w: element %d of page %d", errPage, i, id)
+			return fmt.Errorf("%w: element %d of page %d is invalid", errPage, i, id)
 		}
 		if err := w.page(p.u64(at+8), depth+1, last, inner); err != nil {
 			return err
@@ -124,12 +121,12 @@ func (w *pageWalk) page(id uint64, depth int, last *[]byte, inner bucketCheck) e
 	return nil
 }
 
-// read reads a page with its overflow, and returns an error if it was read before. The page
-// may use the memory of old, which is not needed any more.
+// read reads a page with its overflow pages, and returns an error if it has been read before. The result may
+// reuse the memory of old.
 func (w *pageWalk) read(id uint64, old page) (page, error) {
 	n := uint64(len(w.seen))
 	if id < 2 || id >= n {
-		return nil, fmt.Errorf("%w: page %d of %d", errPage, id, n)
+		return nil, fmt.Errorf("%w: page %d is out of range (%d pages)", errPage, id, n)
 	}
 	p, err := w.readPages(id, 1, old)
 	if err != nil {
@@ -137,14 +134,14 @@ func (w *pageWalk) read(id uint64, old page) (page, error) {
 	}
 	pages := 1 + uint64(p.u32(12))
 	if p.u64(0) != id || pages > n-id {
-		return nil, fmt.Errorf("%w: page %d says that it is page %d", errPage, id, p.u64(0))
+		return nil, fmt.Errorf("%w: page %d has the ID %d in its header", errPage, id, p.u64(0))
 	}
 	if w.maxPages > 0 && pages > w.maxPages {
-		return nil, fmt.Errorf("%w: %d pages for a few rows", errLongRow, pages)
+		return nil, fmt.Errorf("%w: a few rows span %d pages", errLongRow, pages)
 	}
 	for i := id; i < id+pages; i++ {
 		if w.seen[i] {
-			return nil, fmt.Errorf("%w: page %d is in two places", errPage, i)
+			return nil, fmt.Errorf("%w: page %d is referenced twice", errPage, i)
 		}
 		w.seen[i] = true
 	}
@@ -172,13 +169,13 @@ func (w *pageWalk) leaf(p page, last *[]byte, inner bucketCheck) error {
 		key, ok := p.part(at, pos, keyLen)
 		value, ok2 := p.part(at, pos+keyLen, valueLen)
 		if !ok || !ok2 || *last != nil && bytes.Compare(*last, key) >= 0 {
-			return fmt.Errorf("%w: row %d of page %d", errPage, i, p.u64(0))
+			return fmt.Errorf("%w: row %d of page %d is invalid", errPage, i, p.u64(0))
 		}
-		if len(key) == 0 || len(key) > bbolt.MaxKeySize { // bbolt could not write them again
-			return fmt.Errorf("%w: a key of %d bytes in page %d", errPage, len(key), p.u64(0))
+		if len(key) == 0 || len(key) > bbolt.MaxKeySize { // bbolt could not write such a key
+			return fmt.Errorf("%w: invalid key length %d in page %d", errPage, len(key), p.u64(0))
 		}
 		if n := uint64(len(key) + len(value)); w.rowBytes > 0 && n > w.rowBytes {
-			return fmt.Errorf("%w: %d bytes, and %d are allowed", errLongRow, n, w.rowBytes)
+			return fmt.Errorf("%w: it has %d bytes, but the limit is %d", errLongRow, n, w.rowBytes)
 		}
 		*last = bytes.Clone(key)
 		if p.u32(at)&bucketLeaf == 0 {
@@ -191,23 +188,23 @@ func (w *pageWalk) leaf(p page, last *[]byte, inner bucketCheck) error {
 	return nil
 }
 
-// bucket checks a bucket of etcd.
+// bucket validates one of etcd's top-level buckets.
 func (w *pageWalk) bucket(value page) error {
 	if len(value) < bucketBytes {
-		return fmt.Errorf("%w: a bucket of %d bytes", errPage, len(value))
+		return fmt.Errorf("%w: a bucket header has only %d bytes", errPage, len(value))
 	}
 	if root := value.u64(0); root != 0 {
 		return w.tree(root, noBucket)
 	}
 	inline := value[bucketBytes:]
 	if len(inline) < pageHeaderBytes || inline.flags() != leafPage || !inline.holds(inline.count()) {
-		return fmt.Errorf("%w: a small bucket", errPage)
+		return fmt.Errorf("%w: an inline bucket is invalid", errPage)
 	}
 	var last []byte
 	return w.leaf(inline, &last, noBucket)
 }
 
-// page has the bytes of a page. A position that was not checked must be read with part.
+// page holds the bytes of a bbolt page. Positions that have not been validated must be read with slice.
 type page []byte
 
 func (p page) u32(at int) uint32 { return binary.LittleEndian.Uint32(p[at:]) }
@@ -217,8 +214,7 @@ func (p page) count() int        { return int(binary.LittleEndian.Uint16(p[10:])
 func (p page) element(i int) int { return pageHeaderBytes + i*elementBytes }
 func (p page) holds(n int) bool  { return p.element(n) <= len(p) }
 
-// part returns n bytes at a position that is relative to an element. ok is false if the
-// page does not have them.
+// slice returns n bytes at a position relative to an element. ok is false if they are outside the page.
 func (p page) part(element int, pos, n uint32) (b []byte, ok bool) {
 	from := uint64(element) + uint64(pos)
 	to := from + uint64(n)

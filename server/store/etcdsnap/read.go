@@ -14,70 +14,70 @@ import (
 	bolterrors "go.etcd.io/bbolt/errors"
 )
 
-// ErrNewer is wrapped by the error of a file in a newer version of the format.
-var ErrNewer = errors.New("it was written by a newer version")
+// ErrNewerVersion is wrapped by the error for a file with a newer storage version.
+var ErrNewer = errors.New("the file was written by a newer version")
 
-var errNotAFile = errors.New("it is not a file")
+var errNotAFile = errors.New("not a regular file")
 
-// openTimeout is how long Open waits for a database that a server has open.
+// openTimeout is how long Open waits for a database that a server has locked.
 const openTimeout = time.Second
 
-// The newest version of the buckets that is known.
+// These constants are the newest supported storage version.
 const maxStorageMajor, maxStorageMinor = 3, 7
 
-// File is a database that was checked. It is never written to. One goroutine uses it.
+// File is a validated, read-only etcd database. It is not safe for concurrent use.
 type File struct {
 	path string
-	// file and db are the same file. Each is nil until it is open.
+	// file and db refer to the same file. Each is nil until it is opened.
 	file *os.File
 	db   *bbolt.DB
-	// pause is the argument of OpenPaced; nil: no pauses. unpaused is how much was read since the last one.
+	// pause is the callback passed to OpenPaced, or nil. bytesSincePause is how much was read since it was
+	// last called.
 	pause    func() error
 	unpaused int
-	// foreign and rowBytes are set by OpenForeign.
+	// untrusted and maxRowBytes are set by OpenUntrusted.
 	foreign  bool
 	rowBytes int
-	// leaseless is the result of Leaseless.
+	// keysWithMissingLease is the result of KeysWithMissingLease.
 	leaseless int
 	// digest is the result of Digest.
 	digest digest
 }
 
-// HashCheck says how the SHA-256 of a file is checked.
+// HashCheck specifies how a file's SHA-256 hash is verified.
 type HashCheck int
 
 const (
-	// HashRequired means that the file must have one, which must match.
+	// HashRequired requires the file to have a matching hash.
 	HashRequired HashCheck = iota
-	// HashIfPresent means that it must match if the file has one.
+	// HashIfPresent verifies the hash if the file has one.
 	HashIfPresent
-	// HashSkipped means that it is not checked.
+	// HashSkipped does not verify the hash.
 	HashSkipped
-	// HashVerified means that the file is not checked at all, since the caller has compared
-	// all of it with a SHA-256 of its own.
+	// HashVerified skips all integrity checks, because the caller has verified the whole file against its own
+	// SHA-256 hash.
 	HashVerified
 )
 
-// HasHash tells whether a file of this size ends with its SHA-256, as a snapshot does. The database of a
-// data dir does not.
+// HasHash reports whether a file of this size ends with a SHA-256 hash, as a snapshot does. A database copied
+// from a data directory does not.
 func HasHash(sizeBytes int64) bool { return sizeBytes%sectorBytes == sumBytes }
 
-// Open opens a snapshot or the database of a data dir, and checks all of it. If no SHA-256
-// verifies it, it checks the structure of the pages. An error is one sentence that begins
-// with the path.
+// Open opens and verifies a snapshot or a database from an etcd data directory. If no SHA-256 hash verifies
+// the file, Open validates its page structure. Errors start with the path.
 func Open(path string, check HashCheck) (*File, error) {
 	return OpenPaced(path, check, nil)
 }
 
-// OpenPaced is Open for a member that serves requests: pause is called between short pieces of
-// work, also by Fill before it has anything to put. Its error ends the work.
+// OpenPaced is like Open, for a member that is serving requests. It calls pause between short units of work,
+// and so does Export before it has anything to put. An error from pause aborts the work.
 func OpenPaced(path string, check HashCheck, pause func() error) (*File, error) {
 	return openFile(&File{path: path, pause: pause}, check)
 }
 
-// OpenForeign is OpenPaced for a file that a client has sent. Its SHA-256 does not prove that its pages
-// are right, since the client may have computed it for any bytes. So the pages are checked as well. No row
-// may be longer than rowBytes; 0: there is no limit.
+// OpenUntrusted is like OpenPaced, for a file that a client uploaded. Its SHA-256 hash does not prove that
+// the pages are valid, because the client can compute a hash of any bytes, so the pages are validated too. No
+// row may exceed maxRowBytes; 0 means no limit.
 func OpenForeign(path string, check HashCheck, rowBytes int, pause func() error) (*File, error) {
 	return openFile(&File{path: path, pause: pause, foreign: true, rowBytes: rowBytes}, check)
 }
@@ -103,19 +103,19 @@ func (f *File) Close() error {
 	return nil
 }
 
-// guard runs work on a mapped file. If damage leads to a fault or to a panic of bbolt, it
+// recoverFaults runs work on a memory-mapped file. If corruption causes a memory fault or a bbolt panic, it
 // returns that as an error.
 func guard(work func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if r := recover(); r != nil {
-			err = fmt.Errorf("it is damaged: %v", r)
+			err = fmt.Errorf("the file is corrupt: %v", r)
 		}
 	}()
 	return work()
 }
 
-// openPath opens f.file, unless that is a decompressed copy which is open already.
+// openPath opens f.file, unless it is already set to an open, decompressed copy.
 func (f *File) openPath() error {
 	if f.file != nil {
 		return nil
@@ -142,7 +142,7 @@ func (f *File) open(check HashCheck) error {
 		return unnamed{err}
 	}
 	if info.Size() == 0 {
-		return errors.New("it is empty, not a bbolt file")
+		return errors.New("the file is empty, not a bbolt file")
 	}
 	if err := refuseOtherFormat(f.file); err != nil {
 		return err
@@ -152,9 +152,9 @@ func (f *File) open(check HashCheck) error {
 		OpenFile: func(string, int, os.FileMode) (*os.File, error) { return f.file, nil },
 	}
 	if f.db, err = bbolt.Open(f.path, 0, options); errors.Is(err, bolterrors.ErrTimeout) {
-		return fmt.Errorf("it is locked by another process, such as a running etcd: %w", err)
+		return fmt.Errorf("the file is locked by another process, such as a running etcd: %w", err)
 	} else if err != nil {
-		return fmt.Errorf("it is not a bbolt file, as etcd's snapshots are, or cannot be opened: %w", err)
+		return fmt.Errorf("the file is not a bbolt file (the format of etcd snapshots) or cannot be opened: %w", err)
 	}
 	tx, err := f.db.Begin(false)
 	if err != nil {
@@ -162,10 +162,10 @@ func (f *File) open(check HashCheck) error {
 	}
 	defer func() { _ = tx.Rollback() }() // a read-only transaction
 	if size := f.db.Info().PageSize; tx.Size() <= 0 || size < minPageBytes || size > maxPageBytes {
-		return fmt.Errorf("%w: %d bytes in pages of %d", errPage, tx.Size(), f.db.Info().PageSize)
+		return fmt.Errorf("%w: invalid size %d or page size %d", errPage, tx.Size(), f.db.Info().PageSize)
 	}
 	if info.Size() < tx.Size() {
-		return fmt.Errorf("it is truncated: it has %d bytes of %d", info.Size(), tx.Size())
+		return fmt.Errorf("the file is truncated: it has %d bytes of %d", info.Size(), tx.Size())
 	}
 	file := pausingFile{f}
 	verified, err := checkSum(file, info.Size(), check)
@@ -178,10 +178,10 @@ func (f *File) open(check HashCheck) error {
 	return checkContent(tx)
 }
 
-// checkBytes is how much is read between two pauses. That takes some tenths of a millisecond.
+// pauseIntervalBytes is how much is read between two pauses, which takes a few tenths of a millisecond.
 const checkBytes = 128 << 10
 
-// rest is called for all that is read, and pauses now and then.
+// maybePause must be called after each read. It pauses once per pauseIntervalBytes.
 func (f *File) rest(read int) error {
 	if f.unpaused += read; f.pause == nil || f.unpaused < checkBytes {
 		return nil
@@ -190,7 +190,7 @@ func (f *File) rest(read int) error {
 	return f.pause()
 }
 
-// pausingFile is the file as it is read to check it.
+// pausingFile reads the file during verification, pausing periodically.
 type pausingFile struct{ f *File }
 
 func (p pausingFile) Read(b []byte) (int, error) {
@@ -207,8 +207,7 @@ func (p pausingFile) ReadAt(b []byte, at int64) (int, error) {
 	return p.f.file.ReadAt(b, at)
 }
 
-// unnamed is an error of the system about the file, without the path in its text: Open puts
-// the path before every error.
+// pathlessError is an OS error whose text omits the path, because Open prefixes every error with the path.
 type unnamed struct{ error }
 
 func (u unnamed) Error() string {
@@ -221,8 +220,8 @@ func (u unnamed) Error() string {
 
 func (u unnamed) Unwrap() error { return u.error }
 
-// checkSum compares the file with the SHA-256 at its end. verified is true if there is one
-// and it matches.
+// verifyHash compares the file with the SHA-256 hash at its end. verified is true if there is a hash and it
+// matches.
 func checkSum(file io.Reader, size int64, check HashCheck) (verified bool, err error) {
 	if check == HashSkipped || check == HashVerified {
 		return check == HashVerified, nil
@@ -231,7 +230,8 @@ func checkSum(file io.Reader, size int64, check HashCheck) (verified bool, err e
 		if check == HashIfPresent {
 			return false, nil
 		}
-		return false, errors.New("it does not end with a sha256, as a snapshot does; --skip-hash-check is for files copied from a data dir")
+		return false, errors.New("the file does not end with a sha256 hash, as a snapshot does; use --skip-hash-check for a file " +
+			"copied from a data directory")
 	}
 	sum := sha256.New()
 	if _, err := io.CopyN(sum, file, size-sumBytes); err != nil {
@@ -242,16 +242,16 @@ func checkSum(file io.Reader, size int64, check HashCheck) (verified bool, err e
 		return false, err
 	}
 	if got := sum.Sum(nil); !bytes.Equal(got, want[:]) {
-		return false, fmt.Errorf("it is damaged: its sha256 is %x, at its end stands %x", got, want)
+		return false, fmt.Errorf("the file is corrupt: its sha256 is %x, but the hash at its end is %x", got, want)
 	}
 	return true, nil
 }
 
-// checkContent checks that the database is of a version of etcd that is known here.
+// checkSchema verifies that the database was written by a supported version of etcd.
 func checkContent(tx *bbolt.Tx) error {
 	for _, name := range [][]byte{bucketKey, bucketMeta} {
 		if tx.Bucket(name) == nil {
-			return fmt.Errorf("it is a bbolt file, but none of etcd: it has no bucket %q", name)
+			return fmt.Errorf("the file is a bbolt file, but not an etcd database: it has no bucket %q", name)
 		}
 	}
 	v := tx.Bucket(bucketMeta).Get(metaStorageVersion)
@@ -260,10 +260,10 @@ func checkContent(tx *bbolt.Tx) error {
 	}
 	var major, minor int
 	if _, err := fmt.Sscanf(string(v), "%d.%d.", &major, &minor); err != nil {
-		return fmt.Errorf("its storage version %q is not readable", v)
+		return fmt.Errorf("invalid storage version %q", v)
 	}
 	if major > maxStorageMajor || major == maxStorageMajor && minor > maxStorageMinor {
-		return fmt.Errorf("its storage version is %s, this version knows up to %d.%d: %w", v, maxStorageMajor, maxStorageMinor, ErrNewer)
+		return fmt.Errorf("the storage version is %s, but this version supports only up to %d.%d: %w", v, maxStorageMajor, maxStorageMinor, ErrNewer)
 	}
 	return nil
 }

@@ -18,45 +18,44 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Contents are what Inspect finds in a file.
+// Contents describes a file, as returned by Inspect.
 type Contents struct {
-	// Revision is the newest revision.
+	// Revision is the latest revision.
 	Revision   int64
 	Compaction mvcc.Compaction
-	// Index and Term belong to the last entry of the raft log that the file includes. They are 0
-	// if the file comes from an old etcd, which did not store them.
+	// Index and Term identify the last Raft entry that the file includes. They are 0 for files from old etcd
+	// versions, which did not store them.
 	Index, Term uint64
 }
 
-// Inspect tells what CopyTo would copy. It returns an error if CopyTo could not copy it, or if
-// bump is too large.
+// Inspect describes what CopyTo would copy. It returns an error if CopyTo could not copy the file, or if bump
+// is too large.
 func (f *File) Inspect(bump uint64) (c Contents, err error) {
 	err = f.view(func(tx *bbolt.Tx) error {
 		if c, err = readContents(tx); err != nil {
 			return err
 		}
 		if bump > uint64(math.MaxInt64-1-c.Revision) {
-			return fmt.Errorf("--bump-revision=%d is not valid: its revision is %d, and the sum is too large", bump, c.Revision)
+			return fmt.Errorf("--bump-revision=%d is not valid: the file's revision is %d, and the sum is too large", bump, c.Revision)
 		}
 		return nil
 	})
 	return c, err
 }
 
-// ImageFile calls write with a new file, and returns when the file is durable.
+// CheckpointWriter calls write with a new index checkpoint file, and returns once that file is durable.
 type ImageFile func(write func(io.WriterAt) error) error
 
-// CopyTo fills an empty engine with the keys and their history, the compaction state, the
-// leases, the users and the roles of a file that Inspect accepted. It returns the revision.
-// It does not copy the members, their alarms, or the index and term of the log, which belong
-// to another cluster; state.Found writes new ones.
+// CopyTo loads a file that Inspect accepted into an empty engine: the keys and their history, the compaction
+// state, the leases, the users and the roles. It returns the revision. It does not copy the members, their
+// alarms, or the Raft index and term, which belong to another cluster; the caller writes new ones with
+// package state.
 //
-// image gets the image of the index of the keys, for the state after state.Found, unless a
-// compaction is not finished.
+// checkpoint receives the index checkpoint for that initial state, unless a compaction is unfinished.
 //
-// bump adds that many revisions and marks everything up to there as compacted, as etcdutl
-// does. Watchers and informers that have seen newer revisions than the file's then
-// start anew, instead of seeing revisions go backwards.
+// bump increases the revision by that amount and marks everything up to the new revision as compacted, as
+// etcdutl does. Watchers and informers that have seen revisions newer than the file's then resynchronize,
+// instead of seeing revisions go backwards.
 func (f *File) CopyTo(ctx context.Context, into engine.Engine, prefix engine.Prefix, bump uint64, image ImageFile) (rev int64, err error) {
 	err = f.view(func(tx *bbolt.Tx) error {
 		c := copier{engine: into, store: into.Apply, prefix: prefix, batch: engine.NewBatch(), loader: mvcc.NewLoader(prefix), image: image}
@@ -83,7 +82,7 @@ func (f *File) CopyTo(ctx context.Context, into engine.Engine, prefix engine.Pre
 			return c.imageErr
 		}
 		if f.leaseless, err = c.freeKeys(tx); err != nil {
-			return fmt.Errorf("keys without their lease: %w", err)
+			return fmt.Errorf("detach keys from missing leases: %w", err)
 		}
 		rev = c.loader.Rev(c.contents.Compaction)
 		f.digest = digest(c.keysDigest.Load())
@@ -92,8 +91,8 @@ func (f *File) CopyTo(ctx context.Context, into engine.Engine, prefix engine.Pre
 	return rev, err
 }
 
-// Leaseless is the number of keys that the last CopyTo has copied without their lease,
-// since the file does not have that lease.
+// KeysWithMissingLease returns the number of keys that the last CopyTo copied without their lease, because
+// the lease is not in the file.
 func (f *File) Leaseless() int { return f.leaseless }
 
 func (f *File) view(read func(tx *bbolt.Tx) error) error {
@@ -113,7 +112,8 @@ func readContents(tx *bbolt.Tx) (Contents, error) {
 	return c, err
 }
 
-// addNewest takes the key of the newest row into account; nil for none.
+// includeLatestRow raises c.Revision to the revision of the latest row's key. key is nil if there are no
+// rows.
 func (c *Contents) addNewest(key []byte) error {
 	if key == nil {
 		return nil
@@ -123,7 +123,7 @@ func (c *Contents) addNewest(key []byte) error {
 	return err
 }
 
-// readMeta reads all but the rows of the keys.
+// readMeta reads the Contents fields that are stored in the meta bucket.
 func readMeta(tx *bbolt.Tx) (c Contents, err error) {
 	meta := tx.Bucket(bucketMeta)
 	c.Index, c.Term = metaUint64(meta.Get(metaIndex)), metaUint64(meta.Get(metaTerm))
@@ -138,14 +138,14 @@ func readMeta(tx *bbolt.Tx) (c Contents, err error) {
 			return c, err
 		}
 	}
-	// etcd may have finished an older compaction without storing that.
+	// etcd may have finished an older compaction without recording it.
 	c.Compaction.Scheduled = max(c.Compaction.Scheduled, c.Compaction.Finished)
 	// The rows of the newest revisions may have been compacted away.
 	c.Revision = max(c.Compaction.Scheduled, 0)
 	return c, nil
 }
 
-// metaUint64 decodes an integer of the bucket meta. It is 0 if there is none.
+// metaUint64 decodes an integer from the meta bucket. It returns 0 if the value is missing.
 func metaUint64(v []byte) uint64 {
 	if len(v) != 8 {
 		return 0
@@ -153,25 +153,25 @@ func metaUint64(v []byte) uint64 {
 	return binary.BigEndian.Uint64(v)
 }
 
-// copier fills an engine, first with the keys and then with the rest.
+// copier loads an engine, first with the keys and then with the metadata.
 type copier struct {
 	engine engine.Engine
-	// store takes a batch of rows, except for the rows of the keys.
+	// store writes a batch of rows other than key revisions.
 	store    func(*engine.Batch) error
 	prefix   engine.Prefix
 	contents Contents
 	batch    *engine.Batch
 	loader   *mvcc.Loader
 	image    ImageFile
-	// imaging is the goroutine that writes the image after all rows were read. imageErr is
-	// its error.
+	// checkpointWG tracks the goroutine that writes the index checkpoint after all rows have been read.
+	// checkpointErr is its result.
 	imaging  sync.WaitGroup
 	imageErr error
 	// keysDigest is the sum of the digests of all parts of the key bucket.
 	keysDigest atomic.Uint64
 }
 
-// full writes the batch if it is large enough.
+// flushIfFull writes the batch if it has reached batchBytes.
 func (c *copier) full() error {
 	if c.batch.SizeBytes()+c.batch.Len()*rowOverheadBytes < batchBytes {
 		return nil
@@ -187,12 +187,11 @@ func (c *copier) flush() error {
 	return nil
 }
 
-// cancelRows is how many rows are copied between two checks of the context.
+// cancelCheckRows is how many rows are copied between checks of the context.
 const cancelRows = 10_000
 
-// keys copies the keys and their history, on all processors. With a bump, it adds an empty
-// row at the new revision, as etcdutl does. That is a row of the empty key, which clients
-// cannot use.
+// copyKeys copies the keys and their history, using all CPUs. With a revision bump, it adds an empty row at
+// the new revision, as etcdutl does. That row belongs to the empty key, which clients cannot use.
 func (c *copier) keys(ctx context.Context, sources []rowSource, bumped bool) error {
 	if bumped {
 		sources = append(sources, func(fn func(k, v []byte) error) error {
@@ -207,7 +206,7 @@ func (c *copier) keys(ctx context.Context, sources []rowSource, bumped bool) err
 		parts[i] = func(put func(key, value []byte) error) error {
 			err := guard(func() error { return c.part(ctx, rows, sorted, put) })
 			if err == nil && left.Add(-1) == 0 {
-				c.imaging.Go(c.writeImage) // while the engine makes the last rows durable
+				c.imaging.Go(c.writeImage) // concurrently with the engine making the last rows durable
 			}
 			return err
 		}
@@ -241,8 +240,8 @@ func (c *copier) part(ctx context.Context, rows rowSource, sorted *mvcc.LoaderPa
 	return err
 }
 
-// writeImage writes the image. If no image is wanted, it still reads all keys, since
-// lostLeases needs the leases that it finds. Without an image, only the first start takes longer.
+// writeCheckpoint writes the index checkpoint. Even if none is wanted, it reads all keys, because
+// missingLeases needs the leases that it finds. A missing checkpoint only slows down the first start.
 func (c *copier) writeImage() {
 	image := c.image
 	if to := c.contents.Compaction; image == nil || to.Scheduled != to.Finished {
@@ -254,12 +253,12 @@ func (c *copier) writeImage() {
 	}
 }
 
-// nowhere discards what is written to it.
+// discardWriterAt discards everything that is written to it.
 type nowhere struct{}
 
 func (nowhere) WriteAt(b []byte, _ int64) (int, error) { return len(b), nil }
 
-// rest copies everything but the keys.
+// copyMetadata copies everything except the keys.
 func (c *copier) rest(tx *bbolt.Tx) error {
 	c.contents.Compaction.Stage(c.batch, c.prefix)
 	c.loader.StageSize(c.batch, c.contents.Compaction)

@@ -133,8 +133,8 @@ func TestBadFiles(t *testing.T) {
 		want       string
 	}{
 		{"missing", good + ".not", HashRequired, "no such file or directory"},
-		{"folder", t.TempDir(), HashRequired, "it is not a file"},
-		{"empty", writeFile(t, nil), HashRequired, "it is empty, not a bbolt file"},
+		{"folder", t.TempDir(), HashRequired, "not a regular file"},
+		{"empty", writeFile(t, nil), HashRequired, "the file is empty, not a bbolt file"},
 		{"text", writeFile(t, bytes.Repeat([]byte("text\n"), 4000)), HashRequired, "it is not a bbolt file"},
 		{"truncated", writeFile(t, content[:len(content)-5000]), HashRequired, "it is truncated: it has "},
 		{"truncated without hash", writeFile(t, content[:len(content)-5000]), HashSkipped, "it is truncated: it has "},

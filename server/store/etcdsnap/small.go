@@ -17,7 +17,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// rowPut is a row for one of the small buckets.
+// bucketRow is a row for one of the metadata buckets.
 type rowPut struct{ bucket, key, value []byte }
 
 func metaRows(s *state.Snapshot) ([]rowPut, error) {
@@ -54,14 +54,14 @@ type memberJSON struct {
 	ClientURLs []string `json:"clientURLs,omitempty"`
 }
 
-// downgradeJSON is how etcd stores that a downgrade is allowed.
+// downgradeJSON is the downgrade state as etcd stores it.
 type downgradeJSON struct {
 	Target  string `json:"target-version"`
 	Enabled bool   `json:"enabled"`
 }
 
-// StorageVersionOf returns the storage version for a cluster version. A cluster that may be
-// downgraded to v3.6 has the storage version of v3.6; the files do not differ otherwise.
+// StorageVersionOf returns the storage version for a cluster version. A cluster that is being downgraded to
+// v3.6 has storage version 3.6; the files do not differ otherwise.
 func StorageVersionOf(cluster string) string {
 	if strings.HasPrefix(cluster, "3.6.") {
 		return "3.6.0"
@@ -111,7 +111,7 @@ func appendRevision(b []byte, main int64) []byte {
 	return binary.BigEndian.AppendUint64(append(b, '_'), 0)
 }
 
-// revisionMain decodes the main part of a revision, or of a key in the bucket key.
+// revisionMain decodes the main revision from an encoded revision or from a key of the key bucket.
 func revisionMain(b []byte) (int64, error) {
 	tombstone := len(b) == revisionBytes+1 && b[revisionBytes] == 't'
 	if len(b) != revisionBytes && !tombstone || b[8] != '_' {
@@ -124,8 +124,8 @@ func revisionMain(b []byte) (int64, error) {
 	return main, nil
 }
 
-// Fields of leasepb.Lease. The third one, the remaining TTL, is unknown here and not
-// needed, since every lease gets its whole TTL under a new leader.
+// These are the field numbers of leasepb.Lease. The third field, the remaining TTL, is not needed, because a
+// new leader resets every lease to its full TTL.
 const (
 	leaseFieldID  protowire.Number = 1
 	leaseFieldTTL protowire.Number = 2
@@ -138,7 +138,7 @@ func appendLease(b []byte, l lease.Lease) []byte {
 	return protowire.AppendVarint(protowire.AppendTag(b, leaseFieldTTL, protowire.VarintType), uint64(l.TTLSeconds))
 }
 
-// parseLease decodes a row of the bucket lease.
+// parseLease decodes a row of the lease bucket.
 func parseLease(key, value []byte) (l lease.Lease, err error) {
 	for rest := value; len(rest) > 0; {
 		field, kind, n := protowire.ConsumeTag(rest)
@@ -160,7 +160,7 @@ func parseLease(key, value []byte) (l lease.Lease, err error) {
 		rest = rest[n:]
 	}
 	if l.ID == 0 || string(leaseKey(l.ID)) != string(key) || l.TTLSeconds > lease.MaxTTLSeconds {
-		return l, fmt.Errorf("lease %x: its row says ID %x and %d seconds: %w", key, int64(l.ID), l.TTLSeconds, engine.ErrCorrupt)
+		return l, fmt.Errorf("lease %x: invalid row with ID %x and a TTL of %d seconds: %w", key, int64(l.ID), l.TTLSeconds, engine.ErrCorrupt)
 	}
 	l.TTLSeconds = max(l.TTLSeconds, 1)
 	return l, nil

@@ -15,11 +15,10 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// Source reads a snapshot file that a user has named, and decompresses it if its content is gzip,
-// zip or zstd. Only commands use it. A server must not decompress what its clients upload, because
-// a small upload could fill its volume.
+// Source reads a user-supplied snapshot file, and decompresses it if it is gzip, zip or zstd. Only CLI
+// commands use it. A server must not decompress client uploads, because a small upload could fill its volume.
 type Source struct {
-	// Compression is the name of the file's compression format; empty if it has none.
+	// Compression is the name of the file's compression format, or empty if it is uncompressed.
 	Compression string
 
 	path  string
@@ -27,8 +26,8 @@ type Source struct {
 	plain io.ReadCloser
 }
 
-// OpenSource opens a snapshot file, which may be a pipe unless it is a zip archive. It refuses the
-// database in an etcd data directory with ErrBehindWAL if that lacks writes.
+// OpenSource opens a snapshot file, which may be a pipe unless it is a zip archive. It rejects the database
+// in an etcd data directory with ErrBehindWAL if the WAL has newer writes.
 func OpenSource(path string) (*Source, error) {
 	if err := checkWAL(path); err != nil {
 		return nil, err
@@ -47,8 +46,8 @@ func OpenSource(path string) (*Source, error) {
 // Read reads the uncompressed snapshot.
 func (s *Source) Read(b []byte) (int, error) {
 	n, err := s.plain.Read(b)
-	if errors.Is(err, io.ErrUnexpectedEOF) { // callers of io.ReadFull would take it for the end
-		return n, fmt.Errorf("%s: its %s stream is truncated", s.path, s.Compression)
+	if errors.Is(err, io.ErrUnexpectedEOF) { // callers of io.ReadFull would mistake this error for a normal end of file
+		return n, fmt.Errorf("%s: the %s stream is truncated", s.path, s.Compression)
 	}
 	if err != nil && !errors.Is(err, io.EOF) {
 		return n, fmt.Errorf("%s: %w", s.path, err)
@@ -91,7 +90,7 @@ func (s *Source) detect() error {
 	return nil
 }
 
-// openInZip opens the only bbolt database in a zip archive. The archives of RKE also hold other files.
+// openInZip opens the only bbolt database in a zip archive. RKE's archives also contain other files.
 func openInZip(file *os.File) (io.ReadCloser, error) {
 	info, err := file.Stat()
 	if err != nil {
@@ -128,8 +127,8 @@ func openInZip(file *os.File) (io.ReadCloser, error) {
 	return nil, fmt.Errorf("the archive holds several snapshots; extract one of %s", strings.Join(names, ", "))
 }
 
-// OpenInput is Open for a file that a user has named, see OpenSource. It decompresses into the first
-// of tempDirs that is writable and has enough free space.
+// OpenInput is like Open, for a user-supplied file; see OpenSource. It decompresses into the first of
+// tempDirs that is writable and has enough free space.
 func OpenInput(ctx context.Context, path string, check HashCheck, tempDirs ...string) (*File, error) {
 	var errs []error
 	for _, dir := range tempDirs {
@@ -141,11 +140,11 @@ func OpenInput(ctx context.Context, path string, check HashCheck, tempDirs ...st
 			return nil, err
 		}
 		if s.Compression == "" {
-			_ = s.Close() // only read from
+			_ = s.Close() // the file was only read
 			return Open(path, check)
 		}
 		temp, err := s.spool(ctx, dir)
-		_ = s.Close() // only read from
+		_ = s.Close() // the file was only read
 		if err == nil {
 			return openFile(&File{path: path, file: temp}, check)
 		}
@@ -159,8 +158,8 @@ func OpenInput(ctx context.Context, path string, check HashCheck, tempDirs ...st
 
 var errTempDir = errors.New("cannot write a temporary file")
 
-// spool copies the snapshot to a file in dir. The file is unlinked at once, so a killed process
-// leaves nothing behind.
+// spool copies the snapshot to a file in dir. The file is unlinked immediately, so a killed process leaves
+// nothing behind.
 func (s *Source) spool(ctx context.Context, dir string) (_ *os.File, err error) {
 	temp, err := os.CreateTemp(dir, ".metastore-decompress-*")
 	if err != nil {

@@ -10,11 +10,11 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Status has the figures that etcdutl shows of a file, with the same names.
+// Status holds the fields that "etcdutl snapshot status" shows, under the same names.
 type Status struct {
 	// Hash is a CRC-32C over the names of the buckets and all rows.
 	Hash uint32 `json:"hash"`
-	// Revision is the revision of the newest row.
+	// Revision is the revision of the latest row.
 	Revision int64 `json:"revision"`
 	// TotalKey is the number of keys at that revision.
 	TotalKey int `json:"totalKey"`
@@ -24,7 +24,7 @@ type Status struct {
 	Version string `json:"version"`
 }
 
-// Status reads the whole file. All keys are in memory meanwhile.
+// Status scans the whole file. It holds all keys in memory while it runs.
 func (f *File) Status() (Status, error) {
 	s := summary{sum: crc32.New(crc32.MakeTable(crc32.Castagnoli)), live: map[string]struct{}{}}
 	err := f.view(func(tx *bbolt.Tx) error {

@@ -17,16 +17,16 @@ import (
 // ChunkBytes is the maximum size of a chunk of Stream, as in etcd.
 const ChunkBytes = 32 << 10
 
-// stepBytes is about how much is read between two writes or pauses. It bounds the memory of a writer.
+// stepBytes is roughly how much is read between two writes or pauses. It limits the memory of a writer.
 const stepBytes = 512 << 10
 
-var errViewChanged = errors.New("the rows of a frozen view changed between two scans")
+var errViewChanged = errors.New("the rows of an immutable view changed between two scans")
 
-// Snapshot generates a database from a frozen view of the state, without storing it anywhere.
+// Snapshot generates a database from an immutable view of the state, without storing it anywhere.
 //
-// The view is scanned twice, because the size of the database and its meta pages must be sent
-// first: Prepare computes the layout, and Stream generates the pages. A temporary file would save one
-// scan, but it is uncompressed, and so can be several times as large as the store and its quota.
+// The view is scanned twice, because the size of the database and its meta pages must be sent first: Prepare
+// computes the layout, and Stream generates the pages. A temporary file would save one scan, but it is
+// uncompressed, and so can be several times as large as the store and its quota.
 //
 // A Snapshot is not safe for concurrent use.
 type Snapshot struct {
@@ -51,10 +51,10 @@ func Prepare(ctx context.Context, view *state.Snapshot, pacer *pace.Pacer) (*Sna
 	return s, nil
 }
 
-// Contents returns what Inspect finds in the database.
+// Contents returns what Inspect would report for the database.
 func (s *Snapshot) Contents() Contents { return s.contents }
 
-// SizeBytes is the size of the database without the SHA-256.
+// SizeBytes returns the size of the database, excluding the SHA-256 hash.
 func (s *Snapshot) SizeBytes() int64 { return int64(s.layout.pages) * pageBytes }
 
 // Stream calls send for each chunk of the database with the number of bytes that remain after it,
@@ -121,7 +121,7 @@ func (s *Snapshot) prepare(ctx context.Context) error {
 	return s.contents.addNewest(newest)
 }
 
-// source returns the rows of the view. It calls between after every step of a scan.
+// source returns the rows of the view. It calls afterStep after every step of a scan.
 func (s *Snapshot) source(between func() error) source {
 	r, prefix := steppedReader{s.view, between}, s.view.Prefix.Key()
 	return source{
@@ -136,9 +136,9 @@ func (s *Snapshot) source(between func() error) source {
 	}
 }
 
-// steppedReader splits each scan of a frozen view into scans of about stepBytes, and calls between
-// while none of them is open. An open RocksDB scan keeps replaced table files on disk and blocks
-// closing the engine, so it must never wait for a client.
+// steppedReader splits each scan of an immutable view into scans of about stepBytes, and calls afterStep
+// while none of them is open. An open RocksDB scan keeps replaced SST files on disk and blocks closing the
+// engine, so it must never wait for a client.
 type steppedReader struct {
 	engine.Reader
 	between func() error

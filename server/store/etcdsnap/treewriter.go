@@ -64,8 +64,8 @@ func (w *treeWriter) put(flags uint32, key, value []byte) error {
 	return nil
 }
 
-// finishBucket completes the current tree and returns the value that stands for it in the parent
-// bucket. Like bbolt, it inlines a tree that takes at most a quarter of a page.
+// finishBucket completes the current tree and returns the value that represents it in the parent bucket. Like
+// bbolt, it inlines a tree that takes at most a quarter of a page.
 func (w *treeWriter) finishBucket() []byte {
 	value := make([]byte, bucketBytes)
 	if p := w.levels[0]; len(w.levels) == 1 && p.size() <= w.pageSize/4 {
@@ -159,7 +159,7 @@ func (p *openPage) takeLast() (key []byte, id uint64) {
 }
 
 func (p *openPage) firstKey(level int) []byte {
-	length := 4 // of a branch
+	length := 4 // offset of the key length in a branch element
 	if level == 0 {
 		length = 8
 	}

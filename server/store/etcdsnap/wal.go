@@ -22,7 +22,7 @@ import (
 // ErrBehindWAL is wrapped by the error for a database in an etcd data directory whose WAL has newer
 // writes, or cannot be read. etcd acknowledges a write once it is in the WAL and commits its
 // database only periodically, so the database lacks the last writes after a crash.
-var ErrBehindWAL = errors.New("it may lack acknowledged writes")
+var ErrBehindWAL = errors.New("the database may lack acknowledged writes")
 
 // checkWAL compares member/snap/db of an etcd data directory with member/wal. It accepts any other
 // file, and a database whose WAL is elsewhere.
@@ -94,7 +94,7 @@ func requireApplied(segments []string, index uint64) error {
 		if err != nil {
 			return fmt.Errorf("read etcd's WAL: %w", err)
 		}
-		defer func() { _ = f.Close() }() // only read from
+		defer func() { _ = f.Close() }() // the file was only read
 		files = append(files, fileutil.NewFileReader(f))
 	}
 	writes, snapshotIndex, err := scanWAL(wal.NewDecoder(files...), index)

@@ -36,7 +36,7 @@ type source struct {
 	keys   rowSource
 }
 
-// layout is what the meta pages record about the rest of a database.
+// layout holds what the meta pages record about the rest of a database.
 type layout struct{ root, pages uint64 }
 
 // write passes all buckets to w, which then has emitted every page after the meta pages.

@@ -19,8 +19,8 @@ import (
 	"sync"
 )
 
-// Handle sets up the process for crashes. If GOTRACEBACK is set, the traceback is not truncated, and
-// GOTRACEBACK=crash allows core dumps.
+// Handle configures how the process handles crashes. If GOTRACEBACK is set, the traceback is not truncated,
+// and GOTRACEBACK=crash allows core dumps.
 var Handle = sync.OnceFunc(func() {
 	debug.SetTraceback("crash")
 	if os.Getenv("GOTRACEBACK") == "" {

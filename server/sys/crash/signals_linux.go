@@ -9,8 +9,8 @@ import (
 	"syscall"
 )
 
-// limitTraceback has a C thread count the runtime's crash output, because goroutines no longer run then.
-// If the setup fails, tracebacks are merely complete.
+// limitTraceback starts a C thread that limits the length of the runtime's crash output, because goroutines
+// no longer run during a crash. If the setup fails, tracebacks are just not truncated.
 func limitTraceback() {
 	var fds [2]int
 	if syscall.Pipe2(fds[:], syscall.O_CLOEXEC) != nil {

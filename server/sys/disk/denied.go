@@ -9,15 +9,14 @@ import (
 	"slices"
 )
 
-// ExplainDenied explains an error about missing permissions: who owns the file, which
-// user the process runs as, and how to fix that. It returns other errors unchanged.
+// ExplainPermissionError adds details to a permission error: who owns the file, which user the process runs
+// as, and how to fix it. It returns other errors unchanged.
 func ExplainDenied(err error) error {
 	path := deniedPath(err)
 	if path == "" {
 		return err
 	}
-	// The file may not exist yet, or its folder may not be accessible. Look at the first
-	// parent that is.
+	// The file may not exist yet, or its directory may be inaccessible. Use the nearest accessible parent.
 	info, failed := os.Stat(path)
 	for failed != nil && filepath.Dir(path) != path {
 		path = filepath.Dir(path)
@@ -32,13 +31,13 @@ func ExplainDenied(err error) error {
 	}
 	need := "read it"
 	if info.IsDir() {
-		need = "use that folder"
+		need = "use that directory"
 	}
 	return fmt.Errorf("%w; %s has mode %04o and belongs to %s, but this process runs as user %d with the groups %v: let that user %s (chown %d, or chmod)",
 		err, path, info.Mode().Perm(), ownerOf(info), user, groups, need, user)
 }
 
-// deniedPath returns the file that an error denies access to; "": it is another error.
+// deniedPath returns the path in a permission error, or "" for any other error.
 func deniedPath(err error) string {
 	switch e := err.(type) { //nolint:errorlint // it looks at all wrapped errors itself
 	case *fs.PathError:
@@ -62,7 +61,7 @@ func deniedPath(err error) string {
 }
 
 func groupsOfProcess() []int {
-	groups, _ := os.Getgroups() // if this fails, the main group is left
+	groups, _ := os.Getgroups() // if this fails, only the primary group is reported
 	groups = append(groups, os.Getgid())
 	slices.Sort(groups)
 	return slices.Compact(groups)

@@ -7,8 +7,8 @@ import (
 	"path"
 )
 
-// WriteFile replaces the content of a small file. After a crash the file has either the
-// old content or the new one. Once WriteFile returns, the new content is durable.
+// WriteFile atomically replaces the content of a small file: after a crash, the file has either the old or
+// the new content. The new content is durable when WriteFile returns.
 func WriteFile(f FS, dir, name string, content []byte) error {
 	target := path.Join(dir, name)
 	if err := writeNew(f, target+".new", content); err != nil {
@@ -34,19 +34,19 @@ func writeNew(f FS, name string, content []byte) error {
 	return errors.Join(file.Sync(), file.Close())
 }
 
-// ReadFile reads a file. It returns an error if the file has more than maxBytes.
+// ReadFile reads a file. It returns an error if the file is larger than maxBytes.
 func ReadFile(f FS, name string, maxBytes int64) ([]byte, error) {
 	file, err := f.Open(name)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = file.Close() }() // only read from
+	defer func() { _ = file.Close() }() // the file was only read
 	size, err := file.SizeBytes()
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", name, err)
 	}
 	if size > maxBytes {
-		return nil, fmt.Errorf("read %s: it has %d bytes, but at most %d are expected", name, size, maxBytes)
+		return nil, fmt.Errorf("read %s: the file has %d bytes, but at most %d are expected", name, size, maxBytes)
 	}
 	b := make([]byte, size)
 	if _, err := file.ReadAt(b, 0); err != nil && !errors.Is(err, io.EOF) {

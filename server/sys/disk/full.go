@@ -6,8 +6,8 @@ import (
 	"syscall"
 )
 
-// IsFull tells whether an error means that a file system has no room left, or that the quota of
-// this user is used up. An error of RocksDB is recognized by its text.
+// IsFull reports whether an error means that the file system is full or the user's disk quota is exceeded.
+// RocksDB errors are recognized by their text.
 func IsFull(err error) bool {
 	if err == nil {
 		return false

@@ -10,9 +10,9 @@ import (
 // ErrLocked means that the file is already locked, by another process or by this one.
 var ErrLocked = errors.New("locked by another process")
 
-// OS returns the operating system's file system. New files have mode 0600, and new
-// folders 0700. On Linux, File.Sync uses fdatasync: it makes the content and the length
-// durable, but saves the journal commit for a new modification time.
+// OS returns the operating system's file system. New files have mode 0600, and new directories 0700. On
+// Linux, File.Sync uses fdatasync, which makes the content and size durable but avoids a journal commit for
+// the modification time.
 func OS() FS { return osFS{} }
 
 type osFS struct{}
@@ -56,7 +56,7 @@ func (osFS) SyncDir(dir string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(syncFolder(f), f.Close())
+	return errors.Join(syncDirectory(f), f.Close())
 }
 
 func (osFS) Lock(name string) (io.Closer, error) {
@@ -68,10 +68,10 @@ func (osFS) Lock(name string) (io.Closer, error) {
 		_ = f.Close() // nothing was written to it
 		return nil, fmt.Errorf("lock %s: %w", name, err)
 	}
-	return f, nil // closing the file gives the lock back
+	return f, nil // closing the file releases the lock
 }
 
-// osFile adds the methods that os.File lacks or names otherwise.
+// osFile adapts os.File to the File interface.
 type osFile struct{ *os.File }
 
 func (f osFile) SizeBytes() (int64, error) {

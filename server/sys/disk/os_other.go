@@ -8,11 +8,11 @@ import (
 	"os"
 )
 
-// lockFile returns an error, since this system has no lock that ends with the process.
-// Without one, two processes could write to the same data dir.
+// lockFile returns an error, because this platform has no lock that is released when the process exits.
+// Without one, two processes could write to the same data directory.
 func lockFile(*os.File) error { return errors.ErrUnsupported }
 
-// syncFolder does nothing: these platforms cannot sync a folder.
-func syncFolder(*os.File) error { return nil }
+// syncDirectory does nothing, because these platforms cannot sync a directory.
+func syncDirectory(*os.File) error { return nil }
 
 func ownerOf(fs.FileInfo) string { return "another user" }

@@ -10,8 +10,7 @@ import (
 	"syscall"
 )
 
-// lockFile uses flock. The kernel releases the lock when the process ends, in whatever
-// way.
+// lockFile uses flock. The kernel releases the lock when the process exits, even after a crash.
 func lockFile(f *os.File) error {
 	err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	if errors.Is(err, syscall.EWOULDBLOCK) {
@@ -20,9 +19,9 @@ func lockFile(f *os.File) error {
 	return err
 }
 
-func syncFolder(f *os.File) error { return f.Sync() }
+func syncDirectory(f *os.File) error { return f.Sync() }
 
-// ownerOf returns the IDs of a file's user and group, as text.
+// ownerOf formats the user and group IDs of a file.
 func ownerOf(info fs.FileInfo) string {
 	if s, ok := info.Sys().(*syscall.Stat_t); ok {
 		return fmt.Sprintf("user %d and group %d", s.Uid, s.Gid)

@@ -11,29 +11,28 @@ import (
 	"sync"
 )
 
-// Overlay returns the operating system's file system, but keeps all changes in memory.
-// With it, code that repairs files when it opens them can run without changing them.
-// Lock locks an existing file as OS does. If the file is missing, nobody has locked it,
-// and Lock succeeds without making it.
+// Overlay returns a view of the OS file system that keeps all changes in memory. It lets code that repairs
+// files on open run without modifying them. Lock locks an existing file as OS does. If the file does not
+// exist, nobody holds the lock, and Lock succeeds without creating it.
 func Overlay() FS {
 	return &overlay{files: map[string]*overlayFile{}, dirs: map[string]bool{}}
 }
 
 type overlay struct {
-	mu sync.Mutex // guards all, and the files' content
-	// files has the files that were opened or made, by clean path. nil: the file or
-	// folder was removed, with all in it.
+	mu sync.Mutex // guards all fields and the files' contents
+	// files holds the files that were opened or created, by clean path. A nil entry marks a removed file, or
+	// a removed directory with all its contents.
 	files map[string]*overlayFile
 	dirs  map[string]bool
 }
 
-// overlayFile is a file's content.
+// overlayFile is the content of one file in the overlay.
 type overlayFile struct {
-	// below is the path of the file on disk; "": the file is new. Only its first
-	// belowBytes are still valid.
+	// basePath is the path of the underlying file on disk, or "" for a new file. Only its first baseBytes are
+	// still valid.
 	below                 string
 	belowBytes, sizeBytes int64
-	// writes replace bytes of the file on disk. Later writes replace earlier ones.
+	// writes override the bytes of the underlying file. Later writes override earlier ones.
 	writes []overlayWrite
 }
 
@@ -66,7 +65,7 @@ func (o *overlay) Open(name string) (File, error) {
 	return h, nil
 }
 
-// find returns an existing file. The caller holds mu.
+// find returns an existing file. The caller must hold mu.
 func (o *overlay) find(name string) (*overlayFile, error) {
 	name = path.Clean(name)
 	if f := o.files[name]; f != nil {
@@ -84,7 +83,7 @@ func (o *overlay) find(name string) (*overlayFile, error) {
 	return f, nil
 }
 
-// hidden tells whether a path, or a folder above it, was removed.
+// isRemoved reports whether a path, or one of its parent directories, was removed.
 func (o *overlay) hidden(name string) bool {
 	for {
 		if f, known := o.files[name]; known && f == nil {
@@ -188,7 +187,7 @@ func (o *overlay) Lock(name string) (io.Closer, error) {
 type overlayHandle struct {
 	o     *overlay
 	file  *overlayFile
-	below *os.File // nil: the file is new
+	below *os.File // nil for a new file
 }
 
 func (h *overlayHandle) ReadAt(b []byte, offset int64) (int, error) {

@@ -2,12 +2,12 @@ package disk
 
 import "os"
 
-// steadyBytes is how much a SteadyWriter writes between two syncs.
+// syncIntervalBytes is how much a SyncingWriter writes between two syncs.
 const steadyBytes = 1 << 20
 
-// SteadyWriter writes a large file, and syncs it again and again meanwhile. With a single sync
-// at the end, members on the same disk could not write their logs until all of it is stored.
-// The caller still has to sync what comes last.
+// SyncingWriter writes a large file and fsyncs it periodically. A single fsync at the end would stall the WAL
+// writes of members on the same disk until the whole file is stored. The caller must still sync after the
+// last write.
 type SteadyWriter struct {
 	File *os.File
 	// unsynced is how much was written since the last sync.

@@ -1,10 +1,9 @@
 package disk
 
-// Volume is the size of the file system that has a folder, as far as this process may
-// use it.
+// Volume describes the capacity of a file system, as far as it is available to this process.
 type Volume struct {
-	// SizeBytes is how much all files together may take; 0: unknown.
+	// SizeBytes is the total capacity, or 0 if it is unknown.
 	SizeBytes int64
-	// FreeBytes is how much may still be written.
+	// FreeBytes is the space that is still available.
 	FreeBytes int64
 }

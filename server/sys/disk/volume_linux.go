@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// VolumeOf returns the volume that has a folder.
+// VolumeOf returns the capacity of the file system that contains dir.
 func VolumeOf(dir string) (Volume, error) {
 	var s syscall.Statfs_t
 	err := syscall.Statfs(dir, &s)
@@ -17,7 +17,7 @@ func VolumeOf(dir string) (Volume, error) {
 	if err != nil {
 		return Volume{}, &os.PathError{Op: "statfs", Path: dir, Err: err}
 	}
-	block := cmp.Or(s.Frsize, s.Bsize) // old file systems know one size only
-	reserved := s.Bfree - s.Bavail     // for the administrator
+	block := cmp.Or(s.Frsize, s.Bsize) // old file systems report only Bsize
+	reserved := s.Bfree - s.Bavail     // blocks reserved for root
 	return Volume{SizeBytes: int64(s.Blocks-reserved) * block, FreeBytes: int64(s.Bavail) * block}, nil
 }

@@ -2,5 +2,5 @@
 
 package disk
 
-// VolumeOf returns unknown sizes on this system.
+// VolumeOf returns unknown sizes on this platform.
 func VolumeOf(string) (Volume, error) { return Volume{}, nil }

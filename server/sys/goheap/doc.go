@@ -1,5 +1,4 @@
-// Package goheap decides when the Go heap of a member is garbage-collected, how much
-// memory it may take, and how much of it lies in huge pages. It also gives back memory that
-// an idle member does not need. It changes settings of the whole process, so only the
-// program and benchmarks that imitate it may call it.
+// Package goheap tunes a member's Go heap: when it is garbage-collected, how much memory it may use, and how
+// much of it is backed by huge pages. It also returns memory to the OS when the member is idle. It changes
+// process-wide settings, so only the main package, and benchmarks that imitate it, may call it.
 package goheap

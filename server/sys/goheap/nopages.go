@@ -2,6 +2,6 @@
 
 package goheap
 
-// useHugePages does nothing here: other systems lack them, and the race detector would
-// track the whole reserved heap.
+// useHugePages is a no-op in this build: other operating systems lack transparent huge pages, and the race
+// detector would track the whole reserved heap.
 func useHugePages(_, _, _ int64) {}

@@ -10,42 +10,41 @@ import (
 )
 
 const (
-	// The room is how much a heap may grow between two collections. It grows while they
-	// follow each other within shortInterval, which takes CPU, and shrinks when they are
-	// longInterval apart, since it then only takes memory. It is at most 1/roomShare of the
-	// heap's limit, or leastGCPercent of what is live if that is more: the index and the
-	// memory engine's rows hold no pointers, so that collections of a large heap are cheap.
+	// The headroom is how much the heap may grow between two collections. It increases while collections are
+	// less than shortInterval apart, which costs CPU, and decreases when they are more than longInterval
+	// apart, since it then only wastes memory. It is at most 1/headroomDivisor of the heap limit, or
+	// minGCPercent of the live heap if that is larger. The index and the memory engine's rows contain no
+	// pointers, so collecting a large heap is cheap.
 	leastRoomBytes, greatestRoomBytes = 4 << 20, 40 << 20
 	roomShare                         = 8
 	shortInterval, longInterval       = 500 * time.Millisecond, time.Second
 	leastGCPercent                    = 10
-	// leastHugeLiveBytes is how much is live when all of the heap gets huge pages, and not
-	// only its beginning.
+	// minLiveBytesForHugePages is the live heap size at which the whole heap gets huge pages, instead of only
+	// its beginning.
 	leastHugeLiveBytes = 24 << 20
-	// hugeBytes is how much of a large heap lies in huge pages. That is as much data as a
-	// member stores by default. Go's bookkeeping for it takes a thousandth, so that a small
-	// heap gets them for its first firstHugeBytes only.
+	// hugeBytes is how much of a large heap is backed by huge pages; it equals the default quota. Go's
+	// bookkeeping costs a thousandth of that size, so a small heap gets huge pages only for its first
+	// initialHugeBytes.
 	hugeBytes, firstHugeBytes = 2 << 30, 128 << 20
-	// leastHugeLimitBytes is the smallest limit of a heap with huge pages. With a smaller
-	// one, half-empty pages would cost more than they save.
+	// minLimitBytesForHugePages is the smallest heap limit at which huge pages are used. Below it, half-empty
+	// pages would cost more than they save.
 	leastHugeLimitBytes = 340 << 20
-	// defaultGCPercent is Go's default. If GOGC is set in the environment, this package
-	// leaves the percentage alone.
+	// defaultGCPercent is Go's default GOGC. If GOGC is set in the environment, this package does not change
+	// it.
 	defaultGCPercent = 100
-	// restTime is how long no collection happens until a member counts as idle. Then the
-	// memory of its last requests is given back to the system.
+	// idleTimeout is the time without a collection after which a member is considered idle. The memory of its
+	// last requests is then returned to the OS.
 	restTime = 5 * time.Second
 )
 
-// pace lets a busy small heap grow by more than Go would, and others by less. It sets the
-// percentage anew after each collection until stop, asks for more huge pages once the
-// heap is large, and gives unused memory back when the member is idle.
+// startPacer lets a busy small heap grow more than Go would by default, and other heaps less. Until stop is
+// called, it adjusts GOGC after each collection, requests more huge pages once the heap is large, and returns
+// unused memory to the OS when the member is idle.
 //
-// With GOGC=100 instead, a put of 1,000 clients takes 13 to 18 % more CPU, and a member with a
-// million keys 1.7 times the anonymous memory, or 1.2 times with RocksDB. With GOGC=300 it takes
-// 2.6 and 1.8 times the memory. `metastore bench put --in-flight=1000 --connections=100
-// --server-pid=PID` measures this, for the memory with --key-space=1000000, when the server has
-// GOGC in its environment and when it has not.
+// With GOGC=100 instead, puts from 1,000 clients take 13 to 18% more CPU, and a member with a million keys
+// uses 1.7 times the anonymous memory, or 1.2 times with RocksDB. With GOGC=300 it uses 2.6 and 1.8 times the
+// memory. To measure this, run `metastore bench put --in-flight=1000 --connections=100 --server-pid=PID` (add
+// --key-space=1000000 for memory) with and without GOGC in the server's environment.
 func pace(limitBytes int64) (started, stop func()) {
 	if os.Getenv("GOGC") != "" {
 		useHugePages(hugeBytes, limitBytes, 0)
@@ -62,27 +61,27 @@ func pace(limitBytes int64) (started, stop func()) {
 	}
 }
 
-// gcPacer sets the percentage that the heap may grow by.
+// gcPacer adjusts GOGC after each garbage collection.
 type gcPacer struct {
 	limitBytes, roomBytes int64
-	last                  time.Time // of the last collection
+	last                  time.Time // time of the last collection
 	percent               int
 	stopped               chan struct{}
 	rest                  *time.Timer
-	// hugePages is set once the heap has them.
+	// hugePages is true once huge pages have been requested for the whole heap.
 	hugePages bool
-	// starting is set while the member reads its data. Its heap then grows all the time, and
-	// all that it collects are the requests that it takes from the log.
+	// starting is true while the member loads its data. The heap then grows continuously, and the only
+	// garbage is the requests replayed from the WAL.
 	starting atomic.Bool
-	// freeing is set while free has asked for the next collection. The member is still
-	// idle after that one.
+	// freeing is true while a collection forced by freeMemory is pending. That collection does not count as
+	// activity.
 	freeing atomic.Bool
 }
 
-// started is called when the member serves.
+// started is called when the member begins serving.
 func (p *gcPacer) started() {
 	if p.starting.Swap(false) {
-		runtime.GC() // again follows
+		runtime.GC() // triggers adjust
 	}
 }
 
@@ -91,10 +90,11 @@ func (p *gcPacer) free() {
 	debug.FreeOSMemory()
 }
 
-// afterGC is an object without references. Its finalizer runs after the next collection.
+// gcSentinel is an unreferenced object whose finalizer runs after the next collection.
 type afterGC struct{ _ [16]byte }
 
-// again sets the percentage now and after each collection. Finalizers run one at a time.
+// adjust sets GOGC and arranges to run again after the next collection. Finalizers run one at a time, so it
+// needs no lock.
 func (p *gcPacer) again() {
 	select {
 	case <-p.stopped:
@@ -119,12 +119,12 @@ func (p *gcPacer) again() {
 	}
 	if liveBytes >= leastHugeLiveBytes && !p.hugePages {
 		p.hugePages = true
-		go useHugePages(hugeBytes, p.limitBytes, liveBytes) // it collects garbage, so that finalizers would wait
+		go useHugePages(hugeBytes, p.limitBytes, liveBytes) // useHugePages forces a collection, which would block other finalizers
 	}
 	runtime.SetFinalizer(&afterGC{}, func(*afterGC) { p.again() })
 }
 
-// nextRoom is the room after a collection. interval is the time since the one before.
+// nextHeadroom returns the headroom after a collection. interval is the time since the previous collection.
 func nextRoom(roomBytes, limitBytes int64, interval time.Duration) int64 {
 	switch {
 	case interval < shortInterval:
@@ -139,8 +139,8 @@ func nextRoom(roomBytes, limitBytes int64, interval time.Duration) int64 {
 	return roomBytes
 }
 
-// gcPercent is the percentage by which a heap with liveBytes may grow. It changes in
-// steps, since each change stops the world for a moment.
+// gcPercent returns the GOGC value that gives a heap of liveBytes the given headroom. The value is quantized,
+// because each change briefly stops the world.
 func gcPercent(liveBytes, roomBytes int64) int {
 	percent := int(roomBytes * 100 / max(liveBytes, 4<<20))
 	if percent >= 100 {

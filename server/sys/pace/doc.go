@@ -1,8 +1,6 @@
-// Package pace slows down work in the background, such as a snapshot for a client or
-// the history for a watcher that is far behind, in favor of requests. While requests
-// are served, such work takes only a share of one core. Otherwise it runs without
-// pauses.
+// Package pace throttles background work in favor of client requests. Examples are streaming a snapshot to a
+// client, and replaying history for a watcher that is far behind. While requests are being served, such work
+// gets only a fraction of one CPU. Otherwise it runs at full speed.
 //
-// Any package may use it. It imports no other package of the server and starts no
-// goroutine.
+// Any package may use it. It imports no other server package and starts no goroutines.
 package pace

@@ -6,19 +6,20 @@ import (
 )
 
 const (
-	// minPause is the shortest pause. Shorter ones cost more than they help, so they
-	// add up until they are this long.
+	// minPause is the shortest pause. Shorter pauses cost more than they help, so they accumulate until they
+	// reach this length.
 	minPause = time.Millisecond
-	// maxPause is the longest pause. A piece of work may have taken long only because it
-	// waited for a disk or a slow client.
+	// maxPause is the longest pause. A unit of work may have been slow only because it waited for a disk or a
+	// slow client.
 	maxPause = 20 * time.Millisecond
-	// crowdedTime is longer than a request waits for a processor while long work occupies all of them.
+	// lingerTime is longer than a request waits for a CPU while background work occupies all of them.
 	crowdedTime = 50 * time.Millisecond
 )
 
 var stepped = make(chan struct{}, 1)
 
-// Step notes a piece of long work. Pacers call it, and so does long work that makes no pauses.
+// SignalLongTask signals that a long-running task is active. Pacers call it, and so do long-running tasks
+// that never pause.
 func Step() {
 	select {
 	case stepped <- struct{}{}:
@@ -26,48 +27,49 @@ func Step() {
 	}
 }
 
-// Stepped has a value if Step was called since the last receive. It is for one receiver in the process.
+// LongTaskSignal returns a channel that has a value if SignalLongTask was called since the last receive. The
+// process may have only one receiver.
 func Stepped() <-chan struct{} { return stepped }
 
-// Pacer makes pauses between pieces of work. A nil Pacer never pauses. Only one
-// goroutine may use it.
+// Pacer inserts pauses between units of work. A nil Pacer never pauses. A Pacer is not safe for concurrent
+// use.
 type Pacer struct {
-	// pauseRatio is the length of a pause, relative to the piece of work before it.
+	// pauseRatio is the length of a pause relative to the preceding unit of work.
 	pauseRatio float64
 	served     func() uint64
-	// lastServed is the result of served after the last piece of work. Requests during a
-	// pause count for the next piece.
+	// lastServed is the result of served after the last unit of work. Requests served during a pause count
+	// toward the next unit.
 	lastServed uint64
-	// lasting is how long pauses go on after a request, and pausesUntil is when that time ends.
+	// linger is how long pausing continues after a request, and pauseUntil is the end of that period.
 	lasting     time.Duration
 	pausesUntil time.Time
-	// begun is when the current piece of work began.
+	// workStart is when the current unit of work started.
 	begun time.Time
-	// owed is the sum of pauses that were too short to make.
+	// pendingPause is the sum of the pauses that were too short to take.
 	owed time.Duration
 	// timer is nil until the first pause.
 	timer *time.Timer
 }
 
-// New returns a Pacer whose first piece of work begins now. share is the part of the
-// time that the work may take while requests are served; it is above 0 and at most 1.
-// Time is measured by the clock, so the work gets less of a core when all cores are
-// busy. served counts requests, without the work itself. It is called after each piece.
+// New returns a Pacer whose first unit of work starts now. share, in (0, 1], is the fraction of time that the
+// work may use while requests are being served. It is wall-clock time, so the work gets less CPU when all
+// CPUs are busy. served returns the number of requests served so far, excluding the paced work, and is called
+// after each unit.
 func New(share float64, served func() uint64) *Pacer {
 	return &Pacer{pauseRatio: 1/share - 1, served: served, lastServed: served(), begun: time.Now()}
 }
 
-// NewCrowded is New for work that many clients can start at once. If such work occupies all processors,
-// requests wait, but none is served. So this Pacer goes on with its pauses for a while after a request.
+// NewLingering is like New, for work that many clients can start at once. If such work occupies all CPUs,
+// requests are waiting but none completes. So this Pacer keeps pausing for a while after the last request.
 func NewCrowded(share float64, served func() uint64) *Pacer {
 	p := New(share, served)
 	p.lasting = crowdedTime
 	return p
 }
 
-// Pause is called between two pieces of work. It pauses if requests were served since
-// the last call. Pieces should take no more than a few milliseconds, so that requests
-// do not wait for them. The error is the context's.
+// Pause must be called between units of work. It pauses if requests were served since the previous call. A
+// unit should take at most a few milliseconds, so that it does not delay requests. Pause returns the
+// context's error, if any.
 func (p *Pacer) Pause(ctx context.Context) error {
 	if p == nil {
 		return ctx.Err()
@@ -81,8 +83,8 @@ func (p *Pacer) Pause(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// After returns how long to pause after a piece of work that took that long. It is for
-// callers that do something else in the pause; others call Pause.
+// After returns how long to pause after a unit of work that took the given time. It is for callers that do
+// other work during the pause; all others should call Pause.
 func (p *Pacer) After(took time.Duration) time.Duration {
 	if p == nil {
 		return 0
@@ -101,7 +103,7 @@ func (p *Pacer) After(took time.Duration) time.Duration {
 	return pause
 }
 
-// othersAreServed tells whether a request was served since the last piece of work, or shortly before.
+// requestsActive reports whether a request was served since the last unit of work, or shortly before it.
 func (p *Pacer) othersAreServed() bool {
 	served := p.served()
 	if served == p.lastServed {

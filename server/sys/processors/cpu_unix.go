@@ -8,8 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// cpuTime is the processor time that the process has used; known is false where the system does
-// not tell.
+// cpuTime returns the CPU time that the process has used. known is false if the OS does not report it.
 func cpuTime() (used time.Duration, known bool) {
 	var u unix.Rusage
 	if unix.Getrusage(unix.RUSAGE_SELF, &u) != nil {

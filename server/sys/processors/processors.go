@@ -11,26 +11,26 @@ import (
 )
 
 const (
-	// interval is the time between two decisions.
+	// sampleInterval is the time between two decisions.
 	interval = 100 * time.Millisecond
-	// crowd is how many goroutines may wait for a processor, on average over an interval.
+	// maxRunnable is the maximum number of goroutines that may wait for a CPU, averaged over one interval.
 	crowd = 2.0
-	// fullProcessor is the use at which one processor counts as full, on average over half a second.
+	// saturationThreshold is the utilization at which one CPU counts as saturated, averaged over half a
+	// second.
 	fullProcessor = 0.9
-	// One processor is tried after a member has used no more than fewProcessors for calmTime.
+	// The member tries a single CPU after it has used at most lowUsageCPUs for lowUsageDuration.
 	fewProcessors = 1.0
 	calmTime      = time.Second
-	// If one processor is enough for less than lastingTime, the next try comes after twice the last
-	// pause, up to longestPause.
+	// If a single CPU suffices for less than stableDuration, the backoff before the next attempt doubles, up
+	// to maxBackoff.
 	lastingTime  = 10 * time.Second
 	longestPause = time.Minute
-	// largeHeapBytes is the live heap from which on a member keeps all processors: one alone would
-	// take long to collect the garbage, beside the requests.
+	// largeHeapBytes is the live heap size above which a member always uses all CPUs, because one CPU would
+	// take too long to collect garbage while it also serves requests.
 	largeHeapBytes = 256 << 20
 )
 
-// Follow chooses the number of processors until stop is called. It leaves the choice to a user who
-// has set GOMAXPROCS.
+// AutoTune adjusts GOMAXPROCS until stop is called. It does nothing if the user has set GOMAXPROCS.
 func Follow() (stop func()) {
 	if _, known := cpuTime(); !known || os.Getenv("GOMAXPROCS") != "" || runtime.GOMAXPROCS(0) == 1 {
 		return func() {}
@@ -52,14 +52,14 @@ func follow(done <-chan struct{}) {
 	defer ticker.Stop()
 	for {
 		var stepped <-chan struct{}
-		if c.one { // long work does not wait for the ticker
+		if c.one { // react to a long-running task without waiting for the ticker
 			stepped = pace.Stepped()
 		}
 		select {
 		case <-done:
 			return
 		case <-stepped:
-			pace.Step() // for the meter
+			pace.Step() // put the signal back for meter.read
 		case <-ticker.C:
 		}
 		if was := c.one; c.next(m.read()) != was {
@@ -76,29 +76,30 @@ func use(one bool) {
 	}
 }
 
-// sample is what a member did in an interval.
+// sample describes the process's activity during one interval.
 type sample struct {
-	// waiting is how many goroutines waited for a processor, and used how many processors the
-	// process used, on average.
+	// runnable is the average number of goroutines that waited for a CPU, and usedCPUs is the average number
+	// of CPUs in use.
 	waiting, used float64
 	heapBytes     uint64
-	// longWork says that long work has gone on, such as a large list or a login. On one processor, small
-	// requests would wait behind it.
+	// longTask is true if a long-running task, such as a large list or a login, was active. On one CPU, small
+	// requests would queue behind it.
 	longWork bool
 }
 
-// choice decides between one processor and all.
+// governor decides between one CPU and all CPUs.
 type choice struct {
 	one bool
-	// held is how long that has been so, and calm how long one processor would have been enough.
+	// inModeFor is how long the current mode has lasted, and lowUsageFor is how long one CPU would have been
+	// enough.
 	held, calm time.Duration
-	// pause is how long all processors are used before the next try with one.
+	// backoff is how long to use all CPUs before trying a single CPU again.
 	pause time.Duration
-	// used is the moving average of sample.used.
+	// avgUsedCPUs is the moving average of sample.usedCPUs.
 	used float64
 }
 
-// next takes in the sample of an interval.
+// update processes the sample of one interval and reports whether to use a single CPU.
 func (c *choice) next(s sample) (one bool) {
 	c.held += interval
 	c.used += (s.used - c.used) / 5
@@ -123,13 +124,13 @@ func (c *choice) next(s sample) (one bool) {
 	return c.one
 }
 
-// sampledWaits is 8 because Go notes only every eighth wait.
+// schedSamplingRate is 8 because the Go runtime records only every eighth scheduling latency.
 const sampledWaits = 8
 
-// meter reads what the process did since the last call.
+// meter measures the process's activity between successive calls to read.
 type meter struct {
 	samples []metrics.Sample
-	// waits, cpu and at are from the last call.
+	// waits, cpu and at are the values from the previous call.
 	waits []uint64
 	cpu   time.Duration
 	at    time.Time
@@ -152,7 +153,7 @@ func (m *meter) read() (s sample) {
 		m.waits = make([]uint64, len(h.Counts))
 	}
 	for i, n := range h.Counts {
-		if more := n - m.waits[i]; more > 0 && i > 0 { // the first bucket has no lower end
+		if more := n - m.waits[i]; more > 0 && i > 0 { // the first bucket has no lower bound
 			s.waiting += float64(more) * h.Buckets[i] * sampledWaits / took
 		}
 		m.waits[i] = n

@@ -8,10 +8,10 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// benchRows fill the engine that the read benchmarks use.
+// benchRows is the number of rows in the engine that the read benchmarks use.
 const benchRows = 100_000
 
-// revisionKey is a key of the length and order that mvcc uses.
+// revisionKey returns a key with the same length and ordering as the keys of package mvcc.
 func revisionKey(i uint64) []byte {
 	var rest [17]byte
 	binary.BigEndian.PutUint64(rest[:], i)
@@ -19,8 +19,8 @@ func revisionKey(i uint64) []byte {
 	return engine.Prefix(1).Key(rest[:])
 }
 
-// Bench measures the operations that a server's speed hangs on, with rows like
-// mvcc's and values of 128 bytes.
+// Bench measures the operations that dominate a server's performance, with mvcc-style keys and 128-byte
+// values.
 func Bench(b *testing.B, o engine.Opener) {
 	value := make([]byte, 128)
 	for _, rows := range []int{1, 256} {
@@ -62,7 +62,7 @@ func Bench(b *testing.B, o engine.Opener) {
 	})
 }
 
-// shuffled visits the rows in an order that is not ascending.
+// shuffled maps i to a row number, so that rows are visited in non-sequential order.
 func shuffled(i int) uint64 { return uint64(i) * 7919 % benchRows }
 
 func openBench(b *testing.B, o engine.Opener) engine.Engine {

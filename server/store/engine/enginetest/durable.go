@@ -94,12 +94,13 @@ func testFlushUnderWrites(t *testing.T, o engine.Opener) {
 	}
 }
 
-// crashDirEnv makes Run write to the engine in this folder instead of testing.
+// crashDirEnv names the environment variable that makes Run write to the engine in that directory until it is
+// killed, instead of running tests.
 const crashDirEnv = "ENGINETEST_CRASH_DIR"
 
-// testKilledWhileWriting starts several processes one after the other in the same folder. Each
-// writes and flushes until it is killed, and then the content of the engine is checked.
-// killAfter has the number of progress reports after which each process is killed.
+// testKilledWhileWriting runs several processes sequentially on the same directory. Each writes and flushes
+// until it is killed, and then the engine's content is checked. killAfter holds the number of progress
+// reports after which each process is killed.
 func testKilledWhileWriting(t *testing.T, o engine.Opener, killAfter ...int) {
 	dir := t.TempDir() + "/engine"
 	name, _, _ := strings.Cut(t.Name(), "/")
@@ -115,9 +116,9 @@ func testKilledWhileWriting(t *testing.T, o engine.Opener, killAfter ...int) {
 	}
 }
 
-// runUntilKilled starts a writing process, kills it at the given number of
-// reports, and returns the last state that it called durable. A process that runs long enough
-// to start a flush is not killed before one has finished, so that there is a state to check.
+// runUntilKilled starts a writer process, kills it after the given number of reports, and returns the last
+// state that it reported as durable. A process that runs long enough to start a flush is not killed until one
+// has finished, so that there is a state to check.
 func runUntilKilled(t *testing.T, name, dir string, reports int) (flushed uint64) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], "-test.run=^"+name+"$")
@@ -148,21 +149,21 @@ func runUntilKilled(t *testing.T, name, dir string, reports int) (flushed uint64
 	}
 	err = cmd.Wait()
 	if exit := (*exec.ExitError)(nil); !errors.As(err, &exit) || exit.Exited() {
-		t.Fatalf("the writing process ended by itself: %v\n%s", err, stderr.String())
+		t.Fatalf("the writer process exited on its own: %v\n%s", err, stderr.String())
 	}
 	return flushed
 }
 
-// reportEvery is the number of batches between reports of a writing process;
-// flushEvery is the number of reports between its flushes. In between an engine
-// that writes by itself is ahead of the last flush.
+// reportEvery is the number of batches between the writer process's reports, and flushEvery is the number of
+// reports between its flushes. In between, an engine that flushes by itself is ahead of the last explicit
+// flush.
 const (
 	reportEvery = 500
 	flushEvery  = 4
 )
 
-// writeUntilKilled is the process that is killed: it applies, and flushes beside
-// that in another goroutine.
+// writeUntilKilled is the body of the writer process. It applies batches, and flushes concurrently in another
+// goroutine.
 func writeUntilKilled(t *testing.T, o engine.Opener, dir string) {
 	e := openDir(t, o, dir)
 	state, err := checkGeneration(e)
@@ -190,7 +191,7 @@ func writeUntilKilled(t *testing.T, o engine.Opener, dir string) {
 		if i%(flushEvery*reportEvery) == 0 {
 			select {
 			case flush <- i:
-			default: // the last one is still under way
+			default: // the previous flush is still running
 			}
 		}
 	}

@@ -1,5 +1,5 @@
-// Package enginetest is the contract of package engine as tests. Every engine runs Run.
-// An engine promises nothing that Run does not check.
+// Package enginetest is the conformance test suite for package engine. Every engine must pass Run, and
+// guarantees nothing that Run does not check.
 package enginetest
 
 import (
@@ -11,16 +11,15 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// check is one subtest.
+// subtest is one named conformance test.
 type check struct {
 	name string
 	run  func(t *testing.T, o engine.Opener)
 }
 
-// Run checks an engine against the contract. open is called once a subtest and
-// gives the opener to use; every subtest has a folder of its own. Run must be
-// called from a top-level test: the crash test starts the test binary again to
-// run that test alone.
+// Run runs the conformance tests. open is called once per subtest and returns the opener to use; each subtest
+// has its own directory. Run must be called from a top-level test, because the crash test re-executes the
+// test binary to run only that test.
 func Run(t *testing.T, open func(t *testing.T) engine.Opener) {
 	run(t, open, append([]check{
 		{"EmptyEngine", testEmpty},
@@ -49,8 +48,8 @@ func Run(t *testing.T, open func(t *testing.T) engine.Opener) {
 	}, durability...))
 }
 
-// RunDurability is the part of Run that depends on when an engine writes to
-// disk, for engines that can be set to do so at other times.
+// RunDurability runs the subset of Run that depends on when an engine writes to disk. Use it for engine
+// configurations that write at other times.
 func RunDurability(t *testing.T, open func(t *testing.T) engine.Opener) {
 	run(t, open, durability)
 }
@@ -85,8 +84,7 @@ func run(t *testing.T, open func(t *testing.T) engine.Opener, checks []check) {
 	}
 }
 
-// openDir opens an engine and closes it at the end of the test unless the test
-// did.
+// openDir opens an engine and closes it at the end of the test, unless the test has already closed it.
 func openDir(t *testing.T, o engine.Opener, dir string) *testEngine {
 	t.Helper()
 	e, err := o.Open(dir)
@@ -98,13 +96,13 @@ func openDir(t *testing.T, o engine.Opener, dir string) *testEngine {
 	return te
 }
 
-// openNew opens an engine in a folder that does not exist yet.
+// openNew opens an engine in a new directory.
 func openNew(t *testing.T, o engine.Opener) *testEngine {
 	t.Helper()
 	return openDir(t, o, t.TempDir()+"/engine")
 }
 
-// testEngine is an engine with the steps that tests take often.
+// testEngine wraps an engine with test helpers.
 type testEngine struct {
 	engine.Engine
 	t      *testing.T
@@ -159,7 +157,7 @@ func (e *testEngine) snapshot() engine.Snapshot {
 	return s
 }
 
-// scanned lists rows as "key=value", quoted.
+// scanRows returns the rows in a range as quoted "key=value" strings.
 func scanned(t *testing.T, r engine.Reader, s engine.Space, from, to []byte) []string {
 	t.Helper()
 	var rows []string
@@ -175,7 +173,7 @@ func scanned(t *testing.T, r engine.Reader, s engine.Space, from, to []byte) []s
 
 func formatRow(key, value []byte) string { return fmt.Sprintf("%q=%q", key, value) }
 
-// wantRows checks a scan of a whole space; rows are "key=value".
+// wantRows checks the content of a whole space. Each row has the form "key=value".
 func wantRows(t *testing.T, r engine.Reader, s engine.Space, rows ...string) {
 	t.Helper()
 	wantScan(t, r, s, nil, nil, rows...)

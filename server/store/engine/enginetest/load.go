@@ -22,7 +22,7 @@ func loadRows() (keys, values [][]byte) {
 	return keys, values
 }
 
-// loadPart puts rows, and then overwrites their memory. So an engine must copy them.
+// loadPart returns a Part that reuses its key and value buffers, so the engine must copy them.
 func loadPart(keys, values [][]byte) engine.Part {
 	return func(put func(key, value []byte) error) error {
 		var key, value []byte
@@ -105,7 +105,7 @@ func testLoadFails(t *testing.T, o engine.Opener) {
 			return broken
 		})
 		if !errors.Is(err, broken) {
-			t.Errorf("rows fail after %d: %v", n, err)
+			t.Errorf("Load with a part that fails after %d rows: got %v", n, err)
 		}
 		e.close()
 		e = openNew(t, o)
@@ -120,21 +120,21 @@ func testLoadFails(t *testing.T, o engine.Opener) {
 		bad := slices.Clone(keys)
 		bad[at] = bad[at-1]
 		if err := e.Load(revisions, loadPart(bad, values)); err == nil {
-			t.Errorf("a key comes twice at %d, and that is taken", at)
+			t.Errorf("Load accepted a duplicate key at row %d", at)
 		}
 		e.close()
 		e = openNew(t, o)
 		if err := e.Load(revisions, loadPart(bad[:at], values), loadPart(bad[at:], values)); err == nil {
-			t.Errorf("a key is in two parts, and that is taken")
+			t.Errorf("Load accepted a key that is in two parts")
 		}
 		e.close()
 	}
 	e := openNew(t, o)
 	e.close()
 	if err := e.Load(revisions, func(put func(key, value []byte) error) error { return put(keys[0], values[0]) }); !errors.Is(err, engine.ErrClosed) {
-		t.Errorf("a closed engine: %v", err)
+		t.Errorf("Load on a closed engine: got %v", err)
 	}
 	if err := openNew(t, o).Load(engine.SpaceCount, func(put func(key, value []byte) error) error { return put(keys[0], values[0]) }); err == nil {
-		t.Error("a space that is not there is filled")
+		t.Error("Load accepted an invalid space")
 	}
 }

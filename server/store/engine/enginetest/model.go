@@ -48,7 +48,7 @@ func (m model) apply(b *engine.Batch) {
 	})
 }
 
-// scan lists rows in the same form as scanned.
+// scan returns rows in the same form as scanRows.
 func (m model) scan(s engine.Space, from, to []byte) []string {
 	var rows []string
 	for _, k := range slices.Sorted(maps.Keys(m[s])) {
@@ -59,7 +59,7 @@ func (m model) scan(s engine.Space, from, to []byte) []string {
 	return rows
 }
 
-// testModel compares an engine with the model through random steps.
+// testModel runs random operations against both an engine and the model, and compares them.
 func testModel(t *testing.T, o engine.Opener, steps int) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -84,9 +84,9 @@ type modelRun struct {
 	rand *rand.Rand
 	e    *testEngine
 	want model
-	// snaps are open snapshots with what they should show.
+	// snaps holds the open snapshots and their expected content.
 	snaps []modelSnap
-	// next makes ascending keys in Revisions.
+	// next generates ascending keys for Revisions.
 	next int
 }
 
@@ -167,8 +167,7 @@ func (r *modelRun) batch() *engine.Batch {
 	return b
 }
 
-// key returns one of a few short keys, so that several steps use the same key, or an appended
-// key.
+// key returns either one of a few short keys, so that steps collide, or a previously appended key.
 func (r *modelRun) key(s engine.Space) []byte {
 	if s == revisions && r.next > 0 && r.rand.IntN(2) == 0 {
 		return fmt.Appendf(nil, "r%08d", 1+r.rand.IntN(r.next))
@@ -209,7 +208,7 @@ func (r *modelRun) read(e engine.Reader, want model) {
 	}
 }
 
-// check compares everything.
+// check compares all rows with the model.
 func (r *modelRun) check(e engine.Reader, want model) {
 	r.t.Helper()
 	for s := range engine.Space(engine.SpaceCount) {
@@ -235,7 +234,7 @@ func testSize(t *testing.T, o engine.Opener) {
 		t.Helper()
 		s := e.Size(0)
 		if s.UsedBytes < 0 || s.TotalBytes < s.UsedBytes {
-			t.Errorf("%s: the size %+v makes no sense", when, s)
+			t.Errorf("%s: inconsistent size %+v", when, s)
 		}
 		if s.TotalBytes < low || s.UsedBytes > high {
 			t.Errorf("%s: got size %+v, want at least %d in all and at most %d used", when, s, low, high)

@@ -108,7 +108,7 @@ func testDeleteRange(t *testing.T, o engine.Opener) {
 	}
 }
 
-// testDeleteLargeRange deletes so many rows that an engine does not delete them one by one.
+// testDeleteLargeRange deletes a range that is large enough for an engine to use a bulk deletion path.
 func testDeleteLargeRange(t *testing.T, o engine.Opener) {
 	const rows = 3000
 	e := openNew(t, o)
@@ -150,7 +150,7 @@ func testDeleteLargeRange(t *testing.T, o engine.Opener) {
 	wantRows(t, e, revisions, "n02990=1", "n02991=1", "n02992=1", "n02993=1", "n02994=1")
 }
 
-// bound turns "" into an unbounded bound.
+// bound converts "" to nil, which means unbounded.
 func bound(s string) []byte {
 	if s == "" {
 		return nil
@@ -254,7 +254,7 @@ func errAt(here bool, err error) error {
 	return nil
 }
 
-// testScanCallsBack uses the engine from within a scan: no lock may be held.
+// testScanCallsBack uses the engine from within a scan callback, which requires that no lock is held.
 func testScanCallsBack(t *testing.T, o engine.Opener) {
 	e := openNew(t, o)
 	for i := range 40 {
@@ -274,7 +274,7 @@ func testScanCallsBack(t *testing.T, o engine.Opener) {
 		return true, e.Scan(meta, nil, nil, func(_, _ []byte) (bool, error) { inner++; return inner < 3, nil })
 	})
 	if err != nil || n != 40 {
-		t.Errorf("got %d rows and error %v, want 40 of the moment when the scan began", n, err)
+		t.Errorf("got %d rows and error %v, want the 40 rows that existed when the scan started", n, err)
 	}
 }
 
@@ -318,7 +318,7 @@ func getAll(r engine.Reader, s engine.Space, keys, values [][]byte, mem *engine.
 			return err
 		}
 		if n == 0 {
-			return errors.New("GetMany has looked up no key")
+			return errors.New("GetMany made no progress")
 		}
 		keys, values = keys[n:], values[n:]
 	}
@@ -364,8 +364,8 @@ func testGetMany(t *testing.T, o engine.Opener) {
 	}
 }
 
-// Ascending keys with few or many others between them, and some that are not
-// there: engines may look them up another way.
+// testGetManyInOrder looks up ascending keys with small and large gaps, including missing keys. Engines may
+// use a different lookup path for these.
 func testGetManyInOrder(t *testing.T, o engine.Opener) {
 	e := openNew(t, o)
 	const rows = 9000
@@ -409,8 +409,8 @@ func testGetManyInOrder(t *testing.T, o engine.Opener) {
 	}
 }
 
-// However large the values are, a call copies only some of them. These are too far apart for
-// engines that read neighbors faster, or they are neighbors.
+// testGetManyLarge checks that one call copies only a bounded amount of data, however large the values are,
+// both for adjacent keys and for keys that are too far apart for an iterator.
 func testGetManyLarge(t *testing.T, o engine.Opener) {
 	for _, valueBytes := range []int{32 << 10, 128 << 10} {
 		testGetManyOf(t, o, 50<<20/valueBytes, valueBytes)
@@ -486,7 +486,7 @@ func testUnknownSpace(t *testing.T, o engine.Opener) {
 		"scan step": stepErr,
 	} {
 		if err == nil {
-			t.Errorf("%s took a space that does not exist", what)
+			t.Errorf("%s accepted an invalid space", what)
 		}
 	}
 	wantRows(t, e, meta)

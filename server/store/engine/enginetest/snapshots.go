@@ -60,9 +60,9 @@ func testSnapshotIsFrozen(t *testing.T, o engine.Opener) {
 	wantRows(t, second, meta, "added=2", "changed=2", "kept=1")
 }
 
-// A slow reader of many rows, such as a backup, does not hold up Close.
+// testCloseDuringASlowScan checks that a slow scan of many rows, such as a backup, does not block Close.
 func testCloseDuringASlowScan(t *testing.T, o engine.Opener) {
-	const rows = 9000 // if Close waited for a scan of so many rows, the test would notice even on a slow machine
+	const rows = 9000 // enough rows to detect, even on a slow machine, that Close waits for the scan
 	e := openNew(t, o)
 	e.apply(func(b *engine.Batch) {
 		for i := range rows {
@@ -87,14 +87,14 @@ func testCloseDuringASlowScan(t *testing.T, o engine.Opener) {
 		select {
 		case <-closed:
 		default:
-			t.Error("the engine waits until all rows are read")
+			t.Error("Close waited for the scan to finish")
 		}
 	}
 	<-closed
 }
 
-// writeGenerations applies batches until stop is closed. Each batch sets all rows to the same
-// new number, and moves a window of Revisions rows along.
+// writeGenerations applies batches until stop is closed. Each batch sets all Meta rows to the same new
+// number, and advances a sliding window of Revisions rows.
 func writeGenerations(e *testEngine, stop <-chan struct{}, done *atomic.Uint64) error {
 	b := engine.NewBatch()
 	for i := uint64(1); ; i++ {
@@ -117,7 +117,7 @@ const (
 	windowRows     = 50
 )
 
-// generation is the batch that makes state i of state i-1.
+// addGeneration adds the operations that turn state i-1 into state i to b.
 func generation(b *engine.Batch, i uint64) {
 	number := binary.BigEndian.AppendUint64(nil, i)
 	for row := range generationRows {
@@ -169,8 +169,8 @@ func checkGeneration(r engine.Reader) (uint64, error) {
 	return state, err
 }
 
-// testSnapshotsUnderWrites checks that snapshots are whole, fresh and stay as
-// they are while a writer goes on.
+// testSnapshotsUnderWrites checks that snapshots are consistent, up to date and immutable while a writer is
+// running.
 func testSnapshotsUnderWrites(t *testing.T, o engine.Opener) {
 	e := openNew(t, o)
 	stop := make(chan struct{})
@@ -221,8 +221,8 @@ func checkSnapshot(e *testEngine, done *atomic.Uint64) (err error) {
 	return nil
 }
 
-// testReadersSeeWholeBatches checks Get, GetMany and Scan of the engine itself
-// while a writer goes on.
+// testReadersSeeWholeBatches checks that reads of the engine itself see only whole batches while a writer is
+// running.
 func testReadersSeeWholeBatches(t *testing.T, o engine.Opener) {
 	e := openNew(t, o)
 	stop := make(chan struct{})

@@ -10,8 +10,8 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// testScanStep: steps find all rows once and in order, and none takes long, also where the engine
-// still has deleted rows.
+// testScanStep checks that ScanStep visits all rows once and in order, and that each step is bounded even
+// where the engine still holds deleted rows.
 func testScanStep(t *testing.T, o engine.Opener) {
 	const rows, stepRows = 5000, 100
 	e := openNew(t, o)
@@ -25,7 +25,7 @@ func testScanStep(t *testing.T, o engine.Opener) {
 			b.Put(revisions, []byte(key(i)), []byte("v"))
 		}
 	})
-	kept, err := e.Snapshot() // it keeps the deleted rows
+	kept, err := e.Snapshot() // pins the deleted rows
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,10 +83,10 @@ func testScanStep(t *testing.T, o engine.Opener) {
 	large := 0
 	next, err := e.ScanStep(meta, nil, nil, stepRows, func(_, _ []byte) error { large++; return nil })
 	if err != nil || large != 1 || string(next) != "\x01" {
-		t.Errorf("a step has %d large rows, goes on with %x, and fails with %v", large, next, err)
+		t.Errorf("ScanStep returned %d large rows, next key %x and error %v", large, next, err)
 	}
 	refused := errors.New("refused")
 	if _, err := e.ScanStep(revisions, nil, nil, stepRows, func(_, _ []byte) error { return refused }); !errors.Is(err, refused) {
-		t.Errorf("got error %v, want that of the caller", err)
+		t.Errorf("got error %v, want the callback's error", err)
 	}
 }

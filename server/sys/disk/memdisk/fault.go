@@ -1,7 +1,7 @@
 package memdisk
 
-// Crash cuts the power, and then makes the file system usable again. The package
-// comment tells what is lost. Only the capacity stays set; other faults are removed.
+// Crash simulates a power failure and then makes the file system usable again. The package comment describes
+// what is lost. All pending faults except the capacity limit are cleared.
 func (m *FS) Crash() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -11,33 +11,32 @@ func (m *FS) Crash() {
 	m.crashed, m.crashIn, m.failSyncIn = false, -1, -1
 }
 
-// CrashAfter sets a crash point. The given number of operations that change something
-// (writes, syncs, names) succeed. The next one happens only in part. It returns
-// ErrCrashed, as do all operations after it until Crash. Negative: there is no crash
-// point.
+// CrashAfter sets a crash point. The given number of mutating operations (writes, syncs and directory
+// changes) succeed. The next one takes effect only partially and returns ErrCrashed, as do all later
+// operations until Crash is called. A negative number clears the crash point.
 func (m *FS) CrashAfter(operations int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.crashIn = operations
 }
 
-// FailSync lets the given number of Sync and SyncDir calls succeed, and the next one
-// fail. Negative: none fails.
+// FailSync lets the given number of Sync and SyncDir calls succeed, and makes the next one fail. A negative
+// number disables the fault.
 func (m *FS) FailSync(syncs int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.failSyncIn = syncs
 }
 
-// SetCapacity limits the size of all files together. Writes beyond it return ENOSPC.
-// Negative: no limit.
+// SetCapacity limits the total size of all files. Writes beyond the limit return ENOSPC. A negative size
+// means no limit.
 func (m *FS) SetCapacity(sizeBytes int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.capacity = sizeBytes
 }
 
-// FlipBit damages a file. bit counts from the lowest bit of the file's first byte.
+// FlipBit corrupts one bit of a file. Bit 0 is the least significant bit of the first byte.
 func (m *FS) FlipBit(name string, bit int64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -53,8 +52,8 @@ func (m *FS) FlipBit(name string, bit int64) error {
 	return nil
 }
 
-// Rot makes reads return a bit inverted, as on a decaying disk, until the byte is
-// written again or Mend is called. For bit, see FlipBit.
+// InjectBitRot makes reads return one bit inverted, as on a failing disk, until the byte is overwritten or
+// ClearBitRot is called. Bits are numbered as in FlipBit.
 func (m *FS) Rot(name string, bit int64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -69,14 +68,14 @@ func (m *FS) Rot(name string, bit int64) error {
 	return nil
 }
 
-// Mend ends all rot.
+// ClearBitRot removes all injected bit rot.
 func (m *FS) Mend() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.root.mend()
 }
 
-// Clone copies all files, but no locks and faults. The copy has a seed of its own.
+// Clone copies all files, but not the locks or pending faults. The copy uses its own seed.
 func (m *FS) Clone(seed uint64) *FS {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -86,7 +85,7 @@ func (m *FS) Clone(seed uint64) *FS {
 	return c
 }
 
-// Operations returns how many operations have changed something so far.
+// Operations returns the number of mutating operations so far.
 func (m *FS) Operations() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -100,9 +99,8 @@ func (m *FS) Syncs() int {
 	return m.syncs
 }
 
-// step counts an operation that changes something. If it returns err, the operation
-// must not happen. If it returns stop, the operation happens, but is not synced, and
-// returns stop.
+// beginOp counts a mutating operation. If err is not nil, the operation must not happen. If crashErr is not
+// nil, the operation must happen without being synced, and then return crashErr.
 func (m *FS) step() (stop, err error) {
 	if m.crashed {
 		return nil, ErrCrashed
@@ -130,7 +128,7 @@ func (m *FS) syncFails() bool {
 	return false
 }
 
-// room returns how many of length bytes fit on the disk if they are written at offset.
+// writableBytes returns how many of length bytes fit on the disk if they are written at offset.
 func (m *FS) room(n *node, offset int64, length int) int {
 	if m.capacity < 0 {
 		return length

@@ -6,7 +6,7 @@ import (
 	"syscall"
 )
 
-// file is an open file. It can be used after a Rename or Remove, but not after a Crash.
+// file is an open file. It stays usable after a Rename or Remove, but not after a Crash.
 type file struct {
 	fs         *FS
 	node       *node
@@ -109,7 +109,7 @@ func (f *file) Sync() error {
 		return err
 	}
 	if stop != nil {
-		return stop // Crash decides how much of it has happened
+		return stop // Crash decides how much of the sync took effect
 	}
 	if f.fs.syncFails() {
 		clear(f.node.dirty)

@@ -1,16 +1,15 @@
-// Package memdisk is a disk.FS in memory that fails like a real disk. It is for tests
-// and the simulator only. A test can fill the disk, flip bits, make a sync fail, and
-// cut the power in the middle of any operation. Everything random depends on the seed,
-// so that a run can be repeated.
+// Package memdisk implements an in-memory disk.FS that fails like a real disk. It is only for tests and the
+// simulator. A test can fill the disk, flip bits, fail a sync, and cut the power in the middle of any
+// operation. All randomness comes from the seed, so runs are reproducible.
 //
-// After a power cut (Crash):
-//   - each 512-byte sector that was written since the file's last Sync is old, new, or torn:
-//     its first part is new and the rest old. If a sector was written several times, only the
-//     last version may appear;
-//   - the length of a file is the old one, the new one, or one between;
-//   - of the changes to a folder's names since its last SyncDir, the first ones are kept and the
-//     others lost, as with a journal. Each folder has its own changes;
-//   - all locks are free, and open files return errors.
+// After a power failure (Crash):
+//
+//   - Each 512-byte sector written since the file's last Sync is old, new, or torn (a new prefix
+//     followed by old bytes). If a sector was written several times, only the last write can appear.
+//   - A file's size is the old size, the new size, or anything in between.
+//   - A prefix of each directory's changes since its last SyncDir survives, as with a journal.
+//     Directories are independent of each other.
+//   - All locks are released, and open files return errors.
 package memdisk
 
 import (
@@ -33,20 +32,20 @@ const sectorBytes = 512
 // Crash, and by files that were opened before a Crash.
 var ErrCrashed = errors.New("memdisk: crashed")
 
-// ErrSync is the error of a sync that FailSync makes fail.
+// ErrSync is the error that FailSync injects.
 var ErrSync = errors.New("memdisk: input/output error")
 
-// FS is the file system. All methods may run concurrently.
+// FS is an in-memory file system. All methods are safe for concurrent use.
 type FS struct {
 	mu    sync.Mutex
 	rng   *rand.Rand
 	root  *node
 	locks map[string]bool
 
-	generation int  // counts crashes; handles of an older one are dead
-	crashed    bool // at a crash point: nothing works until Crash
-	crashIn    int  // operations left to the crash point; < 0: none is set
-	failSyncIn int  // syncs left to the one that fails; < 0: none is set
+	generation int  // counts crashes; handles from an earlier generation are invalid
+	crashed    bool // a crash point was reached; all operations fail until Crash
+	crashIn    int  // operations left until the crash point; negative if none is set
+	failSyncIn int  // syncs left until the one that fails; negative if none is set
 	capacity   int64
 	ops        int
 	syncs      int
@@ -54,7 +53,7 @@ type FS struct {
 
 var _ disk.FS = (*FS)(nil)
 
-// New returns an empty file system. Its faults depend on the seed.
+// New returns an empty file system whose random faults are determined by seed.
 func New(seed uint64) *FS {
 	return &FS{
 		rng:        rand.New(rand.NewPCG(seed, 0x6d656d6469736b)),
@@ -66,8 +65,7 @@ func New(seed uint64) *FS {
 	}
 }
 
-// Create implements disk.FS. A file that is there keeps its identity and is
-// truncated, as on a real disk.
+// Create implements disk.FS. An existing file keeps its inode and is truncated, as on a real disk.
 func (m *FS) Create(name string) (disk.File, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -85,7 +83,7 @@ func (m *FS) Create(name string) (disk.File, error) {
 		n = newFile()
 		folder.change(nameOp{add: base, node: n})
 	case n.isFolder():
-		return nil, pathError("create", name, errors.New("is a folder"))
+		return nil, pathError("create", name, errors.New("is a directory"))
 	default:
 		n.resize(0)
 	}
@@ -104,13 +102,13 @@ func (m *FS) Open(name string) (disk.File, error) {
 		return nil, err
 	}
 	if n.isFolder() {
-		return nil, pathError("open", name, errors.New("is a folder"))
+		return nil, pathError("open", name, errors.New("is a directory"))
 	}
 	return &file{fs: m, node: n, name: name, generation: m.generation}, nil
 }
 
-// MkdirAll implements disk.FS. A new folder's name needs a SyncDir of its
-// parent like any other name.
+// MkdirAll implements disk.FS. Like any other entry, a new directory is durable only after SyncDir of its
+// parent.
 func (m *FS) MkdirAll(dir string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -126,7 +124,7 @@ func (m *FS) MkdirAll(dir string) error {
 			n.change(nameOp{add: part, node: child})
 		}
 		if !child.isFolder() {
-			return pathError("mkdir", dir, errors.New("is a file"))
+			return pathError("mkdir", dir, errors.New("not a directory"))
 		}
 		n = child
 	}
@@ -152,7 +150,7 @@ func (m *FS) List(dir string) ([]string, error) {
 	return names, nil
 }
 
-// Rename implements disk.FS. The change belongs to the folder of newName.
+// Rename implements disk.FS. The new entry is journaled in the directory of newName.
 func (m *FS) Rename(oldName, newName string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -190,12 +188,12 @@ func (m *FS) Remove(name string) error {
 		return err
 	}
 	if len(n.names) > 0 {
-		return pathError("remove", name, errors.New("folder not empty"))
+		return pathError("remove", name, errors.New("directory not empty"))
 	}
 	return m.drop("remove", name)
 }
 
-// RemoveAll implements disk.FS; a name that is not there is no error.
+// RemoveAll implements disk.FS. A missing name is not an error.
 func (m *FS) RemoveAll(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -234,7 +232,7 @@ func (m *FS) SyncDir(dir string) error {
 		return err
 	}
 	if stop != nil {
-		return stop // Crash decides how much of it has happened
+		return stop // Crash decides how much of the sync took effect
 	}
 	if m.syncFails() {
 		return pathError("sync", dir, ErrSync)
@@ -271,7 +269,7 @@ type lock struct {
 	generation int
 }
 
-// Close gives the lock back, unless a crash already did.
+// Close releases the lock, unless a crash has already released it.
 func (l *lock) Close() error {
 	l.fs.mu.Lock()
 	defer l.fs.mu.Unlock()
@@ -297,7 +295,7 @@ func (m *FS) folder(verb, name string) (*node, error) {
 		return nil, err
 	}
 	if !n.isFolder() {
-		return nil, pathError(verb, name, errors.New("is a file"))
+		return nil, pathError(verb, name, errors.New("not a directory"))
 	}
 	return n, nil
 }

@@ -7,21 +7,21 @@ import (
 	"slices"
 )
 
-// node is a file or a folder, with its current content and the synced one.
+// inode is a file or a directory, with its current and its durable content.
 type node struct {
-	// For a folder: the current names, the synced ones, and the changes between the two.
+	// For a directory, these are the current entries, the durable entries, and the changes between the two.
 	names, durableNames map[string]*node
 	pending             []nameOp
 
-	// For a file: the current bytes, the synced ones, and the sectors that the next sync
-	// saves. Invariant: other sectors are the same in both, unless a sync has failed.
+	// For a file, these are the current bytes, the durable bytes, and the sectors that the next sync writes.
+	// Invariant: all other sectors are equal in both, unless a sync has failed.
 	data, durable []byte
 	dirty         map[int64]bool
-	// rot has the bits that are read inverted, by the offset of their byte.
+	// rot maps byte offsets to the bits that reads return inverted.
 	rot map[int64]byte
 }
 
-// nameOp is a change of a folder. It removes a name, adds one, or does both at once.
+// dirOp is a change to a directory. It removes an entry, adds one, or does both atomically.
 type nameOp struct {
 	drop, add string
 	node      *node
@@ -49,7 +49,7 @@ func (op nameOp) applyTo(names map[string]*node) {
 	}
 }
 
-// settle makes the first count pending changes durable.
+// commitPending makes the first count pending changes durable.
 func (n *node) settle(count int) {
 	for _, op := range n.pending[:count] {
 		op.applyTo(n.durableNames)
@@ -67,12 +67,12 @@ func (n *node) write(p []byte, offset int64) {
 	n.heal(offset, end)
 }
 
-// heal ends the rot of bytes that were written or cut off.
+// clearRotRange removes the bit rot of bytes that were overwritten or truncated.
 func (n *node) heal(from, to int64) {
 	maps.DeleteFunc(n.rot, func(at int64, _ byte) bool { return at >= from && at < to })
 }
 
-// mend ends all rot in the tree below n.
+// clearRot removes all bit rot from n and its descendants.
 func (n *node) mend() {
 	n.rot = nil
 	for _, names := range []map[string]*node{n.names, n.durableNames} {
@@ -113,7 +113,7 @@ func (n *node) sync() {
 	clear(n.dirty)
 }
 
-// crash changes n and all below it to what a power cut could leave.
+// crash puts n and its descendants into a state that a power failure could leave.
 func (n *node) crash(rng *rand.Rand) {
 	if !n.isFolder() {
 		n.crashFile(rng)
@@ -156,7 +156,7 @@ func crashLength(rng *rand.Rand, durable, current int) int {
 	}
 }
 
-// sector returns the part of data in sector s. Behind the end of data it is empty.
+// sector returns the part of data in sector s, which is empty beyond the end of data.
 func sector(data []byte, s int64) []byte {
 	from := min(s*sectorBytes, int64(len(data)))
 	return data[from:min(from+sectorBytes, int64(len(data)))]
