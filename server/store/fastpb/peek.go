@@ -5,7 +5,7 @@ import (
 )
 
 const (
-	// Tags of TxnRequest and Compare.
+	// These are the tags of TxnRequest.compare and Compare.key.
 	tagTxnCompare = 1<<3 | 2
 	tagCompareKey = 3<<3 | 2
 )
@@ -19,7 +19,8 @@ func FirstCompareKey(body []byte) []byte {
 	return bytesField(bytesField(body, tagTxnCompare), tagCompareKey)
 }
 
-// bytesField returns a field with a length if only numbers come before it.
+// bytesField returns the length-delimited field with the given tag, provided that only varint fields precede
+// it.
 func bytesField(message []byte, tag byte) []byte {
 	for len(message) > 1 {
 		at := message[0]

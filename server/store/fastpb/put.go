@@ -17,8 +17,8 @@ const (
 	tagPutIgnoreLease = 6<<3 | 0
 )
 
-// DecodePut decodes a put, which most commands are. It is faster than protobuf, since key and value may alias
-// body.
+// DecodePut decodes a PutRequest into r. The key and value may alias body, which makes it faster than
+// proto.Unmarshal.
 func DecodePut(body []byte, r *pb.PutRequest) error {
 	*r = pb.PutRequest{} // faster than Reset
 	if plainPut(body, r) {
@@ -28,8 +28,8 @@ func DecodePut(body []byte, r *pb.PutRequest) error {
 	return proto.Unmarshal(body, r)
 }
 
-// plainPut reads what marshalling a put gives: the known fields, each in its own
-// wire type. Anything else is left to protobuf.
+// tryDecodePut decodes a put that has only known fields with their expected wire types. It returns false for
+// anything else.
 func plainPut(body []byte, r *pb.PutRequest) bool {
 	for len(body) > 0 {
 		tag := body[0]

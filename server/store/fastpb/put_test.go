@@ -21,10 +21,10 @@ func FuzzDecodePut(f *testing.F) {
 		f.Add(body)
 	}
 	f.Add([]byte{tagPutKey, 0})                                         // an empty field
-	f.Add([]byte{tagPutKey, 1, 'a', tagPutKey, 1, 'b', tagPutValue, 9}) // the last one counts; the end is missing
+	f.Add([]byte{tagPutKey, 1, 'a', tagPutKey, 1, 'b', tagPutValue, 9}) // a repeated field, then a truncated one
 	f.Add([]byte{tagPutPrevKv, 0x80, 0x00, tagPutLease, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f})
 	f.Add([]byte{tagPutKey | 1, 1, 'a'})
-	f.Add([]byte{7<<3 | 2, 1, 'a', tagPutKey, 1, 'b'}) // a field of a later version
+	f.Add([]byte{7<<3 | 2, 1, 'a', tagPutKey, 1, 'b'}) // an unknown field
 	f.Fuzz(func(t *testing.T, body []byte) {
 		got, want := &pb.PutRequest{Key: []byte("left over"), IgnoreLease: true}, &pb.PutRequest{}
 		err, wantErr := DecodePut(body, got), proto.Unmarshal(body, want)

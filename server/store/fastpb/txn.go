@@ -6,11 +6,11 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// DecodeTxn decodes a transaction. Its keys and values may alias body.
+// DecodeTxn decodes a TxnRequest. Its keys and values may alias body.
 //
-// Kubernetes writes with transactions that have one compare, and at most one request for one key in each
-// branch. Protobuf needs 16 allocations for them, in rpc and again on each member. That would add a third to
-// their CPU (make bench WORKLOAD=txn-64).
+// Kubernetes writes with transactions that have one compare and at most one single-key operation per branch.
+// proto.Unmarshal needs 16 allocations for them, in the RPC server and again on each member, which would add
+// a third to their CPU cost (make bench WORKLOAD=txn-64).
 func DecodeTxn(body []byte) (*pb.TxnRequest, error) {
 	if t := new(smallTxn); t.decode(body) {
 		return &t.request, nil
@@ -19,7 +19,7 @@ func DecodeTxn(body []byte) (*pb.TxnRequest, error) {
 	return r, proto.Unmarshal(body, r)
 }
 
-// smallTxn has the memory for a transaction with up to one compare, and up to one request in each branch.
+// smallTxn holds a transaction with at most one compare and one operation per branch in a single allocation.
 type smallTxn struct {
 	request  pb.TxnRequest
 	compares [1]*pb.Compare
@@ -28,7 +28,7 @@ type smallTxn struct {
 	op       [2]pb.RequestOp
 }
 
-// decode returns false for all other transactions, and for bytes that protobuf has to judge.
+// decode returns false if body is any other transaction or has an unusual encoding.
 func (t *smallTxn) decode(body []byte) bool {
 	if compare, rest, ok := cutField(body, 1); ok {
 		if !plainCompare(compare, &t.compare) {
@@ -49,7 +49,7 @@ func (t *smallTxn) decode(body []byte) bool {
 	return len(body) == 0
 }
 
-// plainCompare reads a compare of one key's version or revision.
+// tryDecodeCompare decodes a compare of a single key's version or revision.
 func plainCompare(body []byte, c *pb.Compare) bool {
 	result, body, _ := cutNumber(body, 1)
 	target, body, _ := cutNumber(body, 2)
@@ -71,7 +71,7 @@ func plainCompare(body []byte, c *pb.Compare) bool {
 	return ok && hasKey && len(body) == 0
 }
 
-// plainOp reads a put, or a read of one key.
+// tryDecodeOp decodes a put, or a single-key range without options.
 func plainOp(body []byte, op *pb.RequestOp) bool {
 	if put, rest, ok := cutField(body, 2); ok && len(rest) == 0 {
 		r := new(pb.PutRequest)
@@ -84,7 +84,7 @@ func plainOp(body []byte, op *pb.RequestOp) bool {
 	return isRead && hasKey && len(rest) == 0 && len(options) == 0
 }
 
-// cutField takes a field of the type bytes from the beginning of a message, if it is there and not empty.
+// cutBytes removes a non-empty length-delimited field from the start of message, if it is there.
 func cutField(message []byte, number protowire.Number) (field, rest []byte, ok bool) {
 	if len(message) > 0 && message[0] == byte(protowire.EncodeTag(number, protowire.BytesType)) {
 		if field, n := protowire.ConsumeBytes(message[1:]); len(field) > 0 {
@@ -94,7 +94,7 @@ func cutField(message []byte, number protowire.Number) (field, rest []byte, ok b
 	return nil, message, false
 }
 
-// cutNumber is cutField for a number.
+// cutVarint is like cutBytes for a varint field.
 func cutNumber(message []byte, number protowire.Number) (field uint64, rest []byte, ok bool) {
 	if len(message) > 0 && message[0] == byte(protowire.EncodeTag(number, protowire.VarintType)) {
 		if field, n := protowire.ConsumeVarint(message[1:]); n > 0 {

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// updates returns transactions as Kubernetes makes them, encoded.
+// kubernetesTxns returns encoded transactions of the shapes that Kubernetes sends.
 func updates(t testing.TB) (bodies [][]byte) {
 	key := []byte("/registry/pods/a")
 	write := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key, Value: []byte("v"), Lease: 7}}}
@@ -46,7 +46,7 @@ func decodesAsProtobuf(t *testing.T, body []byte) {
 	}
 }
 
-// Members of all versions have to read a transaction in the same way, also an odd one.
+// Members of all versions must decode a transaction identically, even an unusually encoded one.
 func TestChangedTransactionsDecodeAsProtobuf(t *testing.T) {
 	for _, body := range updates(t) {
 		for i, was := range body {

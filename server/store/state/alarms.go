@@ -10,7 +10,7 @@ import (
 	"metastore.io/metastore/server/store/txn"
 )
 
-// alarm is one raised alarm.
+// alarm is an active alarm and the member that raised it.
 type alarm struct {
 	kind   pb.AlarmType
 	member uint64
@@ -18,15 +18,14 @@ type alarm struct {
 
 func (a alarm) proto() *pb.AlarmMember { return &pb.AlarmMember{MemberID: a.member, Alarm: a.kind} }
 
-// alarms are the raised alarms of a keyspace, sorted by compareAlarms. Immutable.
+// alarms is the immutable list of a keyspace's active alarms, sorted by compareAlarms.
 type alarms []alarm
 
 func compareAlarms(a, b alarm) int {
 	return cmp.Or(cmp.Compare(a.kind, b.kind), cmp.Compare(a.member, b.member))
 }
 
-// with returns the alarms after one was raised or cleared. changed is false if that made no
-// difference.
+// with returns a list in which a is activated or deactivated, and reports whether that changed anything.
 func (l alarms) with(a alarm, on bool) (next alarms, changed bool) {
 	i, found := slices.BinarySearchFunc(l, a, compareAlarms)
 	if found == on {
@@ -42,7 +41,7 @@ func (l alarms) has(t pb.AlarmType) bool {
 	return slices.ContainsFunc(l, func(a alarm) bool { return a.kind == t })
 }
 
-// list has the alarms of a type; AlarmType_NONE means all.
+// list returns the alarms of type t, or all alarms for AlarmType_NONE.
 func (l alarms) list(t pb.AlarmType) []*pb.AlarmMember {
 	var out []*pb.AlarmMember
 	for _, a := range l {
@@ -53,8 +52,8 @@ func (l alarms) list(t pb.AlarmType) []*pb.AlarmMember {
 	return out
 }
 
-// check refuses a command while an alarm is on. adds tells whether the command adds
-// data.
+// check returns the error with which an active alarm rejects a command. CORRUPT rejects every command,
+// NOSPACE only those that add data.
 func (l alarms) check(adds bool) error {
 	if l.has(pb.AlarmType_CORRUPT) {
 		return ErrCorrupt
@@ -65,16 +64,16 @@ func (l alarms) check(adds bool) error {
 	return nil
 }
 
-// HasAlarm tells whether any member raised an alarm of this type.
+// HasAlarm reports whether any member has raised an alarm of type t.
 func (k *Keyspace) HasAlarm(t pb.AlarmType) bool { return k.own.Load().alarms.has(t) }
 
-// IsFull tells whether requests that add data are refused. That is so if the keyspace has the
-// NOSPACE alarm, or if a member is full: then the default keyspace has the alarm.
+// IsFull reports whether requests that add data are rejected. That is the case if this keyspace has the
+// NOSPACE alarm, or if the default keyspace has it, which means that a member is out of space.
 func (k *Keyspace) IsFull() bool {
 	return k.HasAlarm(pb.AlarmType_NOSPACE) || k.full.Load()
 }
 
-// CheckAlarms returns the error with which a request would be refused now because of an alarm.
+// CheckAlarms returns the error with which an active alarm would reject the request, or nil.
 func (k *Keyspace) CheckAlarms(r proto.Message) error {
 	adds := AddsData(r)
 	if err := k.own.Load().alarms.check(adds); err != nil || !adds || !k.full.Load() {
@@ -83,7 +82,7 @@ func (k *Keyspace) CheckAlarms(r proto.Message) error {
 	return ErrNoSpace
 }
 
-// AddsData tells whether the NOSPACE alarm refuses a request.
+// AddsData reports whether a request is subject to the NOSPACE alarm.
 func AddsData(r proto.Message) bool {
 	switch r := r.(type) {
 	case *pb.PutRequest, *pb.LeaseGrantRequest:

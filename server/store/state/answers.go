@@ -11,54 +11,58 @@ import (
 	"metastore.io/metastore/server/store/txn"
 )
 
-// A command that writes may also read for its answer: previous values, and the ranges of a transaction.
-// All other commands wait meanwhile. So a batch reads only a little. It leaves the rest to the goroutine
-// that waits for the answer, which finds the same pairs in the history.
+// A write command may also have to read for its response: previous values, and the ranges of a transaction.
+// Such reads block all other commands, so each batch has a small read budget. Reads beyond the budget are
+// deferred to the goroutine that waits for the response, which gets the same key-value pairs from the MVCC
+// history.
 
 const (
-	// maxAnswersBytes is the default of Options.MaxAnswersBytes. Reading so much takes a few milliseconds.
+	// defaultReadBudgetBytes is the default of Options.ReadBudgetBytes. Reading this much takes a few
+	// milliseconds.
 	maxAnswersBytes = 2 << 20
-	// stepBytes is the least that a step of a read counts for. A step may visit many keys and return none.
+	// minReadStepBytes is the minimum charge for one step of a range read, because a step may visit many keys
+	// and return none.
 	stepBytes = 16 << 10
-	// pairBytes is what each pair of a range counts for, besides its size.
+	// kvOverheadBytes is charged for each key-value pair of a range, in addition to its size.
 	pairBytes = 512
 )
 
-// ErrNoAnswer says that a command was applied, but its answer could not be read. The text tells whether
-// the command has changed anything.
-var ErrNoAnswer = errors.New("state: the answer could not be read")
+// ErrResponseUnavailable means that a command was applied, but the data for its response could not be read.
+// The error text says whether the command changed anything.
+var ErrNoAnswer = errors.New("state: cannot read the data for the response")
 
-// errReadLater ends a read that takes too long for a batch.
-var errReadLater = errors.New("state: read later")
+// errReadBudgetExceeded aborts a read that has to be deferred.
+var errReadLater = errors.New("state: the read budget of the batch is exceeded")
 
-// answers is what a batch knows about the answers of its commands.
+// responseReads tracks the reads that one batch does for the responses of its commands.
 type answers struct {
-	// unanswered says that nobody waits for the answers of the entry being applied.
+	// noWaiter is set if no client of this member waits for the current entry.
 	unanswered bool
-	// leftBytes is how much the batch may still read.
+	// budgetBytes is the remaining read budget of the batch.
 	leftBytes int
-	// unread belongs to the running command; nil: its answer is complete.
+	// deferred holds the deferred reads of the current command. It is nil if the response is complete.
 	unread *Unread
 }
 
-// Unread is what a response still lacks.
+// DeferredReads holds the reads that are still needed to complete a response.
 type Unread struct {
 	k     *Keyspace
 	reads []laterRead
-	// changed says that the command has made a revision.
+	// changed is set if the command created a revision.
 	changed bool
-	// kept makes compactions wait until Read begins.
+	// hold delays compactions until Read starts.
 	kept *keptAnswer
 }
 
-// laterRead is a read whose pairs belong into a response, see fill.
+// deferredRead is a range read whose result goes into a response; see setResponseKVs.
 type laterRead struct {
 	request *pb.RangeRequest
 	at      mvcc.Moment
 	into    proto.Message
 }
 
-// Read completes the response. It may take long, and is called at most once. Its errors wrap ErrNoAnswer.
+// Read performs the deferred reads and completes the response. It may be slow and must be called at most
+// once. Its errors wrap ErrResponseUnavailable.
 func (u *Unread) Read(grow Grow) error {
 	u.k.keepers.reading.Add(1)
 	defer u.k.keepers.reading.Add(-1)
@@ -68,13 +72,13 @@ func (u *Unread) Read(grow Grow) error {
 			return nil
 		}
 		if err := grow(sizeBytes); err != nil {
-			return fmt.Errorf("ask for fewer keys at a time, or without their previous values: %w", err)
+			return fmt.Errorf("request fewer keys at a time, or omit their previous values: %w", err)
 		}
 		return nil
 	}
 	for _, r := range u.reads {
 		pairs, err := txn.Range(growing{r.at, advised}, r.request)
-		if err != nil && u.k.Gone() { // its rows are being removed
+		if err != nil && u.k.Gone() { // the keyspace's rows are being purged
 			err = ErrKeyspaceNotFound
 		}
 		if err != nil {
@@ -85,7 +89,7 @@ func (u *Unread) Read(grow Grow) error {
 	return nil
 }
 
-// failed keeps only the text of err. Otherwise a client might think that it can repeat the request.
+// wrapError keeps only the text of err, so that a client cannot mistake the failure for a retryable one.
 func (u *Unread) failed(err error) error {
 	effect := "and nothing was changed"
 	if u.changed {
@@ -94,7 +98,7 @@ func (u *Unread) failed(err error) error {
 	return fmt.Errorf("%w, %s: %s", ErrNoAnswer, effect, err)
 }
 
-// growing reports the size of everything that it reads to grow.
+// reservingReader reports the size of everything it reads to a ReserveFunc.
 type growing struct {
 	from txn.Reader
 	grow Grow
@@ -105,8 +109,8 @@ func (g growing) Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, 
 	return g.from.Range(key, end, o)
 }
 
-// read puts the pairs of a range into a response, or leaves that to Unread.Read. It reads nothing if nobody
-// waits for the response.
+// readForResponse adds the result of a range read to a response, or defers the read to DeferredReads.Read if
+// the batch's budget is used up. It reads nothing if no client waits for the response.
 func (c *change) read(r *pb.RangeRequest, into proto.Message) error {
 	a := &c.answers
 	if a.unanswered {
@@ -124,17 +128,17 @@ func (c *change) read(r *pb.RangeRequest, into proto.Message) error {
 	if a.unread == nil {
 		a.unread = &Unread{k: c.k, kept: c.k.keepers.addAnswer(c.k.kv.CompactRev())}
 	}
-	// The keys of r may lie in the entry, which may be gone by then.
+	// Clone r, because its keys may alias the Raft entry, whose memory may be reused before the read.
 	a.unread.reads = append(a.unread.reads, laterRead{request: proto.CloneOf(r), at: c.w.Now(), into: into})
 	return nil
 }
 
-// counted reads what is staged, and counts that for the batch.
+// budgetedReader reads staged state and charges the batch's read budget.
 type counted struct{ *change }
 
 func (c counted) Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, error) {
 	a := &c.answers
-	if len(end) == 0 { // its size is known only when it has been read
+	if len(end) == 0 { // the size of a single key is known only after the read
 		res, err := c.w.Range(key, end, o)
 		for _, kv := range res.KVs {
 			a.leftBytes -= len(kv.Key) + len(kv.Value)
@@ -160,7 +164,7 @@ func (c counted) Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, 
 	return c.w.Range(key, end, o)
 }
 
-// fill puts pairs into the response of a put, a delete or a range.
+// setResponseKVs copies the result of a range read into a put, delete or range response.
 func fill(into proto.Message, pairs *pb.RangeResponse) {
 	switch r := into.(type) {
 	case *pb.PutResponse:

@@ -15,26 +15,27 @@ import (
 )
 
 const (
-	// maxKeptBatchBytes bounds the memory that the reused batch holds on to.
+	// maxRetainedBatchBytes limits the size of the engine batch that is kept for reuse.
 	maxKeptBatchBytes = 8 << 20
-	// A batch of more than maxBatchBytes takes no further entry. Commands can write much more than
-	// their own length.
+	// maxBatchBytes is the size beyond which a batch accepts no further entry. A command can write far more
+	// than its own length.
 	maxBatchBytes = 64 << 20
-	// maxBatchOps is the same for the number of changed rows. Readers wait while the memory engine
-	// takes a batch.
+	// maxBatchOps is the corresponding limit on changed rows. The memory engine blocks readers while it
+	// applies a batch.
 	maxBatchOps = 20_000
-	// maxPrevBytes bounds what a batch reads for the previous values of its events.
+	// maxPrevBytes limits how much a batch reads for the previous values of its watch events.
 	maxPrevBytes = 16 << 20
 )
 
-// Apply applies committed entries, in order and without a gap after the last applied index. All
-// their effects and the applied index are one engine batch (invariant 1). Readers see them when
-// the batch is written, keys first. If the entries are too many for one batch, Apply takes only
-// the first of them. len(Outcome.Entries) says how many, and the caller calls it again with the
-// rest.
+// Apply applies committed entries, which must directly follow the applied index. Their effects and the new
+// applied index are written in one engine batch (invariant 1 in ARCHITECTURE.md). Readers see the effects
+// once the batch is written, keys first.
 //
-// ErrReplay and ErrUnknownCommand change nothing. Any other error is a failure
-// of the engine: the member has to stop, and every further call fails.
+// If the entries do not fit into one batch, Apply applies only the first len(Outcome.Entries) of them, and
+// the caller must call it again with the rest.
+//
+// ErrReplay and ErrUnknownCommand leave the state unchanged. Any other error is an engine failure: the member
+// must stop, and all further calls fail.
 func (m *Machine) Apply(entries []Entry) (Outcome, error) {
 	if m.failed != nil {
 		return Outcome{}, m.failed
@@ -51,12 +52,12 @@ func (m *Machine) Apply(entries []Entry) (Outcome, error) {
 	return out, nil
 }
 
-// checkEntries refuses what must not be applied before anything is staged.
+// checkEntries rejects out-of-order entries and unknown commands before anything is staged.
 func (m *Machine) checkEntries(entries []Entry) error {
 	next := m.published.Load().index + 1
 	for i, e := range entries {
 		if e.Index != next+uint64(i) {
-			return fmt.Errorf("entry %d where %d is next: %w", e.Index, next+uint64(i), ErrReplay)
+			return fmt.Errorf("got entry %d, expected %d: %w", e.Index, next+uint64(i), ErrReplay)
 		}
 		for _, c := range e.Commands {
 			if c.Kind < KindPut || c.Kind > lastKind {
@@ -67,12 +68,14 @@ func (m *Machine) checkEntries(entries []Entry) error {
 	return nil
 }
 
-// runLength is how many of the entries go into one batch. An entry that opens a keyspace begins a
-// batch, since it reads from the engine what earlier entries have written. So does an entry that
-// changes the settings of a keyspace, since they count before the batch is written, and an entry that
-// may bring back a deleted keyspace, see bringBack. An entry that
-// changes users or roles ends a batch: readers see new keys before new users, and whoever has lost
-// a role must not read later keys.
+// batchLength returns how many of the entries may share one batch.
+//
+// An entry must start a new batch if it finishes an import, because it reads from the engine what earlier
+// entries wrote; if it changes keyspace settings, because those take effect before the batch is written; or
+// if it may undelete a keyspace (see applier.undelete).
+//
+// An entry that changes users or roles must end its batch. Readers see new keys before new auth state, and a
+// user who has lost a role must not read keys that were written later.
 func runLength(entries []Entry) int {
 	for i := range entries {
 		begins, ends := false, false
@@ -99,60 +102,59 @@ func (k Kind) beginsBatch() bool {
 	return false
 }
 
-// step is what the appliers of one batch have in common.
+// batchState is shared by all appliers of one batch.
 type step struct {
 	m     *Machine
 	batch *engine.Batch
-	// cluster is the newest one, even if it is not published yet.
+	// cluster is the latest membership state, which may not be published yet.
 	cluster *cluster
-	// index and term belong to the entry being applied.
+	// index and term identify the entry being applied.
 	index, term uint64
-	// others are the appliers of the keyspaces beside the default one for which the batch has
-	// commands.
+	// keyspaceAppliers holds an applier for each non-default keyspace that the batch has commands for.
 	others []*applier
-	// created and deleted are keyspaces that readers do not know of yet.
+	// created and deleted are catalog changes that are not published yet.
 	created, deleted []*Keyspace
-	// retired are keyspaces that readers shall not find any more, and purged are retired ones that
-	// were deleted for good.
+	// softDeleted lists the keyspaces to hide from readers, and purged the soft-deleted keyspaces that were
+	// deleted permanently.
 	retired, purged []*Keyspace
-	// filled are the keyspaces that the entry being applied has filled.
+	// imported lists the keyspaces into which the current entry has imported rows.
 	filled  []KeyspaceID
 	answers answers
-	// prevBytes is what was read for the previous values of events.
+	// prevBytes counts the bytes read for the previous values of watch events.
 	prevBytes int
 }
 
-// applier applies the commands for one keyspace.
+// applier applies the commands of one batch to one keyspace.
 type applier struct {
 	*step
 	k *Keyspace
-	// prefix is Keyspace.prefix.
+	// prefix caches Keyspace.prefix.
 	prefix engine.Prefix
 	leases *lease.Registry
 	w      *mvcc.Writer
-	// compacted is the newest compact revision, even if it is not published yet.
+	// compacted is the latest compact revision, which may not be published yet.
 	compacted int64
-	// auth and alarms are the newest, likewise.
+	// auth and alarms may not be published yet either.
 	auth   *auth.State
 	alarms alarms
 	tokens *auth.Tokens
-	// by is the user who asked for the command being applied.
+	// caller is the user who issued the current command.
 	by auth.Identity
 
-	// events has the events of all revisions that the batch has made. rev is the newest revision.
+	// events holds the watch events of all revisions that the batch has created. rev is the latest revision.
 	events []RevisionEvents
 	rev    int64
-	// skipPrevValues says that events get no previous values.
+	// skipPrevValues omits previous values from the events.
 	skipPrevValues bool
 
-	// now and request are used for one command after the other: nobody keeps them.
+	// write and request are reused for each command, so nothing may retain them.
 	now     change
 	request pb.PutRequest
-	// putAnswers are unused answers for the next puts.
+	// putResponses holds preallocated responses for the next puts.
 	putAnswers []putAnswer
 }
 
-// apply applies a run of entries, or the first of them, as one batch.
+// apply applies as many of the entries as fit into one engine batch.
 func (m *Machine) apply(entries []Entry) (Outcome, error) {
 	p := m.published.Load()
 	if len(entries) == 0 {
@@ -197,16 +199,17 @@ func (m *Machine) apply(entries []Entry) (Outcome, error) {
 	next.cluster = a.cluster
 	m.published.Store(next)
 	out.Events, out.Rev, out.Deleted = a.events, a.rev, slices.Concat(a.deleted, a.retired)
-	a.others, a.created, a.deleted, a.retired, a.purged = nil, nil, nil, nil, nil // they would stay in memory until the next batch
+	a.others, a.created, a.deleted, a.retired, a.purged = nil, nil, nil, nil, nil // do not retain these until the next batch
 	return out, nil
 }
 
-// finish stages what ends a batch: the applied entry, and the revision after it.
+// finish reads the previous values for the batch's events, and stages the applied index with the resulting
+// revision.
 func (a *applier) finish(at *published) error {
 	left := max(maxPrevBytes-a.prevBytes, 0)
 	read, err := a.w.Finish(left)
 	if err != nil {
-		return fmt.Errorf("read previous pairs: %w", err)
+		return fmt.Errorf("read previous values: %w", err)
 	}
 	if a.prevBytes += read; read > left {
 		dropPrevValues(a.events)
@@ -215,7 +218,8 @@ func (a *applier) finish(at *published) error {
 	return nil
 }
 
-// dropPrevValues leaves it to the watchers to read previous values from history.
+// dropPrevValues removes the previous values from events. Watchers that need them read them from the MVCC
+// history.
 func dropPrevValues(revs []RevisionEvents) {
 	for i := range revs {
 		revs[i].NoPrevValues = true
@@ -225,7 +229,7 @@ func dropPrevValues(revs []RevisionEvents) {
 	}
 }
 
-// publish shows the changes of a keyspace to readers.
+// publish makes the batch's changes to the keyspace visible to readers.
 func (a *applier) publish() {
 	a.w.Publish()
 	if was := a.k.own.Load(); was.auth != a.auth || !slices.Equal(was.alarms, a.alarms) {
@@ -236,7 +240,7 @@ func (a *applier) publish() {
 	}
 }
 
-// begin makes the applier of the default keyspace ready for the entries.
+// begin starts a batch and returns the applier of the default keyspace.
 func (m *Machine) begin(p *published, entries []Entry) *applier {
 	if m.batch.SizeBytes() > maxKeptBatchBytes {
 		m.batch = engine.NewBatch()
@@ -252,7 +256,7 @@ func (m *Machine) begin(p *published, entries []Entry) *applier {
 	return &m.applier
 }
 
-// reset makes an applier ready for a batch. It keeps the answers of puts.
+// reset prepares the applier for a new batch. It keeps the preallocated put responses.
 func (a *applier) reset(s *step, k *Keyspace, skipPrevValues func(KeyspaceID) bool) {
 	now := k.own.Load()
 	*a = applier{
@@ -269,13 +273,13 @@ func (a *applier) reset(s *step, k *Keyspace, skipPrevValues func(KeyspaceID) bo
 	}
 }
 
-// in returns the applier for a keyspace, nil if the keyspace cannot be used.
+// forKeyspace returns the applier for a keyspace, or nil if the keyspace cannot accept commands.
 func (a *applier) in(id KeyspaceID) *applier {
 	if id == DefaultKeyspace {
 		return a
 	}
 	k := a.m.byID[id]
-	if k == nil || k.kv == nil { // it is being filled, or another group has it
+	if k == nil || k.kv == nil { // still importing, or placed in another Raft group
 		return nil
 	}
 	if i := k.applierAt; i < len(a.others) && a.others[i].k == k {
@@ -315,8 +319,8 @@ func (a *applier) entry(e Entry) (EntryResult, error) {
 	return r, nil
 }
 
-// isResult tells an error of a command, which is the same on every member
-// (invariant 9), from a failure of the engine.
+// isCommandError reports whether err is the deterministic result of a command, which is the same on every
+// member, as opposed to an engine failure (invariant 9 in ARCHITECTURE.md).
 func isResult(err error) bool {
 	for _, known := range []error{
 		ErrKeyNotFound, ErrNoSpace, ErrCorrupt, ErrMalformed,
@@ -333,7 +337,7 @@ func isResult(err error) bool {
 	return auth.IsResult(err)
 }
 
-// command applies one command. If the error is a result (see isResult), nothing was changed.
+// command applies one command. If isCommandError holds for the error, nothing was changed.
 func (a *applier) command(c Command) (proto.Message, error) {
 	if a == nil {
 		return nil, ErrKeyspaceNotFound
@@ -377,7 +381,7 @@ func (a *applier) command(c Command) (proto.Message, error) {
 	return a.authCommand(c)
 }
 
-// clusterCommand applies what belongs to the whole cluster.
+// clusterCommand applies commands that affect the whole cluster.
 func (a *applier) clusterCommand(c Command) (proto.Message, error) {
 	switch c.Kind {
 	case KindMemberPublish:
@@ -394,7 +398,7 @@ func (a *applier) clusterCommand(c Command) (proto.Message, error) {
 	return a.keyspaceCommand(c)
 }
 
-// groupCommand applies what is about several groups.
+// groupCommand applies commands that coordinate Raft groups.
 func (a *applier) groupCommand(c Command) (proto.Message, error) {
 	switch c.Kind {
 	case KindGroupAdd:
@@ -421,8 +425,8 @@ func (a *applier) groupCommand(c Command) (proto.Message, error) {
 	return a.abandonKeyspace(c.Body)
 }
 
-// decode unmarshals a body. Protobuf accepts fields that it does not know, so that an older member
-// would apply a newer request as it understands it. New kinds and formats prevent that.
+// decode unmarshals a command body. Protobuf ignores unknown fields, so an older member would apply a newer
+// request differently. New behavior therefore needs a new command kind or format.
 func decode(body []byte, into proto.Message) error {
 	if err := proto.Unmarshal(body, into); err != nil {
 		return malformed(into, err)
@@ -435,15 +439,15 @@ func malformed(request proto.Message, err error) error {
 	return fmt.Errorf("%w: %T: %w", ErrMalformed, request, err)
 }
 
-// change applies a membership change, checked again: it may have become invalid
-// since it was proposed.
+// applyMemberChange validates and applies a membership change, which may have become invalid since it was
+// proposed.
 func (a *applier) change(c MemberChange) ChangeResult {
 	if err := a.cluster.check(c); err != nil {
 		return ChangeResult{Err: err}
 	}
 	id := c.Member.ID
 	if _, leaving := slices.BinarySearch(a.cluster.leaving, id); c.Kind == Remove && len(a.cluster.groups) > 0 && !leaving {
-		return ChangeResult{Err: ErrNotLeaving} // a group was added since the proposal
+		return ChangeResult{Err: ErrNotLeaving} // a Raft group was added after the proposal
 	}
 	switch c.Kind {
 	case AddVoter, AddLearner:
@@ -458,7 +462,7 @@ func (a *applier) change(c MemberChange) ChangeResult {
 	case Remove:
 		putRemoved(a.batch, a.prefix, id)
 		a.cluster = a.cluster.withoutMember(id)
-		if len(a.cluster.members) == 1 && len(a.cluster.leaving) > 0 { // the last member stays
+		if len(a.cluster.members) == 1 && len(a.cluster.leaving) > 0 { // the last member cannot leave
 			a.batch.Delete(engine.Meta, rowKey(a.prefix, rowLeaving, a.cluster.leaving[0]))
 			alone := *a.cluster
 			alone.leaving = nil

@@ -11,12 +11,12 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// changesUsers tells whether commands of a kind change what users may do.
+// changesAuth reports whether commands of this kind change users, roles or permissions.
 func (k Kind) changesUsers() bool {
 	return k >= KindAuthEnable && k <= KindRoleRevokePermission && k != KindAuthenticate || k == KindRoleReplacePermission
 }
 
-// AddsRights tells whether commands of a kind can make users and roles take more room.
+// GrowsAuthState reports whether commands of this kind can increase the size of the stored users and roles.
 func (k Kind) AddsRights() bool {
 	switch k {
 	case KindUserAdd, KindUserChangePassword, KindUserGrantRole, KindRoleAdd, KindRoleGrantPermission, KindRoleReplacePermission:
@@ -25,8 +25,8 @@ func (k Kind) AddsRights() bool {
 	return false
 }
 
-// authCommand changes users and roles, or gives a user a token. All but the token need
-// an admin, which is checked before the body is decoded.
+// authCommand changes users or roles, or issues a token. Everything except issuing a token requires the root
+// role, which is checked before the body is decoded.
 func (a *applier) authCommand(c Command) (proto.Message, error) {
 	if c.Kind == KindAuthenticate {
 		return a.authenticate(c.Body)
@@ -63,7 +63,7 @@ func (a *applier) authCommand(c Command) (proto.Message, error) {
 	return nil, fmt.Errorf("kind %d: %w", c.Kind, ErrUnknownCommand)
 }
 
-// users applies one change of users and roles, and returns resp if that succeeds.
+// applyAuthChange decodes body into r, applies it to the auth state, and returns resp on success.
 func users[R proto.Message](a *applier, body []byte, r R, change func(*auth.State, *engine.Batch, R) (*auth.State, error), resp proto.Message) (proto.Message, error) {
 	if err := decode(body, r); err != nil {
 		return nil, err
@@ -81,7 +81,7 @@ func (a *applier) authEnable(body []byte) (proto.Message, error) {
 	return users(a, body, &pb.AuthEnableRequest{}, enable, &pb.AuthEnableResponse{Header: a.header()})
 }
 
-// authDisable also ends every token.
+// authDisable disables authentication and invalidates all tokens.
 func (a *applier) authDisable(body []byte) (proto.Message, error) {
 	disable := func(s *auth.State, b *engine.Batch, _ *pb.AuthDisableRequest) (*auth.State, error) {
 		if s.Enabled() {
@@ -92,7 +92,7 @@ func (a *applier) authDisable(body []byte) (proto.Message, error) {
 	return users(a, body, &pb.AuthDisableRequest{}, disable, &pb.AuthDisableResponse{Header: a.header()})
 }
 
-// userDelete also ends the user's tokens.
+// userDelete deletes a user and invalidates the user's tokens.
 func (a *applier) userDelete(body []byte) (proto.Message, error) {
 	r := &pb.AuthUserDeleteRequest{}
 	resp, err := users(a, body, r, (*auth.State).DeleteUser, &pb.AuthUserDeleteResponse{Header: a.header()})
@@ -102,7 +102,7 @@ func (a *applier) userDelete(body []byte) (proto.Message, error) {
 	return resp, err
 }
 
-// userChangePassword also ends the user's tokens.
+// userChangePassword changes a password and invalidates the user's tokens.
 func (a *applier) userChangePassword(body []byte) (proto.Message, error) {
 	r := &pb.AuthUserChangePasswordRequest{}
 	resp, err := users(a, body, r, (*auth.State).ChangePassword, &pb.AuthUserChangePasswordResponse{Header: a.header()})
@@ -112,8 +112,8 @@ func (a *applier) userChangePassword(body []byte) (proto.Message, error) {
 	return resp, err
 }
 
-// authenticate gives a token to a user whose password was checked. Every member knows
-// the token from then on.
+// authenticate issues a simple token to a user whose password the proposer has verified. Every member learns
+// the token by applying the command.
 func (a *applier) authenticate(body []byte) (proto.Message, error) {
 	r := &pb.InternalAuthenticateRequest{}
 	if err := decode(body, r); err != nil {

@@ -12,50 +12,57 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// KeyspaceInfo is what the catalogue says of a keyspace.
+// KeyspaceInfo is a keyspace's entry in the catalog.
 type KeyspaceInfo struct {
 	ID   KeyspaceID
 	Name string
-	// Filling says that an import is still writing to the keyspace. Until it ends, clients are refused.
+	// Importing is set while an import is writing to the keyspace. Client requests are rejected until the
+	// import finishes.
 	Filling bool
-	// Group is the group that has its keys; 0 is the group that has this catalogue.
+	// Group is the Raft group that stores the keys. 0 means the group that holds this catalog.
 	Group GroupID
-	// From is the keyspace that this one is to replace, see MoveKeyspace; 0 is none. Once this
-	// keyspace was itself replaced, From is its own ID.
+	// Replaces is the source keyspace if this one is the target of a move or an in-place restore (see
+	// MoveKeyspace), and 0 otherwise. In a source that has already been replaced, it is the source's own ID.
 	From KeyspaceID
-	// Origin is the ID that the keyspace had before it moved for the first time; 0 if it never moved.
-	// TermBase is added to the term of its group, so that clients never see the term fall.
+	// Origin is the ID that the keyspace had before its first move, or 0 if it never moved. TermBase is added
+	// to the Raft term in responses, so that clients never see the term decrease after a move.
 	Origin   KeyspaceID
 	TermBase uint64
-	// Frozen is the target of a move. Until the move ends, the keyspace refuses commands. 0 means
-	// that it accepts them. The keyspace's own ID means that it is about to be deleted.
+	// FrozenFor is the ID of the move target for which the keyspace is frozen, or 0. A frozen keyspace
+	// rejects commands. The keyspace's own ID means that it is about to be deleted.
 	Frozen   KeyspaceID
 	Settings KeyspaceSettings
-	// DeletedAt is when a keyspace was deleted that can still come back, in milliseconds since 1970.
-	// 0: it is not deleted. It needs RetiringLevel.
+	// DeletedAt is the time of the soft deletion in Unix milliseconds, or 0 if the keyspace is not deleted.
+	// It requires SoftDeleteLevel.
 	DeletedAt int64
 }
 
-// Rows of the catalogue. The key follows rowKeyspace:
+// The catalog is stored in these rows, whose keys follow rowKeyspace:
 //
-//	"last"                 the newest ID that was given (8 B)
+//	"last"                 the last allocated ID (8 B)
 //	"info/" | ID (8 B)     flags (1 B) | name | quota (8 B) | requests (8 B) | watchers (8 B) | client CA
-//	"gone/" | ID (8 B)     nothing: the keyspace was deleted, and some of its rows are left
-//	"displaced"            Machine.DisplacedAt (8 B)
+//	"gone/" | ID (8 B)     empty: the keyspace is deleted, but not all of its rows are purged
+//	"displaced"            Machine.PlacementFence (8 B)
 //	"former/" | ID (8 B)   revision (8 B) | applied index of the deletion (8 B) | name
 //
-// Bit 0 of the flags is Filling. Each of the next ones says that something follows the client
-// CA, in this order: 1 Group (4 B), 2 From (4 B), 3 Origin (4 B) and TermBase (8 B), 4 Frozen
-// (4 B), 5 HistorySeconds (8 B), which needs HostingLevel, 6 DeletedAt (8 B), which needs
-// RetiringLevel. The last one is 0.
+// Bit 0 of the flags is Importing. Each higher bit announces an optional field after the client CA, in this
+// order:
+//
+//	1  Group (4 B)
+//	2  Replaces (4 B)
+//	3  Origin (4 B) and TermBase (8 B)
+//	4  FrozenFor (4 B)
+//	5  HistorySeconds (8 B), requires HostingLevel
+//	6  DeletedAt (8 B), requires SoftDeleteLevel
+//	7  reserved, always 0
 const (
 	rowKeyspaceLast = rowKeyspace + "last"
 	rowKeyspaceInfo = rowKeyspace + "info/"
 	rowKeyspaceGone = rowKeyspace + "gone/"
-	// rowKeyspaceFormer needs HostingLevel.
+	// rowKeyspaceFormer requires HostingLevel.
 	rowKeyspaceFormer = rowKeyspace + formerName
 	formerName        = "former/"
-	// rowKeyspaceDisplaced is there in further groups only.
+	// rowKeyspaceDisplaced exists only in Raft groups other than the first.
 	rowKeyspaceDisplaced = rowKeyspace + "displaced"
 
 	keyspaceFilling = 1
@@ -71,7 +78,7 @@ func putKeyspace(b *engine.Batch, prefix engine.Prefix, i *KeyspaceInfo) {
 	b.Put(engine.Meta, rowKey(prefix, rowKeyspaceInfo, uint64(i.ID)), appendKeyspace([]byte{rowVersion}, i))
 }
 
-// appendKeyspace appends what a row of the catalogue says.
+// appendKeyspace appends the encoding of a catalog entry.
 func appendKeyspace(b []byte, i *KeyspaceInfo) []byte {
 	at := len(b)
 	b = appendSettings(appendString(append(b, 0), i.Name), i.Settings)
@@ -136,18 +143,18 @@ func putKeyspaceLast(b *engine.Batch, prefix engine.Prefix, id KeyspaceID) {
 	b.Put(engine.Meta, rowKey(prefix, rowKeyspaceLast), binary.BigEndian.AppendUint64([]byte{rowVersion}, uint64(id)))
 }
 
-// catalogRows are the rows of the catalogue.
+// catalogRows is the catalog as loaded from the engine.
 type catalogRows struct {
 	last  KeyspaceID
 	infos []KeyspaceInfo
 	gone  []KeyspaceID
-	// former are the names of deleted keyspaces.
+	// deletedNames records the names of deleted keyspaces.
 	former formerNames
-	// displacedAt is Machine.DisplacedAt.
+	// placementFence is the stored value of Machine.PlacementFence.
 	displacedAt uint64
 }
 
-// row takes a row in. name is the rest of its key behind rowKeyspace.
+// decodeRow adds one stored row. name is the part of its key after rowKeyspace.
 func (c *catalogRows) row(name, v *decoder) {
 	const info, gone, last, displaced = "info/", "gone/", "last", "displaced"
 	if string(name.b) == displaced {
@@ -173,25 +180,25 @@ func (c *catalogRows) row(name, v *decoder) {
 		name.take(len(gone))
 		c.gone = append(c.gone, name.keyspaceOf(name.uint64()))
 	default:
-		name.fail("unknown name %q", kind)
+		name.fail("unknown catalog row %q", kind)
 	}
 }
 
-// catalog has the keyspaces beside the default one, as readers see them.
+// catalog is the readers' view of all keyspaces except the default one.
 type catalog struct {
 	mu sync.RWMutex
-	// names and ids also have keyspaces that are being filled, which have no keys yet.
+	// names and ids include keyspaces that are still importing and have no key store yet.
 	names map[string]*Keyspace
 	ids   map[KeyspaceID]*Keyspace
-	// retired has the deleted keyspaces that can come back. The map is immutable.
+	// softDeleted holds the keyspaces that can still be undeleted. The map is replaced, never modified.
 	retired map[KeyspaceID]*Keyspace
-	// origins has the keyspaces that have moved, by KeyspaceInfo.Origin.
+	// origins indexes moved keyspaces by KeyspaceInfo.Origin.
 	origins map[KeyspaceID]*Keyspace
-	// changes counts the changes of ids and of settings, and each beginning and end of a freeze.
+	// changes is incremented when ids or settings change, and when a keyspace is frozen or unfrozen.
 	changes atomic.Uint64
-	// former has the names of deleted keyspaces.
+	// deletedNames records the names of deleted keyspaces.
 	former formerNames
-	// lastDeletion is the applied index of the last deletion that former has.
+	// lastDeletion is the applied index of the latest deletion in deletedNames.
 	lastDeletion uint64
 }
 
@@ -211,7 +218,7 @@ func (c *catalog) put(k *Keyspace) {
 func (c *catalog) remove(k *Keyspace) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if name := k.Info().Name; c.names[name] == k { // the same batch may have made another one with this name
+	if name := k.Info().Name; c.names[name] == k { // the same batch may have created a new keyspace with this name
 		delete(c.names, name)
 	}
 	if origin := k.Info().Origin; c.origins[origin] == k {
@@ -237,8 +244,8 @@ func (c *catalog) list() []*Keyspace {
 	return all
 }
 
-// Info is what the catalogue says of the keyspace; it is empty for the default one. It must
-// not be changed.
+// Info returns the keyspace's catalog entry, which is empty for the default keyspace. The caller must not
+// modify it.
 func (k *Keyspace) Info() *KeyspaceInfo {
 	if i := k.info.Load(); i != nil {
 		return i
@@ -246,17 +253,17 @@ func (k *Keyspace) Info() *KeyspaceInfo {
 	return &KeyspaceInfo{}
 }
 
-// Ready tells whether the keyspace can be used here: no import is writing to it, and this
-// group has its keys.
+// Ready reports whether this Raft group can serve the keyspace: the group stores its keys, and no import or
+// move is writing to it.
 func (k *Keyspace) Ready() bool {
 	i := k.Info()
 	return !i.Filling && i.Group == 0 && i.From == 0
 }
 
-// Find returns the keyspace with a name, nil if there is none. It may not be Ready.
+// Find returns the keyspace with the given name, or nil. The keyspace may not be Ready.
 func (m *Machine) Find(name string) *Keyspace { return m.catalog.find(name) }
 
-// FindID returns the keyspace with an ID, nil if there is none. It finds the default one, too.
+// FindID returns the keyspace with the given ID, including the default keyspace, or nil.
 func (m *Machine) FindID(id KeyspaceID) *Keyspace {
 	if id == DefaultKeyspace {
 		return m.Keyspace
@@ -266,15 +273,15 @@ func (m *Machine) FindID(id KeyspaceID) *Keyspace {
 	return m.catalog.ids[id]
 }
 
-// CatalogChanges grows with each keyspace that is opened, deleted, frozen, or no longer frozen, and
-// with each change of settings.
+// CatalogChanges returns a counter that increases whenever a keyspace is opened, deleted, frozen or unfrozen,
+// or its settings change.
 func (m *Machine) CatalogChanges() uint64 { return m.catalog.changes.Load() }
 
-// CatalogAt is the applied index of the newest change of the catalogue, or a later one. Whoever
-// has seen a change finds at least its index here.
+// CatalogIndex returns an applied index at or after the latest catalog change. It is updated before the
+// change becomes visible to readers.
 func (m *Machine) CatalogAt() uint64 { return m.catalogAt.Load() }
 
-// Deleted tells whether the catalogue had a keyspace and has it no more, so that it cannot come back.
+// Deleted reports whether the keyspace once existed and has been deleted permanently.
 func (m *Machine) Deleted(id KeyspaceID) bool {
 	if id == DefaultKeyspace || id > KeyspaceID(m.newest.Load()) {
 		return false
@@ -284,24 +291,23 @@ func (m *Machine) Deleted(id KeyspaceID) bool {
 	return m.catalog.ids[id] == nil && m.catalog.retired[id] == nil
 }
 
-// Keyspaces lists all keyspaces but the default one, by ID.
+// Keyspaces returns all keyspaces except the default one, sorted by ID.
 func (m *Machine) Keyspaces() []*Keyspace { return m.catalog.list() }
 
-// MaxKeyspaceName is how long a name may be: it is a label in DNS.
+// MaxKeyspaceName is the maximum length of a keyspace name, which is used as a DNS label.
 const MaxKeyspaceName = 63
 
-// CheckKeyspaceName refuses names that cannot be part of a host name, and the name of the default
-// keyspace.
+// CheckKeyspaceName rejects names that are not valid DNS labels, and the name of the default keyspace.
 func CheckKeyspaceName(name string) error {
 	valid := name != "" && len(name) <= MaxKeyspaceName && name[0] != '-' && name[len(name)-1] != '-'
 	for _, c := range []byte(name) {
 		valid = valid && (c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || c == '-')
 	}
 	if !valid {
-		return fmt.Errorf("%w: %q: up to %d of a to z, 0 to 9 and - are allowed, with - not at an end", ErrKeyspaceName, name, MaxKeyspaceName)
+		return fmt.Errorf("%w: %q: use up to %d lowercase letters, digits and hyphens, and do not start or end with a hyphen", ErrKeyspaceName, name, MaxKeyspaceName)
 	}
 	if name == "default" {
-		return fmt.Errorf("%w: %q is the keyspace that is always there", ErrKeyspaceName, name)
+		return fmt.Errorf("%w: %q is reserved for the default keyspace", ErrKeyspaceName, name)
 	}
 	return nil
 }

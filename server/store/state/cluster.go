@@ -7,27 +7,26 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// cluster is what is known about the members.
-// Values are immutable: a change makes a new one, so that readers need no lock.
+// cluster is the membership and the cluster-wide metadata. It is immutable: a change creates a copy, so
+// readers need no lock.
 type cluster struct {
 	id      uint64
 	members []Member // sorted by ID
-	removed []uint64 // sorted; IDs that never come back
+	removed []uint64 // sorted; these IDs are never reused
 	version string   // empty until the first KindClusterVersion
-	// downgrade is the version to which the cluster may be downgraded; empty if it may
-	// not.
+	// downgrade is the target version of an enabled downgrade, or empty.
 	downgrade string
-	// leaving are the members that are to be removed, sorted.
+	// leaving holds the sorted IDs of the members whose removal is in progress.
 	leaving []uint64
-	// groups are all groups but the first one, by ID.
+	// groups holds all Raft groups except the first, sorted by ID.
 	groups []GroupInfo
-	// level is 0 until it was raised for the first time.
+	// level is the feature level, or 0 if it was never raised.
 	level Level
 }
 
 func (c *cluster) find(id uint64) (int, bool) {
 	i := 0
-	for i < len(c.members) && c.members[i].ID < id { // there are only a few
+	for i < len(c.members) && c.members[i].ID < id { // a linear search is enough for a few members
 		i++
 	}
 	return i, i < len(c.members) && c.members[i].ID == id
@@ -38,8 +37,8 @@ func (c *cluster) isRemoved(id uint64) bool {
 	return ok
 }
 
-// confState derives what raft needs from the members; it is not stored by
-// itself, so that the two cannot contradict each other.
+// confState derives the Raft configuration from the members. It is not stored separately, so the two cannot
+// disagree.
 func (c *cluster) confState() ConfState {
 	var s ConfState
 	for _, m := range c.members {
@@ -52,7 +51,8 @@ func (c *cluster) confState() ConfState {
 	return s
 }
 
-// check says whether a change is valid now, in etcd's order of checks.
+// check validates a membership change against the current members, with the checks in the same order as in
+// etcd.
 func (c *cluster) check(ch MemberChange) error {
 	id := ch.Member.ID
 	if id == 0 && (ch.Kind == AddVoter || ch.Kind == AddLearner) {
@@ -98,14 +98,14 @@ func (c *cluster) checkAdd(ch MemberChange) error {
 	return nil
 }
 
-// peerURLTaken tells whether a member other than id has one of the URLs.
+// peerURLTaken reports whether a member other than id uses one of the URLs.
 func (c *cluster) peerURLTaken(id uint64, urls []string) bool {
 	return slices.ContainsFunc(c.members, func(m Member) bool {
 		return m.ID != id && slices.ContainsFunc(m.PeerURLs, func(u string) bool { return slices.Contains(urls, u) })
 	})
 }
 
-// withMember returns the cluster with a member added or replaced.
+// withMember returns a copy of the cluster with m added or replaced.
 func (c *cluster) withMember(m Member) *cluster {
 	next := *c
 	next.members = slices.Clone(c.members)
@@ -117,7 +117,7 @@ func (c *cluster) withMember(m Member) *cluster {
 	return &next
 }
 
-// withoutMember returns the cluster with a member removed for ever.
+// withoutMember returns a copy of the cluster with the member permanently removed.
 func (c *cluster) withoutMember(id uint64) *cluster {
 	next := *c
 	if i, found := c.find(id); found {

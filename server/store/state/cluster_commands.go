@@ -10,8 +10,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// alarm lists, raises or clears alarms. The response has the listed alarms, or the one
-// that was raised or cleared.
+// alarm lists, activates or deactivates alarms. The response contains the listed alarms, or the one that was
+// activated or deactivated.
 func (a *applier) alarm(body []byte) (proto.Message, error) {
 	r := &pb.AlarmRequest{}
 	if err := decode(body, r); err != nil {
@@ -44,8 +44,7 @@ func (a *applier) setAlarm(one alarm, on bool) (changed bool) {
 	return changed
 }
 
-// memberPublish notes a member's name and client URLs, which the member itself
-// tells once it runs.
+// memberPublish records the name and client URLs that a member announces when it starts.
 func (a *applier) memberPublish(body []byte) (proto.Message, error) {
 	r, member, err := a.memberOf(body)
 	if err != nil {
@@ -70,7 +69,7 @@ func (a *applier) memberUpdate(body []byte) (proto.Message, error) {
 	return a.memberResponse(), nil
 }
 
-// memberOf decodes a request about a member and finds that member.
+// decodeMemberRequest decodes a request about a member, and returns it with a copy of that member.
 func (a *applier) memberOf(body []byte) (*pb.Member, Member, error) {
 	r := &pb.Member{}
 	if err := decode(body, r); err != nil {
@@ -90,8 +89,8 @@ func (a *applier) memberResponse() *pb.MemberUpdateResponse {
 	return &pb.MemberUpdateResponse{Header: a.header(), Members: a.cluster.protoMembers()}
 }
 
-// clusterVersion sets the version whose features all members have. Its response
-// is a StatusResponse that carries only the version.
+// clusterVersion sets the etcd version that all members support. The response is a StatusResponse with only
+// the version set.
 func (a *applier) clusterVersion(body []byte) (proto.Message, error) {
 	version, err := semver.NewVersion(string(body))
 	if err != nil {
@@ -102,7 +101,7 @@ func (a *applier) clusterVersion(body []byte) (proto.Message, error) {
 	return &pb.StatusResponse{Header: a.header(), Version: a.cluster.version}, nil
 }
 
-// downgrade allows a downgrade of the cluster to a version, or forbids it again.
+// downgrade enables or cancels a cluster downgrade.
 func (a *applier) downgrade(body []byte) (proto.Message, error) {
 	r := &pb.DowngradeInfo{}
 	if err := decode(body, r); err != nil {

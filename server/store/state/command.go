@@ -14,18 +14,17 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// Kind says what a command does and how its body is encoded. The numbers are
-// part of the log's format.
+// Kind identifies a command and the encoding of its body. The values are stored in the Raft log and must not
+// change.
 type Kind uint8
 
-// The body of each kind is the marshalled etcd request of that name, unless the kind's comment
-// says something else.
+// Unless noted otherwise, the body of a command is the marshaled etcd request of the same name.
 const (
 	KindPut         Kind = 1
 	KindDeleteRange Kind = 2
 	KindTxn         Kind = 3
 	KindCompact     Kind = 4
-	// KindLeaseGrant carries a LeaseGrantRequest whose ID the proposer chose.
+	// KindLeaseGrant carries a LeaseGrantRequest with an ID chosen by the proposer.
 	KindLeaseGrant  Kind = 5
 	KindLeaseRevoke Kind = 6
 	KindAlarm       Kind = 7
@@ -35,16 +34,16 @@ const (
 	KindMemberUpdate Kind = 9
 	// KindClusterVersion carries the version as text, for example "3.7.0".
 	KindClusterVersion Kind = 10
-	// KindLeaseExpire carries a term and many lease IDs, see LeaseExpire.
+	// KindLeaseExpire carries a Raft term and a list of lease IDs; see LeaseExpire.
 	KindLeaseExpire Kind = 11
 
 	KindAuthEnable  Kind = 12
 	KindAuthDisable Kind = 13
-	// KindAuthenticate carries an InternalAuthenticateRequest: a user whose
-	// password was checked, and the secret part of the token to come.
+	// KindAuthenticate carries an InternalAuthenticateRequest: a user whose password the proposer has
+	// verified, and the secret part of the new token.
 	KindAuthenticate Kind = 14
-	// KindUserAdd and KindUserChangePassword carry the password's hash; the
-	// password itself never gets into a command.
+	// KindUserAdd and KindUserChangePassword carry the password hash. The password itself never enters the
+	// Raft log.
 	KindUserAdd              Kind = 15
 	KindUserDelete           Kind = 16
 	KindUserChangePassword   Kind = 17
@@ -55,43 +54,42 @@ const (
 	KindRoleGrantPermission  Kind = 22
 	KindRoleRevokePermission Kind = 23
 
-	// KindDowngrade carries a DowngradeInfo: the version to which the cluster may be downgraded
-	// from now on, or that it may not.
+	// KindDowngrade carries a DowngradeInfo that enables or cancels a downgrade.
 	KindDowngrade Kind = 24
-	// KindLevel brings the cluster to a newer level, see RaiseLevel.
+	// KindLevel raises the cluster's feature level; see RaiseLevel.
 	KindLevel Kind = 25
-	// KindRoleReplacePermission carries an AuthRoleGrantPermissionRequest, and replaces
-	// whatever the role had for the same range. It needs ReplacingGrantLevel.
+	// KindRoleReplacePermission carries an AuthRoleGrantPermissionRequest and replaces all of the role's
+	// permissions for the same range. It requires ReplacingGrantLevel.
 	KindRoleReplacePermission Kind = 26
 
-	// The kinds for keyspaces need KeyspacesLevel. Their functions say what they carry.
+	// Keyspace commands require KeyspacesLevel. The constructor next to each kind documents its body.
 	KindKeyspaceCreate Kind = 27 // CreateKeyspace
 	KindKeyspaceSet    Kind = 28 // SetKeyspace
 	KindKeyspaceDelete Kind = 29 // DeleteKeyspace
-	KindKeyspaceFill   Kind = 30 // FillKeyspace
-	KindKeyspaceOpen   Kind = 31 // OpenKeyspace
+	KindKeyspaceFill   Kind = 30 // ImportRows
+	KindKeyspaceOpen   Kind = 31 // FinishImport
 
-	// The kinds for several groups need GroupsLevel. Their functions say what they carry.
+	// Commands for multiple Raft groups require GroupsLevel.
 	KindGroupAdd         Kind = 32 // AddGroup
 	KindMemberLeave      Kind = 33 // LeaveMember
 	KindKeyspacePlace    Kind = 34 // PlaceKeyspace
-	KindKeyspaceDisplace Kind = 35 // DisplaceKeyspace
+	KindKeyspaceDisplace Kind = 35 // RemovePlacement
 	KindKeyspaceMove     Kind = 36 // MoveKeyspace
 	KindKeyspaceSwitch   Kind = 37 // SwitchKeyspace
 	KindKeyspaceFreeze   Kind = 38 // FreezeKeyspace
-	KindKeyspaceAbandon  Kind = 39 // AbandonKeyspace
+	KindKeyspaceAbandon  Kind = 39 // AbortImport
 
-	// KindKeyspaceChange needs SettingsLevel.
+	// KindKeyspaceChange requires SettingsLevel.
 	KindKeyspaceChange Kind = 40 // ChangeKeyspace
 
-	// The next two need HostingLevel.
+	// The next two kinds require HostingLevel.
 	KindKeyspaceRestore Kind = 41 // RestoreKeyspace
-	KindKeyspaceDiscard Kind = 42 // DiscardKeyspace
+	KindKeyspaceDiscard Kind = 42 // DeleteKeyspaceAtRev
 
-	// The next four need RetiringLevel.
-	KindKeyspaceRetire Kind = 43 // RetireKeyspace
-	KindKeyspaceRevive Kind = 44 // ReviveKeyspace
-	KindKeyspaceShelve Kind = 45 // ShelveKeyspace
+	// The next four kinds require SoftDeleteLevel.
+	KindKeyspaceRetire Kind = 43 // SoftDeleteKeyspace
+	KindKeyspaceRevive Kind = 44 // UndeleteKeyspace
+	KindKeyspaceShelve Kind = 45 // SoftDeletePlacement
 	KindKeyspacePurge  Kind = 46 // PurgeKeyspace
 
 	lastKind = KindKeyspacePurge
@@ -99,95 +97,95 @@ const (
 
 // Command is one request to the state machine.
 type Command struct {
-	// Keyspace is the keyspace that the command is for. Any but the default one needs
+	// Keyspace is the keyspace that the command applies to. Any keyspace other than the default one requires
 	// KeyspacesLevel.
 	Keyspace KeyspaceID
 	Kind     Kind
-	// By is the user who asks. Permissions are checked when the command is applied.
+	// Caller is the user who issued the request. Permissions are checked when the command is applied.
 	By   auth.Identity
 	Body []byte
-	// KeptBytes is the length of stored values that the command writes again. Only the member
-	// that proposes it knows that.
+	// RewrittenBytes is the size of the stored values that the command writes again, as a put with
+	// ignore_value does. It is not encoded, so only the proposing member knows it.
 	KeptBytes int
 }
 
-// SizeBytes is about how much the command writes.
+// SizeBytes estimates how many bytes the command writes.
 func (c *Command) SizeBytes() int { return len(c.Body) + c.KeptBytes }
 
 // Result is the outcome of one command.
 type Result struct {
-	// Response is the etcd response of the request with Header.Revision set
-	// and the other header fields empty. It is nil when Err is not.
+	// Response is the etcd response, with only Revision set in its header. It is nil if Err is set.
 	Response proto.Message
-	// Unread is set if Response lacks pairs. Its Read adds them.
+	// Deferred is set if Response still lacks key-value pairs. Call its Read method to add them.
 	Unread *Unread
-	// Err is a sentinel of state, mvcc, lease or auth. The command has changed nothing.
+	// Err wraps a sentinel error of state, mvcc, lease or auth. If it is set, the command changed nothing.
 	Err error
 }
 
-// Entry is one committed raft entry. It carries commands or a membership
-// change, not both; with neither it is the empty entry of a new leader.
+// Entry is a committed Raft entry. It carries either commands or a membership change. An entry with neither
+// is the empty entry of a new leader.
 type Entry struct {
 	Index, Term uint64
 	Commands    []Command
 	Change      *MemberChange
-	// Unanswered says that nobody waits here for the results. They then lack what commands read
-	// only for their answers.
+	// NoWaiter is set if no client of this member waits for the results. Commands then skip the reads that
+	// only their responses need.
 	Unanswered bool
 }
 
-// EntryResult is what one entry did: Results[i] belongs to Commands[i].
+// EntryResult is the outcome of one entry. Results[i] belongs to Commands[i].
 type EntryResult struct {
 	Results []Result
 	Change  ChangeResult
 }
 
-// ChangeResult tells what became of a membership change. Applied is false when
-// the change was invalid when its turn came; Err then says why.
+// ChangeResult is the outcome of a membership change. If the change was invalid at apply time, Applied is
+// false and Err gives the reason.
 type ChangeResult struct {
 	Applied bool
 	Err     error
 }
 
-// RevisionEvents are the events of one revision, in order.
+// RevisionEvents holds the watch events of one revision, in order.
 type RevisionEvents struct {
 	Rev    int64
 	Events []*mvccpb.Event
-	// NoPrevValues says that the previous values were not read, because nobody wanted them or
-	// because they were too many.
+	// NoPrevValues is set if the previous values were not read, because no watcher needs them or because
+	// there are too many.
 	NoPrevValues bool
-	// Deletions are large deletes. Their events are missing; mvcc.Store.History has them soon.
+	// LargeDeletes lists the revision's large deletes, whose events are not in Events. mvcc.Store.History
+	// returns those events once the tombstones are written.
 	Deletions []mvcc.Deletion
 }
 
-// Outcome is what one call of Apply did.
+// Outcome is the result of one Apply call.
 type Outcome struct {
 	// Entries[i] belongs to the i-th entry passed.
 	Entries []EntryResult
-	// Events of all revisions made, ascending.
+	// Events holds the events of the default keyspace, in revision order.
 	Events []RevisionEvents
-	// Rev is the newest revision.
+	// Rev is the latest revision of the default keyspace.
 	Rev int64
-	// Keyspaces has the events of the other keyspaces. Deleted has the keyspaces that were
-	// deleted.
+	// Keyspaces holds the events of the other keyspaces. Deleted lists the keyspaces that were deleted or
+	// soft-deleted.
 	Keyspaces []KeyspaceEvents
 	Deleted   []*Keyspace
 }
 
-// KeyspaceEvents are the events of one keyspace, ascending.
+// KeyspaceEvents holds the events of one keyspace, in revision order.
 type KeyspaceEvents struct {
 	Keyspace *Keyspace
 	Events   []RevisionEvents
 }
 
-// Origin identifies one run of one member. Together with a sequence number it
-// identifies a proposal across members and restarts.
+// Origin identifies one process lifetime of one member. Together with a sequence number, it identifies a
+// proposal across members and restarts.
 type Origin struct {
 	Member      uint64
 	Incarnation uint64
 }
 
-// commandsVersion is the format of one entry's commands:
+// The commands of one Raft entry are encoded as follows:
 //
 //	+---------+-----------+----------------+----------+-------+----------------
 //	| version | member    | incarnation    | firstSeq | count | count commands
@@ -199,18 +197,18 @@ type Origin struct {
 //	| 1 byte  | uvarint     |      | uvarint       | uvarint     |      |
 //	+---------+-------------+------+---------------+-------------+------+
 //
-// Version 2 has the keyspace before each command, as a uvarint. It is used if any command is
-// for another keyspace than the default one.
+// Version 2 puts the keyspace ID, as a uvarint, before each command. It is used only if some command is for a
+// non-default keyspace.
 //
-// User and auth revision say who asks; nobody is an empty user at revision 0.
-// The i-th command has the sequence number firstSeq+i. Uvarints are minimal and
-// nothing follows the last command, so that equal batches have equal bytes.
+// The user and auth revision identify the caller; an anonymous caller is an empty user at revision 0. The
+// i-th command has the sequence number firstSeq+i. The encoding is canonical: uvarints are minimal and
+// nothing follows the last command.
 const (
 	commandsVersion  = 1
 	keyspacesVersion = 2
 )
 
-// EncodeCommands encodes what one raft entry carries.
+// EncodeCommands encodes the payload of one Raft entry.
 func EncodeCommands(origin Origin, firstSeq uint64, cmds []Command) []byte {
 	size := 1 + 8 + 8 + 2*binary.MaxVarintLen64
 	version := byte(commandsVersion)
@@ -248,7 +246,7 @@ func DecodeCommands(data []byte) (origin Origin, firstSeq uint64, cmds []Command
 	withKeyspaces, others := d.commandsVersion(), false
 	origin = Origin{Member: d.uint64(), Incarnation: d.uint64()}
 	firstSeq = d.uvarint()
-	n := d.count(4) // a command takes four bytes at least
+	n := d.count(4) // a command is at least four bytes long
 	if d.err == nil {
 		cmds = make([]Command, n)
 	}
@@ -262,7 +260,7 @@ func DecodeCommands(data []byte) (origin Origin, firstSeq uint64, cmds []Command
 		cmds[i].Body = d.bytes()
 	}
 	if withKeyspaces && !others {
-		d.fail("all commands are for the default keyspace, which version %d is not for", keyspacesVersion)
+		d.fail("format version %d is not allowed if all commands are for the default keyspace", keyspacesVersion)
 	}
 	if err := d.end(); err != nil {
 		return Origin{}, 0, nil, fmt.Errorf("decode commands: %w", err)
@@ -270,7 +268,7 @@ func DecodeCommands(data []byte) (origin Origin, firstSeq uint64, cmds []Command
 	return origin, firstSeq, cmds, nil
 }
 
-// commandsVersion reads the version, and tells whether commands name their keyspace.
+// commandsVersion reads the format version and reports whether each command carries a keyspace ID.
 func (d *decoder) commandsVersion() (withKeyspaces bool) {
 	if len(d.b) > 0 && d.b[0] == keyspacesVersion {
 		d.take(1)
@@ -280,21 +278,21 @@ func (d *decoder) commandsVersion() (withKeyspaces bool) {
 	return false
 }
 
-// appendID appends an ID of a keyspace or a group as commands and rows have it: 4 bytes, big endian.
+// appendID appends a keyspace or group ID as 4 big-endian bytes.
 func appendID[ID KeyspaceID | GroupID](b []byte, id ID) []byte {
 	return binary.BigEndian.AppendUint32(b, uint32(id))
 }
 
-// keyspaceOf returns a decoded number as an ID, and fails if it is too large.
+// keyspaceID converts a decoded number to a KeyspaceID, and fails the decoder if it is out of range.
 func (d *decoder) keyspaceOf(id uint64) KeyspaceID {
 	if id > math.MaxUint32 {
-		d.fail("keyspace %d", id)
+		d.fail("keyspace ID %d is out of range", id)
 	}
 	return KeyspaceID(id)
 }
 
-// PeekOrigin reads only who has proposed an entry. ok is false if the bytes do not come from
-// EncodeCommands.
+// PeekOrigin decodes only the proposer of an entry. ok is false if data does not start with a header written
+// by EncodeCommands.
 func PeekOrigin(data []byte) (origin Origin, firstSeq uint64, ok bool) {
 	d := decoder{b: data}
 	d.commandsVersion()
@@ -303,10 +301,10 @@ func PeekOrigin(data []byte) (origin Origin, firstSeq uint64, ok bool) {
 	return origin, firstSeq, d.err == nil
 }
 
-// LeaseExpire is the command that revokes leases which have expired at the leader of a term. In an
-// entry of another term it changes nothing: there, the clock of that term's leader counts, and
-// that leader may have kept a lease alive. Its body is the term (8 bytes, big endian), a uvarint
-// count, and that many IDs of 8 bytes, big endian.
+// LeaseExpire returns the command that revokes leases which the leader of the given term saw expire. The
+// command has no effect in an entry of another term, because that term's leader may have renewed the leases.
+//
+// The body is the term (8 bytes), a uvarint count, and that many lease IDs (8 bytes each), all big endian.
 func LeaseExpire(term uint64, ids []lease.ID) Command {
 	b := binary.BigEndian.AppendUint64(make([]byte, 0, 8+binary.MaxVarintLen32+8*len(ids)), term)
 	b = binary.AppendUvarint(b, uint64(len(ids)))

@@ -5,12 +5,12 @@ import (
 	"time"
 )
 
-// sweepPatience is how long a defragmentation waits for the rows of a compaction to go.
+// maxCompactionWait is how long Defragment waits for a running compaction to remove its rows.
 const sweepPatience = 10 * time.Second
 
-// Defragment gives freed space back. A second call waits for the first. Before it begins,
-// it waits until the rows of earlier compactions are removed: a client that compacts and
-// then defragments wants their space.
+// Defragment reclaims free space in the engine. Concurrent calls are serialized. It first waits for pending
+// compactions to remove their rows, because a client that compacts and then defragments expects that space to
+// be reclaimed.
 func (m *Machine) Defragment() error {
 	m.defragmenting.Lock()
 	defer m.defragmenting.Unlock()
@@ -19,23 +19,24 @@ func (m *Machine) Defragment() error {
 		defer patience.Stop()
 		select {
 		case <-swept:
-		case <-patience.C: // it frees what it can
+		case <-patience.C: // reclaim whatever is free by now
 		}
 	}
 	return m.engine.Defragment(m.rowBytes())
 }
 
-// sweeping tells other goroutines than Apply's whether a compaction has rows to remove.
+// compactionSignal lets other goroutines wait until compactions have removed their rows.
 type sweeping struct {
-	// on is what was noted last. Owned by the goroutine of Apply.
+	// pending is the last value passed to set. The apply goroutine owns it.
 	on bool
 
 	mu sync.Mutex
-	// swept is closed when no rows are left to remove; it is nil if there are none now.
+	// done is closed when no rows are left to remove. It is nil while no work is pending.
 	swept chan struct{}
 }
 
-// note is called after each step; most change nothing.
+// set records whether work is pending. It is called after every batch and step, so it takes the lock only
+// when the value changes.
 func (s *sweeping) note(on bool) {
 	if on == s.on {
 		return

@@ -1,14 +1,26 @@
-// Package state owns the deterministic state machine of one raft group: what
-// a committed entry does to keys, leases, users, members and alarms.
+// Package state implements the deterministic state machine of one Raft group. It applies committed entries to
+// keys, leases, users, members, alarms and the keyspace catalog, with the semantics of etcd v3.7.3.
 //
-// It promises that every member that applies the same entries holds the same
-// bytes, whatever the size of the batches in which they arrive: apply reads no
-// clock, no randomness and no map order. All effects of one Apply call, and
-// the applied index with them, are one engine batch, so that replaying an entry
-// twice is impossible. A command that fails changes nothing and is a result; an
-// error of Apply itself means that the engine failed and that the member has to
-// stop.
+// # Guarantees
 //
-// replica applies entries through it on one goroutine; rpc and host read its
-// published state from any goroutine. The commands have the semantics of etcd v3.7.3.
+// Members that apply the same entries store the same bytes, however the entries are batched: applying does
+// not depend on the clock, on randomness or on map order. All effects of one Apply call are written in one
+// engine batch together with the applied index, so no entry can be applied twice.
+//
+// A command that fails changes nothing and returns its error in a Result. An error from Apply itself means
+// that the engine failed and the member must stop.
+//
+// # Structure
+//
+// A Machine holds the group's membership, its default Keyspace, and a catalog of further keyspaces. Each
+// Keyspace has its own key store (package mvcc), leases (package lease), users (package auth) and alarms. The
+// catalog of the first Raft group lists all keyspaces of the cluster and the group that each is placed in. A
+// keyspace can be imported, moved to another group, restored in place and soft-deleted; the file for each of
+// these operations describes its sequence of commands.
+//
+// # Concurrency
+//
+// One goroutine, the apply goroutine, calls Apply and Step. Step does bounded background work between
+// batches: compaction, large deletes and the purging of deleted keyspaces. Any goroutine may read the
+// published state.
 package state

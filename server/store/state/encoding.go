@@ -21,8 +21,8 @@ func appendStrings(b []byte, vs []string) []byte {
 	return b
 }
 
-// decoder reads fields one after the other. After the first failure all reads
-// give zero values; end reports it.
+// decoder reads fields sequentially. After the first error, all reads return zero values and end returns that
+// error.
 type decoder struct {
 	b   []byte
 	err error
@@ -35,10 +35,10 @@ func (d *decoder) fail(format string, args ...any) {
 	}
 }
 
-// version reads the format version and refuses any other than want.
+// version reads the format version and fails unless it equals want.
 func (d *decoder) version(want byte) {
 	if got := d.byte(); d.err == nil && got != want {
-		d.fail("format version %d, only %d is known", got, want)
+		d.fail("unsupported format version %d, expected %d", got, want)
 	}
 }
 
@@ -48,7 +48,7 @@ func (d *decoder) take(n int) []byte {
 		return nil
 	}
 	if len(d.b) < n {
-		d.fail("%d bytes are left where %d are needed", len(d.b), n)
+		d.fail("truncated input: %d bytes left, %d needed", len(d.b), n)
 		return nil
 	}
 	v := d.b[:n:n]
@@ -91,12 +91,12 @@ func (d *decoder) uvarint() uint64 {
 	return v
 }
 
-// count reads a number of items that take at least itemBytes each, and so
-// bounds what a caller allocates by the size of the input.
+// count reads the length of a list whose items take at least itemBytes each. It fails if the list cannot fit
+// into the remaining input, which bounds the caller's allocation.
 func (d *decoder) count(itemBytes int) int {
 	v := d.uvarint()
 	if v > uint64(len(d.b)/itemBytes) {
-		d.fail("%d items of %d bytes in %d bytes", v, itemBytes, len(d.b))
+		d.fail("%d items of at least %d bytes do not fit into the remaining %d bytes", v, itemBytes, len(d.b))
 		return 0
 	}
 	return int(v)
@@ -117,10 +117,10 @@ func (d *decoder) strings() []string {
 	return vs
 }
 
-// end reports the first failure, or bytes that nobody read.
+// end returns the first decoding error, or an error if input is left over.
 func (d *decoder) end() error {
 	if d.err == nil && len(d.b) > 0 {
-		d.fail("%d bytes too many", len(d.b))
+		d.fail("%d unexpected trailing bytes", len(d.b))
 	}
 	return d.err
 }

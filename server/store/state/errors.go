@@ -6,75 +6,75 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// Errors of commands and of membership changes, for callers that branch. mvcc has the errors
-// about revisions, and lease the errors about leases.
+// These are the errors of commands and membership changes that callers branch on. Revision errors are in
+// package mvcc, and lease errors in package lease. Members forward some of these errors to each other by
+// text, so those texts must not change.
 var (
-	// ErrKeyNotFound: a put that keeps the value or the lease of a key found
-	// no such key.
+	// ErrKeyNotFound means that a put with ignore_value or ignore_lease names a key that does not exist.
 	ErrKeyNotFound = errors.New("etcdserver: key not found")
-	// ErrNoSpace: the NOSPACE alarm is on and the command would add data.
+	// ErrNoSpace means that the command would add data while the NOSPACE alarm is active.
 	ErrNoSpace = errors.New("etcdserver: mvcc: database space exceeded")
-	// ErrCorrupt: the CORRUPT alarm is on; nothing is applied any more.
+	// ErrCorrupt means that the CORRUPT alarm is active, which rejects all writes.
 	ErrCorrupt = errors.New("etcdserver: corrupt cluster")
-	// ErrMalformed: the body of a command does not decode. It is a result, the
-	// same on every member, since all members run the same decoder.
+	// ErrMalformed means that the body of a command cannot be decoded. All members run the same decoder, so
+	// this is a deterministic command error.
 	ErrMalformed = errors.New("state: malformed command")
 
-	// ErrIDExists: a member with this ID is there already.
+	// ErrIDExists means that a member with this ID already exists.
 	ErrIDExists = errors.New("membership: ID exists")
-	// ErrIDRemoved: a member with this ID was removed for ever.
+	// ErrIDRemoved means that the member with this ID was permanently removed.
 	ErrIDRemoved = errors.New("membership: ID removed")
-	// ErrMemberNotFound: there is no member with this ID.
+	// ErrMemberNotFound means that no member has this ID.
 	ErrMemberNotFound = errors.New("membership: ID not found")
-	// ErrPeerURLExists: another member has one of the peer URLs.
+	// ErrPeerURLExists means that another member uses one of the peer URLs.
 	ErrPeerURLExists = errors.New("membership: peerURL exists")
-	// ErrNotLearner: only a learner can be promoted.
+	// ErrNotLearner means that the member to promote is not a learner.
 	ErrNotLearner = errors.New("membership: can only promote a learner member")
-	// ErrTooManyLearners: the cluster has MaxLearners already.
+	// ErrTooManyLearners means that the cluster already has the maximum number of learners.
 	ErrTooManyLearners = errors.New("membership: too many learner members in cluster")
-	// ErrLastVoter: the removal would leave no voter, or only voters that are leaving.
+	// ErrLastVoter means that the removal would leave no voter, or only voters that are leaving.
 	ErrLastVoter = errors.New("membership: cannot remove the last voter")
 
-	// ErrNoRoom is wrapped by the error of a Defragment that would fill the volume.
+	// ErrNoDefragmentSpace is wrapped by Defragment if the volume has too little free space for it.
 	ErrNoRoom = engine.ErrNoRoom
 
-	// ErrKeyspaceNotFound: there is no keyspace with this name or ID.
+	// ErrKeyspaceNotFound means that no keyspace has this name or ID.
 	ErrKeyspaceNotFound = errors.New("keyspace not found")
-	// ErrKeyspaceExists: there is a keyspace with this name, or it is open and cannot be
-	// filled.
-	ErrKeyspaceExists = errors.New("keyspace exists already")
-	// ErrFormerName: the name belonged to a deleted keyspace. So a new one has to be filled before it
-	// is opened, see Keyspace.After.
+	// ErrKeyspaceExists means that the name is taken, or that the keyspace is already open and cannot be
+	// imported into.
+	ErrKeyspaceExists = errors.New("keyspace already exists")
+	// ErrFormerName means that the name belonged to a deleted keyspace. A new keyspace with this name must be
+	// created by an import, so that its revisions continue after the old ones; see
+	// Keyspace.RevisionBumpChunk.
 	ErrFormerName = errors.New("state: the name belonged to a deleted keyspace")
 	// ErrKeyspaceName is wrapped by the error of CheckKeyspaceName.
-	ErrKeyspaceName = errors.New("this name of a keyspace is not valid")
-	// ErrTooManyKeyspaces: all IDs were given.
-	ErrTooManyKeyspaces = errors.New("no more keyspaces can be created")
-	// ErrKeyspaceMoving: the keyspace is moving to another group, or being imported.
+	ErrKeyspaceName = errors.New("invalid keyspace name")
+	// ErrTooManyKeyspaces means that all keyspace IDs have been allocated.
+	ErrTooManyKeyspaces = errors.New("cannot create more keyspaces: all keyspace IDs are used up")
+	// ErrKeyspaceMoving means that the keyspace is being moved to another Raft group, or imported.
 	ErrKeyspaceMoving = errors.New("the keyspace is moving")
-	// ErrNoCopySpace aborts a move, an import or a restore. It is never the result of a command.
+	// ErrNoCopySpace aborts a move, an import or a restore. Commands never return it.
 	ErrNoCopySpace = errors.New("not enough space for a copy of the keyspace; raise the members' quota, delete data, or purge deleted keyspaces")
-	// ErrNotLeaving: the member has to be removed from the other groups first, see
-	// LeaveMember.
-	ErrNotLeaving = errors.New("the member is still in other groups")
-	// ErrOldPlacement: the proposer of a placement knows an old state of the first group only.
-	ErrOldPlacement = errors.New("the first group may have taken the keyspace away again")
-	// ErrGroupExists: there is a group with this ID, or the one before it is missing.
-	ErrGroupExists = errors.New("this is not the ID of the next group")
-	// ErrGroupNotFound: there is no group with this ID.
+	// ErrNotLeaving means that the member must first be removed from the other Raft groups; see LeaveMember.
+	ErrNotLeaving = errors.New("the member still belongs to other Raft groups")
+	// ErrStalePlacement means that a placement command is based on outdated state of the first group.
+	ErrOldPlacement = errors.New("stale keyspace placement: the first Raft group may have changed it since")
+	// ErrGroupExists means that the group ID is taken, or is not the next one in sequence.
+	ErrGroupExists = errors.New("the ID is not the next unused Raft group ID")
+	// ErrGroupNotFound means that no Raft group has this ID.
 	ErrGroupNotFound = errors.New("group not found")
-	// ErrTooManyGroups: the cluster has MaxGroups.
-	ErrTooManyGroups = errors.New("no more groups can be added")
-	// ErrNotDefault: the command is for the default keyspace only.
-	ErrNotDefault = errors.New("only the default keyspace allows this")
+	// ErrTooManyGroups means that the cluster already has MaxGroups Raft groups.
+	ErrTooManyGroups = errors.New("the cluster already has the maximum number of Raft groups")
+	// ErrNotDefault means that the command is valid only in the default keyspace.
+	ErrNotDefault = errors.New("this operation is allowed only in the default keyspace")
 
-	// ErrReplay is returned by Apply for an entry whose index was applied
-	// before, or that skips indexes. Nothing is changed.
-	ErrReplay = errors.New("state: entry is not the next to apply")
-	// ErrUnknownCommand is returned by Apply for a command of a newer version:
-	// a member that does not know what the others do has to stop.
-	ErrUnknownCommand = errors.New("state: the log holds a command that this version does not know")
-	// ErrNotEmpty is returned by Bootstrap on an engine that holds a state.
+	// ErrReplay is returned by Apply for an entry that was already applied or that skips an index. The state
+	// is unchanged.
+	ErrReplay = errors.New("state: entry does not follow the applied index")
+	// ErrUnknownCommand is returned by Apply for a command from a newer version. The member must stop,
+	// because skipping the command would make its state diverge.
+	ErrUnknownCommand = errors.New("state: the Raft log contains a command that this version does not support")
+	// ErrNotEmpty is returned by Bootstrap if the engine already holds state.
 	ErrNotEmpty = errors.New("state: engine is not empty")
 	// ErrFormat is wrapped by decoding errors.
 	ErrFormat = errors.New("state: invalid encoding")

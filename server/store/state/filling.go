@@ -11,22 +11,22 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// OpenKeyspace is the command that ends the filling of a keyspace.
+// FinishImport returns the command that completes an import and opens the keyspace for clients.
 func OpenKeyspace(id KeyspaceID) Command {
 	return Command{Kind: KindKeyspaceOpen, Body: appendID(nil, id)}
 }
 
-// Filling is a part of what a keyspace is filled with.
+// ImportChunk is one batch of rows to import into a keyspace.
 type Filling struct {
-	// Revisions are the next rows of the keys.
+	// Revisions holds the next MVCC rows, in revision order.
 	Revisions []mvcc.Row
-	// Others are rows of engine.Meta. Their keys begin with the keyspace's prefix.
+	// Meta holds rows of engine.Meta. Their keys include the keyspace's prefix.
 	Others []mvcc.Row
 }
 
-// FillKeyspace is the command that adds rows to a keyspace that is being filled. Its body is
-// the ID (4 bytes, big endian) and both lists, each a uvarint count and that many keys and
-// values, which are uvarint lengths and bytes.
+// ImportRows returns the command that adds rows to a keyspace that is importing. The body is the keyspace ID
+// (4 bytes, big endian) followed by both lists of the chunk. Each list is a uvarint count and that many keys
+// and values, each with a uvarint length prefix.
 func FillKeyspace(id KeyspaceID, f Filling) Command {
 	parts := [][]mvcc.Row{f.Revisions, f.Others}
 	size := 4 + len(parts)*binary.MaxVarintLen64
@@ -53,19 +53,19 @@ func (d *decoder) rows() []mvcc.Row {
 	return rows
 }
 
-// FillBatch returns the rows of Meta in a batch, for Filling.Others.
+// MetaRows converts a batch of puts to engine.Meta into rows for ImportChunk.Meta.
 func FillBatch(b *engine.Batch) (rows []mvcc.Row, err error) {
 	return rows, b.Each(func(op engine.Op) error {
 		if op.Kind != engine.OpPut || op.Space != engine.Meta {
-			return errors.New("state: only rows of Meta are filled in like this")
+			return errors.New("state: the import batch may contain only puts of metadata rows")
 		}
 		rows = append(rows, mvcc.Row{Key: op.Key, Value: op.Value})
 		return nil
 	})
 }
 
-// filling is a keyspace that is being filled. It notes the keys and leases of each command, so
-// that the command that opens the keyspace need not read all of them.
+// importer indexes the keys and leases of a keyspace while its rows are imported, so that FinishImport does
+// not have to read them all again.
 type filling struct {
 	*mvcc.Filler
 	leases *lease.Filler
@@ -96,12 +96,12 @@ func (a *applier) fillKeyspace(k *Keyspace, d *decoder) error {
 	}
 	into := a.m.filling[k.id]
 	if into == nil {
-		return ErrKeyspaceExists // it is open
+		return ErrKeyspaceExists // the import has finished
 	}
 	prefix := string(k.prefix.Key())
 	for _, r := range f.Others {
 		if len(r.Key) < len(prefix) || string(r.Key[:len(prefix)]) != prefix {
-			return fmt.Errorf("%w: a row of another keyspace", ErrMalformed)
+			return fmt.Errorf("%w: an imported row belongs to another keyspace", ErrMalformed)
 		}
 	}
 	if err := into.Add(a.batch, f.Revisions, into.moveLease); err != nil {
@@ -116,13 +116,13 @@ func (a *applier) fillKeyspace(k *Keyspace, d *decoder) error {
 	return nil
 }
 
-// openKeyspace reads what the keyspace was filled with. All of it is in the engine, since
-// an entry with this command begins a batch, and must not fill the same keyspace.
+// finishImport opens a keyspace from its imported rows. All of them are in the engine by now, because an
+// entry with this command starts a new batch and must not import rows into the same keyspace.
 func (a *applier) openKeyspace(k *Keyspace, d *decoder) error {
 	if err := d.ended(); err != nil {
 		return err
 	}
-	if i := *k.Info(); i.Group != 0 && i.Filling && i.From == 0 { // its group has opened it
+	if i := *k.Info(); i.Group != 0 && i.Filling && i.From == 0 { // the keyspace's own group has already opened it
 		i.Filling = false
 		putKeyspace(a.batch, a.prefix, &i)
 		k.info.Store(&i)
@@ -133,7 +133,7 @@ func (a *applier) openKeyspace(k *Keyspace, d *decoder) error {
 		return ErrKeyspaceExists
 	}
 	if slices.Contains(a.filled, k.id) {
-		return fmt.Errorf("%w: the keyspace is filled and opened at once", ErrMalformed)
+		return fmt.Errorf("%w: one entry cannot both import rows and finish the import", ErrMalformed)
 	}
 	kv, err := into.Store()
 	if err != nil {
@@ -154,11 +154,11 @@ func (a *applier) openKeyspace(k *Keyspace, d *decoder) error {
 	return nil
 }
 
-// notTaken turns the error for rows that do not fit together into a result, since all members
-// have the same rows. Any other error is a failure of the engine.
+// asMalformedImport turns a corruption error into a command error: all members imported the same inconsistent
+// rows, so the failure is deterministic. Any other error remains an engine failure.
 func notTaken(err error) error {
 	if errors.Is(err, engine.ErrCorrupt) {
-		return fmt.Errorf("%w: the keyspace cannot be opened with what it was filled with: %v", ErrMalformed, err)
+		return fmt.Errorf("%w: cannot open the keyspace from the imported data: %v", ErrMalformed, err)
 	}
 	return err
 }

@@ -10,11 +10,11 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// First is the entry of the log that stands for the first state of a cluster.
+// BootstrapEntry is the Raft log position that represents the initial state of a cluster.
 var First = mvcc.Applied{Index: 1, Term: 1}
 
-// Found is Machine.Bootstrap for an engine that no machine is open on, and which
-// was filled with rows up to a revision.
+// BootstrapEngine is like Machine.Bootstrap for an engine without an open Machine, into which rows up to
+// revision rev have been loaded.
 func Found(e engine.Engine, g GroupID, rev int64, clusterID uint64, members []Member) error {
 	_, err := found(e, g, rev, clusterID, members)
 	return err
@@ -25,63 +25,65 @@ func found(e engine.Engine, g GroupID, rev int64, clusterID uint64, members []Me
 	putClusterID(b, prefix, clusterID)
 	for _, member := range members {
 		if _, found := c.find(member.ID); found {
-			return nil, fmt.Errorf("bootstrap with member %x twice: %w", member.ID, ErrIDExists)
+			return nil, fmt.Errorf("bootstrap: member %x is listed twice: %w", member.ID, ErrIDExists)
 		}
 		c = c.withMember(member.Clone())
 		putMember(b, prefix, member)
 	}
 	putApplied(b, prefix, First.Index, First.Term, rev)
 	if err := e.Apply(b); err != nil {
-		return nil, fmt.Errorf("write first state: %w", err)
+		return nil, fmt.Errorf("write initial state: %w", err)
 	}
 	if err := e.Flush(); err != nil {
-		return nil, fmt.Errorf("flush first state: %w", err)
+		return nil, fmt.Errorf("flush initial state: %w", err)
 	}
 	return c, nil
 }
 
-// RestoredKeyspace is a keyspace of a new cluster whose rows come from a snapshot.
+// RestoredKeyspace is a keyspace of a new cluster that is restored from a snapshot.
 type RestoredKeyspace struct {
 	KeyspaceInfo
-	// Rev is the newest revision of its rows.
+	// Rev is the latest revision of the restored rows.
 	Rev int64
 }
 
-// restoredIDGap is more than the IDs that a cluster gives between a backup and its restore. Tokens of those
-// keyspaces must not be valid for newer ones.
+// restoredIDGap exceeds the number of keyspace IDs that a cluster can plausibly allocate between a backup and
+// its restore. Skipping that many IDs keeps the tokens of lost keyspaces from being valid for new ones.
 const restoredIDGap = 1 << 20
 
-// FoundKeyspaces writes the catalogue for keyspaces whose rows an engine was filled with. The
-// cluster begins at the newest level. Found follows, and makes all of it durable.
+// BootstrapKeyspaces writes the catalog for keyspaces whose rows have been loaded into the engine. If there
+// are any, the cluster starts at the newest feature level. The caller must then call BootstrapEngine, which
+// makes everything durable.
 //
-// lowestRev is not 0 if clients may know the cluster from before the restore. They may also know keyspaces
-// that are not restored. So new keyspaces that begin empty begin after this revision, and all new ones get IDs far
+// lowestRev is nonzero if clients may have used the cluster before the restore, possibly with keyspaces that
+// are not in the backup. New empty keyspaces then start after lowestRev, and all new keyspaces get IDs far
 // above the restored ones.
 func FoundKeyspaces(e engine.Engine, g GroupID, all []RestoredKeyspace, lowestRev int64) error {
 	b := engine.NewBatch()
 	if lowestRev != 0 {
 		putLowestRev(b, g.Prefix(), lowestRev)
 	}
-	// Without other keyspaces, the members agree on the feature level when they start, and it may be the first one.
-	// Older versions refuse a row with the last ID at that level. So new keyspaces then get the IDs from the first one on.
+	// Without restored keyspaces, the members negotiate the feature level at startup and may settle on
+	// FirstLevel. Older versions reject the last-ID row at that level, so it is omitted and IDs are allocated
+	// from the beginning.
 	if len(all) > 0 {
 		last, err := putRestored(b, g, all)
 		if err != nil {
 			return err
 		}
-		if lowestRev != 0 { // half of the IDs that are left stay for later, however often this happens
+		if lowestRev != 0 { // skip at most half of the remaining IDs, so that repeated restores cannot exhaust them
 			last += min(restoredIDGap, (KeyspaceID(engine.LocalRows)-last)/2)
 		}
 		putKeyspaceLast(b, g.Prefix(), last)
 		putLevel(b, g.Prefix(), NewestLevel)
 	}
 	if err := e.Apply(b); err != nil {
-		return fmt.Errorf("write the catalogue of keyspaces: %w", err)
+		return fmt.Errorf("write the keyspace catalog: %w", err)
 	}
 	return nil
 }
 
-// putRestored stages the rows of restored keyspaces, and returns the highest ID.
+// putRestored stages the catalog entries and applied rows of restored keyspaces, and returns the highest ID.
 func putRestored(b *engine.Batch, g GroupID, all []RestoredKeyspace) (last KeyspaceID, err error) {
 	sorted := slices.SortedFunc(slices.Values(all), func(a, b RestoredKeyspace) int { return cmp.Compare(a.ID, b.ID) })
 	names := map[string]bool{}
@@ -91,7 +93,7 @@ func putRestored(b *engine.Batch, g GroupID, all []RestoredKeyspace) (last Keysp
 			return 0, err
 		}
 		if k.ID <= last || k.ID >= KeyspaceID(engine.LocalRows) || names[k.Name] {
-			return 0, fmt.Errorf("restore the keyspace %q with the ID %d: %w", k.Name, k.ID, ErrKeyspaceExists)
+			return 0, fmt.Errorf("restore keyspace %q with ID %d: %w", k.Name, k.ID, ErrKeyspaceExists)
 		}
 		last, names[k.Name] = k.ID, true
 		putKeyspace(b, g.Prefix(), &k.KeyspaceInfo)
@@ -100,16 +102,16 @@ func putRestored(b *engine.Batch, g GroupID, all []RestoredKeyspace) (last Keysp
 	return last, nil
 }
 
-// rowLowestRev is a row in engine.Meta with the lowest revision of new keyspaces: a version (1 B) and the revision
-// (8 B). A cluster of any level may have it, because versions that do not know it ignore it. So no command may
-// depend on it when it is applied.
+// rowLowestRev is the engine.Meta row that holds the lowest revision for new keyspaces: a format version (1
+// B) and the revision (8 B). It may exist at any feature level, because older versions ignore it. For the
+// same reason, applying a command must not depend on it.
 const rowLowestRev = "restored/revision"
 
 func putLowestRev(b *engine.Batch, prefix engine.Prefix, rev int64) {
 	b.Put(engine.Meta, prefix.Key([]byte(rowLowestRev)), binary.BigEndian.AppendUint64([]byte{rowVersion}, uint64(rev)))
 }
 
-// readLowestRev returns 0 if there is no such row.
+// readLowestRev returns the value of rowLowestRev, or 0 if the row does not exist.
 func readLowestRev(r engine.Reader, prefix engine.Prefix) (rev int64, err error) {
 	v, ok, err := r.Get(engine.Meta, prefix.Key([]byte(rowLowestRev)))
 	if err != nil || !ok {
@@ -124,8 +126,8 @@ func readLowestRev(r engine.Reader, prefix engine.Prefix) (rev int64, err error)
 	return rev, nil
 }
 
-// Beside wraps an engine that has rows already. Engines load rows in bulk only while they are
-// empty, so Load applies them in batches here.
+// WithBatchedLoad wraps an engine that already holds rows. Engines can bulk-load only while they are empty,
+// so the wrapper's Load writes ordinary batches instead.
 func Beside(e engine.Engine) engine.Engine { return beside{e} }
 
 type beside struct{ engine.Engine }

@@ -2,15 +2,15 @@ package state
 
 import "slices"
 
-// Applied is the last applied index and its term. A read that begins after it
-// was seen sees all its effects.
+// Applied returns the applied index and its term. A read that starts afterwards sees all effects up to that
+// index.
 func (g *shared) Applied() (index, term uint64) {
 	p := g.published.Load()
 	return p.index, p.term
 }
 
-// about returns what is known about the cluster: names and URLs of the members, version and
-// level. Only the first group knows all that; the others have IDs for their own use.
+// clusterInfo returns the cluster-wide metadata: member names and URLs, the version and the feature level.
+// Only the first Raft group stores it; the other groups store just the member IDs that Raft needs.
 func (g *shared) about() *cluster {
 	if g.home != nil {
 		return g.home().published.Load().cluster
@@ -18,22 +18,22 @@ func (g *shared) about() *cluster {
 	return g.published.Load().cluster
 }
 
-// Group is the group that has this state.
+// Group returns the ID of the Raft group.
 func (g *shared) Group() GroupID { return g.group }
 
-// ClusterID is 0 before Bootstrap.
+// ClusterID returns the cluster ID, or 0 before Bootstrap.
 func (g *shared) ClusterID() uint64 { return g.published.Load().cluster.id }
 
-// ClusterVersion is empty until it was set.
+// ClusterVersion returns the cluster version, or "" if it has not been set.
 func (g *shared) ClusterVersion() string { return g.about().version }
 
-// Downgrade is the version to which the cluster may be downgraded; empty if it may not.
+// Downgrade returns the target version of an enabled downgrade, or "".
 func (g *shared) Downgrade() string { return g.about().downgrade }
 
-// Level is the level that the cluster uses.
+// Level returns the cluster's feature level.
 func (g *shared) Level() Level { return g.about().usedLevel() }
 
-// Members lists the members by ID.
+// Members returns copies of all members, sorted by ID.
 func (g *shared) Members() []Member {
 	members := slices.Clone(g.about().members)
 	for i := range members {
@@ -42,7 +42,7 @@ func (g *shared) Members() []Member {
 	return members
 }
 
-// Member finds a member.
+// Member returns a copy of the member with the given ID.
 func (g *shared) Member(id uint64) (Member, bool) {
 	c := g.about()
 	i, found := c.find(id)
@@ -52,8 +52,8 @@ func (g *shared) Member(id uint64) (Member, bool) {
 	return c.members[i].Clone(), true
 }
 
-// IsLearner tells whether a member has no vote as far as this state knows: it is a
-// learner, or it is neither here nor removed, since it joined after this state.
+// IsLearner reports whether a member is a non-voter according to the applied state. An ID that is neither
+// present nor removed counts as a learner, because that member joined after this state.
 func (g *shared) IsLearner(id uint64) bool {
 	c := g.published.Load().cluster
 	i, found := c.find(id)
@@ -63,14 +63,14 @@ func (g *shared) IsLearner(id uint64) bool {
 	return c.members[i].Learner
 }
 
-// Removed tells whether a member with this ID was removed for ever.
+// Removed reports whether the member with this ID was permanently removed.
 func (g *shared) Removed(id uint64) bool { return g.published.Load().cluster.isRemoved(id) }
 
-// ConfState is the membership as raft needs it.
+// ConfState returns the Raft configuration.
 func (g *shared) ConfState() ConfState { return g.published.Load().cluster.confState() }
 
-// CheckChange says whether a change would be valid now; apply checks it again. Unlike apply, it
-// does not count voters that are leaving: if all leave, none can lead their removal.
+// CheckChange validates a membership change before it is proposed; Apply validates it again. Unlike Apply, it
+// does not count voters that are leaving, because some voter must remain to lead their removal.
 func (g *shared) CheckChange(ch MemberChange) error {
 	c := g.published.Load().cluster
 	if err := c.check(ch); err != nil || ch.Kind != Remove {

@@ -12,43 +12,44 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// GroupID is the ID of a Raft group. Groups count up from FirstGroup.
+// GroupID identifies a Raft group. IDs are consecutive, starting at FirstGroup.
 type GroupID uint32
 
-// Prefix is what the keys of the group's own rows and of its default keyspace begin with.
+// Prefix returns the key prefix of the group's own rows and of its default keyspace.
 func (g GroupID) Prefix() engine.Prefix { return engine.Prefix(g) }
 
-// FirstGroup is the group that every cluster has. It also knows the members, the other groups
-// and which keyspaces there are.
+// FirstGroup is the Raft group that every cluster has. It also stores the members, the list of the other
+// groups and the catalog of all keyspaces.
 const FirstGroup GroupID = 1
 
-// MaxGroups is how many groups a cluster may have.
+// MaxGroups is the maximum number of Raft groups in a cluster.
 const MaxGroups = 64
 
-// GroupInfo is what the first group knows about another one.
+// GroupInfo is the first group's record of another Raft group.
 type GroupInfo struct {
 	ID GroupID
-	// First are the members that the group began with; only ID and Learner are set. Any other
-	// member gets its state from the group's leader.
+	// InitialMembers are the members that the group was bootstrapped with; only ID and Learner are set. Any
+	// other member gets the group's state from its leader.
 	First []Member
 }
 
-// AddGroup is the command that adds a group. id is the next one after the last of Groups. Its
-// body is the ID (4 bytes, big endian).
+// AddGroup returns the command that adds a Raft group. id must be one greater than the highest existing ID.
+// The body is the ID (4 bytes, big endian).
 func AddGroup(id GroupID) Command {
 	return Command{Kind: KindGroupAdd, Body: appendID(nil, id)}
 }
 
-// LeaveMember is the command that announces the removal of a member: first from the other
-// groups, and then from this one. Its body is the ID (8 bytes, big endian).
+// LeaveMember returns the command that marks a member as leaving. The member is then removed from the other
+// Raft groups, and from the first group last. The body is the member ID (8 bytes, big endian).
 func LeaveMember(id uint64) Command {
 	return Command{Kind: KindMemberLeave, Body: binary.BigEndian.AppendUint64(nil, id)}
 }
 
-// Groups lists the groups beside the first one, by ID. They must not be changed.
+// Groups returns all Raft groups except the first, sorted by ID. The caller must not modify the result.
 func (m *Machine) Groups() []GroupInfo { return m.published.Load().cluster.groups }
 
-// Leaving lists the members that are to be removed, by ID. It must not be changed.
+// Leaving returns the sorted IDs of the members whose removal is in progress. The caller must not modify the
+// result.
 func (m *Machine) Leaving() []uint64 { return m.published.Load().cluster.leaving }
 
 func (c *cluster) hasGroup(id GroupID) bool {
@@ -69,7 +70,7 @@ func putGroup(b *engine.Batch, prefix engine.Prefix, i *GroupInfo) {
 
 func (d *decoder) group(id uint64) GroupInfo {
 	if id > math.MaxUint32 {
-		d.fail("group %d", id)
+		d.fail("group ID %d is out of range", id)
 	}
 	g := GroupInfo{ID: GroupID(id)}
 	for n := d.count(9); n > 0 && d.err == nil; n-- {

@@ -8,11 +8,13 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// ErrLongKey says that there can be no image before a compaction: a key has too many revisions.
+// ErrKeyHistoryTooLarge means that a key has too many revisions for an index checkpoint. A compaction
+// resolves this.
 var ErrLongKey = mvcc.ErrLongKey
 
-// WriteImage writes what Open can use instead of reading all rows. Apply may go on meanwhile.
-// Before the image can be used, the state at its end has to be durable.
+// WriteCheckpoint writes an index checkpoint, which Open can load instead of scanning all rows. It may run
+// concurrently with Apply. The checkpoint is usable only once the state at the time of its completion is
+// durable.
 func (m *Machine) WriteImage(w io.WriterAt) error { return m.kv.WriteImage(w, m.lastApplied) }
 
 func (m *Machine) lastApplied() mvcc.Applied {
@@ -20,33 +22,33 @@ func (m *Machine) lastApplied() mvcc.Applied {
 	return mvcc.Applied{Index: index, Term: term}
 }
 
-// Settled tells whether the compactions and large deletes of the default keyspace are finished.
+// BackgroundWorkDone reports whether all compactions and large deletes of the default keyspace have finished.
 func (m *Machine) Settled() bool { return m.kv.Settled() }
 
-// Imaged is the applied index of the image that Open used, 0 if it used none.
+// CheckpointIndex returns the applied index of the index checkpoint that Open loaded, or 0 if it loaded none.
 func (m *Machine) Imaged() uint64 { return m.imaged }
 
-// CheckImage compares an image with the state, whose index was built from rows.
-// Errors wrap engine.ErrCorrupt if Open would use the image although it is wrong.
+// VerifyCheckpoint compares an index checkpoint with the machine's index, which must have been built from the
+// rows. The error wraps engine.ErrCorrupt if Open would accept the checkpoint although it is wrong.
 func (m *Machine) CheckImage(r io.Reader) error {
 	kv, _, err := mvcc.OpenImage(m.engine, m.prefix, r, m.lastApplied())
 	if err != nil {
 		return err
 	}
 	if err := m.kv.CompareIndex(kv); err != nil {
-		return fmt.Errorf("%w: the rows and the image of their index differ: %w", engine.ErrCorrupt, err)
+		return fmt.Errorf("%w: the index checkpoint differs from the stored rows: %w", engine.ErrCorrupt, err)
 	}
 	return nil
 }
 
-// openKeys opens the keys, with the image if that belongs to this state. imaged is then the
-// image's applied index.
+// openKeys opens the key store of the default keyspace, from the index checkpoint if that matches the stored
+// state. checkpointIndex is then the checkpoint's applied index.
 func openKeys(o Options, s *stored) (kv *mvcc.Store, imaged uint64, err error) {
 	if o.Image != nil {
 		var of mvcc.Applied
 		kv, of, err = mvcc.OpenImage(o.Engine, o.Group.Prefix(), o.Image, mvcc.Applied{Index: s.index, Term: s.term})
 		if err == nil && kv.Rev() != s.rev {
-			err = fmt.Errorf("%w: it ends at revision %d, the state at %d", mvcc.ErrNoImage, kv.Rev(), s.rev)
+			err = fmt.Errorf("%w: the checkpoint ends at revision %d, but the state is at revision %d", mvcc.ErrNoImage, kv.Rev(), s.rev)
 		}
 		if o.OnImage != nil {
 			o.OnImage(err)
@@ -56,15 +58,15 @@ func openKeys(o Options, s *stored) (kv *mvcc.Store, imaged uint64, err error) {
 		}
 	}
 	if kv, err = mvcc.Open(o.Engine, o.Group.Prefix()); err != nil {
-		return nil, 0, fmt.Errorf("open keys: %w", err)
+		return nil, 0, fmt.Errorf("open key store: %w", err)
 	}
 	return kv, 0, s.checkRev(kv)
 }
 
-// checkRev checks that the keys end at the revision that the state says.
+// checkRev verifies that the key store ends at the revision recorded with the applied index.
 func (s *stored) checkRev(kv *mvcc.Store) error {
 	if s.rev != 0 && kv.Rev() != s.rev {
-		return fmt.Errorf("the state at index %d is at revision %d, its rows end at %d: %w", s.index, s.rev, kv.Rev(), engine.ErrCorrupt)
+		return fmt.Errorf("applied index %d records revision %d, but the stored rows end at revision %d: %w", s.index, s.rev, kv.Rev(), engine.ErrCorrupt)
 	}
 	return nil
 }

@@ -8,45 +8,47 @@ import (
 )
 
 const (
-	// KeepTime is how long a compaction waits at most for readers of changes and answers.
+	// MaxCompactionHold is the longest time that change readers and pending responses can delay a compaction.
 	KeepTime = 30 * time.Second
-	// answerTime is how long a compaction waits for the reading of an answer to begin.
+	// maxResponseHold is how long a compaction waits for the deferred reads of a response to start.
 	answerTime = 3 * time.Second
-	// maxKeepers is for how many readers a compaction waits: so many of the keyspace alone, and so many of the
-	// whole cluster.
+	// maxReaderHolds limits the change readers that can delay a compaction. It applies separately to the
+	// keyspace's own readers and to cluster-wide readers.
 	maxKeepers = 8
 )
 
-// ChangesReader is somebody who reads the changes of a keyspace.
+// ChangesReader identifies a consumer of a keyspace's change feed, such as an archiver.
 type ChangesReader struct {
 	ID uint64
-	// OfCluster says that it reads all keyspaces. A tenant's readers cannot take its place.
+	// ClusterWide is set if the reader follows all keyspaces. A tenant's readers cannot displace such a
+	// reader.
 	OfCluster bool
 }
 
-// keepers are the readers that compactions wait for: they read a keyspace's changes, or answers.
+// compactionHolds delays the physical removal of compacted revisions while a change reader or a pending
+// response still needs them.
 type keepers struct {
 	mu  sync.Mutex
 	all []keeper
-	// waitsSince is when the next compaction first waited for a reader. It belongs to Apply's goroutine.
+	// waitingSince is when the pending compaction was first delayed. The apply goroutine owns it.
 	waitsSince time.Time
-	// answers are those whose Unread.Read may not have begun, the oldest first. The slice belongs to Apply's
-	// goroutine.
+	// responses holds, oldest first, the responses whose DeferredReads.Read may not have started. The apply
+	// goroutine owns the slice.
 	answers []*keptAnswer
-	// reading counts the calls of Unread.Read that are under way.
+	// activeReads counts the DeferredReads.Read calls in progress.
 	reading atomic.Int64
 }
 
-// keptAnswer is an answer that needs the rows from a revision on. If its client has given up, its reading
-// never begins. So it keeps the rows for at most KeepTime, and at most answerTime after a compaction first
-// waits for it.
+// responseHold retains the rows from fromRev on for a response with deferred reads. The reads never start if
+// the client has gone away, so the hold expires after MaxCompactionHold, or maxResponseHold after it first
+// delays a compaction, whichever is earlier.
 type keptAnswer struct {
 	from  int64
 	until time.Time
 	begun atomic.Bool
 }
 
-// addAnswer notes an answer that is read later.
+// holdForResponse adds a hold for a response with deferred reads.
 func (s *keepers) addAnswer(from int64) *keptAnswer {
 	now := time.Now()
 	s.dropAnswers(now)
@@ -55,15 +57,15 @@ func (s *keepers) addAnswer(from int64) *keptAnswer {
 	return a
 }
 
-// dropAnswers drops the oldest answers, up to the first one that still keeps rows.
+// expire drops response holds that have started or timed out, up to the oldest one that is still in effect.
 func (s *keepers) dropAnswers(now time.Time) {
 	for len(s.answers) > 0 && (s.answers[0].begun.Load() || !now.Before(s.answers[0].until)) {
 		s.answers = s.answers[1:]
 	}
 }
 
-// awaitsAnswer tells whether a compaction to a revision waits for the reading of an answer to begin.
-// It leaves each such answer at most answerTime.
+// waitsForResponse reports whether a compaction to revision to must wait for deferred reads to start. It
+// shortens each blocking hold to at most maxResponseHold from now.
 func (s *keepers) awaitsAnswer(to int64, now time.Time) (waits bool) {
 	s.dropAnswers(now)
 	limit := now.Add(answerTime)
@@ -79,15 +81,16 @@ func (s *keepers) awaitsAnswer(to int64, now time.Time) (waits bool) {
 	return waits
 }
 
-// keeper is a reader that needs the rows from a revision on, until some time.
+// readerHold retains the rows from fromRev on for a change reader, until it expires.
 type keeper struct {
 	reader ChangesReader
 	from   int64
 	until  time.Time
 }
 
-// KeepChanges makes compactions on this member wait until a reader has the rows from a revision on. No
-// client sees a difference. The time of a reader begins anew only if no compaction is waiting for it.
+// HoldChanges delays compactions on this member from removing the rows at and after fromRev until the reader
+// has read them. Clients see no difference. The reader's hold is renewed only if it is not already delaying a
+// compaction.
 func (k *Keyspace) KeepChanges(reader ChangesReader, from int64, now time.Time) {
 	s := &k.keepers
 	s.mu.Lock()
@@ -110,8 +113,8 @@ func (k *Keyspace) KeepChanges(reader ChangesReader, from int64, now time.Time) 
 	}
 }
 
-// keepsChanges tells whether the next compaction waits for a reader. Readers that take turns get no more
-// than KeepTime together.
+// compactionDelayed reports whether the pending compaction must wait for a hold. All holds together delay one
+// compaction by at most MaxCompactionHold.
 func (k *Keyspace) keepsChanges() bool {
 	to := k.kv.CompactRev()
 	if to <= k.kv.SweptTo() {
@@ -120,7 +123,7 @@ func (k *Keyspace) keepsChanges() bool {
 	s, now := &k.keepers, time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	forAnswers := s.awaitsAnswer(to, now) || s.reading.Load() > 0 // in this order: Read raises reading before it sets begun
+	forAnswers := s.awaitsAnswer(to, now) || s.reading.Load() > 0 // order matters: Read increments activeReads before it sets started
 	if !forAnswers && !slices.ContainsFunc(s.all, func(o keeper) bool { return o.from < to && now.Before(o.until) }) {
 		return false
 	}

@@ -12,10 +12,10 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// change is one command's changes of keys; they are one revision.
+// writeTxn collects the key changes of one command, which form one revision.
 type change struct {
 	*applier
-	// dirty is true when something was staged: the command makes a revision.
+	// dirty is set once a change is staged, so that the command creates a revision.
 	dirty bool
 }
 
@@ -25,7 +25,7 @@ func (a *applier) begin() *change {
 	return &a.now
 }
 
-// end finishes the command and keeps its events for publication (invariant 5).
+// end finishes the command and queues its events for publication (invariant 5 in ARCHITECTURE.md).
 func (c *change) end() {
 	rev, evs, prevs := c.w.End()
 	c.rev = rev
@@ -37,8 +37,8 @@ func (c *change) end() {
 	}
 }
 
-// revision is what the command's responses carry: the new revision once it
-// changed something, and else the current one.
+// revision returns the revision for the command's response headers: the new revision once the command has
+// changed something, and the current one before.
 func (c *change) revision() int64 {
 	if c.dirty {
 		return c.w.Rev() + 1
@@ -48,7 +48,7 @@ func (c *change) revision() int64 {
 
 func (c *change) header() *pb.ResponseHeader { return &pb.ResponseHeader{Revision: c.revision()} }
 
-// header is the header for a command that changes no keys.
+// header returns the response header for a command that changes no keys.
 func (a *applier) header() *pb.ResponseHeader { return &pb.ResponseHeader{Revision: a.rev} }
 
 func (a *applier) put(body []byte) (proto.Message, error) {
@@ -70,9 +70,8 @@ func (a *applier) put(body []byte) (proto.Message, error) {
 	return c.put(r)
 }
 
-// checkAlarms refuses a command while an alarm is on. adds tells whether the command adds
-// data. NOSPACE in the default keyspace means that a member is full, and so counts for all
-// keyspaces.
+// checkAlarms rejects a command if an alarm forbids it. NOSPACE in the default keyspace means that a member
+// is out of space, so it applies to all keyspaces.
 func (a *applier) checkAlarms(adds bool) error {
 	if err := a.alarms.check(adds); err != nil || a.k.id == DefaultKeyspace {
 		return err
@@ -83,7 +82,8 @@ func (a *applier) checkAlarms(adds bool) error {
 	return nil
 }
 
-// checkPut says whether a put can be executed on the current state.
+// checkPut verifies that the put's lease exists, and that the key exists if the put reuses its value or
+// lease.
 func (c *change) checkPut(r *pb.PutRequest) error {
 	if r.Lease != 0 {
 		if _, ok := c.leases.Lookup(lease.ID(r.Lease)); !ok {
@@ -100,11 +100,11 @@ func (c *change) checkPut(r *pb.PutRequest) error {
 	return err
 }
 
-// previous is the current pair of a key, nil when there is none.
+// previous returns the current key-value pair of key, or nil.
 func (c *change) previous(key []byte) (*mvccpb.KeyValue, error) {
 	res, err := c.w.Range(key, nil, mvcc.RangeOptions{})
 	if err != nil {
-		return nil, fmt.Errorf("read previous pair: %w", err)
+		return nil, fmt.Errorf("read previous value: %w", err)
 	}
 	if len(res.KVs) == 0 {
 		return nil, nil
@@ -130,7 +130,7 @@ func (c *change) put(r *pb.PutRequest) (*pb.PutResponse, error) {
 	}
 	if r.PrevKv {
 		if err := c.read(&pb.RangeRequest{Key: r.Key}, resp); err != nil {
-			return nil, fmt.Errorf("read previous pair: %w", err)
+			return nil, fmt.Errorf("read previous value: %w", err)
 		}
 	}
 	if r.Lease != 0 {
@@ -145,7 +145,7 @@ func (c *change) put(r *pb.PutRequest) (*pb.PutResponse, error) {
 	return resp, nil
 }
 
-// moveLease attaches a key to its new lease, and detaches it from the one that it had.
+// moveLease detaches a key from its old lease and attaches it to the new one.
 func (c *change) moveLease(key []byte, from, to lease.ID) error {
 	if from == to {
 		return nil
@@ -157,9 +157,9 @@ func (c *change) moveLease(key []byte, from, to lease.ID) error {
 		return nil
 	}
 	if err := c.leases.Attach(to, key); err != nil {
-		// This is no result: the put was checked, and is already staged. Only the text of
-		// err is kept, so that isResult does not take it for one.
-		return fmt.Errorf("attach key %q to checked lease %x: %s", key, int64(to), err)
+		// The put is already validated and staged, so this must not become a command error. Keep only the
+		// text of err, so that isCommandError does not match it.
+		return fmt.Errorf("attach key %q to validated lease %x: %s", key, int64(to), err)
 	}
 	return nil
 }
@@ -184,7 +184,7 @@ func (c *change) deleteRange(r *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse,
 	resp := &pb.DeleteRangeResponse{}
 	if r.PrevKv {
 		if err := c.read(&pb.RangeRequest{Key: r.Key, RangeEnd: r.RangeEnd}, resp); err != nil {
-			return nil, fmt.Errorf("read previous pairs: %w", err)
+			return nil, fmt.Errorf("read previous values: %w", err)
 		}
 	}
 	resp.Deleted = c.delete(r.Key, r.RangeEnd)
@@ -192,7 +192,7 @@ func (c *change) deleteRange(r *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse,
 	return resp, nil
 }
 
-// delete removes keys. The store detaches them from their leases, see openKeyspace.
+// delete deletes a range. The key store detaches the keys from their leases; see openKeyspace.
 func (c *change) delete(key, end []byte) int64 {
 	n := c.w.DeleteRange(key, end)
 	c.dirty = c.dirty || n > 0
@@ -214,14 +214,14 @@ func (a *applier) compact(body []byte) (proto.Message, error) {
 	return &pb.CompactionResponse{Header: a.header()}, nil
 }
 
-// putAnswer is a response in one piece of memory.
+// putResponseSlot lets a put response and its header share one allocation.
 type putAnswer struct {
 	resp   pb.PutResponse
 	header pb.ResponseHeader
 }
 
-// answersAtOnce is how many answers are allocated at once. Whoever keeps one keeps all of them
-// in memory.
+// putResponsesPerAlloc is the number of put responses in one allocation. Retaining one response retains all
+// of them.
 const answersAtOnce = 32
 
 func (a *applier) putResponse() *pb.PutResponse {
@@ -234,10 +234,10 @@ func (a *applier) putResponse() *pb.PutResponse {
 	return &answer.resp
 }
 
-// leastWarm is the least number of keys for which warming pays.
+// minPrefetchKeys is the smallest number of keys for which prefetching pays off.
 const leastWarm = 4
 
-// warm makes the next commands faster, see mvcc.Writer.Warm.
+// prefetch loads the index entries for the next commands into the CPU cache; see mvcc.Writer.Prefetch.
 func (a *applier) warm(next []Command) {
 	var keys [mvcc.WarmKeys][]byte
 	n := 0
@@ -255,8 +255,8 @@ func (a *applier) warm(next []Command) {
 	}
 }
 
-// changedKey is the key that a command will probably change, nil if that is hard to tell. For a
-// transaction it is the one that the first compare names.
+// changedKey returns the key that a command will probably write, or nil if there is no cheap guess. For a
+// transaction, that is the key of the first compare.
 func changedKey(c Command) []byte {
 	switch c.Kind {
 	case KindPut:

@@ -12,84 +12,82 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// KeyspaceID names a keyspace, and is the prefix of its rows. No ID is ever used again.
+// KeyspaceID identifies a keyspace and is the key prefix of its rows. IDs are never reused.
 type KeyspaceID uint32
 
-// DefaultKeyspace is the keyspace that every group has from the start. Its rows have the
-// prefix of the group.
+// DefaultKeyspace exists in every Raft group from the start. Its rows use the group's prefix.
 const DefaultKeyspace KeyspaceID = 0
 
-// Keyspace is one virtual store of a group: keys with their revisions, leases, users and
-// roles, and alarms of its own. The members and the log are the group's. All methods may run
-// concurrently with Apply, and see published state.
+// Keyspace is a virtual etcd store within a Raft group, with its own keys, revisions, leases, users, roles
+// and alarms. It shares the membership and the Raft log with the group's other keyspaces. All methods may run
+// concurrently with Apply and see the published state.
 type Keyspace struct {
 	*shared
 	id KeyspaceID
-	// prefix is the prefix of its rows.
+	// prefix is the key prefix of the keyspace's rows.
 	prefix engine.Prefix
 	kv     *mvcc.Store
 	leases *lease.Registry
-	// leaseCallers has the last callers who have used a lease with many keys. It belongs to the
-	// goroutine that applies.
+	// leasePermissions caches recent permission checks for leases with many keys. The apply goroutine owns
+	// it.
 	leaseCallers map[lease.ID][]leaseCaller
 	tokens       *auth.Tokens
-	// own is replaced when a batch changes it, before the applied index is published.
+	// meta is replaced by each batch that changes it, before the applied index is published.
 	own  atomic.Pointer[own]
 	info atomic.Pointer[KeyspaceInfo]
-	// gone is set once the keyspace was deleted.
+	// deleted is set once the keyspace is deleted or soft-deleted.
 	gone atomic.Bool
-	// held keeps compactions from removing rows, see Hold.
+	// compactionPauses counts the active PauseCompaction calls.
 	held atomic.Int32
-	// keepers make compactions wait for a short time, see KeepChanges.
+	// holds delays compactions for a limited time; see HoldChanges.
 	keepers keepers
-	// countedBytes is this keyspace's part of shared.keyspaceBytes. Owned by the
-	// goroutine of Apply.
+	// countedBytes is this keyspace's share of groupState.keyspaceBytes. The apply goroutine owns it.
 	countedBytes int64
-	// applierAt is the index of its applier in step.others, if the batch has commands for it.
-	// isUnsettled says that it is in Machine.unsettled. Both belong to the goroutine of Apply,
-	// too.
+	// applierIndex is the position of the keyspace's applier in batchState.keyspaceAppliers, if the batch has
+	// commands for it. workQueued is set while the keyspace is in Machine.workQueue. The apply goroutine owns
+	// both.
 	applierAt   int
 	isUnsettled bool
-	// retiredAt is the index of the command that has retired it here; 0: none since the start. It
-	// belongs to the goroutine of Apply until readers find the keyspace retired.
+	// softDeleteIndex is the Raft index of the soft deletion, or 0 if there was none since startup. The apply
+	// goroutine owns it until the soft deletion is published.
 	retiredAt uint64
-	// backAt is the index of the command that has brought it back; 0: none since the start. It never
-	// changes.
+	// undeleteIndex is the Raft index of the undeletion, or 0 if there was none since startup. It is
+	// immutable.
 	backAt uint64
 }
 
-// own has the users and the alarms of a keyspace. Immutable.
+// keyspaceMeta is the immutable auth state and alarm list of a keyspace.
 type own struct {
 	auth   *auth.State
 	alarms alarms
 }
 
-// shared is what all keyspaces of a group have in common.
+// groupState is shared by all keyspaces of a Raft group.
 type shared struct {
 	engine engine.Engine
 	group  GroupID
-	// home is Options.Home.
+	// firstGroup is Options.FirstGroupMachine.
 	home func() *Machine
 
-	// published is replaced after each batch, when the engine and mvcc show it:
-	// whoever sees an applied index sees its effects.
+	// published is replaced after the engine and mvcc have made a batch visible, so a reader that sees an
+	// applied index also sees its effects.
 	published atomic.Pointer[published]
-	// full says that the default keyspace has the NOSPACE alarm.
+	// noSpace is set while the default keyspace has the NOSPACE alarm.
 	full atomic.Bool
-	// memory is for the batches of all keyspaces but the default one.
+	// memory is shared by the writers of all non-default keyspaces.
 	memory mvcc.Memory
-	// keyspaceBytes is the length of the rows of all keyspaces but the default one.
+	// keyspaceBytes is the total row size of all non-default keyspaces.
 	keyspaceBytes atomic.Int64
 }
 
-// published is the state beside the keyspaces that readers see. Immutable.
+// published is the immutable group-level state that readers see.
 type published struct {
 	index, term uint64
 	cluster     *cluster
 }
 
-// openKeyspace reads the users of a keyspace, and also its leases if leases is nil. s has its
-// other rows, and kv its keys.
+// openKeyspace assembles a keyspace from its key store kv and its state rows s. It loads the auth state, and
+// also the leases if leases is nil.
 func openKeyspace(o Options, g *shared, id KeyspaceID, s *stored, kv *mvcc.Store, leases *lease.Registry) (*Keyspace, error) {
 	k := &Keyspace{shared: g, id: id, prefix: prefixOf(g.group, id), kv: kv, leases: leases}
 	var err error
@@ -105,7 +103,7 @@ func openKeyspace(o Options, g *shared, id KeyspaceID, s *stored, kv *mvcc.Store
 	}
 	users, err := auth.Open(g.engine, k.prefix)
 	if err != nil {
-		return nil, fmt.Errorf("open users: %w", err)
+		return nil, fmt.Errorf("load users and roles: %w", err)
 	}
 	k.setOwn(&own{auth: users, alarms: s.alarms})
 	return k, nil
@@ -118,7 +116,7 @@ func (k *Keyspace) setOwn(o *own) {
 	}
 }
 
-// prefixOf is the prefix of a keyspace's rows.
+// prefixOf returns the key prefix of a keyspace's rows.
 func prefixOf(g GroupID, id KeyspaceID) engine.Prefix {
 	if id == DefaultKeyspace {
 		return g.Prefix()
@@ -126,8 +124,8 @@ func prefixOf(g GroupID, id KeyspaceID) engine.Prefix {
 	return engine.Prefix(id)
 }
 
-// openLeases reads the leases, and tells them which keys they hold. A key is put and its lease
-// checked in one batch, so that a key without its lease means damaged data.
+// openLeases loads the leases and attaches their keys. A put and its lease check are in the same batch, so a
+// key whose lease is missing indicates corruption.
 func openLeases(e engine.Engine, prefix engine.Prefix, kv *mvcc.Store) (*lease.Registry, error) {
 	leases, err := lease.Open(e, prefix)
 	if err != nil {
@@ -141,14 +139,14 @@ func openLeases(e engine.Engine, prefix engine.Prefix, kv *mvcc.Store) (*lease.R
 	return leases, err
 }
 
-// ID is DefaultKeyspace, or the ID in Info.
+// ID returns the keyspace's ID.
 func (k *Keyspace) ID() KeyspaceID { return k.id }
 
-// Gone tells whether the keyspace was deleted. Its rows may be missing then.
+// IsDeleted reports whether the keyspace was deleted or soft-deleted, in which case its rows may be missing.
 func (k *Keyspace) Gone() bool { return k.gone.Load() }
 
-// Remains stands in for a deleted keyspace, for callers that do not know yet that it was deleted.
-// It has the users, but no keys and no leases.
+// DeletedStub returns a stand-in for a deleted keyspace, for callers that have not yet noticed the deletion.
+// It has the same users, but no keys or leases.
 func (k *Keyspace) Remains() *Keyspace {
 	r := &Keyspace{shared: k.shared, id: k.id, prefix: k.prefix, kv: k.kv.Emptied(), leases: lease.None(k.prefix), tokens: k.tokens}
 	r.own.Store(k.own.Load())
@@ -157,23 +155,23 @@ func (k *Keyspace) Remains() *Keyspace {
 	return r
 }
 
-// KV is the store of keys.
+// KV returns the key store.
 func (k *Keyspace) KV() *mvcc.Store { return k.kv }
 
-// Leases is the registry of leases. LeaseKeys tells their keys.
+// Leases returns the lease registry. Use LeaseKeys to list the keys of a lease.
 func (k *Keyspace) Leases() *lease.Registry { return k.leases }
 
-// Auth has the current users and roles.
+// Auth returns the current users and roles.
 func (k *Keyspace) Auth() *auth.State { return k.own.Load().auth }
 
-// Tokens are this member's simple tokens.
+// Tokens returns the simple tokens known to this member.
 func (k *Keyspace) Tokens() *auth.Tokens { return k.tokens }
 
-// Alarms lists all alarms that are on.
+// Alarms returns all active alarms.
 func (k *Keyspace) Alarms() []*pb.AlarmMember { return k.own.Load().alarms.list(pb.AlarmType_NONE) }
 
-// Size tells what the engine holds, and for any keyspace but the default one only the length
-// of its own rows.
+// Size returns the size of the whole engine for the default keyspace, and the size of its own rows for any
+// other keyspace.
 func (k *Keyspace) Size() engine.Size {
 	if k.id != DefaultKeyspace {
 		n := k.kv.RowBytes()
@@ -182,5 +180,5 @@ func (k *Keyspace) Size() engine.Size {
 	return k.engine.Size(k.rowBytes())
 }
 
-// rowBytes is the length of all rows of the engine. k is the default keyspace.
+// rowBytes returns the total row size of all keyspaces. k must be the default keyspace.
 func (k *Keyspace) rowBytes() int64 { return k.kv.RowBytes() + k.keyspaceBytes.Load() }

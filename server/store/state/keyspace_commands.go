@@ -12,29 +12,28 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// CreateKeyspace is the command that makes an empty keyspace, or one to be filled by
-// FillKeyspace and then opened by OpenKeyspace. Its body has the format of the
-// catalogue's row.
+// CreateKeyspace returns the command that creates a keyspace. If importing is set, the keyspace is populated
+// with ImportRows and opened with FinishImport; otherwise it starts empty. The body has the format of a
+// catalog entry.
 func CreateKeyspace(name string, s KeyspaceSettings, filling bool) Command {
 	return CreateKeyspaceIn(0, name, s, filling)
 }
 
-// CreateKeyspaceIn is CreateKeyspace for a keyspace in another group. That group has to be
-// told, see PlaceKeyspace.
+// CreateKeyspaceIn is like CreateKeyspace for a keyspace in another Raft group. The caller must then propose
+// PlaceKeyspace to that group.
 func CreateKeyspaceIn(g GroupID, name string, s KeyspaceSettings, filling bool) Command {
 	return Command{Kind: KindKeyspaceCreate, Body: appendKeyspace(nil, &KeyspaceInfo{Name: name, Settings: s, Filling: filling, Group: g})}
 }
 
-// DeleteKeyspace is the command that deletes a keyspace. Its rows are removed later.
+// DeleteKeyspace returns the command that deletes a keyspace. Its rows are purged in the background.
 func DeleteKeyspace(id KeyspaceID) Command {
 	return Command{Kind: KindKeyspaceDelete, Body: appendID(nil, id)}
 }
 
-// KeyspacePrefix is the prefix of a keyspace's rows.
+// KeyspacePrefix returns the key prefix of a non-default keyspace's rows.
 func KeyspacePrefix(id KeyspaceID) engine.Prefix { return prefixOf(0, id) }
 
-// keyspaceCommand applies changes of the catalogue. All of them need an admin of the default
-// keyspace.
+// keyspaceCommand applies a catalog change. The caller needs the root role in the default keyspace.
 func (a *applier) keyspaceCommand(c Command) (proto.Message, error) {
 	if err := a.auth.CheckAdmin(a.by); err != nil {
 		return nil, err
@@ -78,13 +77,13 @@ func (a *applier) keyspaceCommand(c Command) (proto.Message, error) {
 	return &pb.StatusResponse{Header: a.header()}, nil
 }
 
-// CreatedID is the ID of the keyspace that CreateKeyspace has made.
+// CreatedID returns the new keyspace's ID from the result of CreateKeyspace.
 func CreatedID(r Result) KeyspaceID {
 	id, _ := r.Response.(*wrapperspb.UInt32Value)
 	return KeyspaceID(id.GetValue())
 }
 
-// ended returns an error if the body does not decode.
+// endCommand is like end, but wraps the error in ErrMalformed.
 func (d *decoder) ended() error {
 	if err := d.end(); err != nil {
 		return fmt.Errorf("%w: %w", ErrMalformed, err)
@@ -114,7 +113,7 @@ func (a *applier) createKeyspace(d *decoder) error {
 	return a.addKeyspace(i)
 }
 
-// addKeyspace opens a new keyspace, and gives it an ID.
+// addKeyspace allocates an ID for a new keyspace and opens it.
 func (a *applier) addKeyspace(i *KeyspaceInfo) error {
 	m := a.m
 	if i.ID = max(m.lastID+1, KeyspaceID(engine.FirstKeyspace)); i.ID >= KeyspaceID(engine.LocalRows) {
@@ -122,7 +121,7 @@ func (a *applier) addKeyspace(i *KeyspaceInfo) error {
 	}
 	k, err := m.openOther(*i)
 	if err != nil {
-		return fmt.Errorf("open the keyspace %q: %w", i.Name, err)
+		return fmt.Errorf("open keyspace %q: %w", i.Name, err)
 	}
 	m.lastID, m.byID[i.ID] = i.ID, k
 	putKeyspaceLast(a.batch, a.prefix, i.ID)
@@ -131,7 +130,7 @@ func (a *applier) addKeyspace(i *KeyspaceInfo) error {
 	return nil
 }
 
-// named finds a keyspace by its name, also one that readers do not know of yet.
+// findByName returns the keyspace with the given name, including one created by the current batch, or nil.
 func (a *applier) named(name string) *Keyspace {
 	for _, k := range a.created {
 		if k.Info().Name == name && k.Info().From == 0 && a.m.byID[k.id] == k {
@@ -148,14 +147,14 @@ func (a *applier) deleteKeyspace(k *Keyspace, d *decoder) error {
 	if err := d.ended(); err != nil {
 		return err
 	}
-	if k.Info().From != 0 { // it has moved: its new place has another ID
+	if k.Info().From != 0 { // the keyspace has moved and has a new ID
 		return ErrKeyspaceNotFound
 	}
 	a.dropKeyspace(k)
 	return nil
 }
 
-// dropKeyspace removes a keyspace. Its rows are removed later.
+// dropKeyspace deletes a keyspace permanently. Its rows are purged in the background.
 func (a *applier) dropKeyspace(k *Keyspace) {
 	delete(a.m.byID, k.id)
 	delete(a.m.filling, k.id)
@@ -163,13 +162,13 @@ func (a *applier) dropKeyspace(k *Keyspace) {
 	a.deleted = append(a.deleted, k)
 }
 
-// forget takes a keyspace out of the catalogue's rows, and notes that its own rows are left.
+// stagePurge deletes a keyspace's catalog row and records that its own rows still have to be purged.
 func (a *applier) forget(id KeyspaceID) {
 	a.batch.Delete(engine.Meta, rowKey(a.prefix, rowKeyspaceInfo, uint64(id)))
 	a.batch.Put(engine.Meta, rowKey(a.prefix, rowKeyspaceGone, uint64(id)), []byte{rowVersion})
 }
 
-// openOther opens a keyspace beside the default one.
+// openFromCatalog opens the non-default keyspace that a catalog entry describes.
 func (m *Machine) openOther(i KeyspaceInfo) (*Keyspace, error) {
 	prefix := prefixOf(m.group, i.ID)
 	if i.Group != 0 {
@@ -203,7 +202,7 @@ func (m *Machine) openOther(i KeyspaceInfo) (*Keyspace, error) {
 	return k, nil
 }
 
-// openRest opens a keyspace whose keys are open. It reads the leases if leases is nil.
+// openWithStore opens a keyspace whose key store is already open. It loads the leases if leases is nil.
 func (m *Machine) openRest(id KeyspaceID, kv *mvcc.Store, leases *lease.Registry) (*Keyspace, error) {
 	s, err := load(m.engine, prefixOf(m.group, id))
 	if err != nil {
@@ -223,14 +222,14 @@ func (m *Machine) openRest(id KeyspaceID, kv *mvcc.Store, leases *lease.Registry
 	return k, nil
 }
 
-// count notes the length of the keyspace's rows. It runs on Apply's goroutine.
+// setRowBytes updates the keyspace's share of the group's total size. It must run on the apply goroutine.
 func (k *Keyspace) count(rowBytes int64) {
 	k.keyspaceBytes.Add(rowBytes - k.countedBytes)
 	k.countedBytes = rowBytes
 }
 
-// KeepTokens takes over tokens from a machine that this one replaces, for each keyspace whose
-// users are still the same.
+// KeepTokens copies the simple tokens from the machine that m replaces, for each keyspace whose auth revision
+// is unchanged.
 func (m *Machine) KeepTokens(old *Machine) {
 	for _, k := range m.Keyspaces() {
 		was := old.Find(k.Info().Name)

@@ -12,24 +12,25 @@ import (
 )
 
 const (
-	// maxDeletedKeys is the default of Options.MaxDeletedKeys. Their rows take a few milliseconds.
+	// maxDeletedKeys is the default of Options.MaxDeletedKeys. Writing this many tombstones takes a few
+	// milliseconds.
 	maxDeletedKeys = 4096
-	// DeletePause is the time between two tries of a read that has failed with mvcc.ErrDeleting.
+	// DeleteRetryInterval is the delay before retrying a read that failed with mvcc.ErrDeletePending.
 	DeletePause = 10 * time.Millisecond
 )
 
-// RetryWhileDeleting calls read until it no longer fails with mvcc.ErrDeleting. Another goroutine has
-// to call Step meanwhile.
+// RetryWhileDeleting calls read until it no longer fails with mvcc.ErrDeletePending. The apply goroutine must
+// keep calling Step in the meantime.
 func (k *Keyspace) RetryWhileDeleting(ctx context.Context, read func() error) error {
 	for {
 		if err := read(); !errors.Is(err, mvcc.ErrDeleting) {
 			return err
 		}
-		// If the keyspace is deleted or the engine is closed, the delete never ends.
+		// The large delete never finishes if the keyspace is deleted or the engine is closed.
 		if k.Gone() {
 			return ErrKeyspaceNotFound
 		}
-		if _, _, err := k.engine.Get(engine.Meta, rowKey(k.prefix, rowApplied)); err != nil { // any row will do
+		if _, _, err := k.engine.Get(engine.Meta, rowKey(k.prefix, rowApplied)); err != nil { // reading any row detects a closed engine
 			return err
 		}
 		select {
@@ -40,7 +41,8 @@ func (k *Keyspace) RetryWhileDeleting(ctx context.Context, read func() error) er
 	}
 }
 
-// FinishDeletes writes all rows that large deletes lack. It is for callers of Apply that do not call Step.
+// FinishDeletes writes all outstanding tombstones of large deletes. It is for callers that use Apply without
+// Step.
 func (m *Machine) FinishDeletes() error {
 	for _, k := range slices.Concat([]*Keyspace{m.Keyspace}, m.Keyspaces(), m.Retired()) {
 		for k.HasKeys() && k.kv.Deleting() {
@@ -55,8 +57,8 @@ func (m *Machine) FinishDeletes() error {
 	return nil
 }
 
-// LeaseKeys returns the keys of a lease, sorted. The registry may have more: the keys of a large delete
-// stay there until their rows are written.
+// LeaseKeys returns the sorted keys of a lease. Unlike the registry, it omits keys of a large delete whose
+// tombstones are not written yet.
 func (k *Keyspace) LeaseKeys(id lease.ID) [][]byte {
 	if !k.kv.Deleting() {
 		return k.leases.Keys(id)
@@ -64,5 +66,5 @@ func (k *Keyspace) LeaseKeys(id lease.ID) [][]byte {
 	return slices.DeleteFunc(k.leases.Keys(id), func(key []byte) bool { return !k.hasLease(key, id) })
 }
 
-// hasLease tells whether a key is there, and has this lease.
+// hasLease reports whether key exists and is attached to the lease.
 func (k *Keyspace) hasLease(key []byte, id lease.ID) bool { return k.kv.LeaseOf(key) == int64(id) }

@@ -46,7 +46,7 @@ func (a *applier) leaseRevoke(body []byte) (proto.Message, error) {
 	return &pb.LeaseRevokeResponse{Header: a.header()}, nil
 }
 
-// writer is a caller, and the revision of users and roles when it called.
+// callerID is a caller together with the auth revision at which its command is applied.
 type writer struct {
 	auth.Identity
 	at uint64
@@ -55,22 +55,22 @@ type writer struct {
 func (a *applier) writer() writer { return writer{a.by, a.auth.Revision()} }
 
 const (
-	// fewLeaseKeys is how many keys of a lease are checked each time.
+	// maxUncachedLeaseKeys is the largest lease for which all keys are checked on every use.
 	fewLeaseKeys = 64
-	// maxLeaseCallers is how many callers are remembered for a lease with more keys.
+	// maxLeasePermissions is the number of callers whose check is cached for a larger lease.
 	maxLeaseCallers = 16
 )
 
-// leaseCaller is what is known of a caller and a lease.
+// leasePermission is the cached result of checking whether a caller may write all keys of a lease.
 type leaseCaller struct {
 	writer
-	// barred is a key of the lease that the caller may not write; empty: it may write all.
+	// deniedKey is a key of the lease that the caller may not write, or empty if there is none.
 	barred string
 }
 
-// leaseKeys returns the keys of a lease that the caller needs permissions for. If the lease has many,
-// it returns only one that the caller may not write, if there is one, and remembers that: to check
-// all keys each time would hold up others.
+// leaseKeys returns the keys of a lease for which the caller's write permission must be checked. For a large
+// lease, it returns at most one key that the caller may not write and caches the result, because checking all
+// keys on every use would stall the apply goroutine.
 func (a *applier) leaseKeys(id int64) [][]byte {
 	l := lease.ID(id)
 	if a.leases.KeyCount(l) <= fewLeaseKeys {
@@ -102,8 +102,8 @@ func (a *applier) leaseKeys(id int64) [][]byte {
 	return barred
 }
 
-// findBarred returns a key of a lease that the caller may not write. It goes through the keys of the lease,
-// or through all keys that the caller may not write, whichever is faster.
+// findDeniedKey returns a key of the lease that the caller may not write. It scans either the lease's keys or
+// the ranges that the caller may not write, whichever is faster.
 func (a *applier) findBarred(id lease.ID) (key []byte, found bool) {
 	barred, others := a.auth.Unwritable(a.by), int64(0)
 	for from, to := range barred {
@@ -118,7 +118,7 @@ func (a *applier) findBarred(id lease.ID) (key []byte, found bool) {
 	return a.w.FindLeased(barred, int64(id))
 }
 
-// noteLeaseKey notes that a key is attached to a lease, which some callers may not write.
+// updateLeasePermissions updates the cached permission checks of a lease for a newly attached key.
 func (a *applier) noteLeaseKey(id lease.ID, key []byte) {
 	callers := a.k.leaseCallers[id]
 	for i := range callers {
@@ -128,9 +128,9 @@ func (a *applier) noteLeaseKey(id lease.ID, key []byte) {
 	}
 }
 
-// leaseExpire revokes many leases, one revision each. It passes over leases that are gone,
-// because they were revoked meanwhile or proposed twice. It passes over all if the entry is not
-// of the term whose leader saw them expire.
+// leaseExpire revokes a list of leases, each in its own revision. It skips leases that no longer exist
+// because they were revoked or proposed twice. It skips all of them if the entry's term is not the one whose
+// leader saw them expire.
 func (a *applier) leaseExpire(body []byte) (proto.Message, error) {
 	term, ids, err := decodeLeaseExpire(body)
 	if err != nil {
@@ -150,8 +150,8 @@ func (a *applier) leaseExpire(body []byte) (proto.Message, error) {
 	return &pb.LeaseRevokeResponse{Header: a.header()}, nil
 }
 
-// revoke removes a lease and deletes its keys in one revision, in sorted order:
-// every member stages the same rows.
+// revoke removes a lease and deletes its keys in one revision. The keys are deleted in sorted order, so that
+// every member writes the same rows.
 func (a *applier) revoke(id lease.ID) error {
 	delete(a.k.leaseCallers, id)
 	revoked, err := a.leases.Revoke(a.batch, id)

@@ -13,65 +13,65 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// Level says which commands and rows a cluster uses. During an upgrade, members of two
-// versions apply the same log. So whatever is new in a log or in a state belongs to a new
-// level, and nobody uses it before the cluster is at that level. All members have to know a
-// level before the cluster goes there, and it never goes back.
+// Level is a feature level: the set of commands and stored formats that a cluster may use. During a rolling
+// upgrade, members of two versions apply the same Raft log, so every new command or format belongs to a new
+// level and is not used until the cluster has reached that level. The level is raised only when all members
+// support it, and is never lowered.
 type Level uint32
 
 const (
-	// FirstLevel is the level of the first release, commit 46f06bc.
+	// FirstLevel is the feature level of the first release, commit 46f06bc.
 	FirstLevel Level = 1
-	// ReplacingGrantLevel brings KindRoleReplacePermission.
+	// ReplacingGrantLevel adds KindRoleReplacePermission.
 	ReplacingGrantLevel Level = 2
 
-	// KeyspacesLevel brings keyspaces beside the default one, and commands for them.
+	// KeyspacesLevel adds non-default keyspaces and their commands.
 	KeyspacesLevel Level = 3
-	// GroupsLevel brings groups beside the first one, and keyspaces in them.
+	// GroupsLevel adds multiple Raft groups and the placement of keyspaces in them.
 	GroupsLevel Level = 4
-	// SettingsLevel brings KindKeyspaceChange.
+	// SettingsLevel adds KindKeyspaceChange.
 	SettingsLevel Level = 5
-	// HostingLevel brings what hosts of control planes need: keyspaces that are restored in place,
-	// revisions that go on when a deleted name is used again, and KeyspaceSettings.HistorySeconds.
+	// HostingLevel adds features for hosted control planes: in-place restore of a keyspace, revisions that
+	// continue when the name of a deleted keyspace is reused, and KeyspaceSettings.HistorySeconds.
 	HostingLevel Level = 6
-	// RetiringLevel brings deleted keyspaces that can come back.
+	// SoftDeleteLevel adds soft-deleted keyspaces.
 	RetiringLevel Level = 7
-	// LargeDeletesLevel brings deletes whose rows are written in steps, and their notes, see package mvcc.
+	// LargeDeletesLevel adds range deletes whose tombstones are written in the background; see package mvcc.
 	LargeDeletesLevel Level = 8
-	// LargeLeasesLevel brings such deletes for the keys of a lease.
+	// LargeLeasesLevel extends large deletes to the keys of a revoked lease.
 	LargeLeasesLevel Level = 9
-	// NewestLevel is the highest that this version knows.
+	// NewestLevel is the highest feature level that this version supports.
 	NewestLevel = LargeLeasesLevel
 )
 
 var (
-	// ErrMembersChanged: the cluster has other members than those that were asked whether
-	// they know the new level. Ask again.
-	ErrMembersChanged = errors.New("state: the members have changed meanwhile")
-	// ErrNotUpgraded is wrapped by an error that names the members which keep the cluster
-	// from a newer level.
+	// ErrMembersChanged means that the membership changed after the members were asked whether they support
+	// the new feature level. The caller should ask again.
+	ErrMembersChanged = errors.New("state: the cluster membership changed while the feature level was being raised")
+	// ErrNotUpgraded is wrapped by an error that lists the members which do not support a newer feature
+	// level.
 	ErrNotUpgraded = errors.New("not all members have been upgraded")
-	// ErrNewerLevel: the state is of a newer version.
-	ErrNewerLevel = errors.New("the cluster uses features that this version does not know")
+	// ErrNewerLevel means that the stored state has a feature level that this version does not support.
+	ErrNewerLevel = errors.New("the cluster uses features that this version does not support")
 )
 
-// MemberLevel is what a member says about the levels that it knows.
+// MemberLevel is a member's report of the feature levels that it supports.
 type MemberLevel struct {
 	Member Member
-	// Version is the member's version of MetaStore; empty if the member does not tell it.
+	// Version is the member's MetaStore version, or empty if the member does not report it.
 	Version string
-	// Level is the newest level that the member knows. It is 0 if the member did not
-	// answer; Err says why.
+	// Level is the highest feature level that the member supports. It is 0 if the member did not respond; Err
+	// gives the reason.
 	Level Level
-	// Initial is the highest level that the member accepts without an explicit upgrade; 0 stands
-	// for FirstLevel.
+	// Initial is the highest feature level that the member accepts without an explicit upgrade. 0 means
+	// FirstLevel.
 	Initial Level
 	Err     error
 }
 
-// RaiseLevel is the command that brings the cluster to a level. members are all that were
-// asked whether they know it. Its body is the level (uvarint), a uvarint count, and that
-// many IDs of 8 bytes, big endian, in ascending order.
+// RaiseLevel returns the command that raises the cluster's feature level. members lists the members that
+// confirmed support for it. The body is the level (uvarint), a uvarint count, and that many member IDs (8
+// bytes each, big endian) in ascending order.
 func RaiseLevel(to Level, members []uint64) Command {
 	b := binary.AppendUvarint(nil, uint64(to))
 	b = binary.AppendUvarint(b, uint64(len(members)))
@@ -103,8 +103,8 @@ func (a *applier) raiseLevel(body []byte) (proto.Message, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrMalformed, err)
 	}
-	if to > NewestLevel { // this member never said that it knows the level
-		return nil, fmt.Errorf("level %d where %d is the newest: %w", to, NewestLevel, ErrUnknownCommand)
+	if to > NewestLevel { // this member never confirmed support for the level
+		return nil, fmt.Errorf("feature level %d is above the supported maximum %d: %w", to, NewestLevel, ErrUnknownCommand)
 	}
 	if !slices.EqualFunc(a.cluster.members, members, func(m Member, id uint64) bool { return m.ID == id }) {
 		return nil, ErrMembersChanged
@@ -120,8 +120,8 @@ func putLevel(b *engine.Batch, prefix engine.Prefix, l Level) {
 	b.Put(engine.Meta, rowKey(prefix, rowLevel), binary.BigEndian.AppendUint32([]byte{rowVersion}, uint32(l)))
 }
 
-// checkLevel comes before all other rows are read, since this version does not know the
-// rows of a newer level.
+// checkLevel fails if the stored feature level is newer than NewestLevel. It runs before any other row is
+// read, because rows of a newer level would look like corruption.
 func checkLevel(r engine.Reader, prefix engine.Prefix) error {
 	v, ok, err := r.Get(engine.Meta, rowKey(prefix, rowLevel))
 	if err != nil || !ok {
@@ -130,7 +130,7 @@ func checkLevel(r engine.Reader, prefix engine.Prefix) error {
 	d := decoder{b: v}
 	d.version(rowVersion)
 	if l := Level(d.uint32()); d.err == nil && l > NewestLevel {
-		return fmt.Errorf("%w (it is at level %d, %d is the newest here)", ErrNewerLevel, l, NewestLevel)
+		return fmt.Errorf("%w (the cluster is at feature level %d, this version supports up to %d)", ErrNewerLevel, l, NewestLevel)
 	}
-	return nil // load tells what is wrong with the row
+	return nil // load reports a malformed row
 }

@@ -15,89 +15,91 @@ import (
 	"metastore.io/metastore/server/store/lease"
 )
 
-// Options say what a machine works on.
+// Options configures a Machine.
 type Options struct {
 	Engine engine.Engine
 	Group  GroupID
-	// Tokens are this member's simple tokens, which outlive a machine that a
-	// snapshot replaces. When nil, some are made with etcd's time to live.
+	// Tokens holds this member's simple tokens, which survive the replacement of a machine by a Raft
+	// snapshot. If it is nil, Open creates an empty set with etcd's default TTL.
 	Tokens *auth.Tokens
-	// Home is the machine of the first group, which knows the members' names and URLs and the
-	// version and level of the cluster. It is nil in the first group itself.
+	// FirstGroupMachine returns the machine of the first Raft group, which stores member names and URLs, the
+	// cluster version and the feature level. It is nil for the first group itself.
 	Home func() *Machine
-	// Leases is told what happens to leases; it may be nil.
+	// Leases is notified of lease grants, renewals and revocations. It may be nil.
 	Leases lease.Observer
-	// Image is what WriteImage wrote, maybe for an earlier state; nil for none. Only Open reads
-	// it. OnImage, if it is set, is told why the image was of no use, or nil if it was used.
+	// Checkpoint is an optional index checkpoint from WriteCheckpoint, possibly of an earlier state. Only
+	// Open reads it. If OnCheckpoint is set, Open calls it with the reason why the checkpoint is unusable, or
+	// with nil if it was used.
 	Image   io.Reader
 	OnImage func(error)
-	// MaxAnswersBytes is about how much the commands of one batch read for their answers. Result.Unread
-	// has the rest. The default is maxAnswersBytes.
+	// ReadBudgetBytes is approximately how much the commands of one batch may read for their responses.
+	// Further reads are returned in Result.Deferred. The default is defaultReadBudgetBytes.
 	MaxAnswersBytes int
-	// MaxDeletedKeys is about how many keys a batch deletes with their rows, in the ranges and leases of
-	// one keyspace. Step writes the rows of further deletes. No answer depends on it. The default is
-	// maxDeletedKeys.
+	// MaxDeletedKeys is approximately how many tombstones one batch writes for the range deletes and lease
+	// revocations of a keyspace. Step writes the tombstones of further deletes. Responses do not depend on
+	// this limit. The default is maxDeletedKeys.
 	MaxDeletedKeys int
 }
 
-// Swept counts the finished compactions and the rows that were removed.
+// SweepStats counts finished compactions and the rows that they removed.
 type Swept struct {
 	Sweeps, Rows uint64
 }
 
-// Machine is the state machine of one group. Apply, Step and Bootstrap belong
-// to one goroutine; everything else may run concurrently with it and sees
+// Machine is the state machine of one Raft group. Apply, Step and Bootstrap must be called from one
+// goroutine, the apply goroutine. Unless noted otherwise, the other methods may run concurrently and see the
 // published state.
 type Machine struct {
 	// Keyspace is the default keyspace.
 	*Keyspace
 	o Options
 
-	// defragmenting is held during a call of the engine's Defragment.
+	// defragmenting serializes calls of Defragment.
 	defragmenting sync.Mutex
 	sweeping      sweeping
-	// catalog has the other keyspaces for readers.
+	// catalog is the readers' view of the non-default keyspaces.
 	catalog     catalog
 	displacedAt atomic.Uint64
-	// lowestRev is LowestRev. It never changes.
+	// lowestRev is the immutable value of LowestRev.
 	lowestRev int64
-	// catalogAt and newest are what CatalogAt and Deleted need.
+	// catalogIndex is the value of CatalogIndex. publishedLastID is the readers' copy of lastID.
 	catalogAt atomic.Uint64
 	newest    atomic.Uint32
-	// isPurging is what Purging returns.
+	// isPurging is set while purgeQueue is not empty.
 	isPurging atomic.Bool
 
-	// The goroutine of Apply owns the rest. byID has the other keyspaces, and filling the
-	// ones among them that are being filled. retired has deleted ones that can come back. lastID is
-	// the newest ID that was given.
+	// The apply goroutine owns all remaining fields.
+	//
+	// byID holds the non-default keyspaces, importing those of them with an import in progress, and
+	// softDeleted those that can be undeleted. lastID is the last allocated keyspace ID.
 	byID    map[KeyspaceID]*Keyspace
 	retired map[KeyspaceID]*Keyspace
 	filling map[KeyspaceID]*filling
 	lastID  KeyspaceID
-	// gone has deleted keyspaces that still have rows, and purging is the progress with the
-	// first of them. unsettled has the keyspaces of byID whose compactions or large deletes are
-	// not finished; swept counts what the compactions have removed.
+	// purgeQueue lists the deleted keyspaces that still have rows, and purging is the progress on the first
+	// of them. workQueue lists the keyspaces of byID with unfinished compactions or large deletes. sweepStats
+	// sums up their compactions.
 	gone      []KeyspaceID
 	purging   purge
 	unsettled []*Keyspace
 	swept     Swept
 
-	// batch, step and applier are reused by Apply.
+	// batch, batchState and applier are reused by each Apply call.
 	batch   *engine.Batch
 	step    step
 	applier applier
-	// failed is set when the engine failed after something was staged in memory: nothing
-	// may be applied on top of that.
+	// failed is the engine error that interrupted a batch. The in-memory state may be partly updated, so
+	// nothing more may be applied.
 	failed error
-	// skipPrevValues tells for which keyspaces the next events are made without previous
-	// values; nil: for none.
+	// skipPrevValues reports whether a keyspace's events may omit previous values. If it is nil, no
+	// keyspace's may.
 	skipPrevValues func(KeyspaceID) bool
-	// imaged: see Imaged.
+	// checkpointIndex is the value of CheckpointIndex.
 	imaged uint64
 }
 
-// Open reads the state of a group from its engine. An empty engine gives a
-// machine with applied index 0 and no members.
+// Open loads the state of a Raft group from its engine. An empty engine yields a machine with applied index 0
+// and no members.
 func Open(o Options) (*Machine, error) {
 	s, err := load(o.Engine, o.Group.Prefix())
 	if err != nil {
@@ -131,7 +133,7 @@ func Open(o Options) (*Machine, error) {
 	return m, m.openCatalog(&s.catalog)
 }
 
-// openCatalog opens the other keyspaces.
+// openCatalog opens the non-default keyspaces.
 func (m *Machine) openCatalog(rows *catalogRows) error {
 	m.byID, m.filling, m.catalog.names = map[KeyspaceID]*Keyspace{}, map[KeyspaceID]*filling{}, map[string]*Keyspace{}
 	m.catalog.ids, m.catalog.origins = map[KeyspaceID]*Keyspace{}, map[KeyspaceID]*Keyspace{}
@@ -147,7 +149,7 @@ func (m *Machine) openCatalog(rows *catalogRows) error {
 	for _, i := range rows.infos {
 		k, err := m.openOther(i)
 		if err != nil {
-			return fmt.Errorf("open the keyspace %q: %w", i.Name, err)
+			return fmt.Errorf("open keyspace %q: %w", i.Name, err)
 		}
 		if i.DeletedAt != 0 {
 			k.gone.Store(true)
@@ -161,15 +163,15 @@ func (m *Machine) openCatalog(rows *catalogRows) error {
 	return nil
 }
 
-// publishCatalog shows created and deleted keyspaces to readers.
+// publishCatalog makes the batch's catalog changes visible to readers.
 func (m *Machine) publishCatalog(s *step) {
 	if len(s.created)+len(s.deleted)+len(s.retired)+len(s.purged) == 0 {
 		return
 	}
 	m.catalogAt.Store(s.index)
 	for _, k := range s.created {
-		// Do not show a keyspace that this batch has brought back and deleted again. A reader could
-		// send PlaceKeyspace with the index of the deletion, and the group would accept that.
+		// Do not publish a keyspace that this batch undeleted and then deleted again. A reader could propose
+		// PlaceKeyspace with the index of the deletion, and the keyspace's group would accept it.
 		if k.backAt == 0 || m.byID[k.id] == k {
 			m.catalog.put(k)
 		}
@@ -187,8 +189,8 @@ func (m *Machine) publishCatalog(s *step) {
 	m.newest.Store(uint32(m.lastID))
 }
 
-// Bootstrap writes the first state of a new cluster to an empty engine and
-// makes it durable: the members, and First as the applied entry.
+// Bootstrap durably writes the initial state of a new cluster to an empty engine: the members, and
+// BootstrapEntry as the applied entry.
 func (m *Machine) Bootstrap(clusterID uint64, members []Member) error {
 	if m.published.Load().index != 0 {
 		return ErrNotEmpty
@@ -201,18 +203,19 @@ func (m *Machine) Bootstrap(clusterID uint64, members []Member) error {
 	return nil
 }
 
-// SkipPrevValues says for which keyspaces the events of the next entries may come without
-// previous values, which saves reading them. Call it on Apply's goroutine.
+// SkipPrevValues selects the keyspaces whose events may omit previous values, which saves reading them. It
+// must be called on the apply goroutine.
 func (m *Machine) SkipPrevValues(skip func(KeyspaceID) bool) { m.skipPrevValues = skip }
 
-// Options are what the machine was opened with.
+// Options returns the options that the machine was opened with.
 func (m *Machine) Options() Options { return m.o }
 
-// FlushCostBytes estimates what Flush writes beyond the batches since the last.
+// FlushCostBytes estimates how much Flush would write in addition to the batches applied since the last
+// flush.
 func (m *Machine) FlushCostBytes() int64 { return m.engine.FlushCostBytes() }
 
-// Flush makes the applied state durable up to the index that it returns. Apply
-// may go on meanwhile. Invariant 4: the log must keep everything after it.
+// Flush makes the state durable up to the index that it returns. It may run concurrently with Apply. The WAL
+// must keep all later entries (invariant 4 in ARCHITECTURE.md).
 func (m *Machine) Flush() (durableIndex uint64, err error) {
 	index, _ := m.Applied()
 	if err := m.engine.Flush(); err != nil {
@@ -221,7 +224,7 @@ func (m *Machine) Flush() (durableIndex uint64, err error) {
 	return index, nil
 }
 
-// Close closes the engine. Nothing else may run.
+// Close closes the engine. It must not run concurrently with any other method.
 func (m *Machine) Close() error {
 	if err := m.engine.Close(); err != nil && !errors.Is(err, engine.ErrClosed) {
 		return fmt.Errorf("close engine: %w", err)

@@ -6,35 +6,35 @@ import (
 	"slices"
 )
 
-// MaxLearners is how many learners a cluster may have at a time by default, as in etcd.
+// MaxLearners is the default limit on the number of learners, as in etcd.
 const MaxLearners = 1
 
 // Member is one member of the cluster.
 type Member struct {
 	ID         uint64
-	Name       string // empty until the member published itself
+	Name       string // empty until the member has published its attributes
 	PeerURLs   []string
 	ClientURLs []string
 	Learner    bool
 }
 
-// Clone returns a copy that shares nothing with m.
+// Clone returns a deep copy of m.
 func (m Member) Clone() Member {
 	m.PeerURLs = slices.Clone(m.PeerURLs)
 	m.ClientURLs = slices.Clone(m.ClientURLs)
 	return m
 }
 
-// MemberChangeKind says what a membership change does. The numbers are part of
-// the log's format.
+// MemberChangeKind is the type of a membership change. The values are stored in the Raft log and must not
+// change.
 type MemberChangeKind uint8
 
 const (
 	AddVoter   MemberChangeKind = 1
 	AddLearner MemberChangeKind = 2
-	// Promote makes a learner a voter. Only Member.ID counts.
+	// Promote turns a learner into a voter. Only Member.ID is used.
 	Promote MemberChangeKind = 3
-	// Remove removes a member for ever. Only Member.ID counts.
+	// Remove removes a member permanently. Only Member.ID is used.
 	Remove MemberChangeKind = 4
 )
 
@@ -52,18 +52,16 @@ func (k MemberChangeKind) String() string {
 	return fmt.Sprintf("member change %d", uint8(k))
 }
 
-// MemberChange is one change of the membership. It travels in the context of a
-// raft configuration change.
+// MemberChange is a membership change. It is carried in the context of a Raft configuration change.
 type MemberChange struct {
 	Kind   MemberChangeKind
 	Member Member
-	// MaxLearners is how many learners the cluster may have after an AddLearner, as its
-	// proposer was configured. 0 stands for the constant MaxLearners, and a negative
-	// number allows none.
+	// MaxLearners is the proposer's configured limit on learners, which an AddLearner must not exceed. 0
+	// means the constant MaxLearners, and a negative value allows no learners.
 	MaxLearners int32
 }
 
-// mayAddLearner tells whether another learner is allowed if there are so many.
+// mayAddLearner reports whether the limit allows one more learner.
 func (c MemberChange) mayAddLearner(learners int) bool {
 	if c.MaxLearners == 0 {
 		return learners < MaxLearners
@@ -71,31 +69,30 @@ func (c MemberChange) mayAddLearner(learners int) bool {
 	return learners < int(c.MaxLearners)
 }
 
-// ConfState is the membership as raft needs it; both lists are sorted.
+// ConfState is the Raft configuration. Both lists are sorted.
 type ConfState struct {
 	Voters, Learners []uint64
 }
 
-// Clone returns a copy that shares nothing with c.
+// Clone returns a deep copy of c.
 func (c ConfState) Clone() ConfState {
 	return ConfState{Voters: slices.Clone(c.Voters), Learners: slices.Clone(c.Learners)}
 }
 
-// changeVersion is the format of a membership change, and limitedVersion the format of
-// a change with a limit of its own:
+// A membership change is encoded as follows:
 //
 //	+---------+--------+-----------------+-------------+
 //	| version | kind   | member          | limit       |
 //	| 1 byte  | 1 byte | see appendMember| 4 B, BE     |
 //	+---------+--------+-----------------+-------------+
 //
-// The limit is MaxLearners in two's complement; version 1 is without it.
+// The limit is MaxLearners in two's complement. Only version 2 has it.
 const (
 	changeVersion  = 1
 	limitedVersion = 2
 )
 
-// Encode encodes a change for the log.
+// Encode encodes the change for the Raft log.
 func (c MemberChange) Encode() []byte {
 	if c.MaxLearners == 0 {
 		return appendMember([]byte{changeVersion, byte(c.Kind)}, c.Member)
@@ -120,7 +117,7 @@ func DecodeMemberChange(data []byte) (MemberChange, error) {
 	c.Member = d.member()
 	if limited {
 		if c.MaxLearners = int32(d.uint32()); d.err == nil && c.MaxLearners == 0 {
-			d.fail("a limit of 0 has no place")
+			d.fail("format version 2 requires a nonzero learner limit")
 		}
 	}
 	if err := d.end(); err != nil {

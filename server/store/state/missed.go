@@ -10,12 +10,13 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// When one member goes on alone, it may have newer entries of another group than of the first one. Then the
-// other group has keyspaces that the first one has never heard of, and notes later indexes of the first group
-// than there are. No other member can explain them any more.
+// When a new cluster is forced from one member, that member's other Raft groups may be ahead of its first
+// group. They may then hold keyspaces that are missing from the first group's catalog, and refer to
+// first-group indexes that do not exist. No other member can supply the missing entries, so this file
+// reconciles the groups locally.
 
-// Missed returns the keyspaces of another group that the first group, which is m, has not heard of. Imports that
-// have not ended are left out.
+// MissedKeyspaces returns the keyspaces of another Raft group that are missing from the catalog of m, the
+// first group. It omits unfinished imports.
 func (m *Machine) Missed(in *Machine) (missed []*Keyspace) {
 	for _, k := range slices.Concat(in.Keyspaces(), in.Retired()) {
 		if k.id > m.lastID && m.retired[k.id] == nil && !k.Info().Filling {
@@ -25,10 +26,10 @@ func (m *Machine) Missed(in *Machine) (missed []*Keyspace) {
 	return missed
 }
 
-// MissedRevivals returns the deleted keyspaces of the first group, which is m, that another group has brought back
-// since. Some of them may have been deleted again.
+// MissedUndeletes returns the keyspaces that are soft-deleted in m, the first group, but that another Raft
+// group has since undeleted. Some of them may have been deleted again.
 func (m *Machine) MissedRevivals(in *Machine) (missed []*Keyspace) {
-	if at, _ := m.Applied(); in.DisplacedAt() <= at { // the other group is not ahead, and may lack a deletion
+	if at, _ := m.Applied(); in.DisplacedAt() <= at { // the other group is not ahead, so it may just have missed the deletion
 		return nil
 	}
 	for _, k := range m.Retired() {
@@ -40,10 +41,12 @@ func (m *Machine) MissedRevivals(in *Machine) (missed []*Keyspace) {
 	return missed
 }
 
-// GoOnWith makes the first group, which is m, fit the other groups. The keyspaces that it has missed count as
-// deleted today: they can come back, and nobody else gets their IDs. The same holds if it has missed that a
-// deleted keyspace came back. The level has to be RetiringLevel or higher.
-// A crash on the way does no harm if the next start calls GoOnWith again. Nothing else may run.
+// ReconcileGroups makes m, the first group, consistent with the other Raft groups after forcing a new
+// cluster. Keyspaces whose creation or undeletion m missed become soft-deleted as of now, so they can be
+// undeleted and their IDs are not reused. The feature level must be at least SoftDeleteLevel.
+//
+// A crash in between is harmless if the next start calls ReconcileGroups again. It must not run concurrently
+// with any other method.
 func (m *Machine) GoOnWith(others []*Machine, now time.Time) error {
 	for _, o := range others {
 		for _, k := range m.MissedRevivals(o) {
@@ -53,17 +56,17 @@ func (m *Machine) GoOnWith(others []*Machine, now time.Time) error {
 		}
 	}
 	if err := m.applyMissed(m.missedOpenings(others)); err != nil {
-		return fmt.Errorf("open a keyspace that is complete in its group: %w", err)
+		return fmt.Errorf("open a keyspace whose import is complete in its Raft group: %w", err)
 	}
 	if err := m.applyMissed(m.missedDeletions(others)); err != nil {
-		return fmt.Errorf("delete a keyspace that its group has deleted: %w", err)
+		return fmt.Errorf("delete a keyspace that its Raft group has already deleted: %w", err)
 	}
 	retirements, err := m.retireMissed(others, now)
 	if err == nil {
 		err = m.applyMissed(retirements)
 	}
 	if err != nil {
-		return fmt.Errorf("keep a keyspace that the first group has missed: %w", err)
+		return fmt.Errorf("soft-delete a keyspace that is missing from the first Raft group: %w", err)
 	}
 	last := m.lastID
 	for _, o := range others {
@@ -81,21 +84,22 @@ func (m *Machine) GoOnWith(others []*Machine, now time.Time) error {
 	return nil
 }
 
-// redateDeletion gives a deleted keyspace the whole time to come back again. No command does this, and the keyspace
-// cannot come back for a moment instead: another one may have its name.
+// restartRetention restarts the retention period of a soft-deleted keyspace. It writes the catalog row
+// directly: no command does this, and undeleting and deleting again would fail if another keyspace has taken
+// the name.
 func (m *Machine) redateDeletion(k *Keyspace, now time.Time) error {
 	i := *k.Info()
 	i.DeletedAt = max(i.DeletedAt, now.UnixMilli())
 	b := engine.NewBatch()
 	putKeyspace(b, m.prefix, &i)
 	if err := m.engine.Apply(b); err != nil {
-		return fmt.Errorf("keep the deleted keyspace %q for longer: %w", i.Name, err)
+		return fmt.Errorf("extend the retention of soft-deleted keyspace %q: %w", i.Name, err)
 	}
 	k.info.Store(&i)
 	return nil
 }
 
-// applyMissed applies commands as if the first group had agreed on them.
+// applyLocally applies commands as if the first group had committed them.
 func (m *Machine) applyMissed(commands []Command) error {
 	if len(commands) == 0 {
 		return nil
@@ -116,9 +120,9 @@ func (m *Machine) applyMissed(commands []Command) error {
 	return nil
 }
 
-// missedOpenings are the commands that end imports and moves whose last step the first group has missed. Without
-// them, it would give up the new keyspace, which may be the only copy by now. A keyspace is complete once its own
-// group has opened it.
+// missedImportCompletions returns the commands that finish imports and moves whose last step the first group
+// missed. Without them, the first group would abort the new keyspace, which may be the only copy by now. A
+// keyspace is complete once its own group has opened it.
 func (m *Machine) missedOpenings(others []*Machine) (commands []Command) {
 	for _, k := range m.Keyspaces() {
 		i, in := k.Info(), m.groupOf(k, others)
@@ -141,7 +145,8 @@ func (m *Machine) missedOpenings(others []*Machine) (commands []Command) {
 	return commands
 }
 
-// groupOf returns the group that has a keyspace of the first group's catalogue; nil: this member lacks it.
+// groupOf returns the machine of the Raft group that a catalog entry is placed in, or nil if this member does
+// not have that group.
 func (m *Machine) groupOf(k *Keyspace, others []*Machine) *Machine {
 	if k.Info().Group == 0 {
 		return m
@@ -154,25 +159,26 @@ func (m *Machine) groupOf(k *Keyspace, others []*Machine) *Machine {
 	return nil
 }
 
-// wentOnWith tells whether a keyspace of this group was in use again after target was opened in its place. So the
-// move or the restore was given up.
+// sourceResumed reports whether the source keyspace id was used again after target was opened to replace it,
+// which means that the move or restore was aborted.
 func (m *Machine) wentOnWith(id KeyspaceID, target *Keyspace) bool {
 	source := m.FindID(id)
 	switch {
 	case source == nil:
-		return m.FindRetired(id) != nil // else it is deleted, because target has replaced it
+		return m.FindRetired(id) != nil // otherwise it was deleted because target replaced it
 	case source.Info().Frozen == target.id:
 		return false
-	case target.group == m.group: // it was frozen before, in the same log
+	case target.group == m.group: // the freeze came earlier in the same Raft log, so it has been lifted
 		return true
 	}
-	// The target has newer writes if this member has missed the freeze.
+	// If this member merely missed the freeze, the target has the newer writes.
 	return source.kv != nil && source.kv.Rev() > target.kv.Rev()
 }
 
-// missedDeletions are the commands that delete keyspaces whose own group has given them up. It does so only after
-// the first group. The group is still removing their rows, or has none left and has followed a newer first group. The
-// second also holds for a keyspace that was never placed, of which there are no data.
+// missedDeletions returns the commands that delete keyspaces which their own Raft group has already deleted;
+// a group does that only after the first group. Such a group is either still purging the rows, or has none
+// left and has seen a newer state of the first group. The latter also matches a keyspace that was never
+// placed, which has no data.
 func (m *Machine) missedDeletions(others []*Machine) (commands []Command) {
 	at, _ := m.Applied()
 	for _, k := range slices.Concat(m.Keyspaces(), m.Retired()) {
@@ -193,26 +199,28 @@ func (m *Machine) missedDeletions(others []*Machine) (commands []Command) {
 	return commands
 }
 
-// retireMissed takes up the keyspaces that the first group has missed, and returns the commands that retire them.
+// softDeleteMissed adds the missed keyspaces to the first group, and returns the commands that soft-delete
+// them.
 func (m *Machine) retireMissed(others []*Machine, now time.Time) (commands []Command, err error) {
 	var missed []*Keyspace
 	for _, o := range others {
 		missed = append(missed, m.Missed(o)...)
 	}
-	// Of several with one name, the newest is the last one that had it, and may have it again.
+	// Delete in ID order, so that the newest keyspace with a name is its last owner and can be undeleted
+	// under that name.
 	slices.SortFunc(missed, func(a, b *Keyspace) int { return cmp.Compare(a.id, b.id) })
 	for _, k := range missed {
 		here, err := m.openOther(KeyspaceInfo{ID: k.id, Name: k.Info().Name, Group: k.group})
 		if err != nil {
 			return nil, err
 		}
-		m.byID[k.id] = here // readers do not get to know it
+		m.byID[k.id] = here // never published to readers
 		commands = append(commands, RetireKeyspace(k.id, k.kv.Rev(), now))
 	}
 	return commands, nil
 }
 
-// highestID is the highest ID of a keyspace that the group has, or whose rows it has.
+// highestID returns the highest keyspace ID that the group knows or still has rows for.
 func (m *Machine) highestID() (highest KeyspaceID) {
 	for _, k := range slices.Concat(m.Keyspaces(), m.Retired()) {
 		highest = max(highest, k.id)
@@ -223,7 +231,7 @@ func (m *Machine) highestID() (highest KeyspaceID) {
 	return highest
 }
 
-// skipIDs makes last the newest ID that was given.
+// skipIDs marks all keyspace IDs up to last as allocated.
 func (m *Machine) skipIDs(last KeyspaceID) error {
 	if last == m.lastID {
 		return nil
@@ -231,14 +239,14 @@ func (m *Machine) skipIDs(last KeyspaceID) error {
 	b := engine.NewBatch()
 	putKeyspaceLast(b, m.prefix, last)
 	if err := m.engine.Apply(b); err != nil {
-		return fmt.Errorf("skip the IDs of other groups: %w", err)
+		return fmt.Errorf("reserve the keyspace IDs used by other Raft groups: %w", err)
 	}
 	m.lastID = last
 	m.newest.Store(uint32(last))
 	return nil
 }
 
-// followFrom makes the group accept placements of the first group again, which has gone back to an index.
+// lowerPlacementFence makes the group accept placements again after the first group has fallen back to index.
 func (m *Machine) followFrom(index uint64) error {
 	if m.displacedAt.Load() <= index {
 		return nil
@@ -246,7 +254,7 @@ func (m *Machine) followFrom(index uint64) error {
 	b := engine.NewBatch()
 	putDisplacedAt(b, m.prefix, index)
 	if err := m.engine.Apply(b); err != nil {
-		return fmt.Errorf("follow the first group from index %d: %w", index, err)
+		return fmt.Errorf("reset the placement fence to index %d of the first Raft group: %w", index, err)
 	}
 	m.displacedAt.Store(index)
 	return nil

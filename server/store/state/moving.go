@@ -13,39 +13,39 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// A keyspace moves to another group by a copy, its target, which has an ID of its own:
+// A keyspace moves to another Raft group by being copied into a target keyspace with a new ID:
 //
-//	MoveKeyspace      in the first group: makes the target, which nobody can use yet
-//	FillKeyspace      in the target's group, while the source is in use
-//	FreezeKeyspace    in the source's group: nobody can write to the source any more
-//	FillKeyspace      with what is left
-//	OpenKeyspace      in the target's group
-//	SwitchKeyspace    in the first group: the target gets the name, the source is deleted
+//	MoveKeyspace      first group:  creates the target, which is not usable yet
+//	ImportRows        target group: copies rows while the source stays in use
+//	FreezeKeyspace    source group: the source stops accepting writes
+//	ImportRows        target group: copies the remaining rows
+//	FinishImport      target group: opens the target
+//	SwitchKeyspace    first group:  the target takes over the name, and the source is deleted
 //
-// Before the last step, AbandonKeyspace gives up the target. The leader of the source's group
-// then ends the freeze, because it sees that the target was deleted.
+// Until the last step, AbortImport can delete the target. The leader of the source group then notices the
+// deletion and unfreezes the source.
 
-// MoveKeyspace is the command that makes the target for a keyspace. Its body is the keyspace and
-// the group, 4 bytes each, big endian.
+// MoveKeyspace returns the command that creates the target of a keyspace move. The body is the keyspace ID
+// and the target group ID, 4 bytes each, big endian.
 func MoveKeyspace(id KeyspaceID, to GroupID) Command {
 	return Command{Kind: KindKeyspaceMove, Body: appendID(appendID(nil, id), to)}
 }
 
-// SwitchKeyspace is the command that puts the target in place of its source. Its body is the ID
-// (4 bytes, big endian) and KeyspaceInfo.TermBase (8 bytes).
+// SwitchKeyspace returns the command that replaces a source keyspace with its target. The body is the
+// target's ID (4 bytes) and KeyspaceInfo.TermBase (8 bytes), both big endian.
 func SwitchKeyspace(target KeyspaceID, termBase uint64) Command {
 	return Command{Kind: KindKeyspaceSwitch, Body: binary.BigEndian.AppendUint64(appendID(nil, target), termBase)}
 }
 
-// termSlack is more than the number of elections while a keyspace changes its place.
+// termSlack exceeds the number of elections that can plausibly happen during a switch.
 const termSlack = 100
 
-// TermBase returns KeyspaceInfo.TermBase for a new place. Clients may have seen terms up to seen, and the group there
-// has the term now.
+// TermBase returns the KeyspaceInfo.TermBase for a target keyspace, given the highest term that clients may
+// have seen and the current term of the target group.
 func TermBase(seen, now uint64) uint64 { return max(seen+termSlack, now) - now }
 
-// FreezeKeyspace is the command that makes a keyspace refuse commands while it moves to target,
-// or accept them again. Its body is both IDs (4 bytes each, big endian), and 1 or 0.
+// FreezeKeyspace returns the command that freezes a keyspace for a move to target, or unfreezes it. The body
+// is both IDs (4 bytes each, big endian) and one byte: 1 to freeze, 0 to unfreeze.
 func FreezeKeyspace(id, target KeyspaceID, on bool) Command {
 	b := append(appendID(appendID(nil, id), target), 0)
 	if on {
@@ -54,13 +54,13 @@ func FreezeKeyspace(id, target KeyspaceID, on bool) Command {
 	return Command{Kind: KindKeyspaceFreeze, Body: b}
 }
 
-// AbandonKeyspace is the command that deletes a keyspace which is still being filled. Members
-// propose it by themselves. Its body is the ID (4 bytes, big endian).
+// AbortImport returns the command that deletes a keyspace whose import, move or restore has not finished.
+// Members propose it on their own. The body is the ID (4 bytes, big endian).
 func AbandonKeyspace(id KeyspaceID) Command {
 	return Command{Kind: KindKeyspaceAbandon, Body: appendID(nil, id)}
 }
 
-// Target returns the keyspace that is to replace source, nil if there is none.
+// Target returns the keyspace that is going to replace source, or nil.
 func (m *Machine) Target(source KeyspaceID) *Keyspace {
 	for _, k := range m.Keyspaces() {
 		if k.Info().From == source && k.id != source {
@@ -70,15 +70,15 @@ func (m *Machine) Target(source KeyspaceID) *Keyspace {
 	return nil
 }
 
-// Current returns the keyspace that clients know by the ID origin, nil if there is none. It had
-// this ID before it moved for the first time.
+// FindByOrigin returns the keyspace whose ID before its first move was origin, or nil. Clients know a
+// keyspace by that ID.
 func (m *Machine) Current(origin KeyspaceID) *Keyspace {
 	m.catalog.mu.RLock()
 	defer m.catalog.mu.RUnlock()
 	return m.catalog.current(origin)
 }
 
-// current is Machine.Current. The caller holds mu.
+// findByOrigin implements Machine.FindByOrigin. The caller must hold mu.
 func (c *catalog) current(origin KeyspaceID) *Keyspace {
 	if k := c.origins[origin]; k != nil {
 		return k
@@ -89,8 +89,8 @@ func (c *catalog) current(origin KeyspaceID) *Keyspace {
 	return nil
 }
 
-// HasKeys tells whether this group has the keys of the keyspace, even if they are only left over
-// from before a move.
+// HasKeys reports whether this Raft group has a key store for the keyspace, even one that is only left over
+// from a move.
 func (k *Keyspace) HasKeys() bool { return k.kv != nil }
 
 func (a *applier) moveKeyspace(body []byte) (proto.Message, error) {
@@ -120,7 +120,7 @@ func (a *applier) moveKeyspace(body []byte) (proto.Message, error) {
 	return a.addTarget(source, to)
 }
 
-// addTarget makes the keyspace that is to replace source.
+// addTarget creates the keyspace that is going to replace source.
 func (a *applier) addTarget(source *Keyspace, in GroupID) (proto.Message, error) {
 	from := source.Info()
 	if err := a.addKeyspace(&KeyspaceInfo{Name: from.Name, Settings: from.Settings, Filling: true, Group: in, From: source.id}); err != nil {
@@ -129,7 +129,7 @@ func (a *applier) addTarget(source *Keyspace, in GroupID) (proto.Message, error)
 	return &pb.StatusResponse{Header: a.header()}, nil
 }
 
-// targetOf is Machine.Target, also for one that readers do not know of yet.
+// targetOf is like Machine.Target, but also finds a target created by the current batch.
 func (a *applier) targetOf(source KeyspaceID) *Keyspace {
 	for _, k := range a.m.byID {
 		if k.Info().From == source {
@@ -160,13 +160,13 @@ func (a *applier) switchKeyspace(body []byte) (proto.Message, error) {
 	}
 	k.info.Store(&i)
 	putKeyspace(a.batch, a.prefix, &i)
-	a.created = append(a.created, k) // readers find it by its name now
+	a.created = append(a.created, k) // publishes the target under its name
 	if was.Group != 0 {
 		a.dropKeyspace(source)
-	} else { // its rows stay until all members can have heard of this
+	} else { // keep the source's rows until all members can have learned of the switch
 		gone := *was
 		gone.From = source.id
-		a.m.catalog.put(k) // so that Current always finds one of the two
+		a.m.catalog.put(k) // so that FindByOrigin always finds the source or the target
 		source.info.Store(&gone)
 		putKeyspace(a.batch, a.prefix, &gone)
 	}
@@ -190,7 +190,7 @@ func (a *applier) freezeKeyspace(body []byte) (proto.Message, error) {
 		i.Frozen = target
 	}
 	k.info.Store(&i)
-	a.m.catalog.changes.Add(1) // the leader may have to end the freeze
+	a.m.catalog.changes.Add(1) // the leader may have to unfreeze the keyspace
 	putKeyspace(a.batch, a.prefix, &i)
 	return &pb.StatusResponse{Header: a.header()}, nil
 }
@@ -208,23 +208,24 @@ func (a *applier) abandonKeyspace(body []byte) (proto.Message, error) {
 	return &pb.StatusResponse{Header: a.header()}, nil
 }
 
-// Hold keeps compactions on this member from removing rows until release is called.
+// PauseCompaction stops compactions on this member from removing the keyspace's rows until release is called.
 func (k *Keyspace) Hold() (release func()) {
 	k.held.Add(1)
 	return func() { k.held.Add(-1) }
 }
 
-// CopyRevisions passes on the rows of all revisions after the given one, in parts of about
-// partBytes, and returns the newest revision. Several calls give all rows of a keyspace that is
-// in use, if Hold came before the first one. The rows are valid only during the call of put.
-// If the error is mvcc.ErrDeleting, nothing was passed on, see RetryWhileDeleting.
+// CopyRevisions passes the rows of all revisions newer than after to put, in chunks of about chunkBytes, and
+// returns the latest revision. Repeated calls copy all rows of a keyspace that is in use, provided that
+// PauseCompaction was called first. The rows are valid only during the call to put.
+//
+// If the error is mvcc.ErrDeletePending, put was not called; see RetryWhileDeleting.
 func (k *Keyspace) CopyRevisions(after int64, partBytes int, put func(Filling) error) (last int64, err error) {
 	last = k.kv.Rev()
 	view, err := k.engine.Snapshot()
 	if err != nil {
 		return after, err
 	}
-	defer func() { _ = view.Close() }() // it was only read from
+	defer func() { _ = view.Close() }() // read-only, so the error does not matter
 	if err := mvcc.CheckDeletesWritten(view, k.prefix); err != nil {
 		return after, err
 	}
@@ -236,19 +237,19 @@ func (k *Keyspace) CopyRevisions(after int64, partBytes int, put func(Filling) e
 	return last, err
 }
 
-// CopyOthers passes on the rest of a frozen keyspace for a keyspace with another ID: its leases,
-// users, alarms and its compaction.
+// CopyMeta passes the leases, users, alarms and compaction state of a frozen keyspace to put, with their keys
+// rewritten for the target keyspace.
 func (k *Keyspace) CopyOthers(target KeyspaceID, partBytes int, put func(Filling) error) error {
 	view, err := k.engine.Snapshot()
 	if err != nil {
 		return err
 	}
-	defer func() { _ = view.Close() }() // it was only read from
+	defer func() { _ = view.Close() }() // read-only, so the error does not matter
 	compacted, err := mvcc.ReadCompaction(view, k.prefix)
 	if err != nil {
 		return err
 	}
-	compacted.Finished = -1 // the copy has rows that are gone here
+	compacted.Finished = -1 // the copy may still have rows that were compacted away here
 	b, p := engine.NewBatch(), parts{size: partBytes, put: put}
 	compacted.Stage(b, prefixOf(k.group, target))
 	if p.now.Others, err = FillBatch(b); err != nil {
@@ -267,7 +268,7 @@ func (k *Keyspace) CopyOthers(target KeyspaceID, partBytes int, put func(Filling
 	return p.flush()
 }
 
-// parts gathers rows.
+// chunker groups rows into ImportChunks of limited size.
 type parts struct {
 	size, bytes int
 	now         Filling

@@ -10,14 +10,15 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// The first group says in which group a keyspace is. That group then gets PlaceKeyspace, from
-// whoever has created the keyspace or, after a crash, from its leader. Leaders may know an old
-// state of the first group: so both commands name the applied index of that state, and a
-// keyspace that was taken away does not come back.
+// The first group's catalog decides which Raft group a keyspace is placed in. The creator of the keyspace
+// then proposes PlaceKeyspace to that group; after a crash, the group's leader does. A leader may act on a
+// stale view of the first group, so placement commands carry the first group's applied index at which they
+// were decided. The group rejects placements older than its placement fence, so a removed keyspace cannot
+// reappear.
 
-// PlaceKeyspace is the command that makes a keyspace of the first group's catalogue in its
-// group. at is the applied index of the first group where the keyspace was seen. Its body is
-// at (8 bytes, big endian), the ID (4 bytes), flags as in the catalogue's rows, and the name.
+// PlaceKeyspace returns the command that creates a keyspace of the first group's catalog in the Raft group
+// that stores it. at is the first group's applied index at which the entry was read. The body is at (8
+// bytes), the ID (4 bytes), both big endian, the flags as in a catalog row, and the name.
 func PlaceKeyspace(at uint64, i *KeyspaceInfo) Command {
 	b := binary.BigEndian.AppendUint64(nil, at)
 	b = appendID(b, i.ID)
@@ -28,17 +29,17 @@ func PlaceKeyspace(at uint64, i *KeyspaceInfo) Command {
 	return Command{Kind: KindKeyspacePlace, Body: appendString(append(b, flags), i.Name)}
 }
 
-// DisplaceKeyspace is the command that deletes a keyspace which, as the first group says, is
-// no longer in this group. Its body is at and the ID, as for PlaceKeyspace.
+// RemovePlacement returns the command that deletes a keyspace from its Raft group after the first group has
+// deleted it. The body is at and the ID, as for PlaceKeyspace.
 //
-// The group cannot check this, since it does not know the first group's state. So whoever proposes the
-// command has to see that Machine.Deleted is true there, which never changes again.
+// The group cannot verify this, because it does not know the first group's state. The proposer must check
+// that Machine.Deleted is true in the first group; once true, it stays true.
 func DisplaceKeyspace(at uint64, id KeyspaceID) Command {
 	return Command{Kind: KindKeyspaceDisplace, Body: appendID(binary.BigEndian.AppendUint64(nil, at), id)}
 }
 
-// DisplacedAt is the newest applied index of the first group at which a keyspace was taken
-// away or brought back. Placements of an older state are refused.
+// PlacementFence returns the highest applied index of the first group at which a keyspace of this group was
+// removed, soft-deleted or undeleted. Placements based on an older index are rejected.
 func (m *Machine) DisplacedAt() uint64 { return m.displacedAt.Load() }
 
 func putDisplacedAt(b *engine.Batch, prefix engine.Prefix, at uint64) {
@@ -69,7 +70,7 @@ func (a *applier) placeKeyspace(body []byte) (proto.Message, error) {
 		if err := a.bringBack(k, i.Name); err != nil {
 			return nil, err
 		}
-		a.noteDisplaced(at) // so that no old ShelveKeyspace follows
+		a.noteDisplaced(at) // rejects any stale SoftDeletePlacement
 		return &pb.StatusResponse{Header: a.header()}, nil
 	}
 	k, err := a.m.openOther(i)

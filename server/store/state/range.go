@@ -9,24 +9,24 @@ import (
 	"metastore.io/metastore/server/store/txn"
 )
 
-// Range reads the published state, with every option of etcd. Errors:
-// mvcc.ErrCompacted, mvcc.ErrFutureRev, or errors of the engine.
+// Range serves a range request from the published state, with all of etcd's options. It returns
+// mvcc.ErrCompacted, mvcc.ErrFutureRev or an engine error on failure.
 func (k *Keyspace) Range(r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	return k.RangeWithin(r, nil)
 }
 
-// Grow is told how many bytes an answer takes while it is read; its error ends
-// the read.
+// ReserveFunc is called during a read with the number of bytes added to the response. Returning an error
+// aborts the read.
 type Grow func(sizeBytes int) error
 
-// RangeWithin is Range with a limit on the size of the answer, see Grow.
+// RangeWithin is like Range, but lets reserve limit the size of the response.
 func (k *Keyspace) RangeWithin(r *pb.RangeRequest, grow Grow) (*pb.RangeResponse, error) {
 	return txn.Range(current{kv: k.kv, grow: grow}, r)
 }
 
-// RangeMemory is memory for the answer of RangeEncoded. It can be used again once the answer is sent.
+// RangeMemory holds the response of RangeEncoded. It can be reused once the response has been sent.
 type RangeMemory struct {
-	// NowBytes is for callers that must not wait, see mvcc.RangeOptions.
+	// NonBlockingMaxBytes is for callers that must not block; see mvcc.RangeOptions.
 	NowBytes int
 
 	resp   pb.RangeResponse
@@ -34,10 +34,10 @@ type RangeMemory struct {
 	pair   []byte
 }
 
-// RangeEncoded is RangeWithin for an answer that is only sent. If the request allows it, the
-// pairs are not in Kvs but in the message's unknown fields. There they are encoded as they
-// are stored, so that they need not be decoded and encoded again. On the wire, nothing
-// changes. A large answer goes on in more, whose pieces the caller sends behind the message.
+// RangeEncoded is like RangeWithin for a response that will only be sent, not inspected. If the request
+// allows it, the key-value pairs are placed in the message's unknown fields, in their stored encoding,
+// instead of in Kvs. That avoids decoding and re-encoding them, and is identical on the wire. A large
+// response continues in the buffers of more, which the caller must send after the message.
 func (k *Keyspace) RangeEncoded(r *pb.RangeRequest, grow Grow, m *RangeMemory) (resp *pb.RangeResponse, more [][]byte, err error) {
 	if !txn.IsPlainRange(r) {
 		resp, err = txn.Range(current{kv: k.kv, grow: grow, nowBytes: m.NowBytes}, r)
@@ -49,7 +49,7 @@ func (k *Keyspace) RangeEncoded(r *pb.RangeRequest, grow Grow, m *RangeMemory) (
 	if err != nil {
 		return nil, nil, err
 	}
-	if m.NowBytes > 0 && res.Encoded != nil { // only such callers use m again
+	if m.NowBytes > 0 && res.Encoded != nil { // only non-blocking callers reuse m
 		m.pair = res.Encoded
 	}
 	resp, m.header.Revision = &m.resp, res.Rev
@@ -61,13 +61,13 @@ func (k *Keyspace) RangeEncoded(r *pb.RangeRequest, grow Grow, m *RangeMemory) (
 // kvsTag is the tag of RangeResponse.kvs: number << 3 | wire type.
 const kvsTag = 2<<3 | 2
 
-// RangeUncounted is RangeWithin without a valid Count. So a read at an old revision can end
+// RangeWithoutCount is like RangeWithin, but leaves Count undefined. That lets a read at an old revision stop
 // at its limit.
 func (k *Keyspace) RangeUncounted(r *pb.RangeRequest, grow Grow) (*pb.RangeResponse, error) {
 	return txn.Range(current{kv: k.kv, grow: grow, uncounted: true}, r)
 }
 
-// current reads what is published now.
+// publishedReader reads the latest published state.
 type current struct {
 	kv        *mvcc.Store
 	grow      Grow
@@ -80,16 +80,16 @@ func (c current) Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, 
 	return c.kv.Range(key, end, o)
 }
 
-// errNotReadOnly guards against a caller that did not ask txn.IsReadOnly.
-var errNotReadOnly = errors.New("state: transaction writes")
+// errNotReadOnly guards against a caller that did not check txn.IsReadOnly.
+var errNotReadOnly = errors.New("state: transaction is not read-only")
 
-// ReadTxn answers a read-only transaction from one published revision. It returns the
-// errors of Range.
+// ReadTxn serves a read-only transaction from a single published revision. It returns the same errors as
+// Range.
 func (k *Keyspace) ReadTxn(t *pb.TxnRequest) (*pb.TxnResponse, error) {
 	return k.ReadTxnWithin(t, nil)
 }
 
-// ReadTxnWithin is ReadTxn for an answer that may be too large.
+// ReadTxnWithin is like ReadTxn, but lets reserve limit the size of the response.
 func (k *Keyspace) ReadTxnWithin(t *pb.TxnRequest, grow Grow) (*pb.TxnResponse, error) {
 	if !txn.IsReadOnly(t) {
 		return nil, errNotReadOnly
@@ -99,14 +99,14 @@ func (k *Keyspace) ReadTxnWithin(t *pb.TxnRequest, grow Grow) (*pb.TxnResponse, 
 		view := pinned{kv: k.kv, rev: k.kv.Rev(), grow: grow.beyond(&grown)}
 		resp, err := readTxn(view, t, k.kv.CompactRev())
 		if errors.Is(err, mvcc.ErrCompacted) && view.rev < k.kv.CompactRev() {
-			continue // compacted past the pinned revision meanwhile: take a newer one
+			continue // a concurrent compaction passed the pinned revision: retry at a newer one
 		}
 		return resp, err
 	}
 }
 
-// beyond returns a Grow for another try of the same read. It passes on only what the try has beyond
-// the largest one before. grown is the size of that one.
+// forAttempt returns a ReserveFunc for one attempt of a read that may be retried. It reserves only the bytes
+// by which the attempt exceeds *reserved, the size of the largest attempt so far.
 func (g Grow) beyond(grown *int) Grow {
 	if g == nil {
 		return nil
@@ -125,7 +125,7 @@ func readTxn(view pinned, t *pb.TxnRequest, compacted int64) (*pb.TxnResponse, e
 	if err != nil {
 		return nil, err
 	}
-	for _, op := range b.Ops { // any bad revision is found before anything is read, as in etcd
+	for _, op := range b.Ops { // as in etcd, validate all revisions before reading anything
 		if err := txn.CheckRevision(op.GetRequestRange().Revision, view.rev, compacted); err != nil {
 			return nil, err
 		}
@@ -142,7 +142,7 @@ func readTxn(view pinned, t *pb.TxnRequest, compacted int64) (*pb.TxnResponse, e
 	return resp, nil
 }
 
-// pinned reads a store as it was at one revision.
+// pinnedReader reads a store as of one revision.
 type pinned struct {
 	kv   *mvcc.Store
 	rev  int64
@@ -162,8 +162,8 @@ func (p pinned) Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, e
 	return res, err
 }
 
-// ScannedKeys estimates how many keys a transaction will look at in the ranges that it compares
-// and lists. It counts only the branch with more keys.
+// ScannedKeys estimates how many keys the range compares and range reads of a transaction will visit. It
+// counts only the more expensive branch.
 func (k *Keyspace) ScannedKeys(t *pb.TxnRequest) int64 {
 	return k.scannedByCompares(t.Compare) + max(k.scannedByOps(t.Success), k.scannedByOps(t.Failure))
 }
@@ -181,7 +181,7 @@ func (k *Keyspace) scannedByOps(ops []*pb.RequestOp) (n int64) {
 			n += k.ScannedKeys(inner)
 		}
 		r := op.GetRequestRange()
-		if r == nil || r.CountOnly && r.Revision <= 0 { // the index knows the newest count
+		if r == nil || r.CountOnly && r.Revision <= 0 { // the index has the current count without a scan
 			continue
 		}
 		keys := k.countRange(r.Key, r.RangeEnd)
@@ -193,13 +193,13 @@ func (k *Keyspace) scannedByOps(ops []*pb.RequestOp) (n int64) {
 	return n
 }
 
-// countRange counts the keys of a range. A single key counts as none.
+// countRange returns the number of keys in a range. A single-key request counts as 0.
 func (k *Keyspace) countRange(key, end []byte) int64 {
 	if len(end) == 0 {
 		return 0
 	}
 	r, err := k.kv.Range(key, end, mvcc.RangeOptions{CountOnly: true})
-	if err != nil { // the newest revision can always be counted
+	if err != nil { // counting at the latest revision cannot fail
 		return 0
 	}
 	return r.Count

@@ -10,19 +10,19 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// A keyspace is restored in place as it moves, see MoveKeyspace, with two differences: its target
-// is in the same group, and is filled with a backup.
+// An in-place restore works like a keyspace move (see move.go), except that the target is in the same Raft
+// group and its rows are imported from a backup.
 
-// RestoreKeyspace is the command that makes the target for a keyspace that is to be restored. Its
-// body is the ID (4 bytes, big endian).
+// RestoreKeyspace returns the command that creates the target of an in-place restore. The body is the ID of
+// the keyspace to restore (4 bytes, big endian).
 func RestoreKeyspace(id KeyspaceID) Command {
 	return Command{Kind: KindKeyspaceRestore, Body: appendID(nil, id)}
 }
 
-// ReplacesByRestore tells whether k is the target for a keyspace that is being restored.
+// IsRestoreTarget reports whether k is the target of an in-place restore.
 func (m *Machine) ReplacesByRestore(k *Keyspace) bool {
 	i := k.Info()
-	if i.From == 0 || i.From == i.ID { // or it has itself been replaced
+	if i.From == 0 || i.From == i.ID { // k is not a target, or is a source that has been replaced
 		return false
 	}
 	source := m.FindID(i.From)
@@ -47,13 +47,12 @@ func (a *applier) restoreKeyspace(body []byte) (proto.Message, error) {
 	return a.addTarget(source, source.Info().Group)
 }
 
-// RevisionGap is more than the revisions that a keyspace makes between a look at its newest one and
-// its end.
+// RevisionGap exceeds the number of revisions that a keyspace can plausibly create between a reading of its
+// latest revision and its deletion or replacement.
 const RevisionGap = 1 << 20
 
-// After is the last part of what a keyspace is filled with, if clients may know revisions of another
-// keyspace in its place, up to rev. All of them then count as compacted, so that clients read anew what
-// the keyspace holds.
+// RevisionBumpChunk returns the final chunk of an import that replaces a keyspace whose clients may have seen
+// revisions up to rev. The chunk marks all those revisions as compacted, which forces the clients to relist.
 func (k *Keyspace) After(rev int64) (Filling, error) {
 	compacted, err := mvcc.ReadCompaction(k.engine, k.prefix)
 	if err != nil {
@@ -66,21 +65,21 @@ func (k *Keyspace) After(rev int64) (Filling, error) {
 	return Filling{Others: rows}, err
 }
 
-// maxFormer is how many names of deleted keyspaces the catalogue keeps. Beyond it, it forgets the
-// one that was deleted first.
+// maxDeletedNames limits how many names of deleted keyspaces the catalog remembers. The oldest deletion is
+// evicted first.
 const maxFormer = 10_000
 
-// former is what the catalogue knows of a deleted keyspace.
+// deletedName is the catalog's record of a deleted keyspace.
 type former struct {
 	id   KeyspaceID
 	name string
-	// rev is the newest revision that was seen.
+	// rev is the latest revision observed before the deletion.
 	rev int64
-	// deletedAt is the applied index of the deletion.
+	// deleteIndex is the Raft index of the deletion.
 	deletedAt uint64
 }
 
-// formerNames has the last keyspace that was deleted with each name.
+// deletedNames maps each name to the last keyspace that was deleted under it.
 type formerNames map[string]former
 
 func (n formerNames) with(f former) formerNames {
@@ -91,7 +90,7 @@ func (n formerNames) with(f former) formerNames {
 	return n
 }
 
-// oldest returns the keyspace that was deleted first.
+// oldest returns the record of the earliest deletion.
 func (n formerNames) oldest() (oldest former) {
 	for _, f := range n {
 		if oldest.id == 0 || cmp.Or(cmp.Compare(f.deletedAt, oldest.deletedAt), cmp.Compare(f.id, oldest.id)) < 0 {
@@ -101,28 +100,28 @@ func (n formerNames) oldest() (oldest former) {
 	return oldest
 }
 
-// LowestRev is not 0 in a restored cluster whose clients may know keyspaces from before the restore. They may know
-// revisions up to this one, under any name.
+// LowestRev returns the highest revision that clients may have seen, in any keyspace, before the cluster was
+// restored. It returns 0 if the cluster has no such clients.
 func (m *Machine) LowestRev() int64 { return m.lowestRev }
 
-// FormerRev is the newest revision of the last keyspace that was deleted with a name; 0: there was none, or it is
-// forgotten.
+// FormerRev returns the latest revision of the last keyspace that was deleted under name, or 0 if there was
+// none or its record was evicted.
 func (m *Machine) FormerRev(name string) int64 {
 	m.catalog.mu.RLock()
 	defer m.catalog.mu.RUnlock()
 	return m.catalog.former[name].rev
 }
 
-// LastDeletion is the applied index at which the last keyspace was deleted; 0: none is known. It stays when
-// the keyspace comes back.
+// LastDeletion returns the Raft index of the latest keyspace deletion, or 0 if none is recorded. Undeleting
+// the keyspace does not reset it.
 func (m *Machine) LastDeletion() uint64 {
 	m.catalog.mu.RLock()
 	defer m.catalog.mu.RUnlock()
 	return m.catalog.lastDeletion
 }
 
-// DiscardKeyspace is the command that deletes a keyspace and notes its newest revision, for Keyspace.After.
-// Its body is the ID (4 bytes) and the revision (8 bytes), both big endian.
+// DeleteKeyspaceAtRev returns the command that deletes a keyspace and records its latest revision for
+// Keyspace.RevisionBumpChunk. The body is the ID (4 bytes) and the revision (8 bytes), both big endian.
 func DiscardKeyspace(id KeyspaceID, rev int64) Command {
 	return Command{Kind: KindKeyspaceDiscard, Body: binary.BigEndian.AppendUint64(appendID(nil, id), uint64(rev))}
 }
@@ -136,7 +135,7 @@ func (a *applier) discardKeyspace(k *Keyspace, d *decoder) error {
 	return nil
 }
 
-// noteFormer notes the newest revision of a keyspace that is deleted.
+// recordDeletedName records the name and latest revision of a keyspace that is being deleted.
 func (a *applier) noteFormer(k *Keyspace, rev int64) {
 	f := former{id: k.id, name: k.Info().Name, rev: rev, deletedAt: a.index}
 	c := &a.m.catalog

@@ -14,46 +14,45 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// A deleted keyspace can come back for a while. Until then it is retired: readers do not find it, its
-// name is free, and its leases do not expire. But it stays in memory and in the engine:
+// A deleted keyspace is first soft-deleted, so that it can be undeleted for a while. Readers do not find it,
+// its name is free and its leases do not expire, but it stays in memory and in the engine. If the keyspace is
+// placed in another Raft group, each command in the first group is followed by one there:
 //
-//	RetireKeyspace    in the first group: the keyspace is deleted
-//	ShelveKeyspace    in the keyspace's group, if that is another one: the same there
-//	ReviveKeyspace    in the first group: it is back
-//	PlaceKeyspace     in the other group: it is back there
-//	PurgeKeyspace     in the first group: it cannot come back any more
-//	DisplaceKeyspace  in the other group: its rows go
+//	            first group          the keyspace's group
+//	delete      SoftDeleteKeyspace   SoftDeletePlacement
+//	undelete    UndeleteKeyspace     PlaceKeyspace
+//	purge       PurgeKeyspace        RemovePlacement
 
-// RetireKeyspace is the command that deletes a keyspace so that it can come back. Its body is the ID (4
-// bytes), the newest revision, for Keyspace.After (8 bytes), and KeyspaceInfo.DeletedAt (8 bytes), all
-// big endian.
+// SoftDeleteKeyspace returns the command that soft-deletes a keyspace. The body is the ID (4 bytes), the
+// latest revision for Keyspace.RevisionBumpChunk (8 bytes) and KeyspaceInfo.DeletedAt (8 bytes), all big
+// endian.
 func RetireKeyspace(id KeyspaceID, rev int64, now time.Time) Command {
 	b := binary.BigEndian.AppendUint64(appendID(nil, id), uint64(rev))
 	return Command{Kind: KindKeyspaceRetire, Body: binary.BigEndian.AppendUint64(b, uint64(now.UnixMilli()))}
 }
 
-// ReviveKeyspace is the command that brings back a retired keyspace under a name. Its body is the ID (4
-// bytes, big endian) and the name.
+// UndeleteKeyspace returns the command that undeletes a soft-deleted keyspace under the given name. The body
+// is the ID (4 bytes, big endian) and the name.
 func ReviveKeyspace(id KeyspaceID, name string) Command {
 	return Command{Kind: KindKeyspaceRevive, Body: appendString(appendID(nil, id), name)}
 }
 
-// ShelveKeyspace is the command that retires a keyspace in its own group. at is the applied index of the
-// first group where the keyspace was seen retired, and i is its entry there. The body is at (8 bytes), the
-// ID (4 bytes) and KeyspaceInfo.DeletedAt (8 bytes), all big endian.
+// SoftDeletePlacement returns the command that soft-deletes a keyspace in the Raft group that stores it. i is
+// the first group's catalog entry, read at applied index at. The body is at (8 bytes), the ID (4 bytes) and
+// KeyspaceInfo.DeletedAt (8 bytes), all big endian.
 func ShelveKeyspace(at uint64, i *KeyspaceInfo) Command {
 	b := appendID(binary.BigEndian.AppendUint64(nil, at), i.ID)
 	return Command{Kind: KindKeyspaceShelve, Body: binary.BigEndian.AppendUint64(b, uint64(i.DeletedAt))}
 }
 
-// PurgeKeyspace is the command that ends the time in which a deleted keyspace can come back. i is its entry in
-// the catalogue: if it has come back and was deleted again, nothing changes. The body is the ID (4 bytes) and
-// KeyspaceInfo.DeletedAt (8 bytes), both big endian.
+// PurgeKeyspace returns the command that permanently deletes the soft-deleted keyspace with the catalog entry
+// i. It has no effect if the keyspace was undeleted and deleted again in the meantime. The body is the ID (4
+// bytes) and KeyspaceInfo.DeletedAt (8 bytes), both big endian.
 func PurgeKeyspace(i *KeyspaceInfo) Command {
 	return Command{Kind: KindKeyspacePurge, Body: binary.BigEndian.AppendUint64(appendID(nil, i.ID), uint64(i.DeletedAt))}
 }
 
-// Retired lists the deleted keyspaces that can come back, the first deleted one first.
+// SoftDeleted returns the soft-deleted keyspaces in order of deletion.
 func (m *Machine) Retired() []*Keyspace {
 	m.catalog.mu.RLock()
 	defer m.catalog.mu.RUnlock()
@@ -62,23 +61,23 @@ func (m *Machine) Retired() []*Keyspace {
 	})
 }
 
-// FindRetired returns the deleted keyspace with an ID; nil: there is none that can come back.
+// FindSoftDeleted returns the soft-deleted keyspace with the given ID, or nil.
 func (m *Machine) FindRetired(id KeyspaceID) *Keyspace {
 	m.catalog.mu.RLock()
 	defer m.catalog.mu.RUnlock()
 	return m.catalog.retired[id]
 }
 
-// RetiredAt is the index of the command that has deleted a keyspace. Ask only keyspaces that FindRetired or
-// Retired has returned. BackAt is the index of the command that has brought a keyspace back. Both are 0 if
-// that was before the start.
+// SoftDeleteIndex returns the Raft index at which the keyspace was soft-deleted. Call it only on keyspaces
+// returned by FindSoftDeleted or SoftDeleted. UndeleteIndex returns the index at which the keyspace was
+// undeleted. Both return 0 if that happened before startup.
 //
-// Readers see such a change a moment before Applied has its index. So a command that tells the keyspace's
-// own group of the change names the later of the two.
+// Readers see these changes slightly before Applied reaches their index. A command that propagates the change
+// to the keyspace's own group must therefore carry the higher of the two indexes.
 func (k *Keyspace) RetiredAt() uint64 { return k.retiredAt }
 func (k *Keyspace) BackAt() uint64    { return k.backAt }
 
-// OriginOf is the ID that a keyspace had first, also if it is retired.
+// OriginOf returns the ID that a keyspace had before its first move, even if it is soft-deleted.
 func (m *Machine) OriginOf(id KeyspaceID) KeyspaceID {
 	m.catalog.mu.RLock()
 	defer m.catalog.mu.RUnlock()
@@ -90,7 +89,7 @@ func (m *Machine) OriginOf(id KeyspaceID) KeyspaceID {
 	return id
 }
 
-// IsKept tells whether a keyspace is there or can come back. origin is the ID that it had first.
+// IsLiveOrSoftDeleted reports whether the keyspace whose original ID is origin exists or can be undeleted.
 func (m *Machine) IsKept(origin KeyspaceID) bool {
 	m.catalog.mu.RLock()
 	defer m.catalog.mu.RUnlock()
@@ -105,8 +104,8 @@ func (m *Machine) IsKept(origin KeyspaceID) bool {
 	return false
 }
 
-// setRetired shows readers the retired keyspaces. It comes before the others are removed, so that
-// Deleted finds each keyspace in one of the two places.
+// setSoftDeleted publishes the soft-deleted keyspaces. It must run before they are removed from ids, so that
+// Machine.Deleted always finds them in one of the two maps.
 func (c *catalog) setRetired(all map[KeyspaceID]*Keyspace) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -121,15 +120,15 @@ func (a *applier) retireKeyspace(k *Keyspace, d *decoder) error {
 	if err := d.ended(); err != nil {
 		return err
 	}
-	if k.Info().From != 0 { // it has moved: its new place has another ID
+	if k.Info().From != 0 { // the keyspace has moved and has a new ID
 		return ErrKeyspaceNotFound
 	}
 	a.noteFormer(k, rev)
-	if k.Info().Filling { // nobody has used it
+	if k.Info().Filling { // no client has used it, so there is nothing to retain
 		a.dropKeyspace(k)
 		return nil
 	}
-	// A move or a restore must not end after the keyspace has come back.
+	// Abort any move or restore, which must not complete after an undelete.
 	if target := a.targetOf(k.id); target != nil {
 		a.dropKeyspace(target)
 	}
@@ -146,7 +145,7 @@ func (a *applier) shelveKeyspace(body []byte) (proto.Message, error) {
 	switch {
 	case a.m.group == FirstGroup:
 		return nil, ErrMalformed
-	case at < a.m.displacedAt.Load(): // it may have come back since
+	case at < a.m.displacedAt.Load(): // the keyspace may have been undeleted since
 		return nil, ErrOldPlacement
 	}
 	if k := a.m.byID[id]; k != nil && a.m.filling[id] == nil {
@@ -156,14 +155,14 @@ func (a *applier) shelveKeyspace(body []byte) (proto.Message, error) {
 	return &pb.StatusResponse{Header: a.header()}, nil
 }
 
-// retire hides a keyspace, and keeps all that it has.
+// softDelete hides a keyspace from readers but keeps all its data.
 func (a *applier) retire(k *Keyspace, deletedAt int64) {
 	i := *k.Info()
 	i.DeletedAt, i.Frozen = max(deletedAt, 1), 0
 	k.info.Store(&i)
 	k.retiredAt = a.index
 	if k.leases != nil {
-		k.leases.Demote() // if it comes back, the leader gives each lease its full time again
+		k.leases.Demote() // after an undelete, the leader gives each lease its full TTL again
 	}
 	delete(a.m.byID, k.id)
 	a.m.retired[k.id] = k
@@ -185,7 +184,7 @@ func (a *applier) reviveKeyspace(d *decoder) error {
 		return ErrKeyspaceNotFound
 	case a.named(name) != nil:
 		return ErrKeyspaceExists
-	case last.id != 0 && last.id != id: // clients that use the name may know later revisions
+	case last.id != 0 && last.id != id: // clients of this name may have seen later revisions
 		return ErrFormerName
 	}
 	was := k.Info().Name
@@ -198,8 +197,9 @@ func (a *applier) reviveKeyspace(d *decoder) error {
 	return nil
 }
 
-// keepFormer keeps what is known of a name that a keyspace has given up: a new keyspace with the name still has
-// to go on after its revisions. The row moves to an ID of its own, since the keyspace may be deleted again.
+// detachDeletedName keeps the record of a name after its keyspace was undeleted under another name, because a
+// new keyspace with the old name must still continue after its revisions. The row moves to a fresh ID,
+// because the keyspace may be deleted again.
 func (a *applier) keepFormer(name string, id KeyspaceID) {
 	c := &a.m.catalog
 	c.mu.Lock()
@@ -216,15 +216,16 @@ func (a *applier) keepFormer(name string, id KeyspaceID) {
 	putFormer(a.batch, a.prefix, f)
 }
 
-// bringBack ends the retirement of a keyspace. It needs all that was applied to the keyspace before to be
-// published. So an entry with such a command begins a batch, and must not retire the same keyspace.
+// undelete makes a soft-deleted keyspace available again. Everything that was applied to the keyspace must
+// already be published, so an entry with such a command starts a new batch and must not also soft-delete the
+// same keyspace.
 func (a *applier) bringBack(k *Keyspace, name string) error {
 	if k.retiredAt == a.index {
 		return ErrKeyspaceMoving
 	}
 	i := *k.Info()
 	i.Name, i.DeletedAt = name, 0
-	back := &Keyspace{ // who still has k takes it for deleted
+	back := &Keyspace{ // a new value, because holders of k consider it deleted
 		shared: k.shared, id: k.id, prefix: k.prefix, kv: k.kv, leases: k.leases, leaseCallers: k.leaseCallers,
 		tokens: k.tokens, countedBytes: k.countedBytes, backAt: a.index,
 	}

@@ -11,27 +11,27 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// Rows in engine.Meta. A key is GroupID.Prefix (4 bytes, BE), "state/" and:
+// The group's state is stored in engine.Meta. Each key is GroupID.Prefix (4 bytes), "state/" and one of:
 //
 //	"applied"                               index (8 B) | term (8 B) | revision (8 B)
 //	"cluster"                               cluster ID (8 B)
 //	"version"                               cluster version, text
-//	"downgrade"                             what the cluster may go down to, text
-//	"level"                                 the cluster's Level (4 B); missing for the first
+//	"downgrade"                             downgrade target version, text
+//	"level"                                 feature level (4 B); absent for FirstLevel
 //	"member/"  | ID (8 B)                   see appendMember
-//	"removed/" | ID (8 B)                   nothing
-//	"leaving/" | ID (8 B)                   nothing: the member is to be removed
-//	"group/"   | ID (8 B)                   a uvarint count | ID (8 B) and flags (1 B) of that many
-//	                                        members: GroupInfo
-//	"alarm/"   | type (4 B) | member (8 B)  nothing
-//	"keyspace/" ...                         see catalogRows
+//	"removed/" | ID (8 B)                   empty
+//	"leaving/" | ID (8 B)                   empty: the member is being removed
+//	"group/"   | ID (8 B)                   GroupInfo: a uvarint count, then ID (8 B) and flags (1 B)
+//	                                        of each initial member
+//	"alarm/"   | type (4 B) | member (8 B)  empty
+//	"keyspace/" ...                         see catalog.go
 //
-// The rows of any keyspace but the default one begin with the prefix of that keyspace.
-// There are only two kinds: "applied", for the last entry that has changed the keyspace,
-// and "alarm/".
+// A non-default keyspace has two kinds of rows under its own prefix: "applied", for the last entry that
+// changed the keyspace, and "alarm/".
 //
-// Each value begins with its format version, one byte: 1, but 2 for "applied",
-// whose version 1 has no revision. Integers are big endian. The configuration of raft is not a row: it follows from the members.
+// Each value starts with a one-byte format version. It is 1, except that "applied" has version 2; its version
+// 1 lacks the revision. Integers are big endian. The Raft configuration has no row, because it is derived
+// from the members.
 const (
 	rowVersion     = 1
 	appliedVersion = 2
@@ -105,19 +105,18 @@ func putAlarm(b *engine.Batch, prefix engine.Prefix, a alarm, on bool) {
 	}
 }
 
-// stored is what the rows say.
+// storedState is the decoded content of the state rows.
 type stored struct {
 	index, term uint64
-	// rev is the newest revision at index, 0 if it was not written. If the rows in Revisions end
-	// before it, some are lost.
+	// rev is the latest revision at index, or 0 if it was not recorded. If the MVCC rows end before rev, data
+	// has been lost.
 	rev     int64
 	cluster cluster
 	alarms  alarms
 	catalog catalogRows
 }
 
-// load reads all rows with the prefix. Errors wrap engine.ErrCorrupt where a row
-// does not decode.
+// loadState reads all state rows under prefix. The error wraps engine.ErrCorrupt if a row cannot be decoded.
 func load(r engine.Reader, prefix engine.Prefix) (*stored, error) {
 	if err := checkLevel(r, prefix); err != nil {
 		return nil, fmt.Errorf("read state: %w", err)
@@ -138,8 +137,7 @@ func load(r engine.Reader, prefix engine.Prefix) (*stored, error) {
 	return s, nil
 }
 
-// row takes one row in; rows come in the order of their keys, so that lists of
-// IDs come out sorted.
+// decodeRow adds one stored row. Rows arrive in key order, so the ID lists end up sorted.
 func (s *stored) row(name, value []byte) error {
 	id := decoder{b: name}
 	v := decoder{b: value}
@@ -172,7 +170,7 @@ func (s *stored) row(name, value []byte) error {
 		id.take(len(rowMember))
 		m := v.member()
 		if id.uint64() != m.ID {
-			id.fail("it holds member %x", m.ID)
+			id.fail("the key does not match the stored member ID %x", m.ID)
 		}
 		s.cluster.members = append(s.cluster.members, m)
 	case bytes.HasPrefix(name, []byte(rowRemoved)):
@@ -193,7 +191,7 @@ func (s *stored) row(name, value []byte) error {
 		id.take(len(rowKeyspace))
 		s.catalog.row(&id, &v)
 	default:
-		return fmt.Errorf("%w: unknown name", ErrFormat)
+		return fmt.Errorf("%w: unknown row name", ErrFormat)
 	}
 	if err := id.end(); err != nil {
 		return err

@@ -9,26 +9,26 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
-// KeyspaceSettings are what administrators set for a keyspace. Each member judges requests by them,
-// so that 0 can stand for a default that depends on the member. A negative limit means no limit.
+// KeyspaceSettings holds the limits and options that administrators set for a keyspace. Each member enforces
+// them locally, so 0 can mean a default that depends on the member. A negative limit means unlimited.
 type KeyspaceSettings struct {
-	// QuotaBytes limits the size of the rows.
+	// QuotaBytes limits the total size of the keyspace's rows.
 	QuotaBytes int64
-	// RequestsPerSecond and Watchers limit what each member serves.
+	// RequestsPerSecond and Watchers are per-member limits.
 	RequestsPerSecond, Watchers int64
-	// HistorySeconds is how long overwritten and deleted values are kept. It needs HostingLevel.
+	// HistorySeconds is how long overwritten and deleted values are retained. It requires HostingLevel.
 	HistorySeconds int64
-	// ClientCA has the certificates, in PEM, of the authorities that vouch for its clients.
-	// Without any, the members' own authorities count.
+	// ClientCA is the PEM CA bundle that verifies the keyspace's client certificates. If it is empty, the
+	// members' own client CAs are used.
 	ClientCA []byte
 }
 
-// Equal tells whether two keyspaces have the same settings.
+// Equal reports whether s and o are the same settings.
 func (s KeyspaceSettings) Equal(o KeyspaceSettings) bool {
 	return bytes.Equal(appendSettings(nil, s), appendSettings(nil, o)) && s.HistorySeconds == o.HistorySeconds
 }
 
-// appendSettings appends all settings but HistorySeconds, which older formats lack.
+// appendSettings appends all settings except HistorySeconds, which older formats lack.
 func appendSettings(b []byte, s KeyspaceSettings) []byte {
 	for _, n := range []int64{s.QuotaBytes, s.RequestsPerSecond, s.Watchers} {
 		b = binary.BigEndian.AppendUint64(b, uint64(n))
@@ -44,15 +44,14 @@ func (d *decoder) settings() (s KeyspaceSettings) {
 	return s
 }
 
-// SettingsChange has new values for some settings of a keyspace. Those that are nil stay as they
-// are.
+// SettingsChange is a partial update of KeyspaceSettings. Nil fields are left unchanged.
 type SettingsChange struct {
 	QuotaBytes, RequestsPerSecond, Watchers *int64
 	ClientCA                                []byte
 	HistorySeconds                          *int64
 }
 
-// Of returns settings after the change.
+// ApplyTo returns s with the change applied.
 func (c SettingsChange) Of(s KeyspaceSettings) KeyspaceSettings {
 	for _, n := range []struct {
 		from *int64
@@ -68,18 +67,18 @@ func (c SettingsChange) Of(s KeyspaceSettings) KeyspaceSettings {
 	return s
 }
 
-// These are the flags of SettingsChange.ClientCA and SettingsChange.HistorySeconds.
+// These flags mark the presence of SettingsChange.ClientCA and SettingsChange.HistorySeconds.
 const (
 	changesClientCA = 8
 	changesHistory  = 16
 )
 
-// ChangeKeyspace is the command that changes some settings of a keyspace, so that
-// simultaneous changes through several members all count. Its body is
+// ChangeKeyspace returns the command that updates some settings of a keyspace. Because the update is partial,
+// concurrent changes through different members do not overwrite each other. The body is
 //
 //	name | flags (1 B) | quota (8 B) | requests (8 B) | watchers (8 B) | client CA | history (8 B)
 //
-// A setting is there if its flag is set: bit 0 stands for the quota, and so on. The last one needs
+// A setting is present if its flag is set: bit 0 for the quota, and so on. The history setting requires
 // HostingLevel.
 func ChangeKeyspace(name string, c SettingsChange) Command {
 	b := append(appendString(nil, name), 0)
@@ -104,7 +103,7 @@ func ChangeKeyspace(name string, c SettingsChange) Command {
 func (d *decoder) settingsChange() (c SettingsChange) {
 	flags := d.byte()
 	if flags >= 2*changesHistory {
-		d.fail("unknown flags of settings %#x", flags)
+		d.fail("unknown settings flags %#x", flags)
 	}
 	for i, n := range []**int64{&c.QuotaBytes, &c.RequestsPerSecond, &c.Watchers} {
 		if flags&(1<<i) != 0 {
@@ -135,8 +134,8 @@ func (a *applier) changeKeyspace(d *decoder) error {
 	return nil
 }
 
-// SetKeyspace is the command that replaces all settings of a keyspace. Levels from SettingsLevel on
-// have ChangeKeyspace instead.
+// SetKeyspace returns the command that replaces all settings of a keyspace. ChangeKeyspace supersedes it from
+// SettingsLevel on.
 func SetKeyspace(name string, s KeyspaceSettings) Command {
 	return Command{Kind: KindKeyspaceSet, Body: appendSettings(appendString(nil, name), s)}
 }
@@ -155,7 +154,7 @@ func (a *applier) setKeyspace(d *decoder) (proto.Message, error) {
 	return wrapperspb.Bytes(replaced), nil
 }
 
-// ReplacedSettings returns the settings that SetKeyspace has replaced.
+// ReplacedSettings returns the previous settings from the response to SetKeyspace.
 func ReplacedSettings(r proto.Message) KeyspaceSettings {
 	b, _ := r.(*wrapperspb.BytesValue)
 	d := decoder{b: b.GetValue()}
@@ -167,5 +166,5 @@ func (a *applier) putSettings(k *Keyspace, s KeyspaceSettings) {
 	i.Settings = s
 	putKeyspace(a.batch, a.prefix, &i)
 	k.info.Store(&i)
-	a.m.catalog.changes.Add(1) // connections may have to end
+	a.m.catalog.changes.Add(1) // client connections may have to be closed
 }

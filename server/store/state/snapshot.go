@@ -12,34 +12,31 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// Snapshot is a frozen view of the machine with the position in the log that it
-// stands for. Close it.
+// Snapshot is a point-in-time view of the state, with the Raft log position that it corresponds to. The
+// caller must close it.
 type Snapshot struct {
 	engine.Snapshot
-	// Prefix is the prefix of the rows in the snapshot. They belong to the group with its
-	// default keyspace, or to another keyspace.
+	// Prefix is the key prefix of the snapshot's rows: that of the group and its default keyspace, or that of
+	// another keyspace.
 	Prefix      engine.Prefix
 	Index, Term uint64
 	ConfState   ConfState
 	Cluster     Cluster
 }
 
-// Cluster is what the state holds beside keys and leases, for callers that copy it
-// elsewhere.
+// Cluster is the cluster metadata and the alarms in a Snapshot, for callers that export it.
 type Cluster struct {
 	ID      uint64
-	Version string // empty until it was set
-	// Downgrade is the version to which the cluster may be downgraded; empty if it may
-	// not.
+	Version string // empty if not set yet
+	// Downgrade is the target version of an enabled downgrade, or empty.
 	Downgrade string
 	Members   []Member // sorted by ID
 	Removed   []uint64 // sorted
 	Alarms    []*pb.AlarmMember
 }
 
-// Snapshot freezes a view of everything applied, without making Apply wait.
-// Position and membership are read from the view itself, and so belong to it
-// even while Apply goes on.
+// Snapshot returns a view of the applied state without blocking Apply. The log position and the membership
+// are read from the view itself, so they are consistent with it even while Apply continues.
 func (k *Keyspace) Snapshot() (*Snapshot, error) {
 	view, err := k.engine.Snapshot()
 	if err != nil {
@@ -47,7 +44,7 @@ func (k *Keyspace) Snapshot() (*Snapshot, error) {
 	}
 	s, err := load(view, k.group.Prefix())
 	if err == nil && k.id != DefaultKeyspace {
-		// Its clients may have the snapshot, but not know the members.
+		// A tenant may download this snapshot, but must not learn the members.
 		s.cluster.members, s.cluster.removed = nil, nil
 		var own *stored
 		if own, err = load(view, k.prefix); err == nil {
@@ -55,7 +52,7 @@ func (k *Keyspace) Snapshot() (*Snapshot, error) {
 		}
 	}
 	if err != nil {
-		_ = view.Close() // the first error is the one to tell
+		_ = view.Close() // report the first error
 		return nil, err
 	}
 	c := &s.cluster
@@ -68,8 +65,8 @@ func (k *Keyspace) Snapshot() (*Snapshot, error) {
 	}, nil
 }
 
-// ReadApplied returns the applied index in the rows of a group, without opening its state. It fails
-// if this version cannot read the state.
+// ReadApplied returns the stored applied index of a Raft group without opening its state machine. It fails if
+// this version cannot read the state.
 func ReadApplied(r engine.Reader, g GroupID) (index uint64, err error) {
 	s, err := load(r, g.Prefix())
 	if err != nil {
@@ -78,18 +75,17 @@ func ReadApplied(r engine.Reader, g GroupID) (index uint64, err error) {
 	return s.index, nil
 }
 
-// Hash is a CRC32C over all rows of the keyspace but the applied index: a restart and an
-// election add entries to the log that change nothing else, and etcd leaves it out as
-// well. Members that applied the same commands and whose compaction is done have the
-// same hash. The error may be mvcc.ErrDeleting, see RetryWhileDeleting.
+// Hash returns a CRC-32C of all rows of the keyspace except the applied index, which restarts and elections
+// advance without changing anything else; etcd omits it too. Members that have applied the same commands and
+// finished compacting have the same hash. The error may be mvcc.ErrDeletePending; see RetryWhileDeleting.
 func (k *Keyspace) Hash() (hash uint32, err error) {
 	return k.HashInSteps(func() error { return nil })
 }
 
-// hashStepRows is how many rows a step of a hash has.
+// hashStepRows is the number of rows that HashInSteps hashes between pauses.
 const hashStepRows = 4096
 
-// HashInSteps is Hash with a call between steps, whose error ends the hash.
+// HashInSteps is like Hash, but calls pause between steps and aborts if it returns an error.
 func (k *Keyspace) HashInSteps(pause func() error) (hash uint32, err error) {
 	view, err := k.engine.Snapshot()
 	if err != nil {

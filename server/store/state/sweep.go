@@ -9,13 +9,14 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// Reading is what has to be read before Step removes rows.
+// BackgroundScan is a read-only scan that must finish before Step removes rows.
 type Reading = mvcc.Reading
 
-// Step does a little background work: it writes about maxRows rows of a large delete, or removes as
-// many that a compaction or a deleted keyspace has left. more tells whether there is work left. It runs on Apply's
-// goroutine, and leaves long reads to another one through beside. If beside is nil, it does them
-// itself.
+// Step does a bounded amount of background work, and reports whether more is left. It writes about maxRows
+// tombstones of a large delete, or removes as many rows for a compaction or a deleted keyspace.
+//
+// Step must run on the apply goroutine. It passes long scans to offload, which runs them on another
+// goroutine. If offload is nil, Step runs them itself.
 func (m *Machine) Step(maxRows int, beside func(*Reading)) (more bool, err error) {
 	if m.failed != nil {
 		return false, m.failed
@@ -29,7 +30,7 @@ func (m *Machine) Step(maxRows int, beside func(*Reading)) (more bool, err error
 	}
 	if len(m.gone) > 0 {
 		if err := m.purge(maxRows, beside); err != nil {
-			return false, fmt.Errorf("remove a deleted keyspace: %w", err)
+			return false, fmt.Errorf("purge a deleted keyspace: %w", err)
 		}
 	}
 	done = done && !slices.ContainsFunc(m.unsettled, (*Keyspace).canSettle)
@@ -37,7 +38,8 @@ func (m *Machine) Step(maxRows int, beside func(*Reading)) (more bool, err error
 	return !done || len(m.gone) > 0, nil
 }
 
-// settleStep does a step of a large delete, or else of a compaction. done tells whether both are finished.
+// backgroundStep advances a large delete or, if there is none, a compaction. done reports whether both have
+// finished.
 func (k *Keyspace) settleStep(maxRows int, beside func(*Reading)) (done bool, err error) {
 	if k.kv.Deleting() {
 		err := k.kv.DeleteStep(maxRows)
@@ -56,14 +58,14 @@ func (k *Keyspace) settleStep(maxRows int, beside func(*Reading)) (done bool, er
 	return done, nil
 }
 
-// canSettle tells whether settleStep may be called. Hold stops only compactions.
+// canStep reports whether backgroundStep may be called. PauseCompaction does not stop large deletes.
 func (k *Keyspace) canSettle() bool { return k.held.Load() == 0 || k.kv.Deleting() }
 
-// sweepOthers does a step for one of the keyspaces beside the default one, in turn.
+// stepNextKeyspace does one step for the next non-default keyspace, round robin.
 func (m *Machine) sweepOthers(maxRows int, beside func(*Reading)) error {
 	for range len(m.unsettled) {
 		k := m.unsettled[0]
-		m.unsettled[0] = nil // or a deleted one would stay in memory
+		m.unsettled[0] = nil // do not retain a deleted keyspace
 		m.unsettled = m.unsettled[1:]
 		k.isUnsettled = false
 		if k.Gone() {
@@ -90,7 +92,7 @@ func (m *Machine) sweepOthers(maxRows int, beside func(*Reading)) error {
 	return nil
 }
 
-// sweepLater has the next steps settle a keyspace.
+// queueBackgroundWork adds a keyspace to workQueue, unless it is already there.
 func (m *Machine) sweepLater(k *Keyspace) {
 	if !k.isUnsettled {
 		k.isUnsettled = true
@@ -98,19 +100,19 @@ func (m *Machine) sweepLater(k *Keyspace) {
 	}
 }
 
-// purge is the progress of removing a deleted keyspace's rows.
+// purgeProgress tracks the removal of a deleted keyspace's rows.
 type purge struct {
-	// found tells whether the next rows were found. Until then, it owns the other fields.
+	// scan finds the next rows to delete. It owns the other fields until it is done.
 	found *Reading
 	space engine.Space
-	// next is the key to go on with; nil: the first one of the space.
+	// next is the key at which the scan resumes, or nil for the start of the space.
 	next []byte
-	// removal deletes the rows that were found.
+	// deletes is the batch that deletes the rows found by scan.
 	removal *engine.Batch
 }
 
-// purge removes up to maxRows rows of the first keyspace in gone. After a restart it begins with
-// the first row again, and steps over those that the engine has not forgotten.
+// purgeStep removes up to maxRows rows of the first keyspace in purgeQueue. After a restart it scans from the
+// first key again, skipping the deleted rows that the engine has not yet dropped.
 func (m *Machine) purge(maxRows int, beside func(*Reading)) error {
 	p := &m.purging
 	if p.found == nil {
@@ -128,7 +130,7 @@ func (m *Machine) purge(maxRows int, beside func(*Reading)) error {
 		m.gone, m.purging = m.gone[1:], purge{}
 	}
 	if len(m.gone) > 0 {
-		m.findGone(beside) // for the next step
+		m.findGone(beside) // scan ahead for the next step
 	}
 	if err := m.engine.Apply(b); err != nil {
 		return err
@@ -137,11 +139,11 @@ func (m *Machine) purge(maxRows int, beside func(*Reading)) error {
 	return nil
 }
 
-// Purging tells whether deleted keyspaces still have rows.
+// Purging reports whether any deleted keyspace still has rows.
 func (m *Machine) Purging() bool { return m.isPurging.Load() }
 
-// findGone begins to look for the next rows of the first keyspace in gone. An engine on disk
-// reads their values, too, which takes long on a slow volume.
+// startPurgeScan starts looking for the next rows of the first keyspace in purgeQueue. An on-disk engine
+// reads the values too, which can take long on a slow volume.
 func (m *Machine) findGone(beside func(*Reading)) {
 	p, b, prefix := &m.purging, engine.NewBatch(), prefixOf(m.group, m.gone[0]).Key()
 	p.removal = b
@@ -158,7 +160,8 @@ func (m *Machine) findGone(beside func(*Reading)) {
 	}, beside)
 }
 
-// Swept tells what compaction has removed since Open. Call it on Apply's goroutine.
+// SweepStats returns the compaction totals of all keyspaces since Open. It must be called on the apply
+// goroutine.
 func (m *Machine) Swept() Swept {
 	s := Swept(m.kv.Swept())
 	return Swept{Sweeps: s.Sweeps + m.swept.Sweeps, Rows: s.Rows + m.swept.Rows}

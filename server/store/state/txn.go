@@ -11,10 +11,10 @@ import (
 	"metastore.io/metastore/server/store/txn"
 )
 
-// A transaction runs in three passes, as in etcd: all compares, nested ones included,
-// are evaluated on the state before it; then the requests of the branches taken are
-// checked on that state, so that a transaction that fails changes nothing; then they
-// are executed in order, and each sees the effects of the ones before it.
+// A transaction runs in three passes, as in etcd. First, all compares, including nested ones, are evaluated
+// against the state before the transaction. Second, the operations of the chosen branches are validated
+// against that state, so that a failing transaction changes nothing. Third, the operations are executed in
+// order, and each sees the effects of the earlier ones.
 
 func (a *applier) txn(body []byte) (proto.Message, error) {
 	r, err := fastpb.DecodeTxn(body)
@@ -45,8 +45,8 @@ func (a *applier) txn(body []byte) (proto.Message, error) {
 	return resp, nil
 }
 
-// checkBranch checks the requests of a branch on the state before the
-// transaction. deletes collects the deletes on the way.
+// checkBranch validates the operations of a branch against the state before the transaction. It collects the
+// deletes seen so far in deletes.
 func (c *change) checkBranch(b *txn.Branch, deletes *[]*pb.DeleteRangeRequest) error {
 	nested := b.Nested
 	for _, op := range b.Ops {
@@ -69,9 +69,9 @@ func (c *change) checkBranch(b *txn.Branch, deletes *[]*pb.DeleteRangeRequest) e
 	return nil
 }
 
-// checkTxnPut also refuses to keep the value of a key that the transaction
-// deleted before. Such requests are refused on arrival, because they name a key twice.
-// This check makes sure that none is executed in part.
+// checkTxnPut is like checkPut, but also rejects reusing the value or lease of a key that the transaction has
+// already deleted. The RPC layer rejects such requests as duplicate keys; this check guarantees that none is
+// ever partially executed.
 func (c *change) checkTxnPut(r *pb.PutRequest, deletes []*pb.DeleteRangeRequest) error {
 	if r.IgnoreValue || r.IgnoreLease {
 		for _, d := range deletes {
@@ -83,7 +83,7 @@ func (c *change) checkTxnPut(r *pb.PutRequest, deletes []*pb.DeleteRangeRequest)
 	return c.checkPut(r)
 }
 
-// covers tells whether a range holds a key, by etcd's rules for the end.
+// rangeContains reports whether key is in the range, using etcd's conventions for the range end.
 func covers(from, end, key []byte) bool {
 	switch {
 	case len(end) == 0:
@@ -94,7 +94,7 @@ func covers(from, end, key []byte) bool {
 	return bytes.Compare(key, from) >= 0 && bytes.Compare(key, end) < 0
 }
 
-// branch executes requests that checkBranch accepted.
+// executeBranch executes the operations of a branch that checkBranch accepted.
 func (c *change) branch(b *txn.Branch) (*pb.TxnResponse, error) {
 	resp := txn.NewResponse(b)
 	nested := b.Nested
@@ -117,14 +117,14 @@ func (c *change) branch(b *txn.Branch) (*pb.TxnResponse, error) {
 	return resp, nil
 }
 
-// op executes one request of a transaction. A failure can no longer be undone, so its
-// error must not look like a result.
+// executeOp executes one operation of a transaction. Earlier operations cannot be rolled back, so a failure
+// must not look like a command error.
 func (c *change) op(op *pb.RequestOp) (*pb.ResponseOp, error) {
 	switch o := op.Request.(type) {
 	case *pb.RequestOp_RequestRange:
 		r := &pb.RangeResponse{Header: c.header()}
 		if err := c.read(o.RequestRange, r); err != nil {
-			return nil, fmt.Errorf("range in a checked transaction: %s", err)
+			return nil, fmt.Errorf("range in a validated transaction: %s", err)
 		}
 		return txn.RangeOp(r), nil
 	case *pb.RequestOp_RequestPut:
@@ -134,7 +134,7 @@ func (c *change) op(op *pb.RequestOp) (*pb.ResponseOp, error) {
 		r, err := c.deleteRange(o.RequestDeleteRange)
 		return &pb.ResponseOp{Response: &pb.ResponseOp_ResponseDeleteRange{ResponseDeleteRange: r}}, err
 	}
-	return &pb.ResponseOp{}, nil // a request without content does nothing
+	return &pb.ResponseOp{}, nil // an empty operation is a no-op
 }
 
 func txnOp(r *pb.TxnResponse) *pb.ResponseOp {

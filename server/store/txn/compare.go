@@ -11,16 +11,16 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// Branch is what the compares of one transaction chose.
+// Branch is the list of operations that a transaction's compares selected.
 type Branch struct {
 	Succeeded bool
 	Ops       []*pb.RequestOp
-	// nested has the branch of each transaction among ops, in order.
+	// Nested holds the chosen branch of each nested transaction in Ops, in order.
 	Nested []*Branch
 }
 
-// ChooseBranch evaluates the compares of a transaction, and of the transactions that are
-// nested in the branch that it takes.
+// ChooseBranch evaluates the compares of a transaction, and recursively those of the transactions nested in
+// the chosen branch.
 func ChooseBranch(from Reader, t *pb.TxnRequest) (*Branch, error) {
 	ok, err := allHold(from, t.Compare)
 	if err != nil {
@@ -53,9 +53,8 @@ func allHold(from Reader, compares []*pb.Compare) (bool, error) {
 	return true, nil
 }
 
-// holds evaluates one compare on every key of its range. A range without a key
-// compares as one key whose fields are zero; a missing value does not count as an empty
-// one: its compare fails.
+// evalCompare reports whether a compare holds for every key in its range. An empty range is compared as one
+// key whose fields are zero, except that a value compare fails: a missing value is not an empty one.
 func holds(from Reader, c *pb.Compare) (bool, error) {
 	if w, ok := from.(*mvcc.Writer); ok && c.Target != pb.Compare_VALUE {
 		all := true
@@ -86,10 +85,10 @@ func holds(from Reader, c *pb.Compare) (bool, error) {
 	}
 }
 
-// ComparePageSize is how many pairs of a range are in memory at a time.
+// ComparePageSize is how many key-value pairs a range compare holds in memory at a time.
 const ComparePageSize = 128
 
-// needsKeyOnly tells whether the index alone knows the compared field.
+// needsKeyOnly reports whether a keys-only read returns the compared field.
 func needsKeyOnly(t pb.Compare_CompareTarget) bool {
 	return t == pb.Compare_VERSION || t == pb.Compare_CREATE || t == pb.Compare_MOD
 }

@@ -13,13 +13,13 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// Reader reads keys: mvcc's store, its writer, or a store pinned to a revision.
+// Reader reads a range of keys, from the published store, a write batch or a pinned revision.
 type Reader interface {
 	Range(key, end []byte, o mvcc.RangeOptions) (mvcc.RangeResult, error)
 }
 
-// Range answers a range request as etcd does. Count is the number of keys in the
-// range, whatever the limit and the filters.
+// Range serves a range request with etcd's semantics. Count is the number of keys in the range, regardless of
+// the limit and the filters.
 func Range(from Reader, r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	res, err := from.Range(r.Key, r.RangeEnd, mvcc.RangeOptions{
 		Rev:       r.Revision,
@@ -36,7 +36,7 @@ func Range(from Reader, r *pb.RangeRequest) (*pb.RangeResponse, error) {
 		all := len(kvs)
 		kvs, resp.More = kvs[:r.Limit], true
 		if all > 2*len(kvs) {
-			kvs = cloned(kvs) // the others lie in the same memory
+			kvs = cloned(kvs) // release the memory shared with the dropped pairs
 		}
 	}
 	resp.Kvs = kvs
@@ -57,14 +57,14 @@ func IsPlainRange(r *pb.RangeRequest) bool {
 	return !r.CountOnly && !r.KeysOnly && !hasRevisionFilter(r) && r.SortTarget == pb.RangeRequest_KEY && isDefaultOrder(r.SortTarget, r.SortOrder)
 }
 
-// ReadsKeysOnly tells whether a request can be answered without reading values. To sort by
-// value, they are read even if the answer has none.
+// ReadsKeysOnly reports whether a request can be served without reading values. Sorting by value needs them
+// even if the response omits them.
 func ReadsKeysOnly(r *pb.RangeRequest) bool {
 	return r.KeysOnly && r.SortTarget != pb.RangeRequest_VALUE
 }
 
-// Arrange brings pairs that come in the order of keys into the wanted order, and
-// takes away the values that were only read for that.
+// SortAndStrip sorts key-ordered pairs as the request specifies, and strips values that were read only for
+// sorting.
 func Arrange(kvs []*mvccpb.KeyValue, r *pb.RangeRequest) []*mvccpb.KeyValue {
 	kvs = sortKVs(kvs, r)
 	if r.KeysOnly && !ReadsKeysOnly(r) {
@@ -73,9 +73,8 @@ func Arrange(kvs []*mvccpb.KeyValue, r *pb.RangeRequest) []*mvccpb.KeyValue {
 	return kvs
 }
 
-// ReadLimit is how many keys have to be read: one more than wanted, to know
-// whether there are more; all of them when they are sorted or filtered
-// afterwards.
+// ReadLimit returns how many keys must be read for a request: one more than its limit, to determine More, or
+// 0 for all keys if the result is sorted or filtered afterwards.
 func ReadLimit(r *pb.RangeRequest) int64 {
 	switch {
 	case r.Limit <= 0 || !isDefaultOrder(r.SortTarget, r.SortOrder) || hasRevisionFilter(r):
@@ -86,9 +85,9 @@ func ReadLimit(r *pb.RangeRequest) int64 {
 	return r.Limit + 1
 }
 
-// isDefaultOrder tells whether keys come in the wanted order by themselves. Without an
-// order, that is so for every target: as in etcd, the limit then cuts by key, and only
-// the rest is sorted by the target.
+// isDefaultOrder reports whether the limit can be applied in key order. That holds for every sort target if
+// no order is given: as in etcd, the limit is then applied by key, and only the remaining pairs are sorted by
+// the target.
 func isDefaultOrder(t pb.RangeRequest_SortTarget, o pb.RangeRequest_SortOrder) bool {
 	return o == pb.RangeRequest_NONE || (t == pb.RangeRequest_KEY && o == pb.RangeRequest_ASCEND)
 }
@@ -111,14 +110,13 @@ func filterKVs(kvs []*mvccpb.KeyValue, r *pb.RangeRequest) []*mvccpb.KeyValue {
 	return kept
 }
 
-// between treats a bound of 0 as none.
+// between reports whether low <= rev <= high. A bound of 0 is ignored.
 func between(rev, low, high int64) bool {
 	return (low == 0 || rev >= low) && (high == 0 || rev <= high)
 }
 
-// sortKVs returns the pairs in the wanted order. A target without an order
-// means ascending. Ties come out as etcd's sort leaves them, which is why the
-// sort is not a stable one.
+// sortKVs returns the pairs in the requested order. A target without an order means ascending. The sort is
+// deliberately unstable, so that ties come out in the same order as in etcd.
 func sortKVs(kvs []*mvccpb.KeyValue, r *pb.RangeRequest) []*mvccpb.KeyValue {
 	order := r.SortOrder
 	if r.SortTarget != pb.RangeRequest_KEY && order == pb.RangeRequest_NONE {
@@ -159,7 +157,7 @@ func comparison(t pb.RangeRequest_SortTarget) func(a, b *mvccpb.KeyValue) int {
 	return func(a, b *mvccpb.KeyValue) int { return bytes.Compare(a.Key, b.Key) }
 }
 
-// withoutValues returns copies, since the pairs of mvcc are shared.
+// withoutValues returns copies without values, because the pairs returned by mvcc are shared.
 func withoutValues(kvs []*mvccpb.KeyValue) []*mvccpb.KeyValue {
 	out := make([]*mvccpb.KeyValue, len(kvs))
 	for i, kv := range kvs {

@@ -6,7 +6,7 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// CheckRevision says whether a range inside a transaction can be read.
+// CheckRevision returns an error if a range in a transaction asks for a future or compacted revision.
 func CheckRevision(rev, current, compacted int64) error {
 	switch {
 	case rev == 0:
@@ -19,9 +19,8 @@ func CheckRevision(rev, current, compacted int64) error {
 	return nil
 }
 
-// IsReadOnly tells whether a transaction has only ranges, so that ReadTxn can answer it
-// without a proposal. As in etcd, a transaction with a nested one counts as writing,
-// even if both only read: it is refused while there is a CORRUPT alarm.
+// IsReadOnly reports whether a transaction contains only ranges, so that it can be served without a Raft
+// proposal. As in etcd, any nested transaction makes it a write, which is rejected during a CORRUPT alarm.
 func IsReadOnly(t *pb.TxnRequest) bool {
 	return rangesOnly(t.Success) && rangesOnly(t.Failure)
 }
@@ -35,7 +34,7 @@ func rangesOnly(ops []*pb.RequestOp) bool {
 	return true
 }
 
-// HasPut tells whether any branch puts, whichever will be taken.
+// HasPut reports whether either branch contains a put, including in nested transactions.
 func HasPut(t *pb.TxnRequest) bool {
 	for _, ops := range [][]*pb.RequestOp{t.Success, t.Failure} {
 		for _, op := range ops {
@@ -50,8 +49,8 @@ func HasPut(t *pb.TxnRequest) bool {
 	return false
 }
 
-// NewResponse makes a response whose header has no revision yet. The response of a
-// nested transaction never gets one, as in etcd.
+// NewResponse returns an empty response for a branch, without a header revision. As in etcd, the response of
+// a nested transaction never gets one.
 func NewResponse(b *Branch) *pb.TxnResponse {
 	return &pb.TxnResponse{
 		Header:    &pb.ResponseHeader{},
