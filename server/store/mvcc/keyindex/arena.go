@@ -6,49 +6,47 @@ import (
 )
 
 const (
-	// arenaUnit is the unit of references. The length of every block is a multiple of
-	// it.
+	// arenaUnit is the alignment of blocks, and the unit of the offset in a ref.
 	arenaUnit = 4
-	// arenaChunkBits: a chunk is 2^15 units, 128 KiB. 16 more bits of a reference number
-	// the chunks.
+	// arenaChunkBits is the width of the offset in a ref, so a chunk has 2^15 units, or 128 KiB. The next 16
+	// bits select the chunk.
 	arenaChunkBits = 15
 	arenaChunkLen  = arenaUnit << arenaChunkBits
 	arenaChunks    = 1 << (31 - arenaChunkBits)
-	// arenaFirstLen is the length of the first chunk. Each further chunk is twice as long as
-	// the one before, up to arenaChunkLen. So a small index takes little memory.
+	// arenaFirstLen is the size of the first chunk. Chunks double in size up to arenaChunkLen, so that a
+	// small index uses little memory.
 	arenaFirstLen = 2 << 10
-	// A block of ownLen or more has memory of its own. So has any block once there are
-	// arenaChunks chunks, 8 GiB. The reference is then ownBit and a number.
+	// A block of at least standaloneLen bytes is allocated outside the chunks, as is every block once there
+	// are arenaChunks chunks (8 GiB). Its ref is standaloneBit plus a slab index.
 	ownLen = 16 << 10
 	ownBit = 1 << 31
 )
 
-// ref names a block of an arena: chunk << arenaChunkBits | offset in units, or with ownBit
-// the number of a block with memory of its own. 0 names none.
+// ref addresses a block in an arena. It is chunk << arenaChunkBits | offset in units, or standaloneBit | the
+// index of a standalone block. 0 is the nil ref.
 type ref uint32
 
-// arena hands out blocks of bytes from large chunks, so that millions of keys are few objects
-// to the garbage collector. The owner of a block has to know its length, because free needs
-// it.
+// arena allocates byte blocks from large chunks, so that millions of keys are only a few objects for the
+// garbage collector. The owner of a block must remember its length, which free needs.
 type arena struct {
 	chunks [][]byte
-	// Blocks are taken from the last chunk. next is its first unused byte.
+	// next is the offset of the first unused byte in the last chunk.
 	next int
 	// maxChunks is arenaChunks, or less in tests.
 	maxChunks int
-	// holes has the block of each size class that was freed last. A freed block begins with
-	// the reference of the one that was freed before it.
+	// freeLists holds the head of the free list for each size class. A free block starts with the ref of the
+	// next free block.
 	holes map[int]ref
 	own   slab[[]byte, [256][]byte]
 }
 
 func newArena() arena {
-	// The first unit stays unused, since reference 0 names nothing.
+	// The first unit stays unused, because 0 is the nil ref.
 	return arena{chunks: [][]byte{make([]byte, arenaFirstLen)}, next: arenaUnit, maxChunks: arenaChunks, holes: map[int]ref{}}
 }
 
-// blockLen rounds a length up to its size class. Classes are an eighth of a power of
-// two apart, and at least a unit, so that little is lost.
+// blockLen rounds a length up to its size class. Classes are an eighth of a power of two apart, and at least
+// one unit, which keeps internal fragmentation low.
 func blockLen(n int) int {
 	step := arenaUnit
 	if n > 64 {
@@ -76,8 +74,8 @@ func (a *arena) alloc(n int) (ref, []byte) {
 	return r, a.bytes(r, n)
 }
 
-// makeRoom makes a new chunk if the last one has no room for a block, and tells whether there
-// is room now.
+// ensureCapacity adds a chunk if the last one cannot hold size more bytes. It returns false if the arena
+// already has the maximum number of chunks.
 func (a *arena) makeRoom(size int) bool {
 	last := len(a.chunks[len(a.chunks)-1])
 	if a.next+size <= last {
@@ -91,10 +89,10 @@ func (a *arena) makeRoom(size int) bool {
 	return true
 }
 
-// bytes is the block of n bytes at r.
+// bytes returns the block of n bytes at r.
 func (a *arena) bytes(r ref, n int) []byte { return a.from(r)[:n:n] }
 
-// from is the memory from r to the end of its chunk.
+// from returns the memory from r to the end of its chunk.
 func (a *arena) from(r ref) []byte {
 	if r&ownBit != 0 {
 		return *a.own.at(uint32(r &^ ownBit))
@@ -102,7 +100,7 @@ func (a *arena) from(r ref) []byte {
 	return a.chunks[r>>arenaChunkBits][int(r&(1<<arenaChunkBits-1))*arenaUnit:]
 }
 
-// free gives back a block of n bytes.
+// free releases a block of n bytes.
 func (a *arena) free(r ref, n int) {
 	if r&ownBit != 0 {
 		a.own.drop(uint32(r &^ ownBit))

@@ -2,11 +2,10 @@ package keyindex
 
 import "fmt"
 
-// Compare returns an error that names the first difference between x and y, nil when
-// there is none.
+// Compare returns an error that describes the first difference between x and y, or nil.
 func (x *Index) Compare(y *Index) error {
 	if a, b := x.Len(), y.Len(); a != b {
-		return fmt.Errorf("%d keys and %d keys", a, b)
+		return fmt.Errorf("key counts differ: %d and %d", a, b)
 	}
 	var ids []ID
 	y.Ascend(nil, nil, func(id ID, _ bool) bool {
@@ -17,21 +16,21 @@ func (x *Index) Compare(y *Index) error {
 	x.Ascend(nil, nil, func(id ID, live bool) bool {
 		key := x.AppendKey(nil, id)
 		if n == len(ids) || y.Find(key) != ids[n] || !x.sameKey(id, y, ids[n]) || live != x.Live(id) {
-			err = fmt.Errorf("key %q", key)
+			err = fmt.Errorf("key %q differs", key)
 		}
 		n++
 		return err == nil
 	})
 	if err == nil && n != len(ids) {
-		err = fmt.Errorf("%d ordered keys and %d", n, len(ids))
+		err = fmt.Errorf("key counts in the B+ trees differ: %d and %d", n, len(ids))
 	}
 	if a, b := x.Count(nil, nil), y.Count(nil, nil); err == nil && a != b {
-		err = fmt.Errorf("%d live keys and %d", a, b)
+		err = fmt.Errorf("live key counts differ: %d and %d", a, b)
 	}
 	return err
 }
 
-// sameKey tells whether a key and its revisions are the same in another index.
+// sameKey reports whether a key has the same bytes, lease and revisions in x and y.
 func (x *Index) sameKey(id ID, y *Index, other ID) bool {
 	a, b := x.record(id), y.record(other)
 	if !x.keys.equal(id, y.AppendKey(nil, other)) || x.Lease(id) != y.Lease(other) || x.keys.revisions(a) != y.keys.revisions(b) {

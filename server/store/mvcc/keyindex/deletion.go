@@ -5,41 +5,41 @@ import (
 	"slices"
 )
 
-// Deletion is a delete of a range whose keys get their tombstones later, see BeginDeletion.
+// LargeDelete is a range delete whose keys get their tombstones later; see BeginLargeDelete.
 type Deletion struct {
-	// From and To are the range; a nil To is unbounded.
+	// From and To bound the range. A nil To is unbounded.
 	From, To []byte
-	// Lease, if it is not 0, limits the delete to the keys that have this lease. Its revision has no
-	// other changes.
+	// Lease, if nonzero, restricts the delete to the keys attached to that lease. The delete's revision then
+	// has no other changes.
 	Lease int64
-	// First is the tombstone of the first key. The other keys get the following sub revisions.
+	// First is the tombstone revision of the first key. The other keys get the following sub revisions.
 	First Revision
 	// Keys is the number of deleted keys.
 	Keys int
 }
 
-// unfinished is a Deletion that has not ended. A key is pending if it has no tombstone yet. Such
-// a key is live by its record, and not live by the tree.
+// pendingDelete is a LargeDelete in progress. A key that has no tombstone yet is called pending: its record
+// is still live, but the tree already marks it as deleted.
 type unfinished struct {
 	Deletion
-	// ids are the deleted keys in order. None before next is pending.
+	// ids holds the deleted keys in order. No key before position next is pending.
 	ids  []ID
 	next int
 }
 
-// Tombstone is a tombstone that a pending key has got. Lease is the lease that the key had.
+// Tombstone describes a tombstone added to a pending key. Lease is the lease that the key had.
 type Tombstone struct {
 	ID    ID
 	At    Revision
 	Lease int64
 }
 
-// BeginDeletion deletes the live keys that d names; ids has them in order. It is fast,
-// since it changes no record. From now on, the index answers as if all keys had their
-// tombstones. It keeps the memory of both arguments.
+// BeginLargeDelete deletes the live keys that d covers, which ids lists in order. It is fast because it
+// changes no records. From then on, the index behaves as if all these keys had tombstones. It retains both
+// arguments.
 //
-// The caller has to give these keys their tombstones, with AddTombstones, and with AddTombstoneOf before
-// it puts a key. It must remove no revision until EndDeletion.
+// The caller must add the tombstones with AddTombstones, and must call AddTombstoneIfPending before putting a
+// key. It must not remove any revision until EndLargeDelete.
 func (x *Index) BeginDeletion(d Deletion, ids []ID) {
 	if int64(len(ids))*VisitsPerLookup >= x.Count(d.From, d.To) {
 		x.tree.clearUnder(x.tree.root, x.tree.height, d.From, d.To, ids)
@@ -51,8 +51,8 @@ func (x *Index) BeginDeletion(d Deletion, ids []ID) {
 	x.deletions = append(x.deletions, &unfinished{Deletion: d, ids: ids})
 }
 
-// ResumeDeletion is BeginDeletion for an index that was restored from rows. These may have some of
-// the tombstones, and later revisions. It returns how many keys the deletion has found.
+// ResumeLargeDelete is like BeginLargeDelete for an index rebuilt from stored rows, which may already include
+// some of the tombstones and later revisions. It returns the number of keys that the delete covers.
 func (x *Index) ResumeDeletion(d Deletion) (keys int) {
 	var ids, pending []ID
 	x.Ascend(d.From, d.To, func(id ID, live bool) bool {
@@ -74,15 +74,15 @@ func (x *Index) ResumeDeletion(d Deletion) (keys int) {
 	return len(ids)
 }
 
-// hasLeaseOf tells whether the lease of a key fits a deletion. All leases fit the delete of a range.
+// matchesLease reports whether a key passes the delete's lease filter, if it has one.
 func (x *Index) hasLeaseOf(d *Deletion, id ID) bool {
 	return d.Lease == 0 || x.leases.of(id) == d.Lease
 }
 
-// wasDeletedBy tells whether a deletion has deleted a key. The key is in its range, and has a revision from
-// d.First on.
+// wasDeletedBy reports whether d deleted a key. The key must be in d's range and have a revision at or after
+// d.First.
 func (x *Index) wasDeletedBy(d *Deletion, r *keyRecord) bool {
-	if d.Lease != 0 { // the old lease of the key is unknown, but the revision has no other changes
+	if d.Lease != 0 { // the key's old lease is unknown, but the delete is the only change in its revision
 		n := x.keys.upTo(r, d.First.Main)
 		return n > 0 && x.keys.revision(r, n-1).Main == d.First.Main
 	}
@@ -90,8 +90,7 @@ func (x *Index) wasDeletedBy(d *Deletion, r *keyRecord) bool {
 	return wasLive
 }
 
-// NextDeletion returns the first main revision from rev on that has an unfinished deletion, 0 if
-// there is none.
+// FirstPendingRev returns the first main revision at or after rev with an unfinished large delete, or 0.
 func (x *Index) NextDeletion(rev int64) int64 {
 	for _, d := range x.deletions {
 		if d.First.Main >= rev {
@@ -101,8 +100,8 @@ func (x *Index) NextDeletion(rev int64) int64 {
 	return 0
 }
 
-// AddTombstones goes on with up to n keys of the oldest deletion, and appends their tombstones to
-// dst. If complete is set, no key of it is pending any more, and EndDeletion has to follow.
+// AddTombstones processes up to n more keys of the oldest large delete and appends their tombstones to dst.
+// If complete is true, none of its keys is pending any more, and the caller must call EndLargeDelete.
 func (x *Index) AddTombstones(dst []Tombstone, n int) (added []Tombstone, of Deletion, complete bool) {
 	d := x.deletions[0]
 	for end := min(d.next+n, len(d.ids)); d.next < end; d.next++ {
@@ -113,10 +112,10 @@ func (x *Index) AddTombstones(dst []Tombstone, n int) (added []Tombstone, of Del
 	return dst, d.Deletion, d.next == len(d.ids)
 }
 
-// EndDeletion forgets the oldest deletion.
+// EndLargeDelete removes the oldest large delete.
 func (x *Index) EndDeletion() { x.deletions = slices.Delete(x.deletions, 0, 1) }
 
-// AddTombstoneOf gives a key its tombstone if it is pending, and tells whether it was.
+// AddTombstoneIfPending adds the tombstone of a pending key, and reports whether the key was pending.
 func (x *Index) AddTombstoneOf(key []byte) (Tombstone, bool) {
 	if len(x.deletions) == 0 {
 		return Tombstone{}, false
@@ -129,7 +128,7 @@ func (x *Index) AddTombstoneOf(key []byte) (Tombstone, bool) {
 	return x.addTombstone(d, i), true
 }
 
-// addTombstone gives the i-th key of a deletion its tombstone.
+// addTombstone adds the tombstone of the i-th key of a large delete.
 func (x *Index) addTombstone(d *unfinished, i int) Tombstone {
 	t := Tombstone{ID: d.ids[i], At: d.First, Lease: x.leases.of(d.ids[i])}
 	t.At.Sub += uint32(i)
@@ -138,7 +137,7 @@ func (x *Index) addTombstone(d *unfinished, i int) Tombstone {
 	return t
 }
 
-// pendingIn returns the deletion in which a key is pending, nil if there is none.
+// pendingIn returns the large delete in which a key is pending, or nil.
 func (x *Index) pendingIn(id ID) *unfinished {
 	if len(x.deletions) == 0 || id == 0 || !x.record(id).live() {
 		return nil
@@ -152,8 +151,8 @@ func (x *Index) pendingIn(id ID) *unfinished {
 	return nil
 }
 
-// clearUnder marks keys under a node as deleted, and returns how many. ids has the keys in order, and may go
-// on with keys of later nodes.
+// clearUnder marks keys in a subtree as deleted and returns their number. ids lists the keys in order, and
+// may continue with keys of later subtrees.
 func (t *tree) clearUnder(node uint32, height int, from, to []byte, ids []ID) (n int) {
 	if height == 0 {
 		l := t.changing(node)

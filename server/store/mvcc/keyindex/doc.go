@@ -1,19 +1,23 @@
-// Package keyindex is the index of package mvcc: it knows of each key its
-// revisions and its lease, but not its values, and keeps the keys in order. It
-// is rebuilt at each start, from the stored rows or from an image.
+// Package keyindex is the in-memory key index of package mvcc, the counterpart of etcd's treeIndex. It keeps
+// the keys in order, with the revisions and the lease of each, but no values. It is rebuilt at every start,
+// from the stored rows or from an index checkpoint.
 //
-// Only mvcc uses it. An Index takes no lock: either one goroutine changes it, or
-// any number of goroutines read it. It reads no clock, starts no goroutine that
-// outlives a call, and does not know the engine.
+// # Layout
 //
-// A key has a record (records.go) with its newest revision. The rest of its
-// history and its bytes lie in an arena. A hash table finds the record of a key;
-// a B+ tree has the records in the order of their keys, and counts the keys that
-// are not deleted. Records, nodes and arena refer to each other by number, not by
-// pointer, so that the garbage collector has next to nothing to follow, even with
+// Each key has a fixed-size record (records.go) with its latest revision. Its bytes and its older revisions
+// are stored in an arena. A hash table finds the record of a key. A B+ tree orders the records by key and
+// counts the live keys, meaning those that are not deleted. Records, nodes and arena blocks refer to each
+// other by index instead of by pointer, so the garbage collector has almost nothing to trace, even with
 // millions of keys.
 //
-// An image is the whole index in a file (image.go). ReadImage takes a fraction of
-// the time that reading all rows does. A Sorter writes the image of rows that are
-// being loaded, without building an index.
+// # Checkpoints
+//
+// An index checkpoint is the whole index serialized to a file (checkpoint.go). Loading it takes a fraction of
+// the time needed to scan all rows. A Sorter can write the checkpoint for rows that are being bulk-loaded
+// without building an index.
+//
+// # Concurrency
+//
+// An Index does no locking: it allows either one writer or any number of readers. The package does not read
+// the clock or access the engine, and starts no goroutine that outlives a call.
 package keyindex

@@ -5,15 +5,15 @@ import "math/bits"
 const (
 	bucketChunkBits = 10
 	bucketChunkLen  = 1 << bucketChunkBits
-	// A link of a chain is the ID of a key and, in the bits above, a tag of the key's
-	// hash: keys with another tag need not be compared.
+	// A chain link holds a key's ID in its low bits and a tag from the key's hash in its high bits, so that
+	// lookups skip most key comparisons.
 	linkTagBit = 28
 	linkIDMask = 1<<linkTagBit - 1
 	// MaxKeys is the largest number of keys in an index.
 	MaxKeys = linkIDMask
 )
 
-// linkTo is the link to a key with the hash h.
+// linkTo returns the chain link for a key with hash h.
 func linkTo(id ID, h uint64) uint32 {
 	if id > linkIDMask {
 		panic("mvcc: more than 2^28 keys")
@@ -23,12 +23,11 @@ func linkTo(id ID, h uint64) uint32 {
 
 func linkTag(h uint64) uint32 { return uint32(h>>32) &^ linkIDMask }
 
-// hashTable finds records by the hash of their keys. Each bucket is a chain of
-// records (keyRecord.next), with one record on average. The table grows by linear
-// hashing, a bucket at a time, so that no put waits for it to be rebuilt. It takes a
-// fifth of the memory of a Go map.
+// hashTable finds records by key hash. Each bucket is a chain through keyRecord.next, with one record on
+// average. The table grows by linear hashing, one bucket at a time, so no put has to wait for a full rehash.
+// It uses a fifth of the memory of a Go map.
 type hashTable struct {
-	// chunks hold the link to the first record of each bucket, 0 for none.
+	// chunks holds the link to the first record of each bucket, or 0 for an empty bucket.
 	chunks []*[bucketChunkLen]uint32
 	// n is the number of buckets, at least 1.
 	n uint32
@@ -36,15 +35,15 @@ type hashTable struct {
 
 func newHashTable() hashTable { return hashTable{chunks: []*[bucketChunkLen]uint32{{}}, n: 1} }
 
-// expect makes room for so many records in an empty table.
+// reserve sizes an empty table for the given number of records.
 func (t *hashTable) expect(records uint32) {
 	for t.n < records {
 		t.addBucket()
 	}
 }
 
-// bucket returns the number of the bucket for a hash. It consists of the lowest bits of the
-// hash, as many bits as n-1 has. If this bucket does not exist yet, bucket uses one bit less.
+// bucket returns the bucket for a hash: its lowest bits, as many as n-1 has, or one bit fewer if that bucket
+// does not exist yet.
 func (t *hashTable) bucket(h uint64) uint32 {
 	top := bits.Len32(t.n - 1)
 	b := uint32(h) & (1<<top - 1)
@@ -69,11 +68,10 @@ func (t *hashTable) addBucket() {
 	t.n++
 }
 
-// nextSplit is the bucket that will share its records with the next new one.
+// nextSplit returns the bucket that is split when the next bucket is added.
 func (t *hashTable) nextSplit() uint32 { return t.n &^ (1 << (bits.Len32(t.n) - 1)) }
 
-// link puts a record into its chain. It splits a bucket when there are more records
-// than buckets.
+// link inserts a record into the hash table, and splits a bucket if there are more records than buckets.
 func (x *Index) link(id ID, r *keyRecord, h uint64) {
 	x.chain(id, r, h)
 	if x.Len() > int(x.table.n) {
@@ -86,7 +84,7 @@ func (x *Index) chain(id ID, r *keyRecord, h uint64) {
 	r.next, *first = *first, linkTo(id, h)
 }
 
-// splitBucket adds a bucket and moves the records there that now belong to it.
+// splitBucket adds a bucket and moves the records that now hash to it.
 func (x *Index) splitBucket() {
 	t := &x.table
 	from, to := t.nextSplit(), t.n
@@ -108,7 +106,7 @@ func (x *Index) splitBucket() {
 	*stay, *move = 0, 0
 }
 
-// unlink takes a record out of its chain.
+// unlink removes a record from the hash table.
 func (x *Index) unlink(id ID, h uint64) {
 	at := x.table.chainOf(h)
 	for ID(*at&linkIDMask) != id {

@@ -8,34 +8,34 @@ import (
 	"io"
 )
 
-// An image is a file with the index of one moment, so that a start need not read every
-// row. The header names the moment. The image is of use while the engine still has the
-// rows of that moment; a start also reads the rows that came later. Integers
-// are little endian, uvarints where no size is given.
+// An index checkpoint is a file with the index at one revision, so that startup does not have to scan every
+// row. The header identifies that state. The checkpoint is usable as long as the engine still has the rows of
+// that state; startup replays the rows written since. Integers are little endian, or uvarints where no size
+// is given.
 //
-//	image   = header block* trailer
-//	header  = magic 8 | version 4 | prefix 4 | applied index 8 | its term 8 |
+//	file    = header block* trailer
+//	header  = magic 8 | version 4 | prefix 4 | applied index 8 | applied term 8 |
 //	          revision 8 | compact revision 8 | keys 8 | crc 4
 //	block   = size 4 | crc 4 | key* (size)
 //	trailer = 0 (4) | sum 4; nothing follows
 //
-//	key     = length of the prefix that it shares with the key before it in the
-//	          block | length of the rest | the rest | newest | older*
-//	newest  = flags 1 | main | sub, if flagSub | of a live key: main - created,
+//	key     = length of the prefix shared with the previous key in the block |
+//	          length of the suffix | suffix | newest | older*
+//	newest  = flags 1 | main | sub, if flagSub | for a live key: main - created,
 //	          version; lease, if flagLease | number of older, if flagOlder
-//	older   = main of the next newer one - main | sub << 1, 1 for a tombstone
+//	older   = main of the next newer revision - main | sub << 1, 1 for a tombstone
 //
-// Keys ascend strictly, revisions of a key descend strictly. A crc is the CRC32C
-// of what precedes it in the header, and of size and keys in a block; sum is the
-// CRC32C of all crcs before it.
+// Keys are strictly ascending, and the revisions of a key strictly descending. The header's crc is the
+// CRC-32C of the preceding fields, and a block's crc that of its size and keys. sum is the CRC-32C of all
+// block crcs.
 const (
 	imageMagic   = "MSINDEX\n"
 	imageVersion = 1
 
 	imageHeaderBytes = 60
 	blockHeaderBytes = 8
-	// A block ends when it has imageBlockBytes. Its last key may make it longer, up to
-	// maxImageBlockBytes.
+	// A block ends once it reaches checkpointBlockBytes. Its last key may extend it up to
+	// maxCheckpointBlockBytes.
 	imageBlockBytes    = 256 << 10
 	maxImageBlockBytes = 64 << 20
 
@@ -46,27 +46,27 @@ const (
 )
 
 var (
-	// ErrNoImage says that an image is intact but belongs to other rows.
-	ErrNoImage = errors.New("mvcc: the image is not of these rows")
-	// ErrImageDamaged says that an image does not verify.
-	ErrImageDamaged = errors.New("mvcc: the image does not verify")
-	// ErrLongKey says that there can be no image, since a key with its revisions is too long for it.
-	ErrLongKey = errors.New("mvcc: a key with its revisions is too long for an image")
+	// ErrCheckpointMismatch means that a checkpoint is intact but does not match the stored rows.
+	ErrNoImage = errors.New("mvcc: the index checkpoint does not match the stored data")
+	// ErrCheckpointCorrupt means that a checkpoint is truncated, malformed or fails its checksums.
+	ErrImageDamaged = errors.New("mvcc: the index checkpoint is corrupt")
+	// ErrKeyHistoryTooLarge means that a key with its revisions does not fit into a checkpoint block.
+	ErrLongKey = errors.New("mvcc: the history of a key is too large for an index checkpoint")
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// ImageHeader identifies the rows that an image describes.
+// CheckpointHeader identifies the state that a checkpoint was taken of.
 type ImageHeader struct {
 	Prefix uint32
-	// AppliedIndex and AppliedTerm name the last applied entry of the log.
+	// AppliedIndex and AppliedTerm identify the last applied Raft entry.
 	AppliedIndex, AppliedTerm uint64
 	Revision, CompactRevision int64
 
 	keys uint64
 }
 
-// Keys is the approximate number of keys in the image.
+// Keys returns the number of keys in the checkpoint, capped at maxExpectedKeys.
 func (h ImageHeader) Keys() int { return int(min(h.keys, maxExpectedKeys)) }
 
 func (h ImageHeader) encode() []byte {
@@ -81,10 +81,10 @@ func (h ImageHeader) encode() []byte {
 
 func decodeImageHeader(b []byte) (h ImageHeader, err error) {
 	if string(b[:8]) != imageMagic || crc32.Checksum(b[:imageHeaderBytes-4], castagnoli) != binary.LittleEndian.Uint32(b[imageHeaderBytes-4:]) {
-		return h, fmt.Errorf("offset 0: %w: the header", ErrImageDamaged)
+		return h, fmt.Errorf("offset 0: %w: invalid header", ErrImageDamaged)
 	}
 	if v := binary.LittleEndian.Uint32(b[8:]); v != imageVersion {
-		return h, fmt.Errorf("%w: its format is version %d", ErrNoImage, v)
+		return h, fmt.Errorf("%w: unsupported format version %d", ErrNoImage, v)
 	}
 	at := func(offset int) uint64 { return binary.LittleEndian.Uint64(b[offset:]) }
 	return ImageHeader{
@@ -93,11 +93,10 @@ func decodeImageHeader(b []byte) (h ImageHeader, err error) {
 	}, nil
 }
 
-// imageWriter writes the blocks and the trailer.
+// blockWriter writes the blocks and the trailer of a checkpoint.
 type imageWriter struct {
 	w io.Writer
-	// block is the one that is being filled, with room for its header; last is its
-	// block is being filled; it has room for its header. last is the last key in it.
+	// block is the block being filled, including space for its header. last is the last key in it.
 	block, last []byte
 	sum         uint32
 }
@@ -118,15 +117,14 @@ func (w *imageWriter) key(k *imageKey) error {
 	return w.add(nil, true)
 }
 
-// begin appends a key without its older revisions to part, which add takes later.
+// beginKey appends a key without its older revisions to part, which the caller later passes to add.
 func (w *imageWriter) begin(part []byte, k *imageKey, older int) []byte {
 	part = k.appendNewest(part, w.last, older)
 	w.last = append(w.last[:0], k.key...)
 	return part
 }
 
-// add appends encoded keys to the block. whole is false if the last one goes on in the
-// next part.
+// add appends encoded keys to the block. complete is false if the last key continues in the next part.
 func (w *imageWriter) add(part []byte, whole bool) error {
 	w.block = append(w.block, part...)
 	if whole && len(w.block) >= imageBlockBytes {
@@ -137,12 +135,12 @@ func (w *imageWriter) add(part []byte, whole bool) error {
 
 func (w *imageWriter) checkSize() error {
 	if size := len(w.block) - blockHeaderBytes; size > maxImageBlockBytes {
-		return fmt.Errorf("%w: it takes %d bytes, %d are allowed", ErrLongKey, size, maxImageBlockBytes)
+		return fmt.Errorf("%w: it needs %d bytes, the limit is %d", ErrLongKey, size, maxImageBlockBytes)
 	}
 	return nil
 }
 
-// flush writes the block and begins the next one.
+// flush writes the current block and starts a new one.
 func (w *imageWriter) flush() error {
 	if err := w.checkSize(); err != nil {
 		return err
@@ -166,7 +164,7 @@ func (w *imageWriter) end() error {
 	return err
 }
 
-// imageCRC is the checksum of a block.
+// blockCRC returns the checksum of a block.
 func imageCRC(size, keys []byte) uint32 {
 	return crc32.Update(crc32.Checksum(size, castagnoli), castagnoli, keys)
 }

@@ -6,18 +6,17 @@ import (
 	"math"
 )
 
-// imageKey is a key of an image with its revisions.
+// keyEntry is a key with its revisions, as stored in a checkpoint.
 type imageKey struct {
 	key    []byte
 	newest Revision
 	// created, version and lease are set for a live key.
 	created, version, lease int64
-	// older are the other revisions, in descending order.
+	// older holds the other revisions, in descending order.
 	older []Revision
 }
 
-// appendTo appends the encoded key. last is the key before it, nil at the beginning of
-// a block.
+// appendTo appends the encoded entry. last is the previous key, or nil at the start of a block.
 func (k *imageKey) appendTo(b, last []byte) []byte {
 	b = k.appendNewest(b, last, len(k.older))
 	newer := k.newest.Main
@@ -28,7 +27,7 @@ func (k *imageKey) appendTo(b, last []byte) []byte {
 	return b
 }
 
-// appendNewest appends all but the older revisions. older is their number.
+// appendNewest appends the entry without its older revisions, whose number is older.
 func (k *imageKey) appendNewest(b, last []byte, older int) []byte {
 	shared := commonPrefix(last, k.key)
 	b = binary.AppendUvarint(b, uint64(shared))
@@ -52,7 +51,7 @@ func (k *imageKey) appendNewest(b, last []byte, older int) []byte {
 	return b
 }
 
-// appendOlder appends an older revision. newer is the main revision of the one after it.
+// appendOlder appends an older revision, delta-encoded against the next newer main revision.
 func appendOlder(b []byte, newer int64, at Revision) []byte {
 	b = binary.AppendUvarint(b, uint64(newer-at.Main))
 	sub := uint64(at.Sub) << 1
@@ -78,14 +77,15 @@ func (k *imageKey) flags(older int) (flags byte) {
 	return flags
 }
 
-// imageDecoder decodes keys. It sets bad at the first failure. Ignore its results after that.
+// entryDecoder decodes key entries. It sets failed on the first error, after which its results are
+// meaningless.
 type imageDecoder struct {
 	rest []byte
 	bad  bool
 }
 
-// next decodes the next key into k, which holds the previous key. Keys must ascend. first: k
-// holds no previous key.
+// next decodes the next entry into k. Unless first is set, k must hold the previous entry, and the new key
+// must be greater.
 func (d *imageDecoder) next(k *imageKey, first bool) {
 	shared := d.length(len(k.key))
 	rest := d.take(d.length(len(d.rest)))
@@ -135,7 +135,7 @@ func (d *imageDecoder) uvarint() uint64 {
 	return v
 }
 
-// int reads a number that has to fit an int64.
+// int reads a uvarint that must fit into an int64.
 func (d *imageDecoder) int() int64 {
 	v := d.uvarint()
 	d.bad = d.bad || v > math.MaxInt64
@@ -148,8 +148,8 @@ func (d *imageDecoder) sub() uint32 {
 	return uint32(v)
 }
 
-// length reads a length that has to be at most limit. For a list, limit is the number
-// of bytes left: each element takes at least one.
+// length reads a length that must not exceed limit. For a list, limit is the number of remaining bytes,
+// because each element takes at least one.
 func (d *imageDecoder) length(limit int) int {
 	v := d.uvarint()
 	if v > uint64(limit) {

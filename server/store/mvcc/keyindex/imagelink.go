@@ -1,26 +1,25 @@
 package keyindex
 
-// imageLinker puts the keys that an imageReader has stored into the tree and the hash
-// table. That is two fifths of the work of reading an image, so it has a goroutine of
-// its own.
+// linker inserts the keys that a checkpointReader has stored into the tree and the hash table. That is two
+// fifths of the work of loading a checkpoint, so it runs on its own goroutine.
 type imageLinker struct {
 	index *Index
 	build treeBuilder
-	// batches are linked in order. Their memory then goes back to the reader through
-	// spare. done is closed when the goroutine ends.
+	// batches delivers the keys in order, and spare returns their slices to the reader. done is closed when
+	// the goroutine exits.
 	batches chan imageBatch
 	spare   chan []hashedKey
 	done    chan struct{}
 }
 
-// imageBatches is how many batches there are at most.
+// maxLinkBatches is the maximum number of batches in flight.
 const imageBatches = 4
 
-// imageBatch holds keys that are stored.
+// linkBatch is a list of stored keys to link.
 type imageBatch struct {
 	links []hashedKey
-	// keys is a copy of the key table with these keys. The reader goes on with the
-	// table itself, and does not touch the memory of these keys again.
+	// keys is a shallow copy of the key table that includes these keys. The reader keeps appending to the
+	// original, and never touches these keys' memory again.
 	keys keyTable
 }
 
@@ -35,7 +34,7 @@ func newImageLinker(x *Index) *imageLinker {
 		index: x, build: treeBuilder{tree: &x.tree},
 		batches: make(chan imageBatch, imageBatches), spare: make(chan []hashedKey, imageBatches), done: make(chan struct{}),
 	}
-	for range imageBatches - 1 { // the reader has one
+	for range imageBatches - 1 { // the reader holds one
 		l.spare <- nil
 	}
 	go l.run()
@@ -50,7 +49,7 @@ func (l *imageLinker) run() {
 		for _, link := range b.links {
 			l.build.add(link.id, b.keys.record(link.id).live())
 		}
-		// A loop of its own lets the processor load several buckets at a time.
+		// A separate loop lets the CPU load several buckets in parallel.
 		for _, link := range b.links {
 			l.index.chain(link.id, b.keys.record(link.id), link.hash)
 		}
@@ -58,17 +57,17 @@ func (l *imageLinker) run() {
 	}
 }
 
-// end waits for the goroutine. The reader has no more keys.
+// end signals that there are no more keys, and waits for the goroutine to exit.
 func (l *imageLinker) end() {
 	close(l.batches)
 	<-l.done
 	l.index.tree.keys = &l.index.keys
 }
 
-// finish completes the tree and the hash table, after end.
+// finish completes the tree and the hash table. It must be called after end.
 func (l *imageLinker) finish() {
 	l.build.finish()
-	for l.index.Len() > int(l.index.table.n) { // there are more than maxExpectedKeys
+	for l.index.Len() > int(l.index.table.n) { // only with more than maxExpectedKeys keys
 		l.index.splitBucket()
 	}
 }

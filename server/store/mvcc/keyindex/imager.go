@@ -5,40 +5,39 @@ import (
 	"io"
 )
 
-// Imager writes the image of an index. The index may change between its calls, but nothing may
-// be removed from it.
+// CheckpointWriter writes a checkpoint of an index incrementally. Between its calls, revisions may be added
+// to the index but not removed.
 type Imager struct {
-	// Header names the rows. Revisions after Header.Revision are left out. If there are some,
-	// the image is of use only together with their rows.
+	// Header identifies the state to write. Revisions after Header.Revision are omitted; if there are any,
+	// the checkpoint is usable only together with their rows.
 	Header ImageHeader
-	// Needs is the newest revision whose rows have to be there when the image is used.
+	// RequiredRev is the latest revision whose rows must exist when the checkpoint is loaded.
 	Needs int64
 
 	w io.WriterAt
-	// out has blocks that are complete but not written. They belong at offset.
+	// out buffers complete blocks, which are to be written at offset.
 	out    bytes.Buffer
 	offset int64
 	blocks *imageWriter
 	key    imageKey
-	// part holds the result of Read, for Write.
+	// part holds the output of Read until Write consumes it.
 	part []byte
-	// next is the key where Read goes on. If Read is amid this key, left is how many of its
-	// revisions are still to be read, which are the oldest ones, and newer is the main revision
-	// after them.
+	// next is the key at which Read resumes. If Read stopped within that key, olderLeft is the number of its
+	// oldest revisions still to read, and newerMain is the main revision read last.
 	next  []byte
 	left  int
 	newer int64
 }
 
-// NewImager returns an imager that has read nothing.
+// NewCheckpointWriter returns a writer that starts at the first key.
 func NewImager(w io.WriterAt, h ImageHeader) *Imager {
 	m := &Imager{Header: h, w: w, offset: imageHeaderBytes}
 	m.blocks = newImageWriter(&m.out)
 	return m
 }
 
-// Read reads up to n revisions, and tells whether there are more. The index must not change
-// meanwhile. Read leaves the slow work to Write, which has to follow.
+// Read encodes up to n revisions of the index and reports whether more remain. The index must not change
+// during the call. The caller must then call Write, which does the slow work.
 func (m *Imager) Read(x *Index, n int) (more bool) {
 	x.Ascend(m.next, nil, func(id ID, _ bool) bool {
 		blockEnds := m.left == 0 && len(m.blocks.block)+len(m.part) >= imageBlockBytes
@@ -54,8 +53,7 @@ func (m *Imager) Read(x *Index, n int) (more bool) {
 	return more
 }
 
-// readKey reads up to n revisions of a key, the newest first. It returns n minus the number that
-// it has read.
+// readKey encodes up to n revisions of a key, newest first, and returns what is left of n.
 func (m *Imager) readKey(x *Index, id ID, n int) int {
 	if m.left == 0 {
 		n--
@@ -81,7 +79,7 @@ func (m *Imager) readKey(x *Index, id ID, n int) int {
 	return n
 }
 
-// Write writes what was read.
+// Write writes the output of the preceding Read.
 func (m *Imager) Write() error {
 	err := m.blocks.add(m.part, m.left == 0)
 	m.part = m.part[:0]
@@ -94,7 +92,7 @@ func (m *Imager) Write() error {
 	return err
 }
 
-// End completes the image after all keys were read. The header is written last.
+// End completes the checkpoint after all keys have been read. It writes the header last.
 func (m *Imager) End() error {
 	if err := m.blocks.end(); err != nil {
 		return err
@@ -106,8 +104,8 @@ func (m *Imager) End() error {
 	return err
 }
 
-// describe fills k with what the index knew of a key at a revision, except for the older revisions.
-// It returns how many revisions the key had; 0: there was no such key.
+// entryAt fills k with the state of a key as of rev, except for its older revisions. It returns the number of
+// revisions that the key had then, or 0 if it did not exist.
 func (x *Index) describe(id ID, rev int64, k *imageKey) int {
 	r := x.record(id)
 	n := x.keys.upTo(r, rev)
@@ -122,7 +120,7 @@ func (x *Index) describe(id ID, rev int64, k *imageKey) int {
 			k.created, k.version = x.keys.generation(r)
 		}
 	case !k.newest.Tombstone:
-		k.created, k.version = k.newest.Main, 1 // placeholders: the row of a later revision corrects them
+		k.created, k.version = k.newest.Main, 1 // placeholders: replaying the later revision corrects them
 	}
 	return n
 }

@@ -7,8 +7,8 @@ import (
 	"io"
 )
 
-// ReadImageHeader reads the beginning of an image. Errors wrap ErrNoImage or
-// ErrImageDamaged where the image is of no use.
+// ReadCheckpointHeader reads the header of a checkpoint. The error wraps ErrCheckpointMismatch or
+// ErrCheckpointCorrupt if the checkpoint is unusable.
 func ReadImageHeader(image io.Reader) (ImageHeader, error) {
 	var head [imageHeaderBytes]byte
 	if _, err := io.ReadFull(image, head[:]); err != nil {
@@ -17,8 +17,8 @@ func ReadImageHeader(image io.Reader) (ImageHeader, error) {
 	return decodeImageHeader(head[:])
 }
 
-// ReadImage reads the index from an image, behind its header h. Errors wrap
-// ErrImageDamaged where the image is of no use.
+// ReadCheckpoint loads an index from the part of a checkpoint that follows the header h. The error wraps
+// ErrCheckpointCorrupt if the checkpoint is unusable.
 func ReadImage(image io.Reader, h ImageHeader) (*Index, error) {
 	r := &imageReader{index: New(), r: image, h: h, offset: imageHeaderBytes}
 	if err := r.read(); err != nil {
@@ -27,22 +27,22 @@ func ReadImage(image io.Reader, h ImageHeader) (*Index, error) {
 	return r.index, nil
 }
 
-// imageError adds the offset to an error of the disk or of the image.
+// checkpointError adds the file offset to an I/O or format error.
 func imageError(offset int64, err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		err = fmt.Errorf("%w: it ends there", ErrImageDamaged)
+		err = fmt.Errorf("%w: unexpected end of file", ErrImageDamaged)
 	}
 	return fmt.Errorf("offset %d: %w", offset, err)
 }
 
-// newKeysShare says for how many new keys the hash table has room at first: this share of the
-// image's keys. A start usually adds some, and the table grows slowly.
+// The hash table is sized for 1/headroomDivisor more keys than the checkpoint has, because startup usually
+// adds some and the table grows slowly.
 const newKeysShare = 4
 
-// maxExpectedKeys bounds the memory that is taken before the keys are read.
+// maxExpectedKeys limits the memory that is preallocated based on the header alone.
 const maxExpectedKeys = 64 << 20
 
-// imageReader fills an empty index.
+// checkpointReader loads a checkpoint into an empty index.
 type imageReader struct {
 	index *Index
 	r     io.Reader
@@ -53,9 +53,9 @@ type imageReader struct {
 	sum    uint32
 	block  []byte
 	key    imageKey
-	// open are the last keys that were read; they are stored with the next ones.
+	// unstored holds the most recently read keys, whose bytes are stored once they fill a leaf.
 	open sortedKeys
-	// links are the keys that the linker has not got yet. The last of them are also in open.
+	// links holds the keys not yet sent to the linker. The last of them are also in unstored.
 	links  []hashedKey
 	linker *imageLinker
 }
@@ -82,14 +82,14 @@ func (r *imageReader) readBlocks() error {
 		r.passOn()
 	}
 	if r.keys != r.h.keys {
-		return fmt.Errorf("%w: it holds %d keys, the header says %d", ErrImageDamaged, r.keys, r.h.keys)
+		return fmt.Errorf("%w: found %d keys, but the header says %d", ErrImageDamaged, r.keys, r.h.keys)
 	}
 	r.store()
 	r.passOn()
 	return nil
 }
 
-// passOn gives the linker the keys that are stored.
+// sendToLinker passes the keys whose bytes are stored to the linker.
 func (r *imageReader) passOn() {
 	n := len(r.links) - len(r.open.ids)
 	left := append(<-r.linker.spare, r.links[n:]...)
@@ -107,7 +107,7 @@ func (r *imageReader) readBlock() (done bool, err error) {
 		return true, r.end(crc)
 	}
 	if size > maxImageBlockBytes+imageBlockBytes {
-		return false, fmt.Errorf("%w: a block of %d bytes", ErrImageDamaged, size)
+		return false, fmt.Errorf("%w: block size %d exceeds the limit", ErrImageDamaged, size)
 	}
 	if uint64(cap(r.block)) < uint64(size) {
 		r.block = make([]byte, size)
@@ -117,14 +117,14 @@ func (r *imageReader) readBlock() (done bool, err error) {
 		return false, err
 	}
 	if imageCRC(head[:4], r.block) != crc {
-		return false, fmt.Errorf("%w: a block", ErrImageDamaged)
+		return false, fmt.Errorf("%w: block checksum mismatch", ErrImageDamaged)
 	}
 	r.sum = addCRC(r.sum, crc)
 	d := imageDecoder{rest: r.block}
-	d.bad = r.block[0] != 0 // the first key of a block shares nothing
+	d.bad = r.block[0] != 0 // the first key of a block has no shared prefix
 	for len(d.rest) > 0 {
 		if !r.readKey(&d) {
-			return false, fmt.Errorf("%w: key %d does not decode", ErrImageDamaged, r.keys)
+			return false, fmt.Errorf("%w: cannot decode key %d", ErrImageDamaged, r.keys)
 		}
 	}
 	r.offset += blockHeaderBytes + int64(size)
@@ -133,11 +133,11 @@ func (r *imageReader) readBlock() (done bool, err error) {
 
 func (r *imageReader) end(sum uint32) error {
 	if sum != r.sum {
-		return fmt.Errorf("%w: the trailer", ErrImageDamaged)
+		return fmt.Errorf("%w: trailer checksum mismatch", ErrImageDamaged)
 	}
 	switch _, err := io.ReadFull(r.r, make([]byte, 1)); {
 	case err == nil:
-		return fmt.Errorf("%w: bytes follow the trailer", ErrImageDamaged)
+		return fmt.Errorf("%w: unexpected data after the trailer", ErrImageDamaged)
 	case !errors.Is(err, io.EOF):
 		return err
 	}
@@ -161,7 +161,7 @@ func (r *imageReader) readKey(d *imageDecoder) bool {
 	return true
 }
 
-// store stores the open keys. All of them belong to the same leaf.
+// store stores the bytes of the unstored keys, which all belong to one leaf.
 func (r *imageReader) store() {
 	r.index.keys.storeSorted(&r.open)
 	r.open.reset()

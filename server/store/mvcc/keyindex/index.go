@@ -5,12 +5,12 @@ import (
 	"hash/maphash"
 )
 
-// MaxSub is the greatest sub revision.
+// MaxSub is the highest sub revision.
 const MaxSub = tombstoneBit - 1
 
-// Revision is a revision of a key.
+// Revision identifies one change of a key.
 type Revision struct {
-	// Main counts the commands that changed something, and Sub counts the changes within a
+	// Main is the store revision, which each modifying command increments. Sub numbers the changes within one
 	// command.
 	Main int64
 	Sub  uint32
@@ -18,7 +18,7 @@ type Revision struct {
 	Tombstone bool
 }
 
-// Before tells whether a is older than b.
+// Before reports whether a is older than b.
 func (a Revision) Before(b Revision) bool {
 	return a.Main < b.Main || a.Main == b.Main && a.Sub < b.Sub
 }
@@ -28,27 +28,26 @@ func (a Revision) Compare(b Revision) int {
 	return cmp.Or(cmp.Compare(a.Main, b.Main), cmp.Compare(a.Sub, b.Sub))
 }
 
-// Same tells whether a and b have the same numbers.
+// Same reports whether a and b have the same main and sub revision, ignoring Tombstone.
 func (a Revision) Same(b Revision) bool { return a.Main == b.Main && a.Sub == b.Sub }
 
-// ID names a key of an index until the key is removed; 0 names none.
+// ID identifies a key in an Index until the key is removed. 0 means no key.
 type ID uint32
 
-// Index finds the revisions of keys. It holds staged revisions as well as
-// published ones; its users tell them apart by their numbers.
+// Index maps keys to their revisions. It holds both staged and published revisions; callers distinguish them
+// by revision number.
 type Index struct {
 	keys keyTable
 	tree tree
-	// table finds records by the hash of their keys. The seed differs from
-	// process to process, and nothing depends on it: the table is looked up,
-	// never iterated.
+	// table finds records by key hash. The seed differs between processes, which does not affect determinism,
+	// because the table is never iterated.
 	table hashTable
 	seed  maphash.Seed
-	// leases are the leases of live keys that have one.
+	// leases holds the lease of each live key that has one.
 	leases leaseTable
-	// deletions are the unfinished ones, the oldest first.
+	// pendingDeletes holds the unfinished large deletes, oldest first.
 	deletions []*unfinished
-	// scratch is the key that is being deleted or removed.
+	// scratch is the buffer of scratchKey.
 	scratch []byte
 }
 
@@ -63,10 +62,10 @@ func New() *Index {
 	return x
 }
 
-// Len is the number of keys, deleted ones included as long as they have a revision.
+// Len returns the number of keys, including deleted keys that still have revisions.
 func (x *Index) Len() int { return x.keys.records.count() }
 
-// Find returns the ID of a key, 0 when the index does not have it.
+// Find returns the ID of a key, or 0 if it is not in the index.
 func (x *Index) Find(key []byte) ID { return x.findHashed(key, x.hash(key)) }
 
 func (x *Index) hash(key []byte) uint64 { return maphash.Bytes(x.seed, key) }
@@ -88,19 +87,20 @@ func (x *Index) record(id ID) *keyRecord { return x.keys.record(id) }
 // AppendKey appends the bytes of a key to dst.
 func (x *Index) AppendKey(dst []byte, id ID) []byte { return x.keys.appendKey(dst, id) }
 
-// Live tells whether a key is not deleted.
+// Live reports whether a key currently exists, that is, is not deleted.
 func (x *Index) Live(id ID) bool { return x.record(id).live() && x.pendingIn(id) == nil }
 
-// Newest is the newest revision of a key, staged ones included.
+// Newest returns the latest revision of a key, which may be staged.
 func (x *Index) Newest(id ID) Revision { return x.record(id).newest() }
 
-// Generation tells when a live key was created and how often it was put since then.
+// Generation returns the create revision and the version of a live key.
 func (x *Index) Generation(id ID) (created, version int64) { return x.keys.generation(x.record(id)) }
 
-// Revision is the i-th revision of a key, from the oldest.
+// Revision returns the i-th revision of a key, counted from the oldest.
 func (x *Index) Revision(id ID, i int) Revision { return x.keys.revision(x.record(id), i) }
 
-// RevisionsSince returns the positions first <= i < end of a key's revisions from rev on, see Revision.
+// RevisionsSince returns the positions first <= i < end of a key's revisions at or after rev, for use with
+// Revision.
 func (x *Index) RevisionsSince(id ID, rev int64) (first, end int) {
 	r := x.record(id)
 	if r.main < rev {
@@ -109,8 +109,7 @@ func (x *Index) RevisionsSince(id ID, rev int64) (first, end int) {
 	return x.keys.upTo(r, rev-1), x.keys.revisions(r)
 }
 
-// Visible is the revision of a key that a read at rev finds, and whether it finds
-// any.
+// Visible returns the revision of a key that a read at rev sees, and whether the key exists at rev.
 func (x *Index) Visible(id ID, rev int64) (Revision, bool) {
 	r := x.record(id)
 	if r.main <= rev {
@@ -129,7 +128,7 @@ func (x *Index) Visible(id ID, rev int64) (Revision, bool) {
 	return at, !at.Tombstone
 }
 
-// VisibleBefore is Visible for a read inside of a command: it sees the changes before next.
+// VisibleBefore is like Visible for a read within a command, which sees only the changes before next.
 func (x *Index) VisibleBefore(id ID, next Revision) (Revision, bool) {
 	if d := x.pendingIn(id); d != nil && d.First.Before(next) {
 		return Revision{}, false
@@ -137,10 +136,9 @@ func (x *Index) VisibleBefore(id ID, next Revision) (Revision, bool) {
 	return x.keys.before(x.record(id), next)
 }
 
-// Garbage counts the revisions of a key that a compaction at rev removes. These are all
-// revisions before the newest one at or below rev. If the newest one is a tombstone below rev,
-// it is removed as well. As in etcd, a tombstone at rev itself stays, so that a watch from rev
-// on still sees it.
+// Garbage returns how many revisions of a key a compaction at rev removes: all before the latest one at or
+// below rev, and that one too if it is a tombstone below rev. As in etcd, a tombstone at exactly rev is kept,
+// so that a watch starting at rev still sees it.
 func (x *Index) Garbage(id ID, rev int64) int {
 	r := x.record(id)
 	n := x.keys.upTo(r, rev)
@@ -153,46 +151,45 @@ func (x *Index) Garbage(id ID, rev int64) int {
 	return n - 1
 }
 
-// IsGarbage tells whether a compaction at rev removes the revision at of a key.
-// Invariant: at.Main <= rev.
+// IsGarbage reports whether a compaction at rev removes the key's revision at. It requires at.Main <= rev.
 func (x *Index) IsGarbage(id ID, at Revision, rev int64) bool {
 	n := x.Garbage(id, rev)
 	return n > 0 && !x.Revision(id, n-1).Before(at)
 }
 
-// Ascend calls fn for the keys from <= key < to in order until fn returns false; a
-// nil to is unbounded. live tells whether the key is not deleted.
+// Ascend calls fn, in order, for each key in from <= key < to, including deleted keys, until fn returns
+// false. A nil to is unbounded.
 func (x *Index) Ascend(from, to []byte, fn func(id ID, live bool) bool) { x.tree.ascend(from, to, fn) }
 
-// Count is how many keys of from <= key < to are live, staged changes included.
+// Count returns the number of live keys in from <= key < to, including staged changes.
 func (x *Index) Count(from, to []byte) int64 { return x.tree.count(from, to, now) }
 
-// EstimateLen estimates how many keys Ascend visits, deleted ones included. Of each lowest branch
-// of the tree, it reads only two leaves.
+// EstimateLen estimates how many keys Ascend would visit, including deleted keys. It reads only two leaves
+// under each bottom-level branch.
 func (x *Index) EstimateLen(from, to []byte) int {
 	return x.tree.estimateUnder(x.tree.root, x.tree.height, from, to)
 }
 
-// CountPublished is Count without the changes since the last Publish.
+// CountPublished is like Count, but ignores the changes since the last Publish.
 func (x *Index) CountPublished(from, to []byte) int64 { return x.tree.count(from, to, published) }
 
-// Publish makes CountPublished count all changes so far.
+// Publish makes all changes so far visible to CountPublished.
 func (x *Index) Publish() { x.tree.publish() }
 
 // Change describes the effect of Put or Delete on a key.
 type Change struct {
-	// Created and Version describe the key after a put.
+	// Created and Version are the key's create revision and version after a put.
 	Created, Version int64
-	// Prev is the revision that the key had before the running command, if HasPrev.
-	// It is the previous value of the change's event.
+	// Prev is the key's revision before the current command, and supplies the previous value for the watch
+	// event. It is valid only if HasPrev is set.
 	Prev    Revision
 	HasPrev bool
-	// PrevLease is the lease that the key had, 0 when none.
+	// PrevLease is the key's previous lease, or 0.
 	PrevLease int64
 }
 
-// Put adds a revision of a key. It has to be newer than all revisions in the index. The key must
-// not be pending, see BeginDeletion.
+// Put adds a revision of a key, which must be newer than all revisions in the index. The key must not be
+// pending; see BeginLargeDelete.
 func (x *Index) Put(key []byte, at Revision, lease int64) Change {
 	h := x.hash(key)
 	id := x.findHashed(key, h)
@@ -229,8 +226,8 @@ func (x *Index) Delete(id ID, at Revision) Change {
 	return c
 }
 
-// Restore adds the revision of a stored row. Rows come in ascending order, and Publish at
-// the end.
+// Restore adds the revision of a stored row. A key's rows must be added in ascending order, and Publish must
+// be called after the last row.
 func (x *Index) Restore(key []byte, at Revision, created, version, lease int64) {
 	h := x.hash(key)
 	id := x.findHashed(key, h)
@@ -250,8 +247,8 @@ func (x *Index) Restore(key []byte, at Revision, created, version, lease int64) 
 	x.leases.set(id, lease)
 }
 
-// RemoveOldest forgets the n oldest revisions of a key, and the key with its last
-// one, which is a tombstone.
+// RemoveOldest removes the n oldest revisions of a key. If those are all of them, the last of which must be a
+// tombstone, it removes the key itself.
 func (x *Index) RemoveOldest(id ID, n int) {
 	r := x.record(id)
 	if n == x.keys.revisions(r) {
@@ -261,7 +258,7 @@ func (x *Index) RemoveOldest(id ID, n int) {
 	x.keys.trim(r, n)
 }
 
-// add makes the record of a key that has none.
+// add inserts a key that is not in the index.
 func (x *Index) add(key []byte, h uint64, first Revision) (ID, *keyRecord) {
 	id := x.keys.begin(first)
 	r := x.record(id)
@@ -270,7 +267,7 @@ func (x *Index) add(key []byte, h uint64, first Revision) (ID, *keyRecord) {
 	return id, r
 }
 
-// remove forgets a key.
+// remove removes a key from the tree, the hash table and the key table.
 func (x *Index) remove(id ID) {
 	key := x.scratchKey(id)
 	x.tree.remove(key)
@@ -278,7 +275,7 @@ func (x *Index) remove(id ID) {
 	x.keys.remove(id)
 }
 
-// scratchKey returns a key, which is valid until the next call.
+// scratchKey returns the bytes of a key, valid until the next call.
 func (x *Index) scratchKey(id ID) []byte {
 	x.scratch = x.keys.appendKey(x.scratch[:0], id)
 	return x.scratch

@@ -5,21 +5,21 @@ import (
 	"encoding/binary"
 )
 
-// The bytes of keys lie in the arena. Keys that begin alike can share a stored
-// prefix; the block of each then has only the rest. Integers are little endian.
+// Key bytes are stored in the arena. Keys with a common prefix can share one stored copy of it, so that each
+// key's block holds only the suffix. Integers are little endian.
 //
-//	key    = length of the rest << 1 | 1 with a prefix (uvarint) |
-//	         reference of the prefix 4, with one | the rest
-//	prefix = number of keys and leaves that use it 4 | its length 4 | its bytes
+//	key    = suffix length << 1 | 1 if there is a prefix (uvarint) |
+//	         prefix ref 4, if there is one | suffix
+//	prefix = reference count (keys and leaves) 4 | length 4 | bytes
 //
-// Prefixes are made when a full leaf of the tree is split, since it has many keys
-// that begin alike. A key that is inserted into a leaf takes the leaf's prefix.
+// Prefixes are created when a full leaf is split, because its keys are likely to have a long common prefix. A
+// key inserted into a leaf uses the leaf's prefix if it matches.
 const (
 	prefixRefLen  = 4
 	prefixHeadLen = 8
 )
 
-// keyLen is the length of a key's block.
+// keyBlockLen returns the length of a key's block.
 func keyLen(rest int, shares bool) int {
 	n := 1
 	for v := rest << 1; v >= 0x80; v >>= 7 {
@@ -31,8 +31,8 @@ func keyLen(rest int, shares bool) int {
 	return n + rest
 }
 
-// store stores the key of a record that has none yet. If p is not 0, the key begins
-// with that prefix and shares it.
+// store stores the key bytes of a record that has none yet. If p is nonzero, key must start with that prefix,
+// and shares it.
 func (t *keyTable) store(r *keyRecord, key []byte, p ref) {
 	var shares uint64
 	if p != 0 {
@@ -50,7 +50,7 @@ func (t *keyTable) store(r *keyRecord, key []byte, p ref) {
 	copy(b[n:], key)
 }
 
-// release frees the key of a record.
+// release frees the key bytes of a record.
 func (t *keyTable) release(r *keyRecord) {
 	p, rest := t.stored(r)
 	t.arena.free(r.keyRef, keyLen(len(rest), p != 0))
@@ -58,7 +58,7 @@ func (t *keyTable) release(r *keyRecord) {
 	t.releasePrefix(p)
 }
 
-// retain counts one more user of the prefix p, if p is not 0.
+// retain increments the reference count of prefix p, unless p is 0.
 func (t *keyTable) retain(p ref) {
 	if p != 0 {
 		head := t.arena.bytes(p, prefixHeadLen)
@@ -66,7 +66,7 @@ func (t *keyTable) retain(p ref) {
 	}
 }
 
-// releasePrefix removes a user of a prefix, and frees the prefix after the last user.
+// releasePrefix decrements the reference count of prefix p, and frees it at zero.
 func (t *keyTable) releasePrefix(p ref) {
 	if p == 0 {
 		return
@@ -79,7 +79,7 @@ func (t *keyTable) releasePrefix(p ref) {
 	}
 }
 
-// stored is a record's prefix, or 0, and the rest of its key.
+// storedKey returns the ref of a key's shared prefix, or 0, and its suffix.
 func (t *keyTable) stored(r *keyRecord) (p ref, rest []byte) {
 	b := t.arena.from(r.keyRef)
 	v, n := uint64(b[0]), 1
@@ -94,8 +94,8 @@ func (t *keyTable) stored(r *keyRecord) (p ref, rest []byte) {
 	return p, b[n:end:end]
 }
 
-// parts are the two parts of a key, the first of which may be empty. They are valid
-// until the table changes.
+// parts returns a key's shared prefix, which may be empty, and its suffix. Both are valid until the table
+// changes.
 func (t *keyTable) parts(id ID) (prefix, rest []byte) {
 	p, rest := t.stored(t.record(id))
 	if p == 0 {
@@ -109,7 +109,7 @@ func (t *keyTable) prefix(p ref) []byte {
 	return b[prefixHeadLen : prefixHeadLen+int(binary.LittleEndian.Uint32(b[4:]))]
 }
 
-// prefixOf is the prefix of a record, or 0.
+// prefixOf returns the ref of a key's shared prefix, or 0.
 func (t *keyTable) prefixOf(id ID) ref {
 	p, _ := t.stored(t.record(id))
 	return p
@@ -121,21 +121,20 @@ func (t *keyTable) appendKey(dst []byte, id ID) []byte {
 	return append(append(dst, prefix...), rest...)
 }
 
-// key returns the key of a record, which is valid until the next call. Only the
-// goroutine that changes the table may call it.
+// key returns the bytes of a key, valid until the next call. Only the writer may call it.
 func (t *keyTable) key(id ID) []byte {
 	t.scratch = t.appendKey(t.scratch[:0], id)
 	return t.scratch
 }
 
-// equal tells whether a record has this key.
+// equal reports whether the record id has the given key.
 func (t *keyTable) equal(id ID, key []byte) bool {
 	prefix, rest := t.parts(id)
 	n := len(prefix)
 	return len(key) == n+len(rest) && bytes.Equal(rest, key[n:]) && bytes.Equal(prefix, key[:n])
 }
 
-// compare compares the key of a record with another.
+// compare compares the key of the record id with key, like bytes.Compare.
 func (t *keyTable) compare(id ID, key []byte) int {
 	prefix, rest := t.parts(id)
 	n := min(len(prefix), len(key))
@@ -145,8 +144,8 @@ func (t *keyTable) compare(id ID, key []byte) int {
 	return bytes.Compare(rest, key[n:])
 }
 
-// compareSkip compares the beginning of key with the first skip bytes of a record's
-// key, which is at least as long.
+// comparePrefix compares the first skip bytes of key with those of a record's key, which must be at least
+// that long.
 func (t *keyTable) compareSkip(key []byte, id ID, skip int) int {
 	prefix, rest := t.parts(id)
 	if len(prefix) >= skip {
@@ -159,7 +158,7 @@ func (t *keyTable) compareSkip(key []byte, id ID, skip int) int {
 	return bytes.Compare(key[n:min(skip, len(key))], rest[:skip-n])
 }
 
-// head returns the eight bytes after skip of a record's key, filled up with zeros.
+// abbreviatedKey returns the eight bytes at offset skip of a record's key, zero-padded.
 func (t *keyTable) head(id ID, skip int) uint64 {
 	prefix, rest := t.parts(id)
 	if n := len(prefix); skip >= n {
@@ -170,7 +169,7 @@ func (t *keyTable) head(id ID, skip int) uint64 {
 	return binary.BigEndian.Uint64(b[:])
 }
 
-// common is the length of the prefix that a record's key shares with key.
+// commonPrefixLen returns the length of the common prefix of a record's key and key.
 func (t *keyTable) common(id ID, key []byte) int {
 	prefix, rest := t.parts(id)
 	n := commonPrefix(prefix, key)
@@ -180,8 +179,8 @@ func (t *keyTable) common(id ID, key []byte) int {
 	return n
 }
 
-// share is called for keys with the same first skip bytes. It stores these bytes once, as a
-// prefix, if that saves memory.
+// sharePrefix stores the first skip bytes, which all the keys must have in common, as one shared prefix if
+// that saves memory.
 func (t *keyTable) share(ids []ID, skip int) {
 	if skip <= prefixRefLen {
 		return
@@ -204,7 +203,7 @@ func (t *keyTable) share(ids []ID, skip int) {
 	}
 }
 
-// saving is how many bytes a key's block shrinks by with a prefix of skip bytes.
+// savedBytes returns how much a key's block would shrink with a shared prefix of skip bytes.
 func (t *keyTable) saving(id ID, skip int) int {
 	p, rest := t.stored(t.record(id))
 	n := len(rest)
@@ -214,7 +213,7 @@ func (t *keyTable) saving(id ID, skip int) int {
 	return blockLen(keyLen(len(rest), p != 0)) - blockLen(keyLen(n-skip, true))
 }
 
-// newPrefix stores a prefix that nothing uses yet.
+// newPrefix stores a prefix with a reference count of zero.
 func (t *keyTable) newPrefix(prefix []byte) ref {
 	p, b := t.arena.alloc(prefixHeadLen + len(prefix))
 	binary.LittleEndian.PutUint32(b, 0)
@@ -223,10 +222,10 @@ func (t *keyTable) newPrefix(prefix []byte) ref {
 	return p
 }
 
-// sortedKeys are keys in ascending order that their records do not refer to yet.
+// sortedKeys buffers ascending keys whose bytes are not stored in the arena yet.
 type sortedKeys struct {
 	ids []ID
-	// bytes holds the keys one after the other. ends[i] is the end of the i-th key.
+	// bytes holds the concatenated keys, and ends[i] is the end offset of the i-th key.
 	bytes []byte
 	ends  []int
 }
@@ -247,8 +246,7 @@ func (s *sortedKeys) key(i int) []byte {
 	return s.bytes[begin:s.ends[i]]
 }
 
-// storeSorted stores many keys. Their common beginning is stored once if that
-// saves memory.
+// storeSorted stores the bytes of the buffered keys, sharing their common prefix if that saves memory.
 func (t *keyTable) storeSorted(s *sortedKeys) {
 	n := len(s.ids)
 	if n == 0 {

@@ -1,22 +1,23 @@
 package keyindex
 
 const (
-	// leasePageLen is the number of keys in a page of the leaseTable, and of bits in a word of Leased.
+	// leasePageLen is the number of keys per leaseTable page, and the number of bits per word of a
+	// LeaseBitmap.
 	leasePageLen = 64
-	// VisitsPerLookup is about how many keys Leased.Each visits in the time that it takes to look up one key.
+	// VisitsPerLookup is approximately how many keys LeaseBitmap.Each visits in the time of one key lookup.
 	VisitsPerLookup = 32
 )
 
-// leaseTable has the lease of each key, by the key's ID. Index.Leased goes through all of it, which
-// would take much longer with a map.
+// leaseTable maps key IDs to leases. It is a paged array because Index.LeaseBitmap scans all of it, which
+// would be much slower with a map.
 type leaseTable struct {
-	// pages are nil where no key has a lease.
+	// pages has a nil entry where no key of the page has a lease.
 	pages []*[leasePageLen]int64
 	// leased counts the keys that have a lease.
 	leased int
 }
 
-// of returns the lease of a key, 0 if it has none.
+// get returns the lease of a key, or 0.
 func (t *leaseTable) of(id ID) int64 {
 	if i := int(id / leasePageLen); i < len(t.pages) && t.pages[i] != nil {
 		return t.pages[i][id%leasePageLen]
@@ -46,7 +47,7 @@ func (t *leaseTable) set(id ID, lease int64) {
 	}
 }
 
-// Lease is the lease of a key, 0 when it has none.
+// Lease returns the lease of a key, or 0 if it has none or is deleted.
 func (x *Index) Lease(id ID) int64 {
 	if lease := x.leases.of(id); lease != 0 && x.pendingIn(id) == nil {
 		return lease
@@ -54,18 +55,18 @@ func (x *Index) Lease(id ID) int64 {
 	return 0
 }
 
-// HasLeases tells whether any key has a lease.
+// HasLeases reports whether any key has a lease.
 func (x *Index) HasLeases() bool { return x.leases.leased > 0 }
 
-// Leased has a bit for each key with a certain lease. It is valid until the index changes.
+// LeaseBitmap marks the keys attached to one lease. It is valid until the index changes.
 type Leased struct {
 	x *Index
-	// bits has a word for each page of the leaseTable.
+	// bits has one word per leaseTable page.
 	bits []uint64
 }
 
-// Leased finds the keys with a lease. The bits fit into the processor's cache, and the table does not. So a
-// search in the order of the keys is four times as fast with them.
+// LeaseBitmap returns the bitmap of the keys attached to lease. Unlike the table, the bitmap fits into the
+// CPU cache, which makes a scan in key order four times as fast.
 func (x *Index) Leased(lease int64) Leased {
 	bits := make([]uint64, len(x.leases.pages))
 	for i, page := range x.leases.pages {
@@ -81,10 +82,10 @@ func (x *Index) Leased(lease int64) Leased {
 	return Leased{x, bits}
 }
 
-// LeasedVisits is about how many keys Leased.Each visits in the time that Leased takes.
+// LeaseBitmapCost estimates the cost of building a LeaseBitmap, in keys visited by LeaseBitmap.Each.
 func (x *Index) LeasedVisits() int64 { return 4 * int64(len(x.leases.pages)) }
 
-// Each is Index.EachLive for the keys with the lease.
+// Each is like Index.EachLive, restricted to the keys in the bitmap.
 func (l Leased) Each(from, to []byte, fn func(ID) bool) {
 	l.x.EachLive(from, to, func(id ID) bool {
 		i := int(id / leasePageLen)

@@ -2,7 +2,7 @@ package keyindex
 
 import "math/bits"
 
-// AppendLive appends the live keys of from <= key < to in order; a nil to is unbounded.
+// AppendLive appends the live keys in from <= key < to, in order. A nil to is unbounded.
 func (x *Index) AppendLive(dst []ID, from, to []byte) []ID {
 	x.EachLive(from, to, func(id ID) bool {
 		dst = append(dst, id)
@@ -11,8 +11,8 @@ func (x *Index) AppendLive(dst []ID, from, to []byte) []ID {
 	return dst
 }
 
-// EachLive calls fn for the live keys of from <= key < to in order, until it returns false; a nil to is
-// unbounded. Unlike Ascend, it takes no time for deleted keys.
+// EachLive calls fn, in order, for each live key in from <= key < to until fn returns false. A nil to is
+// unbounded. Unlike Ascend, it skips deleted keys without visiting them.
 func (x *Index) EachLive(from, to []byte, fn func(ID) bool) {
 	if x.Count(from, to) > 0 {
 		x.tree.eachLiveUnder(x.tree.root, x.tree.height, from, to, fn)
@@ -35,8 +35,8 @@ func (t *tree) eachLiveUnder(node uint32, height int, from, to []byte, fn func(I
 	return true
 }
 
-// eachLiveChild calls fn for the children in a range that have live keys, until it returns false. It passes
-// on a bound only to the child in which it lies.
+// eachLiveChild calls fn for each child in the range that has live keys, until fn returns false. Each bound
+// is passed only to the child that contains it.
 func (t *tree) eachLiveChild(b *branch, from, to []byte, fn func(i int, from, to []byte) bool) (more bool) {
 	i, last := 0, int(b.n)-1
 	if from != nil {
@@ -57,7 +57,7 @@ func (t *tree) eachLiveChild(b *branch, from, to []byte, fn func(i int, from, to
 	return more
 }
 
-// slotsIn has a bit for each slot of a leaf that is in a range.
+// slotMask returns a bitmask of the leaf's slots that are in the range.
 func (t *tree) slotsIn(l *leaf, from, to []byte) uint64 {
 	i, end := 0, int(l.n)
 	if from != nil {

@@ -5,25 +5,24 @@ import (
 	"errors"
 )
 
-// merger merges encoded runs: it returns their keys in order, each with its revisions
-// of all runs.
+// merger does a k-way merge of encoded runs. It yields each key once, in order, with its revisions from all
+// runs.
 type merger struct {
-	// heap has the run with the smallest next key at its top, the newest run if several
-	// have that key.
+	// heap is a min-heap of the runs by their next key. Among equal keys, the newest run comes first.
 	heap []*mergedRun
 	key  imageKey
 }
 
-// mergedRun is a run that is being merged.
+// runCursor is the merger's position in one run.
 type mergedRun struct {
-	// number is greater for a newer run.
+	// number is higher for newer runs.
 	number int
-	// key is the next key of the run, rest what follows it.
+	// key is the run's next entry, and rest decodes those after it.
 	key  imageKey
 	rest imageDecoder
 }
 
-var errRun = errors.New("mvcc: rows that were sorted do not decode")
+var errRun = errors.New("mvcc: cannot decode a sorted run of rows")
 
 func newMerger(runs [][]byte) (*merger, error) {
 	m := &merger{}
@@ -41,7 +40,7 @@ func newMerger(runs [][]byte) (*merger, error) {
 	return m, nil
 }
 
-// next returns the next key, nil at the end. It is valid until next is called again.
+// next returns the next entry, valid until the next call, or nil at the end.
 func (m *merger) next() (*imageKey, error) {
 	if len(m.heap) == 0 {
 		return nil, nil
@@ -63,7 +62,7 @@ func (m *merger) next() (*imageKey, error) {
 	return k, nil
 }
 
-// advance goes on to the next key of the run at the top.
+// advance moves the run at the top of the heap to its next key.
 func (m *merger) advance() error {
 	r := m.heap[0]
 	if len(r.rest.rest) == 0 {
@@ -76,7 +75,7 @@ func (m *merger) advance() error {
 	return nil
 }
 
-// sink moves the i-th run of the heap below those that come before it.
+// siftDown restores the heap order below position i.
 func (m *merger) sink(i int) {
 	for {
 		least := i
@@ -93,7 +92,7 @@ func (m *merger) sink(i int) {
 	}
 }
 
-// before tells whether r belongs above o in the heap.
+// before reports whether r sorts before o in the heap.
 func (r *mergedRun) before(o *mergedRun) bool {
 	c := bytes.Compare(r.key.key, o.key.key)
 	return c < 0 || c == 0 && r.number > o.number

@@ -5,20 +5,20 @@ import (
 	"encoding/binary"
 )
 
-// nodeKeys are the keys of a node of the tree, in order. A search rarely has to
-// read the keys themselves, which are seldom in the processor's cache: nodeKeys
-// keeps the length of their common prefix, and the eight bytes of each key behind it.
+// nodeKeys holds the sorted keys of a tree node. The key bytes are rarely in the CPU cache, so the node
+// stores the length of the keys' common prefix and, for each key, an abbreviated key: the next eight bytes.
+// Most searches need only those.
 type nodeKeys struct {
 	n int32
-	// skip is the length of a prefix that all the keys share. They may share more.
+	// skip is the length of a prefix common to all keys. It need not be the longest one.
 	skip int32
-	// heads[i] are the bytes of the i-th key after skip, big endian and filled
-	// up with zeros. Invariant: ascending, equal ones in the order of the keys.
+	// abbreviated[i] holds the eight bytes at offset skip of the i-th key, big endian and zero-padded.
+	// Invariant: the values ascend, and equal values are in key order.
 	heads [fanout]uint64
 	ids   [fanout]ID
 }
 
-// head is the eight bytes of a key after skip, filled up with zeros.
+// abbreviate returns the eight bytes at offset skip of key, big endian and zero-padded.
 func head(key []byte, skip int) uint64 {
 	rest := key[skip:]
 	if len(rest) >= 8 {
@@ -31,7 +31,7 @@ func head(key []byte, skip int) uint64 {
 	return h
 }
 
-// commonPrefix is how many bytes two keys have in common at their beginning.
+// commonPrefix returns the length of the common prefix of a and b.
 func commonPrefix(a, b []byte) int {
 	n := min(len(a), len(b))
 	i := 0
@@ -44,8 +44,8 @@ func commonPrefix(a, b []byte) int {
 	return i
 }
 
-// search returns the first slot whose key is >= key, and whether it is that key. p
-// is 0 or a stored prefix (keybytes.go) that begins like the common prefix.
+// search returns the first slot whose key is >= key, and whether it equals key. p is 0 or a shared prefix
+// (see key_bytes.go) that agrees with the node's common prefix as far as both extend.
 func (t *tree) search(k *nodeKeys, key []byte, p ref) (int, bool) {
 	n := int(k.n)
 	if n == 0 {
@@ -69,7 +69,7 @@ func (t *tree) search(k *nodeKeys, key []byte, p ref) (int, bool) {
 			hi = mid
 		}
 	}
-	// If heads are equal, the keys themselves decide.
+	// Break ties between equal abbreviated keys by comparing the full keys.
 	end := lo
 	for end < n && k.heads[end] == want {
 		end++
@@ -89,9 +89,8 @@ func (t *tree) search(k *nodeKeys, key []byte, p ref) (int, bool) {
 	return lo, false
 }
 
-// compareSkip compares the beginning of a key with the common prefix. It reads the
-// prefix from p where it can, since p is more often in the processor's cache than any
-// key.
+// comparePrefix compares the start of key with the node's common prefix. It reads the prefix from p if
+// possible, because p is more likely to be in the CPU cache than any key.
 func (t *tree) compareSkip(k *nodeKeys, key []byte, p ref) int {
 	skip := int(k.skip)
 	if p != 0 {
@@ -102,7 +101,7 @@ func (t *tree) compareSkip(k *nodeKeys, key []byte, p ref) int {
 	return t.keys.compareSkip(key, k.ids[0], skip)
 }
 
-// set replaces the key at slot i, which keeps its place in the order.
+// set replaces the key at slot i with one that sorts into the same slot.
 func (t *tree) set(k *nodeKeys, i int, id ID) {
 	if k.ids[i] == id {
 		return
@@ -112,7 +111,7 @@ func (t *tree) set(k *nodeKeys, i int, id ID) {
 	k.ids[i], k.heads[i] = id, head(key, int(k.skip))
 }
 
-// insertSlot adds a key at slot i. There is room for it. p is as for search.
+// insertSlot inserts a key at slot i of a node that is not full. See search for p.
 func (t *tree) insertSlot(k *nodeKeys, i int, id ID, key []byte, p ref) {
 	if k.n == 0 {
 		k.skip = int32(len(key))
@@ -124,7 +123,7 @@ func (t *tree) insertSlot(k *nodeKeys, i int, id ID, key []byte, p ref) {
 	k.n++
 }
 
-// shortenSkip shortens the common prefix so that key has it too.
+// shortenSkip shortens the node's common prefix until key has it too.
 func (t *tree) shortenSkip(k *nodeKeys, key []byte, p ref) {
 	if k.n == 0 || k.skip == 0 {
 		return
@@ -137,7 +136,7 @@ func (t *tree) shortenSkip(k *nodeKeys, key []byte, p ref) {
 	}
 }
 
-// setSkip sets the length of the common prefix.
+// setSkip sets the length of the common prefix and recomputes the abbreviated keys.
 func (t *tree) setSkip(k *nodeKeys, skip int) {
 	k.skip = int32(skip)
 	for i := range k.n {
@@ -150,13 +149,13 @@ func (t *tree) lengthenSkip(k *nodeKeys) {
 	if k.n == 0 {
 		return
 	}
-	// The keys are sorted, so all of them share what the first and the last share.
+	// The keys are sorted, so the common prefix of the first and the last is common to all.
 	if m := t.commonLen(k); m != int(k.skip) {
 		t.setSkip(k, m)
 	}
 }
 
-// commonLen is how many bytes the first and the last key have in common.
+// commonLen returns the length of the common prefix of the node's first and last key.
 func (t *tree) commonLen(k *nodeKeys) int {
 	return t.keys.common(k.ids[k.n-1], t.keys.key(k.ids[0]))
 }
@@ -167,7 +166,7 @@ func (k *nodeKeys) removeSlot(i int) {
 	k.n--
 }
 
-// moveTail moves the slots from i on to r, which is empty.
+// moveTail moves the slots from i on to the empty node r.
 func (k *nodeKeys) moveTail(i int, r *nodeKeys) {
 	r.skip = k.skip
 	r.n = int32(copy(r.ids[:], k.ids[i:k.n]))
@@ -175,7 +174,7 @@ func (k *nodeKeys) moveTail(i int, r *nodeKeys) {
 	k.n = int32(i)
 }
 
-// join appends the slots of the right neighbour.
+// join appends the slots of the right sibling r to k.
 func (t *tree) join(k, r *nodeKeys) {
 	copy(k.ids[k.n:], r.ids[:r.n])
 	copy(k.heads[k.n:], r.heads[:r.n])

@@ -5,13 +5,13 @@ import (
 	"math/bits"
 )
 
-// Most keys were put once. Such a key needs only its record; any other has a block
-// of the arena with its history as well (keyRecord.history), little endian:
+// Most keys are put only once, and need only their record. Any other key also has a history block in the
+// arena (keyRecord.history), little endian:
 //
 //	created 8 | version 8 | number of older revisions 4 | older revisions
 //	older revision = main 8 | sub and tombstoneBit 4
 //
-// Older revisions are in ascending order. The block has room for olderCap of them.
+// Older revisions are in ascending order. The block has capacity for olderCap of them.
 const (
 	historyHeadLen = 20
 	olderCountAt   = 16
@@ -21,18 +21,18 @@ const (
 	tombstoneBit = 1 << 31
 )
 
-// keyRecord holds the index's data about a key, without pointers.
+// keyRecord is the fixed-size, pointer-free index entry of a key.
 type keyRecord struct {
-	// main is the newest revision, staged ones included.
+	// main is the main part of the key's latest revision, which may be staged.
 	main int64
-	// sub belongs to main and has tombstoneBit.
+	// sub is the sub part of that revision, combined with tombstoneBit.
 	sub uint32
-	// keyRef is the block of the key's bytes.
+	// keyRef is the arena block with the key's bytes.
 	keyRef ref
 	// next is the link to the next key in the same bucket of the hash table.
 	next uint32
-	// history is the block of the older revisions and of created and version; 0 when
-	// main created the key and there are no older ones.
+	// history is the arena block with the older revisions, the create revision and the version. It is 0 if
+	// main created the key and there are no older revisions.
 	history ref
 }
 
@@ -44,7 +44,7 @@ func (r *keyRecord) live() bool { return r.sub&tombstoneBit == 0 }
 
 func (r *keyRecord) setNewest(at Revision) { r.main, r.sub = at.Main, at.storedSub() }
 
-// storedSub is the sub revision with tombstoneBit.
+// storedSub returns the sub revision combined with tombstoneBit.
 func (a Revision) storedSub() uint32 {
 	if a.Tombstone {
 		return a.Sub | tombstoneBit
@@ -56,13 +56,13 @@ func (a Revision) storedSub() uint32 {
 type keyTable struct {
 	records slab[keyRecord, [256]keyRecord]
 	arena   arena
-	// scratch is the key that key returned last.
+	// scratch is the buffer of the key method.
 	scratch []byte
 }
 
 func (t *keyTable) record(id ID) *keyRecord { return t.records.at(uint32(id)) }
 
-// begin makes a record with one revision; its key is still to be stored.
+// newRecord creates a record with one revision. The caller must store its key bytes.
 func (t *keyTable) begin(first Revision) ID {
 	id := ID(t.records.add())
 	t.record(id).setNewest(first)
@@ -77,8 +77,7 @@ func (t *keyTable) remove(id ID) {
 	t.records.drop(uint32(id))
 }
 
-// generation is when the key was created and how often it was put since then;
-// meaningless after a tombstone.
+// generation returns the create revision and the version of a key. They are meaningless for a deleted key.
 func (t *keyTable) generation(r *keyRecord) (created, version int64) {
 	if r.history == 0 {
 		return r.main, 1
@@ -87,7 +86,7 @@ func (t *keyTable) generation(r *keyRecord) (created, version int64) {
 	return int64(binary.LittleEndian.Uint64(b)), int64(binary.LittleEndian.Uint64(b[8:]))
 }
 
-// setGeneration is for a live key.
+// setGeneration sets the create revision and the version of a live key.
 func (t *keyTable) setGeneration(r *keyRecord, created, version int64) {
 	if r.history == 0 {
 		if created == r.main && version == 1 {
@@ -103,8 +102,7 @@ func putGeneration(b []byte, created, version int64) {
 	binary.LittleEndian.PutUint64(b[8:], uint64(version))
 }
 
-// push adds the revision at, which is newer than the others of the key, and sets
-// created and version.
+// push appends a new latest revision to a key, and sets its create revision and version.
 func (t *keyTable) push(r *keyRecord, at Revision, created, version int64) {
 	n := t.olderCount(r)
 	b := t.setOlderCount(r, n+1, 0)
@@ -118,7 +116,7 @@ func putOlder(b []byte, at Revision) {
 	binary.LittleEndian.PutUint32(b[8:], at.storedSub())
 }
 
-// trim removes the n oldest revisions. The newest one stays: n <= olderCount(r).
+// trim removes the n oldest revisions. It requires n <= olderCount(r), so the latest revision stays.
 func (t *keyTable) trim(r *keyRecord, n int) {
 	if n == 0 {
 		return
@@ -132,8 +130,8 @@ func (t *keyTable) trim(r *keyRecord, n int) {
 	t.setOlderCount(r, left, n)
 }
 
-// setOlderCount removes the skip oldest revisions, makes the list of older ones n
-// long, and returns the block.
+// setOlderCount drops the skip oldest revisions, resizes the list of older revisions to n, and returns the
+// history block.
 func (t *keyTable) setOlderCount(r *keyRecord, n, skip int) []byte {
 	was := t.historyBytes(r)
 	if was != nil && len(was) == historySize(n) {
@@ -163,7 +161,7 @@ func (t *keyTable) freeHistory(r *keyRecord) {
 	}
 }
 
-// fillOlder gives a record its older revisions, the newest first. It has none yet.
+// setOlder sets the older revisions, given newest first, of a record that has none.
 func (t *keyTable) fillOlder(r *keyRecord, older []Revision) {
 	if len(older) == 0 {
 		return
@@ -174,7 +172,7 @@ func (t *keyTable) fillOlder(r *keyRecord, older []Revision) {
 	}
 }
 
-// olderCap is the capacity of a list of n: the next power of two.
+// olderCap returns the capacity for n older revisions: n rounded up to a power of two.
 func olderCap(n int) int {
 	if n == 0 {
 		return 0
@@ -184,7 +182,7 @@ func olderCap(n int) int {
 
 func historySize(n int) int { return historyHeadLen + olderCap(n)*olderLen }
 
-// historyBytes is the block of the history, nil when there is none.
+// historyBytes returns the history block, or nil if the record has none.
 func (t *keyTable) historyBytes(r *keyRecord) []byte {
 	if r.history == 0 {
 		return nil
@@ -192,7 +190,7 @@ func (t *keyTable) historyBytes(r *keyRecord) []byte {
 	return t.arena.bytes(r.history, historySize(t.olderCount(r)))
 }
 
-// older are the older revisions and the room for more.
+// older returns the encoded older revisions, including spare capacity.
 func (t *keyTable) older(r *keyRecord) []byte {
 	if r.history == 0 {
 		return nil
@@ -200,7 +198,7 @@ func (t *keyTable) older(r *keyRecord) []byte {
 	return t.historyBytes(r)[historyHeadLen:]
 }
 
-// olderCount is how many revisions a key has before the newest.
+// olderCount returns the number of revisions before the latest.
 func (t *keyTable) olderCount(r *keyRecord) int {
 	if r.history == 0 {
 		return 0
@@ -211,7 +209,7 @@ func (t *keyTable) olderCount(r *keyRecord) int {
 // revisions returns the number of revisions of a key.
 func (t *keyTable) revisions(r *keyRecord) int { return t.olderCount(r) + 1 }
 
-// revision is the i-th revision, from the oldest.
+// revision returns the i-th revision, counted from the oldest.
 func (t *keyTable) revision(r *keyRecord, i int) Revision {
 	if i == t.olderCount(r) {
 		return r.newest()
@@ -219,7 +217,7 @@ func (t *keyTable) revision(r *keyRecord, i int) Revision {
 	return olderAt(t.older(r), i)
 }
 
-// olderAt is the i-th of the stored older revisions.
+// olderAt decodes the i-th of the encoded older revisions.
 func olderAt(older []byte, i int) Revision {
 	b := older[i*olderLen:]
 	sub := binary.LittleEndian.Uint32(b[8:])
@@ -230,7 +228,7 @@ func olderAt(older []byte, i int) Revision {
 	}
 }
 
-// upTo is how many revisions have a main revision of at most rev.
+// countUpTo returns the number of revisions whose main revision is at most rev.
 func (t *keyTable) upTo(r *keyRecord, rev int64) int {
 	n := t.olderCount(r)
 	if r.main <= rev {
@@ -249,7 +247,7 @@ func (t *keyTable) upTo(r *keyRecord, rev int64) int {
 	return lo
 }
 
-// before returns the last revision of a key before next, and whether that is a put.
+// revisionBefore returns the last revision of a key before next, and whether it is a put.
 func (t *keyTable) before(r *keyRecord, next Revision) (Revision, bool) {
 	for i := t.upTo(r, next.Main) - 1; i >= 0; i-- {
 		if at := t.revision(r, i); at.Before(next) {

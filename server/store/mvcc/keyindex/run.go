@@ -2,23 +2,23 @@ package keyindex
 
 import "bytes"
 
-// A run ends when it has so many rows, or so many bytes of keys.
+// A run is full once it reaches runRows rows or runKeyBytes bytes of keys.
 const (
 	runRows     = 32 << 10
 	runKeyBytes = 4 << 20
 )
 
-// run holds some rows of a Sorter, in the order of their revisions until encode sorts
-// them by key.
+// run is a batch of a Sorter's rows that is sorted as a unit. The rows are added in revision order, and
+// encode sorts them by key.
 type run struct {
 	rows []runRow
-	// keys are the keys of the rows, one behind the other.
+	// keys holds the concatenated keys of the rows.
 	keys []byte
-	// order are the rows in the order of their keys; spare is memory for the sort.
+	// order lists the rows in key order. spare is scratch space for the radix sort.
 	order, spare []sortItem
 }
 
-// runRow is the revision of a row whose key ends at keyEnd.
+// runRow is the metadata of one row. Its key ends at offset keyEnd in run.keys.
 type runRow struct {
 	at                      Revision
 	created, version, lease int64
@@ -35,8 +35,7 @@ func (r *run) key(row uint32) []byte {
 
 func (r *run) full() bool { return len(r.rows) >= runRows || len(r.keys) >= runKeyBytes }
 
-// encode sorts the run and appends its keys with their revisions to b, as in a block
-// of an image.
+// encode sorts the run and appends its entries to b, in the format of a checkpoint block.
 func (r *run) encode(b []byte) []byte {
 	r.order = r.order[:0]
 	for i := range r.rows {
@@ -58,7 +57,7 @@ func (r *run) encode(b []byte) []byte {
 	return b
 }
 
-// describe fills k with the revisions of its key.
+// fillEntry sets the revisions of k from the rows of its key.
 func (r *run) describe(of []sortItem, k *imageKey) {
 	newest := &r.rows[of[len(of)-1].row]
 	k.newest, k.created, k.version, k.lease = newest.at, newest.created, newest.version, newest.lease

@@ -1,22 +1,21 @@
 package keyindex
 
-// chunkOf is a chunk of a slab: many small values, or a few large ones, so that an index
-// with few keys takes little memory.
+// slabChunk is the chunk type of a slab: many small values or a few large ones, so that an index with few
+// keys uses little memory.
 type chunkOf[T any] interface{ ~[256]T | ~[4]T }
 
-// slab holds values of the same size, without pointers. Their numbers start at 1. The values
-// lie in chunks that never move, so a *T stays valid when others are added. The garbage
-// collector has no pointers to follow.
+// slab stores values of one type and addresses them by ID, starting at 1, so the garbage collector has no
+// pointers to follow. Chunks never move, so a *T stays valid when values are added.
 type slab[T any, C chunkOf[T]] struct {
 	chunks []*C
-	// free holds the numbers that were given back, the last one first out. Only its last part has
-	// fewer than freePart numbers. So a long list is never copied while readers wait.
+	// free is a stack of released IDs, split into segments so that a long list is never copied while readers
+	// wait. Only the last segment has fewer than freeSegmentLen IDs.
 	free [][]uint32
-	// used is the number given out last. Invariant: used < len(chunks)*len(C).
+	// used is the highest ID allocated so far. Invariant: used < len(chunks)*len(C).
 	used uint32
 }
 
-// freePart is how many numbers a part of the free list has.
+// freeSegmentLen is the number of IDs per segment of the free list.
 const freePart = 4 << 10
 
 func (s *slab[T, C]) at(id uint32) *T {
@@ -25,7 +24,7 @@ func (s *slab[T, C]) at(id uint32) *T {
 	return &(*s.chunks[id/n])[id%n]
 }
 
-// add returns the number of a new zero value.
+// add allocates a zero value and returns its ID.
 func (s *slab[T, C]) add() uint32 {
 	if n := len(s.free); n > 0 {
 		part := s.free[n-1]
@@ -44,7 +43,7 @@ func (s *slab[T, C]) add() uint32 {
 	return s.used
 }
 
-// drop frees a value; add may use its number again.
+// drop frees a value, so that add can reuse its ID.
 func (s *slab[T, C]) drop(id uint32) {
 	var zero T
 	*s.at(id) = zero

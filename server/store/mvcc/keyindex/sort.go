@@ -6,18 +6,17 @@ import (
 	"slices"
 )
 
-// sortItem is a row of a run, with the eight bytes of its key that are being compared.
+// sortItem is a row of a run, with the eight key bytes currently being compared.
 type sortItem struct {
 	head uint64
 	row  uint32
 }
 
-// From radixRows rows on, a radix sort is faster than comparing.
+// minRadixRows is the number of rows from which a radix sort beats a comparison sort.
 const radixRows = 128
 
-// sort sorts rows by key, and rows of the same key by revision. All keys share the
-// first skip bytes. It compares eight bytes at a time, from where the keys
-// begin to differ.
+// sort sorts rows by key, and rows of the same key by revision. All keys must share their first skip bytes.
+// It compares eight bytes at a time, starting where the keys first differ.
 func (r *run) sort(part []sortItem, skip int) {
 	if len(part) < 2 {
 		return
@@ -32,7 +31,7 @@ func (r *run) sort(part []sortItem, skip int) {
 		slices.SortFunc(part, func(a, b sortItem) int { return cmp.Or(cmp.Compare(a.head, b.head), cmp.Compare(a.row, b.row)) })
 	}
 	if part[0].head == part[len(part)-1].head {
-		// The keys are equal, or differ only in the number of zeros at their ends.
+		// The keys are equal, or differ only in the number of trailing zero bytes.
 		slices.SortStableFunc(part, func(a, b sortItem) int { return bytes.Compare(r.key(a.row), r.key(b.row)) })
 		return
 	}
@@ -46,8 +45,7 @@ func (r *run) sort(part []sortItem, skip int) {
 	}
 }
 
-// radix sorts by the heads, and keeps the order of rows with equal heads. It skips
-// bytes that are the same in all heads.
+// radixSort stably sorts items by abbreviated key. It skips byte positions that are equal in all items.
 func (r *run) radix(part []sortItem) {
 	var differ uint64
 	for i := range part {
@@ -80,8 +78,8 @@ func (r *run) radix(part []sortItem) {
 	}
 }
 
-// shared is how many bytes the keys of the rows have in common. The first skip are
-// known to be the same.
+// commonPrefixLen returns the length of the common prefix of the rows' keys, which is known to be at least
+// skip.
 func (r *run) shared(part []sortItem, skip int) int {
 	first := r.key(part[0].row)
 	for i := 1; i < len(part) && len(first) > skip; i++ {

@@ -5,15 +5,15 @@ import (
 	"io"
 )
 
-// Sorter takes revisions in their order and sorts them by key, for an image or an index.
-// Looking up each key in a growing index would take several times as long. The Sorter
-// works in runs, which take about as much memory as the image, and WriteSorted or Index
-// merges the runs. One goroutine at a time uses it.
+// Sorter receives revisions in revision order and sorts them by key, to build a checkpoint or an index. That
+// is several times faster than inserting each into a growing index. It produces sorted runs, which together
+// take about as much memory as the checkpoint, and WriteSorted or Index merges them. A Sorter is not safe for
+// concurrent use.
 type Sorter struct {
 	open run
-	// runs are sorted and encoded, the oldest first.
+	// runs holds the sorted, encoded runs, oldest first.
 	runs [][]byte
-	// sizeBytes is the length of all runs.
+	// sizeBytes is the total size of runs.
 	sizeBytes int
 	scratch   []byte
 }
@@ -21,8 +21,7 @@ type Sorter struct {
 // NewSorter returns an empty Sorter.
 func NewSorter() *Sorter { return &Sorter{open: run{rows: make([]runRow, 0, runRows)}} }
 
-// Add takes the next revision, with created, version and lease as a put has them. It
-// does not keep key.
+// Add adds the next revision, with the create revision, version and lease of its row. It does not retain key.
 func (s *Sorter) Add(key []byte, at Revision, created, version, lease int64) {
 	r := &s.open
 	r.keys = append(r.keys, key...)
@@ -39,7 +38,7 @@ func (s *Sorter) endRun() {
 	s.open.reset()
 }
 
-// End is called after the last revision.
+// End must be called after the last Add.
 func (s *Sorter) End() {
 	if len(s.open.rows) > 0 {
 		s.endRun()
@@ -47,10 +46,9 @@ func (s *Sorter) End() {
 	s.open, s.scratch = run{}, nil
 }
 
-// WriteSorted writes the image of the revisions of several sorters, after their End. Each
-// sorter has newer revisions than the sorters before it. The header is written last. leased is
-// called for each live key that has a lease, even if the error is ErrLongKey. It must not keep
-// key.
+// WriteSorted merges ended sorters into a checkpoint, and writes the header last. Each sorter's revisions
+// must be newer than those of the sorters before it. onLeasedKey is called for each live key with a lease,
+// even if the error is ErrKeyHistoryTooLarge, and must not retain key.
 func WriteSorted(w io.WriterAt, h ImageHeader, sorters []*Sorter, leased func(lease int64, key []byte)) error {
 	var runs [][]byte
 	for _, s := range sorters {

@@ -1,10 +1,10 @@
 package keyindex
 
-// SizeBytes is the memory of the revisions that were sorted so far.
+// SizeBytes returns the memory used by the runs sorted so far.
 func (s *Sorter) SizeBytes() int { return s.sizeBytes }
 
-// Index builds the index of the revisions, after End. That is several times as fast as a
-// Restore of each, which looks up the key in memory that is seldom in a cache.
+// Index builds an index from the revisions; End must have been called. It is several times faster than
+// calling Restore for each, which incurs cache misses for every key.
 func (s *Sorter) Index() (*Index, error) {
 	m, err := newMerger(s.runs)
 	if err != nil {
@@ -25,9 +25,8 @@ func (s *Sorter) Index() (*Index, error) {
 	}
 }
 
-// AddTo adds the revisions to an index that has only older ones, after End. This is quicker
-// than a Restore of each in the order of the revisions, since keys that are neighbours need
-// the same memory.
+// AddTo adds the revisions to an index that has only older ones; End must have been called. It is faster than
+// calling Restore in revision order, because adjacent keys touch the same memory.
 func (s *Sorter) AddTo(x *Index) error {
 	m, err := newMerger(s.runs)
 	if err != nil {
@@ -39,7 +38,7 @@ func (s *Sorter) AddTo(x *Index) error {
 			return err
 		}
 		for i := len(k.older) - 1; i >= 0; i-- {
-			x.Restore(k.key, k.older[i], k.older[i].Main, 1, 0) // the newest one corrects this
+			x.Restore(k.key, k.older[i], k.older[i].Main, 1, 0) // placeholders: the newest revision corrects them
 		}
 		x.Restore(k.key, k.newest, k.created, k.version, k.lease)
 	}
@@ -49,7 +48,7 @@ func (s *Sorter) AddTo(x *Index) error {
 type sortedBuilder struct {
 	index *Index
 	build treeBuilder
-	// open holds the last keys. They belong to the same leaf and are stored together.
+	// unstored holds the most recent keys, which belong to one leaf and are stored together.
 	open sortedKeys
 	// hashes[i] is the hash of the key with the ID i+1. The hash table is filled at the end,
 	// when its size is known.
@@ -82,7 +81,7 @@ func (b *sortedBuilder) end() {
 	}
 }
 
-// begin makes the record of a key, whose bytes are still to be stored.
+// recordFromEntry creates the record for an entry. The caller must store its key bytes.
 func (x *Index) begin(k *imageKey) ID {
 	id := x.keys.begin(k.newest)
 	r := x.record(id)

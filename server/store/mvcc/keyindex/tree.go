@@ -6,36 +6,33 @@ import (
 )
 
 const (
-	// fanout is how many keys a leaf and how many children a branch holds at
-	// most: the bits of a leaf's word.
+	// fanout is the maximum number of keys in a leaf and of children in a branch. It equals the number of
+	// bits in leaf.live.
 	fanout = 64
-	// Two neighbours are merged if they have at most mergeBelow slots together.
+	// Two siblings are merged if they use at most mergeBelow slots in total.
 	mergeBelow = fanout / 2
-	// A full leaf moves keys to its left neighbour if that has at most spillBelow. If
-	// keys come nearly in order, room for lateKeys is left there, for keys that come out
-	// of order.
+	// A full leaf spills keys into its left sibling if that has at most spillBelow keys. If keys arrive
+	// nearly in order, lateKeys slots are left free there for stragglers.
 	spillBelow = fanout * 3 / 4
 	lateKeys   = 4
 	// typicalLeafKeys is the assumed size of a leaf in estimates.
 	typicalLeafKeys = fanout * 3 / 4
 )
 
-// leaf is the lowest level: records in the order of their keys.
+// leaf is a bottom-level node, which holds record IDs in key order.
 type leaf struct {
 	nodeKeys
-	// Bit i of live is set if the key ids[i] is not deleted. publishedLive is
-	// the value of live when the tree was last published. It is valid only if batch equals
-	// tree.batch; otherwise live has not changed since.
+	// Bit i of live is set if the key ids[i] is not deleted. publishedLive is the value of live at the last
+	// publish. It is valid only if batch equals tree.batch; otherwise live has not changed since.
 	live, publishedLive uint64
 	batch               uint64
-	// prefix is a stored prefix that some of the keys have, or 0. New keys get it where it
-	// fits. Invariant: it and the common prefix of the keys are equal up to the end of the
-	// shorter one.
+	// prefix is a shared prefix used by some of the keys, or 0. New keys use it if it matches. Invariant: it
+	// agrees with the keys' common prefix up to the length of the shorter one.
 	prefix ref
 }
 
-// branch is a node above the leaves. It has the smallest key under each child. live is the
-// number of live keys under each child. publishedLive and batch work as in a leaf.
+// branch is an interior node. For each child, it holds the smallest key and, in live, the number of live keys
+// in that subtree. publishedLive and batch work as in leaf.
 type branch struct {
 	nodeKeys
 	children            [fanout]uint32
@@ -43,7 +40,7 @@ type branch struct {
 	batch               uint64
 }
 
-// moment selects the changes that count: all of them, or only the published ones.
+// visibility selects whether a count includes staged changes.
 type moment bool
 
 const (
@@ -51,8 +48,8 @@ const (
 	published moment = true
 )
 
-// tree is a B+ tree of the keys that counts the live ones under each node. Nodes
-// refer to each other by number.
+// tree is a B+ tree of the keys that tracks the number of live keys in each subtree. Nodes refer to each
+// other by slab ID.
 type tree struct {
 	keys     *keyTable
 	leaves   slab[leaf, [4]leaf]
@@ -60,7 +57,7 @@ type tree struct {
 	root     uint32
 	// height is the number of branch levels: 0 when the root is a leaf.
 	height int
-	// batch counts the publications, from 1 on.
+	// batch numbers the current write batch. It starts at 1, and publish increments it.
 	batch uint64
 }
 
@@ -70,13 +67,13 @@ func newTree(keys *keyTable) tree {
 	return t
 }
 
-// pos is the first slot of a leaf with a key >= key.
+// leafSlot returns the first slot of a leaf whose key is >= key.
 func (t *tree) pos(l *leaf, key []byte) int {
 	i, _ := t.search(&l.nodeKeys, key, l.prefix)
 	return i
 }
 
-// slot is the child of a branch under which key is or belongs.
+// childSlot returns the slot of the child whose subtree contains key, or would contain it.
 func (t *tree) slot(b *branch, key []byte) int {
 	i, found := t.search(&b.nodeKeys, key, 0)
 	if !found && i > 0 {
@@ -85,10 +82,11 @@ func (t *tree) slot(b *branch, key []byte) int {
 	return i
 }
 
-// publish makes all changes so far count as published.
+// publish marks all changes so far as published.
 func (t *tree) publish() { t.batch++ }
 
-// changing returns a leaf, and marks that its live keys may change now.
+// mutableLeaf returns a leaf for modification. On the first call in a batch, it saves the published live
+// bits.
 func (t *tree) changing(node uint32) *leaf {
 	l := t.leaves.at(node)
 	if l.batch != t.batch {
@@ -97,7 +95,7 @@ func (t *tree) changing(node uint32) *leaf {
 	return l
 }
 
-// changingBranch is the same for a branch.
+// mutableBranch is like mutableLeaf for a branch.
 func (t *tree) changingBranch(node uint32) *branch {
 	b := t.branches.at(node)
 	if b.batch != t.batch {
@@ -106,7 +104,7 @@ func (t *tree) changingBranch(node uint32) *branch {
 	return b
 }
 
-// liveIn are the live keys of a leaf.
+// liveMask returns the bitmask of a leaf's live keys.
 func (t *tree) liveIn(l *leaf, at moment) uint64 {
 	if at == published && l.batch == t.batch {
 		return l.publishedLive
@@ -114,7 +112,7 @@ func (t *tree) liveIn(l *leaf, at moment) uint64 {
 	return l.live
 }
 
-// counts are the numbers of live keys under each child of a branch.
+// liveCounts returns the number of live keys under each child of a branch.
 func (t *tree) counts(b *branch, at moment) *[fanout]uint32 {
 	if at == published && b.batch == t.batch {
 		return &b.publishedLive
@@ -122,7 +120,7 @@ func (t *tree) counts(b *branch, at moment) *[fanout]uint32 {
 	return &b.live
 }
 
-// rank is how many live keys are < key.
+// rank returns the number of live keys less than key.
 func (t *tree) rank(key []byte, at moment) int64 {
 	var n int64
 	node := t.root
@@ -138,7 +136,7 @@ func (t *tree) rank(key []byte, at moment) int64 {
 	return n + int64(bits.OnesCount64(t.liveIn(l, at)&(1<<t.pos(l, key)-1)))
 }
 
-// count is how many live keys are in from <= key < to; a nil to is unbounded.
+// count returns the number of live keys in from <= key < to. A nil to is unbounded.
 func (t *tree) count(from, to []byte, at moment) int64 {
 	if to == nil {
 		return int64(t.liveUnder(t.root, t.height, at)) - t.rank(from, at)
@@ -194,8 +192,8 @@ func (t *tree) firstUnder(node uint32, height int) ID {
 	return t.branches.at(node).ids[0]
 }
 
-// ascend calls fn for the keys from <= key < to in order until fn returns false; a
-// nil to is unbounded. It compares keys with the bounds only in the outermost nodes.
+// ascend calls fn, in order, for each key in from <= key < to until fn returns false. A nil to is unbounded.
+// Keys are compared with the bounds only in the outermost nodes.
 func (t *tree) ascend(from, to []byte, fn func(id ID, live bool) bool) {
 	if to == nil || bytes.Compare(from, to) < 0 {
 		t.ascendUnder(t.root, t.height, from, to, fn)
@@ -243,7 +241,7 @@ func (t *tree) ascendLeaf(l *leaf, from, to []byte, fn func(ID, bool) bool) bool
 	return true
 }
 
-// setLive changes whether a key of the tree is live.
+// setLive flips the live bit of a key, which must be in the tree and in the opposite state.
 func (t *tree) setLive(key []byte, live bool) {
 	node := t.root
 	for h := t.height; h > 0; h-- {

@@ -1,16 +1,15 @@
 package keyindex
 
-// treeBuilder fills an empty tree with ascending keys. It needs no search: it fills
-// one node after the other, level by level.
+// treeBuilder bulk-loads an empty tree from ascending keys. It fills the nodes left to right, level by level,
+// without searching.
 type treeBuilder struct {
 	tree *tree
-	// level are the nodes of the level that is being built, in order; open is its last
-	// leaf.
+	// level lists the nodes of the level being built, in order. current is the leaf being filled.
 	level []uint32
 	open  *leaf
 }
 
-// add adds a key that is greater than all before.
+// add appends a key, which must be greater than all previous keys.
 func (b *treeBuilder) add(id ID, live bool) {
 	if b.open == nil || b.open.n == fanout {
 		b.close()
@@ -35,12 +34,12 @@ func (b *treeBuilder) close() {
 	}
 }
 
-// finish builds the levels above.
+// finish builds the branch levels above the leaves.
 func (b *treeBuilder) finish() {
 	b.close()
 	t := b.tree
 	for len(b.level) > 1 {
-		above := b.level[:0] // it can share the memory of rest, which is always ahead of it
+		above := b.level[:0] // may overwrite b.level in place, because rest always stays ahead
 		for rest := b.level; len(rest) > 0; {
 			n := min(len(rest), fanout)
 			node := t.branches.add()
@@ -54,7 +53,7 @@ func (b *treeBuilder) finish() {
 	}
 }
 
-// fillBranch gives an empty branch its children. Their height is the tree's so far.
+// fillBranch sets the children of an empty branch. They must have the tree's current height.
 func (t *tree) fillBranch(b *branch, children []uint32) {
 	for i, child := range children {
 		b.children[i], b.live[i], b.ids[i] = child, t.liveUnder(child, t.height, now), t.firstUnder(child, t.height)

@@ -16,21 +16,20 @@ func (t *tree) insert(id ID, key []byte, live bool) {
 	t.height++
 }
 
-// refresh updates what a branch keeps about its i-th child, which has the given
-// height.
+// refresh updates a branch's smallest key and live counts for its i-th child, which has the given height.
 func (t *tree) refresh(b *branch, i, height int) {
 	t.set(&b.nodeKeys, i, t.firstUnder(b.children[i], height))
 	t.recount(b, i, height)
 }
 
-// recount counts the live keys under the i-th child of a branch that is changing.
+// recount recomputes the live counts for the i-th child of a mutable branch.
 func (t *tree) recount(b *branch, i, height int) {
 	b.live[i] = t.liveUnder(b.children[i], height, now)
 	b.publishedLive[i] = t.liveUnder(b.children[i], height, published)
 }
 
-// insertUnder inserts below node and returns the new right neighbour of node
-// when it had to be split.
+// insertUnder inserts a key into the subtree at node. If node had to be split, it returns the new right
+// sibling and true.
 func (t *tree) insertUnder(node uint32, height int, id ID, key []byte, live bool) (uint32, bool) {
 	if height == 0 {
 		return t.insertLeaf(node, id, key, live)
@@ -74,9 +73,8 @@ func (t *tree) insertLeaf(node uint32, id ID, key []byte, live bool) (uint32, bo
 	return right, true
 }
 
-// spill moves keys from the i-th leaf to its left neighbour, if the leaf is full and
-// the neighbour has room. A split would leave two halves, which stay half empty if keys
-// come nearly in order.
+// spill moves keys from the i-th leaf into its left sibling if the leaf is full and the sibling has free
+// slots. Splitting instead would leave both halves half empty if keys arrive nearly in order.
 func (t *tree) spill(b *branch, i int, key []byte) bool {
 	if t.leaves.at(b.children[i]).n < fanout || t.leaves.at(b.children[i-1]).n > spillBelow {
 		return false
@@ -99,9 +97,8 @@ func (t *tree) spill(b *branch, i int, key []byte) bool {
 	return true
 }
 
-// keepAt is how many slots a full node keeps when it is split for a new slot i. A
-// new last slot gets a node of its own, so that ascending keys leave full nodes
-// behind.
+// splitPoint returns how many slots a full node keeps when it is split to insert at slot i. An insert at the
+// end starts a new node, so that ascending keys leave full nodes behind.
 func keepAt(i int) int {
 	if i == fanout {
 		return fanout
@@ -124,10 +121,9 @@ func (t *tree) addKey(l *leaf, i int, id ID, key []byte, live bool) {
 	}
 }
 
-// choosePrefix gives one half of a split leaf its stored prefix. p is the prefix of the leaf
-// before the split. It is kept if it fits and if a new prefix would save little memory,
-// because a new prefix means storing all keys again. It may not fit, because it can be longer
-// than the common prefix of the keys in the old leaf.
+// choosePrefix sets the shared prefix for one half of a split leaf. p is the prefix from before the split. It
+// is kept if it still matches and a new prefix would save little, because a new prefix means storing all keys
+// again. p may not match, because it can be longer than the common prefix of the old leaf's keys.
 func (t *tree) choosePrefix(l *leaf, p ref) {
 	t.lengthenSkip(&l.nodeKeys)
 	skip := int(l.skip)
@@ -143,7 +139,7 @@ func (t *tree) choosePrefix(l *leaf, p ref) {
 	t.setPrefix(l, t.firstPrefix(l))
 }
 
-// firstPrefix is the prefix of a leaf's first key, or 0.
+// firstPrefix returns the shared prefix of a leaf's first key, or 0.
 func (t *tree) firstPrefix(l *leaf) ref {
 	if l.n == 0 {
 		return 0
@@ -151,8 +147,8 @@ func (t *tree) firstPrefix(l *leaf) ref {
 	return t.keys.prefixOf(l.ids[0])
 }
 
-// setPrefix replaces the stored prefix of a leaf. It is called whenever the common
-// prefix of the leaf's keys was computed anew.
+// setPrefix replaces the shared prefix of a leaf. It must be called whenever the common prefix of the leaf's
+// keys is recomputed.
 func (t *tree) setPrefix(l *leaf, p ref) {
 	t.keys.retain(p)
 	t.keys.releasePrefix(l.prefix)
@@ -166,14 +162,14 @@ func (l *leaf) remove(i int) {
 	l.publishedLive = l.publishedLive&below | l.publishedLive>>1&^below
 }
 
-// moveLive moves the marks of the slots from i on to r, which is empty.
+// moveLive moves the live bits of the slots from i on to the empty leaf r.
 func (l *leaf) moveLive(i int, r *leaf) {
 	r.live, r.publishedLive = l.live>>i, l.publishedLive>>i
 	l.live &= 1<<i - 1
 	l.publishedLive &= 1<<i - 1
 }
 
-// joinLive appends the marks of the right neighbour.
+// joinLive appends the live bits of the right sibling r.
 func (l *leaf) joinLive(r *leaf) {
 	l.live |= r.live << l.n
 	l.publishedLive |= r.publishedLive << l.n
@@ -202,7 +198,7 @@ func (t *tree) insertChild(node uint32, i int, child uint32, height int) (uint32
 	return right, true
 }
 
-// addChild puts a child of the given height at slot i; there is room for it.
+// addChild inserts a child of the given height at slot i of a branch that is not full.
 func (t *tree) addChild(b *branch, i int, child uint32, height int) {
 	copy(b.children[i+1:b.n+1], b.children[i:b.n])
 	copy(b.live[i+1:b.n+1], b.live[i:b.n])
@@ -213,7 +209,7 @@ func (t *tree) addChild(b *branch, i int, child uint32, height int) {
 	t.insertSlot(&b.nodeKeys, i, first, t.keys.key(first), 0)
 }
 
-// dropChild takes out slot i.
+// dropChild removes slot i.
 func (b *branch) dropChild(i int) {
 	copy(b.children[i:b.n-1], b.children[i+1:b.n])
 	copy(b.live[i:b.n-1], b.live[i+1:b.n])
@@ -221,7 +217,7 @@ func (b *branch) dropChild(i int) {
 	b.removeSlot(i)
 }
 
-// remove takes out a key that is there.
+// remove removes a key, which must be in the tree.
 func (t *tree) remove(key []byte) {
 	left := t.removeUnder(t.root, t.height, key)
 	if left == 0 && t.height > 0 {
@@ -236,7 +232,7 @@ func (t *tree) remove(key []byte) {
 	}
 }
 
-// removeUnder takes a key out below node and says how many slots node has left.
+// removeUnder removes a key from the subtree at node, and returns the number of slots that node still uses.
 func (t *tree) removeUnder(node uint32, height int, key []byte) int {
 	if height == 0 {
 		l := t.changing(node)
@@ -269,7 +265,7 @@ func (t *tree) dropNode(node uint32, height int) {
 	t.branches.drop(node)
 }
 
-// mergeAround merges the i-th child with a neighbour when both are small.
+// mergeAround merges the i-th child with a sibling if both are small enough.
 func (t *tree) mergeAround(b *branch, i, height int) {
 	if i+1 < int(b.n) && t.merge(b, i, height) {
 		return
@@ -279,7 +275,7 @@ func (t *tree) mergeAround(b *branch, i, height int) {
 	}
 }
 
-// merge moves the child right of slot i into the i-th when both are small.
+// merge merges child i+1 into child i if both are small enough, and reports whether it did.
 func (t *tree) merge(b *branch, i, height int) bool {
 	l, r := b.children[i], b.children[i+1]
 	var merged bool

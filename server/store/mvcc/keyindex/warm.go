@@ -1,15 +1,14 @@
 package keyindex
 
-// WarmKeys is how many keys Warm takes at most.
+// MaxPrefetchKeys is the maximum number of keys for one Prefetch call.
 const WarmKeys = 32
 
-// Warm reads what Put needs to know of up to WarmKeys keys. Put then finds it in the
-// processor's cache. Put itself would wait for memory several times for each key, while Warm
-// waits for the memory of all keys at the same time. It changes nothing. The result has no
-// meaning; it only keeps the compiler from removing the reads.
+// Prefetch loads the index data that Put needs for up to MaxPrefetchKeys keys into the CPU cache. Put alone
+// incurs several dependent cache misses per key, whereas Prefetch overlaps the misses of all keys. It changes
+// nothing. The result is meaningless; it only keeps the compiler from eliminating the loads.
 //
-// A put to one of 300,000 keys takes 0.6 µs less CPU, about 8 % of it. `go test -bench
-// ApplyRandom ./server/store/state` measures this, with and without the call in applier.entry.
+// Prefetching saves 0.6 µs, or about 8%, of the CPU time of a put to one of 300,000 keys. To measure it, run
+// `go test -bench ApplyRandom ./server/store/state` with and without the call in applier.applyEntry.
 func (x *Index) Warm(keys [][]byte) (read uint32) {
 	var tags, links [WarmKeys]uint32
 	for i, key := range keys {
