@@ -7,15 +7,15 @@ import (
 	"metastore.io/metastore/server/store/mvcc/keyindex"
 )
 
-// Revision is a change of a key.
+// Revision identifies one change of one key.
 type Revision = keyindex.Revision
 
-// Changes calls fn for the rows from a change on, up to the revision to, until fn returns false. They are valid
-// only during the call. It returns the last revision that it could have passed on: it stops before a large
-// delete that lacks rows.
+// Changes calls fn for each row from the change from up to revision to, until fn returns false. A row is
+// valid only during the call. Changes returns the last revision available for reading, which is lower than to
+// if a large delete still has tombstones to write.
 //
-// Unlike History, it also reads compacted revisions as long as their rows are there, see SweptTo. Otherwise
-// the error is ErrCompacted, and what fn has got must not be used.
+// Unlike History, it also reads compacted revisions as long as their rows still exist; see OldestRetainedRev.
+// Otherwise it returns ErrCompacted, and the caller must discard what fn received.
 func (s *Store) Changes(from Revision, to int64, fn func(at Revision, row []byte) (more bool)) (last int64, err error) {
 	to = min(to, s.Rev())
 	if lacking := s.nextDeletion(from.Main); lacking != 0 {
@@ -31,12 +31,12 @@ func (s *Store) Changes(from Revision, to int64, fn func(at Revision, row []byte
 	if err != nil {
 		return 0, fmt.Errorf("scan revisions from %d: %w", from.Main, err)
 	}
-	if from.Main < s.SweptTo() { // a sweep raises this before it removes anything
+	if from.Main < s.SweptTo() { // a sweep raises this revision before it removes any row
 		return 0, ErrCompacted
 	}
 	return to, nil
 }
 
-// SweptTo is the oldest revision whose rows are sure to be there. It reaches CompactRev when CompactStep
-// begins with that compaction.
+// OldestRetainedRev returns the oldest revision whose rows are guaranteed to exist. It catches up with
+// CompactRev when CompactStep starts on that compaction.
 func (s *Store) SweptTo() int64 { return s.sweptTo.Load() }

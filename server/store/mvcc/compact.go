@@ -9,56 +9,55 @@ import (
 	"metastore.io/metastore/server/store/mvcc/keyindex"
 )
 
-// sweep removes the rows that one compaction made unreadable.
+// sweep is the physical phase of a compaction, which removes the rows that are no longer readable.
 type sweep struct {
-	// target is the revision that is compacted to.
+	// target is the compact revision.
 	target int64
-	// wait counts the readers that began before the sweep.
+	// olderReaders counts the active readers that started before the sweep.
 	wait *atomic.Int64
-	// hashing reads all rows before any is removed, with its state in hash. Both are nil
-	// afterwards. The sum is not used if an earlier run of the member has already removed some
-	// rows. If the store counts its rows, the hasher also computes freedBytes, the length of the
-	// rows that the sweep removes.
+	// hashScan runs hash over all rows before any is removed; both are nil afterwards. The checksum is
+	// discarded if the sweep was resumed after a restart, because some rows may be gone. If the store tracks
+	// its size, the scan also computes freedBytes, the size of the rows to remove.
 	hash       *hasher
 	hashing    *Reading
 	freedBytes int64
-	// next is the key to go on with. Keys that are added before it have only
-	// revisions above the target.
+	// next is the key at which the sweep resumes. Keys inserted before it have only revisions above target.
 	next []byte
-	// removed counts the oldest rows of the key next that are already removed. The index keeps
-	// their revisions until the key is done, since each removal from a long history copies the
-	// rest of it. No reader looks at them.
+	// removed counts the rows of the key next that are already deleted from the engine. The index keeps their
+	// revisions until the whole key is done, because each removal from a long history copies the rest of it.
+	// No reader looks at them.
 	removed int
-	// removals lists the revisions that a step removes from the index.
+	// removals lists the revisions that the current step removes from the index.
 	removals []removal
 }
 
-// Swept counts finished sweeps and removed rows since the store was opened.
+// SweepStats counts finished sweeps and removed rows since the store was opened.
 type Swept struct {
 	Sweeps, Rows uint64
 }
 
-// removal says that the n oldest revisions of a key are to be removed from the index.
+// removal schedules the n oldest revisions of a key for removal from the index.
 type removal struct {
 	id keyindex.ID
 	n  int
 }
 
-// A step looks at up to visitsPerRow keys for each row that it may remove, since most keys have
-// nothing to remove.
+// visitsPerRow is how many keys a step may visit for each row that it may remove. Most keys have nothing to
+// remove.
 const visitsPerRow = 16
 
-var errBatchOpen = errors.New("mvcc: a step inside of a batch")
+var errBatchOpen = errors.New("mvcc: CompactStep or DeleteStep called while a write batch is open")
 
-// CompactStep removes up to about maxRows rows that no read at or after
-// CompactRev can see, and tells whether none is left. It applies a batch of its
-// own, so it must not be called between Store.Writer and Publish. It removes nothing
-// before all large deletes are finished, all rows are hashed, and all reads that began before the
-// compaction have ended.
-// beside can hand the hashing to another goroutine, see NewReading.
+// CompactStep removes up to about maxRows rows that no read at or after CompactRev can see, and reports
+// whether none are left. It applies its own engine batch, so it must not be called between Store.Writer and
+// Publish.
 //
-// The oldest revisions of a key are removed first and its tombstone last, so that an
-// interrupted sweep does not revive a deleted key.
+// Nothing is removed until all large deletes have finished, all rows have been hashed, and all reads that
+// started before the compaction have returned. offload can run the hashing on another goroutine; see
+// NewBackgroundScan.
+//
+// A key's oldest revisions are removed first and its tombstone last, so an interrupted sweep cannot resurrect
+// a deleted key.
 func (s *Store) CompactStep(maxRows int, beside func(*Reading)) (done bool, err error) {
 	if s.writer.open {
 		return false, errBatchOpen
@@ -98,7 +97,7 @@ func (s *Store) CompactStep(maxRows int, beside func(*Reading)) (done bool, err 
 	return s.Settled(), nil
 }
 
-// Swept returns the counts of CompactStep. Only the goroutine of CompactStep may call it.
+// SweepStats returns the totals of CompactStep. It must be called on the apply goroutine.
 func (s *Store) Swept() Swept { return s.swept }
 
 func (s *Store) beginSweep(beside func(*Reading)) {
@@ -118,7 +117,7 @@ func (s *Store) beginSweep(beside func(*Reading)) {
 	}
 }
 
-// hashed tells whether all rows are hashed, and then takes the result.
+// pollHash reports whether the sweep's hash scan has finished, and if so records its result.
 func (s *Store) hashed(maxRows int) (done bool, err error) {
 	w := s.sweep
 	if w.hash == nil {
@@ -134,8 +133,7 @@ func (s *Store) hashed(maxRows int) (done bool, err error) {
 	return true, nil
 }
 
-// collectGarbage stages the removal of up to maxRows rows and tells whether the sweep
-// has to go on.
+// collectGarbage stages the removal of up to maxRows rows and reports whether the sweep has more to do.
 func (s *Store) collectGarbage(b *engine.Batch, maxRows int) (more bool) {
 	w := s.sweep
 	w.removals = w.removals[:0]
@@ -162,7 +160,7 @@ func (s *Store) collectGarbage(b *engine.Batch, maxRows int) (more bool) {
 	return more
 }
 
-// deleteRows stages the removal of a key's revisions from..to-1, counted from the oldest.
+// deleteRows stages the removal of a key's revisions at positions from..to-1, counted from the oldest.
 func (s *Store) deleteRows(b *engine.Batch, id keyindex.ID, from, to int) {
 	var key []byte
 	for i := from; i < to; i++ {
@@ -171,7 +169,6 @@ func (s *Store) deleteRows(b *engine.Batch, id keyindex.ID, from, to int) {
 	}
 }
 
-// forget removes the revisions from the index.
 func (s *Store) forget(removals []removal) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

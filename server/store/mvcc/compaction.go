@@ -8,8 +8,8 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// The names of the markers in Meta. Their value is a format version, 1 byte, and a
-// revision, 8 bytes big endian.
+// These are the keys of the compaction markers in engine.Meta. A marker's value is a format version (1 byte)
+// and a revision (8 bytes, big endian).
 var (
 	scheduledName = []byte("mvcc/compact-scheduled")
 	finishedName  = []byte("mvcc/compact-finished")
@@ -17,20 +17,18 @@ var (
 
 const markerVersion = 1
 
-// Compaction says how far a keyspace is compacted. A revision below 0 means that it was never
-// compacted.
+// Compaction is the compaction progress of a keyspace. A negative revision means that it was never compacted.
 type Compaction struct {
-	// Scheduled is the revision of the last compaction; older ones cannot be read.
-	// Finished is the revision of the last compaction that has removed all of its rows.
-	// Invariant: Finished <= Scheduled.
+	// Scheduled is the revision of the latest compaction; older revisions cannot be read. Finished is the
+	// revision of the latest compaction that has removed all its rows. Invariant: Finished <= Scheduled.
 	Scheduled, Finished int64
 }
 
-// newest is the newest revision of a store whose last row has the revision last. The
-// rows of newer revisions may have been compacted.
+// currentRev returns the revision of a store whose last row has revision last. The result can be higher,
+// because the rows of later revisions may have been compacted away.
 func (c Compaction) newest(last int64) int64 { return max(last, c.Scheduled, firstRevision) }
 
-// ReadCompaction reads the markers of a keyspace. It needs no open Store.
+// ReadCompaction reads the compaction markers of a keyspace without opening a Store.
 func ReadCompaction(r engine.Reader, prefix engine.Prefix) (c Compaction, err error) {
 	if c.Scheduled, err = readMarker(r, prefix, scheduledName); err != nil {
 		return Compaction{}, err
@@ -39,7 +37,7 @@ func ReadCompaction(r engine.Reader, prefix engine.Prefix) (c Compaction, err er
 	return c, err
 }
 
-// Stage stages the markers, for an engine without an open Store.
+// Stage adds the compaction markers to b, for an engine without an open Store.
 func (c Compaction) Stage(b *engine.Batch, prefix engine.Prefix) {
 	for _, m := range []struct {
 		name []byte
@@ -51,7 +49,7 @@ func (c Compaction) Stage(b *engine.Batch, prefix engine.Prefix) {
 	}
 }
 
-// readMarker reads the revision of a marker, notCompacted if there is none.
+// readMarker returns the revision in a marker, or notCompacted if the marker does not exist.
 func readMarker(r engine.Reader, prefix engine.Prefix, name []byte) (int64, error) {
 	v, ok, err := r.Get(engine.Meta, prefix.Key(name))
 	if err != nil {
@@ -61,7 +59,7 @@ func readMarker(r engine.Reader, prefix engine.Prefix, name []byte) (int64, erro
 		return notCompacted, nil
 	}
 	if len(v) != 9 || v[0] != markerVersion {
-		return 0, fmt.Errorf("read %s: value %x: %w", name, v, engine.ErrCorrupt)
+		return 0, fmt.Errorf("read %s: invalid value %x: %w", name, v, engine.ErrCorrupt)
 	}
 	return int64(binary.BigEndian.Uint64(v[1:])), nil
 }
@@ -73,7 +71,7 @@ func putMarker(b *engine.Batch, prefix engine.Prefix, name []byte, rev int64) {
 
 func (s *Store) putMarker(b *engine.Batch, name []byte, rev int64) { putMarker(b, s.prefix, name, rev) }
 
-// IsMarker tells whether a row of Meta is a compaction marker. The key is without its prefix.
+// IsCompactionMarker reports whether an engine.Meta key, without its keyspace prefix, is a compaction marker.
 func IsMarker(key []byte) bool {
 	return bytes.Equal(key, scheduledName) || bytes.Equal(key, finishedName)
 }

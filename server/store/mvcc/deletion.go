@@ -12,19 +12,19 @@ import (
 	"metastore.io/metastore/server/store/mvcc/keyindex"
 )
 
-// A delete writes a row for each key, which takes seconds for a million keys. So a large delete
-// takes effect in the index at once, and DeleteStep writes its rows between later batches. In the
-// end, the rows are the same as if they had been written at once. Reads of keys and later writes
-// do not wait for that. Only what needs all rows of the revision does: history, hashes, copies,
-// images and compactions.
+// A delete writes one tombstone per key, which takes seconds for a million keys. A large delete therefore
+// takes effect in the index immediately, and DeleteStep writes its tombstones between later batches. The
+// final rows are the same as if they had been written at once. Reads and later writes are not delayed. Only
+// operations that need every row of the revision have to wait: history, hashes, copies, index checkpoints and
+// compactions.
 //
-// Until its last row is written, a delete has a note in Meta. So Open can finish it after a crash,
-// or in a snapshot of another member:
+// Until its last tombstone is written, a large delete has an intent record in engine.Meta, so that Open can
+// finish it after a crash or after receiving a Raft snapshot:
 //
 //	key    prefix 4 | "mvcc/deleting/" | main 8 | first sub 4                      big endian
 //	value  version 1 | keys 4 | length of from 4 | from | to, empty if unbounded
 //
-// The note for the keys of a lease has this value:
+// The intent for the keys of a lease has this value:
 //
 //	value  version 2 | keys 4 | length of from 4 | lease 8 | from | to
 const (
@@ -34,32 +34,34 @@ const (
 
 var deletionName = []byte("mvcc/deleting/")
 
-// ErrDeleting says that the rows of a large delete are not all written yet. Try again soon.
-var ErrDeleting = errors.New("mvcc: a large delete is not finished")
+// ErrDeletePending means that a large delete has not written all its tombstones yet. The caller should retry
+// shortly.
+var ErrDeleting = errors.New("mvcc: a large delete is still in progress")
 
-// Deletion is a delete of a range, or of the keys of a lease, whose rows are written later. It has no events; History has them
-// once the rows are there.
+// LargeDelete is a delete of a range, or of a lease's keys, whose tombstones are written in the background.
+// It produces no events; History returns them once the tombstones exist.
 type Deletion = keyindex.Deletion
 
 const (
-	// A delete of up to 1/smallDeleteShare of a batch's limit is always done at once, since each
-	// unfinished one makes reads a little slower.
+	// A delete of at most 1/smallDeleteDivisor of the batch's limit is never deferred, because each pending
+	// delete slows down reads slightly.
 	smallDeleteShare = 16
-	// A step writes catchUpFactor more rows for each one that batches have written since the last step, up
-	// to maxCatchUpRows. So steps are faster than clients that put and delete without end.
+	// A step writes catchUpFactor extra tombstones, up to maxCatchUpRows, for each row that batches have
+	// written since the previous step. That keeps it ahead of clients that put and delete continuously.
 	catchUpFactor, maxCatchUpRows = 2, 16 << 10
 )
 
-// LimitDeletes lets the batch write the rows of about maxKeys deleted keys. DeleteStep writes the rows of
-// further ranges. It is called before the first command.
+// LimitDeletes limits the batch to about maxKeys tombstones. Further deletes become large deletes, whose
+// tombstones DeleteStep writes. It must be called before the first command.
 func (w *Writer) LimitDeletes(maxKeys int) { w.maxDeleted = maxKeys }
 
-// isTooMany tells whether the rows for so many deleted keys are left to DeleteStep.
+// shouldDeferDelete reports whether the tombstones for this many keys are left to DeleteStep.
 func (w *Writer) isTooMany(keys int) bool {
 	return w.maxDeleted > 0 && keys > w.maxDeleted/smallDeleteShare && w.deleted+keys > w.maxDeleted
 }
 
-// beginDeletion deletes keys without writing their rows. ids are all keys that d names, in order.
+// beginLargeDelete deletes keys without writing their tombstones. ids must be all keys that d covers, in
+// order.
 func (w *Writer) beginDeletion(d Deletion, ids []keyindex.ID) {
 	d.First, d.Keys = w.takeRevisions(len(ids), true), len(ids)
 	w.s.mu.Lock()
@@ -70,14 +72,14 @@ func (w *Writer) beginDeletion(d Deletion, ids []keyindex.ID) {
 	w.deletions = append(w.deletions, d)
 }
 
-// Deletions are the deletes of the last command that End has no events for.
+// LargeDeletes returns the large deletes of the last command, for which End returned no events.
 func (w *Writer) Deletions() []Deletion { return w.deletions }
 
-// Deleting tells whether DeleteStep has rows to write.
+// HasPendingDeletes reports whether DeleteStep has tombstones left to write.
 func (s *Store) Deleting() bool { return s.deleting.Load() > 0 }
 
-// DeleteStep writes about so many rows of large deletes, and more if the store is busy. It applies batches of
-// its own, so it must not be called between Store.Writer and Publish.
+// DeleteStep writes about the given number of tombstones for large deletes, and more under write load. It
+// applies its own engine batches, so it must not be called between Store.Writer and Publish.
 func (s *Store) DeleteStep(rows int) error {
 	if s.writer.open {
 		return errBatchOpen
@@ -92,10 +94,10 @@ func (s *Store) DeleteStep(rows int) error {
 	return nil
 }
 
-// deleteBatchRows is how many keys get their tombstones while readers wait.
+// deleteBatchRows limits how many tombstones are added to the index while readers are locked out.
 const deleteBatchRows = 512
 
-// writeTombstones goes on with up to n keys of the oldest delete.
+// writeTombstones writes the tombstones for up to n more keys of the oldest large delete.
 func (s *Store) writeTombstones(n int) error {
 	s.mu.Lock()
 	tombstones, d, complete := s.index.AddTombstones(make([]keyindex.Tombstone, 0, n), n)
@@ -107,12 +109,12 @@ func (s *Store) writeTombstones(n int) error {
 	}
 	if complete {
 		b.Delete(engine.Meta, deletionKey(s.prefix, d.First))
-		s.noted = rowSize{} // the last note of the size lacks rows of this delete
+		s.noted = rowSize{} // force a new size record: the last one misses rows of this delete
 		s.noteSize(b, rowSize{rev: s.Rev(), finished: s.finished.Load(), bytes: s.RowBytes() + addedBytes})
 	}
 	if b.Len() > 0 {
 		if err := s.engine.Apply(b); err != nil {
-			return fmt.Errorf("write the delete of revision %d: %w", d.First.Main, err)
+			return fmt.Errorf("write the tombstones of revision %d: %w", d.First.Main, err)
 		}
 	}
 	s.rowBytes.Add(addedBytes)
@@ -126,7 +128,7 @@ func (s *Store) writeTombstones(n int) error {
 	return nil
 }
 
-// stageTombstone stages the row for a key of a large delete, and returns its length.
+// stageTombstone stages one tombstone of a large delete and returns its size.
 func (s *Store) stageTombstone(b *engine.Batch, t keyindex.Tombstone) int64 {
 	mem := s.writer.mem
 	mem.key = s.index.AppendKey(mem.key[:0], t.ID)
@@ -138,7 +140,7 @@ func (s *Store) stageTombstone(b *engine.Batch, t keyindex.Tombstone) int64 {
 	return rowLen(mem.key, row)
 }
 
-// nextDeletion returns the first revision from rev on that lacks rows, 0 if there is none.
+// firstPendingRev returns the first revision at or after rev that has unwritten tombstones, or 0.
 func (s *Store) nextDeletion(rev int64) int64 {
 	if !s.Deleting() {
 		return 0
@@ -148,11 +150,12 @@ func (s *Store) nextDeletion(rev int64) int64 {
 	return s.index.NextDeletion(rev)
 }
 
-// finishDeletions writes what the notes say is missing. The index was restored from all rows.
+// finishLargeDeletes writes the tombstones that are missing according to the intents. The index must have
+// been rebuilt from all rows.
 func (s *Store) finishDeletions(notes []Deletion) error {
 	for _, d := range notes {
 		if keys := s.index.ResumeDeletion(d); keys != d.Keys {
-			return fmt.Errorf("revision %d deletes %d keys, but the rows have %d: %w", d.First.Main, d.Keys, keys, engine.ErrCorrupt)
+			return fmt.Errorf("the large delete at revision %d covers %d keys, but the stored rows have %d: %w", d.First.Main, d.Keys, keys, engine.ErrCorrupt)
 		}
 		s.index.Publish()
 		for s.deleting.Add(1); s.Deleting(); {
@@ -164,7 +167,8 @@ func (s *Store) finishDeletions(notes []Deletion) error {
 	return nil
 }
 
-// CheckDeletesWritten returns ErrDeleting if r lacks rows of the keyspace. It needs no open Store.
+// CheckDeletesWritten returns ErrDeletePending if r has an unfinished large delete for the keyspace. It needs
+// no open Store.
 func CheckDeletesWritten(r engine.Reader, prefix engine.Prefix) error {
 	notes, err := readDeletions(r, prefix)
 	if len(notes) > 0 {
@@ -173,7 +177,7 @@ func CheckDeletesWritten(r engine.Reader, prefix engine.Prefix) error {
 	return err
 }
 
-// readDeletions reads the notes, the oldest first.
+// readDeleteIntents returns the intents of unfinished large deletes, oldest first.
 func readDeletions(r engine.Reader, prefix engine.Prefix) (notes []Deletion, err error) {
 	from := prefix.Key(deletionName)
 	err = r.Scan(engine.Meta, from, engine.PrefixEnd(from), func(key, value []byte) (bool, error) {
@@ -182,7 +186,7 @@ func readDeletions(r engine.Reader, prefix engine.Prefix) (notes []Deletion, err
 		return err == nil, err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read the notes of large deletes: %w", err)
+		return nil, fmt.Errorf("read pending large deletes: %w", err)
 	}
 	return notes, nil
 }
@@ -204,9 +208,9 @@ func appendDeletion(dst []byte, d Deletion) []byte {
 	return append(append(dst, d.From...), d.To...)
 }
 
-// decodeDeletion decodes a note. at is its key without the prefix and the name.
+// decodeDeleteIntent decodes an intent. at is the part of its key after deleteIntentName.
 func decodeDeletion(at, value []byte) (d Deletion, err error) {
-	damaged := fmt.Errorf("note %x is not of format %d or %d: %w", at, rangeDeletion, leaseDeletion, engine.ErrCorrupt)
+	damaged := fmt.Errorf("large delete record %x is not valid in format %d or %d: %w", at, rangeDeletion, leaseDeletion, engine.ErrCorrupt)
 	if len(at) != 8+4 || len(value) < deletionHeadLen || value[0] != rangeDeletion && value[0] != leaseDeletion {
 		return d, damaged
 	}

@@ -1,28 +1,34 @@
-// Package mvcc stores the keys of one keyspace and their history in an engine, with etcd's
-// semantics. Each command that changes something makes one revision. Reads and history work at
-// every revision that is not compacted, and HashKV gives the same hashes as etcd.
+// Package mvcc is the multi-version key-value store of one keyspace, with etcd's semantics. Each command that
+// changes something creates one revision. Range and History work at every revision that is not compacted, and
+// HashKV returns the same hashes as etcd.
 //
-// It owns the keyspace's rows in the space Revisions, its compaction markers and the
-// notes of its size and of large deletes in Meta, and the index of the keys in memory (package keyindex).
-// Open rebuilds the index from the rows, OpenImage reads it from a file.
+// # Storage
 //
-// Readers see a revision once it is published, and then all of it. They do not wait
-// for the engine's writes or for each other. The same commands leave the same rows on
-// every member. Compaction removes rows in steps, and no answer depends on how many are
-// gone already. The exception is HashKV at the compact revision: once the compaction
-// has hashed all rows, it returns the hash from before the compaction. A large delete
-// writes its rows in steps, too (deletion.go).
+// The package owns the keyspace's rows in engine.Revisions; its compaction markers, size record and large
+// delete intents in engine.Meta; and the in-memory key index (package keyindex). Open rebuilds the index from
+// the rows, and OpenCheckpoint loads it from an index checkpoint.
 //
-// Range, History, HashKV, Rev and CompactRev may be called on any goroutine. Writer, its
-// methods, DeleteStep and CompactStep belong to the goroutine that applies; a Reading is work that
-// this goroutine leaves to another one. The package reads no clock. Only OpenImage
-// starts a goroutine, and waits for its end.
-//
-// After the prefix of the keyspace, a row is the same as in etcd's own database, so
-// that hashes are equal and rows can be copied either way:
+// After the keyspace prefix, a row is identical to one in etcd's key bucket, so hashes match and rows can be
+// copied in either direction:
 //
 //	key    prefix 4 | main 8 | '_' | sub 8 | 't' for a tombstone    big endian
 //	value  mvccpb.KeyValue in protobuf; a tombstone holds the key only
+//
+// # Guarantees
+//
+// A revision becomes visible atomically when it is published. Readers wait neither for engine writes nor for
+// each other. The same commands produce the same rows on every member.
+//
+// Compaction removes rows incrementally, and no result depends on its progress. The exception is HashKV at
+// the compact revision, which returns the pre-compaction hash once the compaction has hashed all rows. Large
+// deletes write their tombstones incrementally too; see large_delete.go.
+//
+// # Concurrency
+//
+// Range, History, HashKV, Rev and CompactRev may be called from any goroutine. Writer and its methods,
+// DeleteStep and CompactStep must be called from a single apply goroutine, which can hand a BackgroundScan to
+// another goroutine. The package does not read the clock. Only OpenCheckpoint starts a goroutine, and it
+// waits for it to exit.
 package mvcc
 
 import (
@@ -32,59 +38,58 @@ import (
 )
 
 var (
-	// ErrCompacted says that the revision is older than the last compaction.
+	// ErrCompacted means that the revision is older than the compact revision.
 	ErrCompacted = errors.New("mvcc: required revision has been compacted")
-	// ErrFutureRev says that the revision has not been reached.
+	// ErrFutureRev means that the store has not reached the revision yet.
 	ErrFutureRev = errors.New("mvcc: required revision is a future revision")
-	// ErrWouldWait says that a read may take long, see RangeOptions.NowBytes.
-	ErrWouldWait = errors.New("mvcc: the read may take long")
+	// ErrWouldBlock means that a non-blocking read cannot be served; see RangeOptions.NonBlockingMaxBytes.
+	ErrWouldWait = errors.New("mvcc: the read would block")
 )
 
-// firstRevision is the revision of a store that was never written.
+// firstRevision is the revision of a store without any writes.
 const firstRevision = 1
 
 // notCompacted is the compact revision of a store that was never compacted, as
 // etcd reports it.
 const notCompacted = -1
 
-// RangeOptions say what Range reads.
+// RangeOptions configures a range read.
 type RangeOptions struct {
-	// Rev is the revision to read at; 0 or less is the newest.
+	// Rev is the revision to read at. 0 or less means the latest revision.
 	Rev int64
-	// Limit is how many pairs are returned at most; 0 or less is all of them. The
-	// result's Count still counts all pairs.
+	// Limit is the maximum number of key-value pairs to return; 0 or less means no limit. It does not affect
+	// the result's Count.
 	Limit int64
-	// Uncounted says that nobody needs Count. A read at an old revision then ends at
-	// its limit, since it would have to visit the other keys only to count them.
+	// SkipCount leaves the result's Count undefined. A read at an old revision can then stop at its limit
+	// instead of visiting the remaining keys to count them.
 	Uncounted bool
-	// CountOnly leaves out the pairs.
+	// CountOnly omits the key-value pairs.
 	CountOnly bool
-	// KeysOnly leaves out values and leases, as etcd does since 3.7.
+	// KeysOnly omits values and leases, as etcd does since 3.7.
 	KeysOnly bool
-	// EncodeTag, if it is not 0, asks for the pairs of a published range in protobuf, as
-	// a repeated field with this tag: for each pair the tag, the length as a varint and
-	// the pair. KeysOnly is ignored then.
+	// EncodeTag, if nonzero, returns the pairs of a published range as a repeated protobuf field with this
+	// tag: for each pair, the tag, a varint length and the encoded pair. KeysOnly is then ignored.
 	EncodeTag byte
-	// EncodeTo is empty memory for the encoded pair of a single key. It may be nil.
+	// EncodeTo is an optional empty buffer for the encoded result of a single-key read.
 	EncodeTo []byte
-	// NowBytes, if it is above 0, is for callers that must not wait. The read fails with ErrWouldWait, unless
-	// it is for the whole pair of one key, and that pair is in memory and has at most so many bytes.
+	// NonBlockingMaxBytes, if positive, makes the read fail with ErrWouldBlock unless it asks for one
+	// complete key-value pair that is in memory and at most this large.
 	NowBytes int
-	// Grow, if it is set, is called repeatedly during the read with the number of bytes
-	// that were added to the result. Its error ends the read. No lock is held meanwhile.
+	// Reserve, if set, is called repeatedly during the read with the number of bytes added to the result.
+	// Returning an error aborts the read. No lock is held during the call.
 	Grow func(sizeBytes int) error
 }
 
 // RangeResult is the result of Range.
 type RangeResult struct {
-	// KVs are in ascending order of the keys. The bytes of Key and Value are
-	// shared with the engine and with events and must not be changed.
+	// KVs is in ascending key order. Keys and values share memory with the engine and with watch events, and
+	// must not be modified.
 	KVs []*mvccpb.KeyValue
-	// Encoded has the pairs if EncodeTag was set; KVs is empty then. A large answer goes on
-	// in the pieces of More.
+	// Encoded holds the pairs instead of KVs if EncodeTag was set. A large result continues in the buffers of
+	// More.
 	Encoded []byte
 	More    [][]byte
-	// Count is how many pairs the range has, including those beyond the limit.
+	// Count is the number of keys in the range, including those beyond the limit.
 	Count int64
 	// Rev is the store's revision when the read began.
 	Rev int64

@@ -14,47 +14,46 @@ import (
 	"metastore.io/metastore/server/store/mvcc/keyindex"
 )
 
-// fetch collects the pairs of a read until all their rows are read. Its memory is used again
-// by other reads.
+// fetch collects the key-value pairs of a read and loads their rows in batches. Fetches are pooled.
 type fetch struct {
-	// kvs are the pairs, pending those whose rows are still to be read.
+	// kvs holds the collected pairs, and pending those whose rows have not been loaded.
 	kvs     []*mvccpb.KeyValue
 	pending []pendingPair
-	// wanted is the number of pairs of the whole answer, 0 when it is unknown.
+	// expectedPairs is the number of pairs in the whole result, or 0 if unknown.
 	wanted int64
 	pairs  allocator[mvccpb.KeyValue]
-	// order has the rows of a part by revision, since engines find them fastest in this
-	// order. keys and rows are in the same order; keyMem has the memory of keys.
+	// order lists the rows of one batch in revision order, in which engines read them fastest. keys and rows
+	// are parallel to it, and keyMem backs keys.
 	order  []place
 	keyMem []byte
 	keys   [][]byte
 	rows   [][]byte
-	// found are the rows for the cache. If overwritten is set, the cache does not get
-	// them, since there are newer rows of their keys.
+	// toCache holds the rows to add to the row cache. skipCache is set if the rows have been overwritten and
+	// are not worth caching.
 	found       []cachedRow
 	overwritten bool
-	// copies has the memory for rows that may wait long for a slow watcher; nil: for others. A row of
-	// the memory engine would keep all that lies around it in memory.
+	// copies, if set, receives copies of rows that a slow watcher may retain for long. A reference into the
+	// memory engine would also pin the memory around the row.
 	copies *copier
-	// stepBytes is how much is read at once if the size matters; 0: partBytes.
+	// stepBytes is how much a size-limited read loads at a time. 0 means fetchBatchBytes.
 	stepBytes int
-	// mem has the memory of rows that are only copied into an encoded answer.
+	// mem holds rows that are only copied into an encoded result.
 	mem engine.Scratch
 }
 
-// pendingPair is a pair whose row is still to be read.
+// pendingPair is a key-value pair whose row has not been loaded yet.
 type pendingPair struct {
-	// kv is nil if only the row is wanted.
+	// kv is nil if only the raw row is needed.
 	kv       *mvccpb.KeyValue
 	at       keyindex.Revision
 	keysOnly bool
 	row      []byte
 }
 
-// noRow replaces a row that was read and is not needed any more.
+// releasedRow marks a row that was loaded and is no longer needed.
 var noRow = []byte{}
 
-// place says that the row of a revision belongs to the i-th pair of a part.
+// rowOrder maps a revision to the i-th pair of a batch.
 type place struct {
 	main int64
 	sub  uint32
@@ -63,7 +62,7 @@ type place struct {
 
 var fetches = sync.Pool{New: func() any { return new(fetch) }}
 
-// release makes the fetch available to other reads.
+// release returns the fetch to the pool.
 func (f *fetch) release() {
 	f.reset()
 	f.pairs, f.wanted, f.copies, f.stepBytes = allocator[mvccpb.KeyValue]{}, 0, nil, 0
@@ -79,7 +78,7 @@ func (f *fetch) reset() {
 	f.mem.Reset()
 }
 
-// load reads the pending rows and moves the pairs to the result. mu is not held.
+// load loads the pending rows and moves the pairs to the result. The caller must not hold Store.mu.
 func (v *view) load(f *fetch, res *RangeResult, o RangeOptions) error {
 	if err := v.store.fill(f, o.Grow); err != nil {
 		return err
@@ -102,29 +101,28 @@ func (v *view) load(f *fetch, res *RangeResult, o RangeOptions) error {
 	return nil
 }
 
-// pieceBytes is the size of the pieces of an encoded answer, unless a single pair is larger. To
-// make a piece, Go clears its memory. The garbage collector waits for this, and most other
-// goroutines wait for the collector. So a single piece for a large answer would delay every
-// request.
+// responseBufferBytes is the size of the buffers of an encoded result, unless a single pair is larger. Go
+// zeroes a new buffer without yielding to the garbage collector, and most other goroutines wait for the
+// collector, so one buffer for a whole large result would delay every request.
 const pieceBytes = 1 << 20
 
-// encodedMem keeps the memory of answers that were sent. New pages from the operating system would
-// cost more than copying the pairs.
+// responseBuffers pools the buffers of sent responses. Faulting in new pages would cost more than copying the
+// pairs.
 var encodedMem sync.Pool
 
-// Recycle takes back a piece of an encoded answer, which nobody may read any more.
+// ReleaseResponseBuffer returns a buffer to the pool. The caller must not use it afterwards.
 func Recycle(piece []byte) {
 	if cap(piece) <= pieceBytes {
 		encodedMem.Put(&piece)
 	}
 }
 
-// NewPiece returns an empty piece with room for size bytes. An answer may wait long for its client,
-// and only its size is counted. So the capacity is at most twice the size.
+// NewResponseBuffer returns an empty buffer with capacity for size bytes. The capacity is at most twice the
+// size, because a response may wait long for its client and only its length is accounted for.
 func NewPiece(size int) []byte {
 	b, _ := encodedMem.Get().(*[]byte)
 	switch {
-	case b == nil || cap(*b) < size: // the next answer may be a little larger
+	case b == nil || cap(*b) < size: // add headroom for a slightly larger next response
 		return make([]byte, 0, max(size, min(size+size/4, pieceBytes)))
 	case cap(*b) > 2*size:
 		encodedMem.Put(b)
@@ -133,7 +131,7 @@ func NewPiece(size int) []byte {
 	return (*b)[:0]
 }
 
-// encode appends the rows as they are to the last piece, and adds pieces as it needs them.
+// encode appends the raw rows to the result's last buffer, adding buffers as needed.
 func (f *fetch) encode(res *RangeResult, tag byte) {
 	if len(f.pending) == 0 {
 		return
@@ -158,10 +156,10 @@ func appendEncoded(to []byte, tag byte, row []byte) []byte {
 	return append(binary.AppendUvarint(append(to, tag), uint64(len(row))), row...)
 }
 
-// encodedBytes is the largest size of an encoded row.
+// encodedBytes returns an upper bound on the size of a row with its tag and length.
 func encodedBytes(row []byte) int { return 1 + binary.MaxVarintLen32 + len(row) }
 
-// expectedBytes estimates the size of the whole answer from its first rows.
+// expectedBytes extrapolates the size of the whole result from the pending rows.
 func (f *fetch) expectedBytes() (size int) {
 	for i := range f.pending {
 		size += encodedBytes(f.pending[i].row)
@@ -172,8 +170,8 @@ func (f *fetch) expectedBytes() (size int) {
 	return size
 }
 
-// fill reads the rows of the pending pairs. All of them are in the engine: only a sweep
-// removes published rows, and none that a pinned reader sees.
+// loadRows loads the rows of the pending pairs. All of them exist in the engine: only a sweep removes
+// published rows, and it removes none that a pinned reader can see.
 func (s *Store) fill(f *fetch, grow func(int) error) error {
 	part := fillRows
 	if grow != nil {
@@ -194,7 +192,7 @@ func (s *Store) fill(f *fetch, grow func(int) error) error {
 				return err
 			}
 			part = min(max(cmp.Or(f.stepBytes, partBytes)*n/size, 1), fillRows)
-			if f.stepBytes > 0 { // if it stops at large rows, it reads them again later
+			if f.stepBytes > 0 { // grow slowly: rows loaded beyond the limit are read again later
 				part = min(part, 2*n)
 			}
 		}
@@ -220,8 +218,8 @@ func pairsBytes(kvs []*mvccpb.KeyValue) (n int) {
 	return n
 }
 
-// fillPart reads the rows of a part. If they are so large that the engine needs several calls, it
-// calls grow in between. counted is how many bytes it has told grow.
+// loadBatch loads the rows of one batch of pairs. If the engine needs several calls for them, it calls
+// reserve in between, and returns the number of bytes reserved that way.
 func (s *Store) fillPart(f *fetch, part []pendingPair, grow func(int) error) (counted int, err error) {
 	if s.cache != nil {
 		if err := s.cache.fill(part); err != nil {
@@ -231,9 +229,9 @@ func (s *Store) fillPart(f *fetch, part []pendingPair, grow func(int) error) (co
 	if f.sort(part); len(f.order) == 0 {
 		return 0, nil
 	}
-	clear(f.rows) // else the pool might keep the rows for long
+	clear(f.rows) // do not let the pool retain the rows
 	f.keyMem, f.keys, f.rows = f.keyMem[:0], f.keys[:0], f.rows[:0]
-	f.keyMem = slices.Grow(f.keyMem, len(part)*(rowKeyLen+1)) // so that no key moves
+	f.keyMem = slices.Grow(f.keyMem, len(part)*(rowKeyLen+1)) // preallocate, so that the slices in keys stay valid
 	for _, p := range f.order {
 		from := len(f.keyMem)
 		f.keyMem = appendRowKey(f.keyMem, s.prefix, part[p.i].at)
@@ -283,7 +281,8 @@ func (s *Store) fillPart(f *fetch, part []pendingPair, grow func(int) error) (co
 	}
 }
 
-// copyRows replaces rows by copies, until these have about partBytes. It returns their number.
+// copyRows replaces rows with copies until about fetchBatchBytes are copied, and returns the number of rows
+// processed.
 func (f *fetch) copyRows(rows [][]byte) int {
 	size := 0
 	for i, row := range rows {
@@ -298,7 +297,7 @@ func (f *fetch) copyRows(rows [][]byte) int {
 	return len(rows)
 }
 
-// sort fills order with the rows that the part still needs.
+// sort fills f.order with the rows of the batch that still have to be loaded.
 func (f *fetch) sort(part []pendingPair) {
 	f.order = f.order[:0]
 	ascending := true
@@ -327,8 +326,8 @@ func (s *Store) getRows(keys, rows [][]byte, mem *engine.Scratch) (n int, err er
 	return s.engine.GetMany(engine.Revisions, keys, rows, mem)
 }
 
-// withRow calls use with the row of a revision, which it must not keep unless it may. nowBytes is
-// RangeOptions.NowBytes.
+// withRow calls use with the row of a revision. use may retain the row only if mayKeep is set. See
+// RangeOptions for nonBlockingMaxBytes.
 func (s *Store) withRow(at keyindex.Revision, nowBytes int, use func(row []byte, mayKeep bool) error) error {
 	tooLong := func(row []byte) bool { return nowBytes > 0 && len(row) > nowBytes }
 	if s.cache != nil {
@@ -362,7 +361,7 @@ func missingRow(at keyindex.Revision) error {
 	return fmt.Errorf("mvcc: row of revision %d.%d is missing: %w", at.Main, at.Sub, engine.ErrCorrupt)
 }
 
-// take gives the pair its row.
+// setRow decodes a loaded row into the pair.
 func (m *pendingPair) take(row []byte) error {
 	if row == nil {
 		return missingRow(m.at)
@@ -374,7 +373,7 @@ func (m *pendingPair) take(row []byte) error {
 	if err := DecodeRow(row, m.kv); err != nil {
 		return fmt.Errorf("revision %d.%d: %w", m.at.Main, m.at.Sub, err)
 	}
-	if m.keysOnly { // a key that lies in the row would keep all of the row in memory
+	if m.keysOnly { // a key that aliases the row would retain the whole row
 		m.kv.Key, m.kv.Value, m.kv.Lease = bytes.Clone(m.kv.Key), nil, 0
 		m.row = noRow
 	}

@@ -10,32 +10,32 @@ import (
 	"metastore.io/metastore/server/store/mvcc/keyindex"
 )
 
-// ErrNoRow says that a row does not decode, or does not follow the rows before it.
-var ErrNoRow = errors.New("mvcc: not the next row of a store")
+// ErrInvalidRow means that an imported row cannot be decoded or is out of revision order.
+var ErrNoRow = errors.New("mvcc: invalid or out-of-order row")
 
-// Filler fills a store with the rows of another one, in the order of their revisions. The
-// engine serves other stores meanwhile, but nobody may read this one. Only the goroutine that
-// applies may use a Filler.
+// Importer populates a store with the rows of another store, in revision order. The engine keeps serving
+// other stores, but this one must not be read until the import is complete. Only the apply goroutine may use
+// an Importer.
 type Filler struct {
 	s    *Store
 	last keyindex.Revision
 }
 
-// NewFiller goes on after the rows that the engine has already.
+// NewImporter returns an Importer that resumes after the rows already in the engine.
 func NewFiller(e engine.Engine, prefix engine.Prefix, m *Memory) (*Filler, error) {
 	f := &Filler{s: newShared(e, prefix, Compaction{Scheduled: notCompacted, Finished: notCompacted}, m)}
 	var err error
 	if f.last, err = f.s.restore(maxSortedBytes); err != nil {
-		return nil, fmt.Errorf("restore the revisions with the prefix %d: %w", prefix, err)
+		return nil, fmt.Errorf("rebuild the key index for prefix %d: %w", prefix, err)
 	}
 	return f, nil
 }
 
-// Row is a row of the space Revisions. Key is without the prefix of the keyspace.
+// Row is a row of engine.Revisions. Key does not include the keyspace prefix.
 type Row struct{ Key, Value []byte }
 
-// Add stages the next rows. It calls moved for each key whose lease changes; 0 is none. Errors
-// wrap ErrNoRow, and nothing is staged then.
+// Add stages the next rows. It calls leaseChanged for each key whose lease changes; 0 means no lease. On
+// error, which wraps ErrInvalidRow, nothing is staged.
 func (f *Filler) Add(b *engine.Batch, rows []Row, moved func(key []byte, from, to int64)) error {
 	pairs, at := make([]mvccpb.KeyValue, len(rows)), make([]keyindex.Revision, len(rows))
 	last := f.last
@@ -67,10 +67,11 @@ func (f *Filler) Add(b *engine.Batch, rows []Row, moved func(key []byte, from, t
 	return nil
 }
 
-// AttachedKeys is Store.AttachedKeys for the rows so far.
+// AttachedKeys is like Store.AttachedKeys for the rows imported so far.
 func (f *Filler) AttachedKeys(fn func(lease int64, key []byte)) { f.s.AttachedKeys(fn) }
 
-// Store returns the filled store. Its compaction comes from the markers in the engine.
+// Store completes the import and returns the store. It reads the compaction state from the markers in the
+// engine.
 func (f *Filler) Store() (*Store, error) {
 	c, err := ReadCompaction(f.s.engine, f.s.prefix)
 	if err != nil {
@@ -84,11 +85,10 @@ func (f *Filler) Store() (*Store, error) {
 	return f.s, nil
 }
 
-// RowBytes is the length of the rows so far.
+// RowBytes returns the size of the rows imported so far.
 func (f *Filler) RowBytes() int64 { return f.s.RowBytes() }
 
-// EachRow calls fn for the rows of the revisions from..to, in order. They are valid
-// only during the call.
+// EachRow calls fn for each row of the revisions from..to, in order. A row is valid only during the call.
 func EachRow(r engine.Reader, prefix engine.Prefix, from, to int64, fn func(Row) error) error {
 	err := r.Scan(engine.Revisions, appendMain(nil, prefix, from), appendMain(nil, prefix, to+1), func(key, value []byte) (bool, error) {
 		err := fn(Row{Key: key[len(prefix.Key()):], Value: value})

@@ -13,40 +13,37 @@ import (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// hashSeed is the name of etcd's bucket. etcd's hash begins with it.
+// hashSeed is the name of etcd's key bucket, which etcd hashes first.
 const hashSeed = "key"
 
-// maxHashes is how many hashes of compactions are remembered, as in etcd.
+// maxHashes is the number of compaction hashes to keep, as in etcd.
 const maxHashes = 10
 
-// hashStepRows is how many rows are hashed in a step, which takes about half a
-// millisecond.
+// hashStepRows is the number of rows hashed per step, which takes about half a millisecond.
 const hashStepRows = 1024
 
-// compactionHash is the hash of the rows up to rev before the compaction to rev removed
-// any. compacted was the compact revision then.
+// compactionHash is the hash of the rows up to rev, taken before the compaction to rev removed any. compacted
+// is the compact revision at that time.
 type compactionHash struct {
 	rev, compacted int64
 	hash           uint32
 }
 
-// HashKV returns the CRC-32C of the rows up to a revision, 0 for the newest, as etcd
-// computes it (server/node/storage/mvcc/hash.go of v3.7). It covers key and value of each
-// row in order, but not the rows that compactions make unreadable, whether they are
-// removed yet or not. It also returns the compact revision that it is based on, and the
-// newest revision.
+// HashKV returns the CRC-32C of the rows up to rev (0 for the latest) as etcd computes it
+// (server/storage/mvcc/hash.go in v3.7), with the compact revision that it is based on and the current
+// revision. The hash covers the key and value of each row in order, except rows that compactions have made
+// unreadable, whether or not they have been removed yet.
 //
-// For the revisions of the last compactions since the start, it returns the hash from
-// before that compaction, as etcd does. So hashes of members can be compared, whether
-// they have compacted yet or not.
+// For the revisions of the latest compactions since startup, it returns the hash from before that compaction,
+// as etcd does. Members can thus compare hashes whether or not they have compacted yet.
 //
-// The error is ErrDeleting while a large delete up to the revision lacks rows.
+// It returns ErrDeletePending while a large delete at or before rev has unwritten tombstones.
 func (s *Store) HashKV(rev int64) (hash uint32, compactRev, currentRev int64, err error) {
 	return s.HashKVInSteps(rev, func() error { return nil })
 }
 
-// HashKVInSteps is HashKV, but calls pause after each hashStepRows rows. An error of
-// pause ends it. Compactions remove nothing until it returns.
+// HashKVInSteps is like HashKV, but calls pause after every hashStepRows rows and aborts if it returns an
+// error. A new compaction removes no rows until HashKVInSteps returns.
 func (s *Store) HashKVInSteps(rev int64, pause func() error) (hash uint32, compactRev, currentRev int64, err error) {
 	s.mu.RLock()
 	h := hasher{store: s, compacted: s.compacted.Load()}
@@ -87,15 +84,13 @@ func (s *Store) HashKVInSteps(rev int64, pause func() error) (hash uint32, compa
 	return h.sum, h.compacted, currentRev, nil
 }
 
-// Hash is the hash of the rows up to Rev, from the time when CompactRev was the compact
-// revision.
+// Hash is the hash of the rows up to Rev, computed when the compact revision was CompactRev.
 type Hash struct {
 	Rev, CompactRev int64
 	Sum             uint32
 }
 
-// CompactionHashes returns the hashes of the last compactions since the start, the
-// newest first.
+// CompactionHashes returns the hashes of the latest compactions since startup, newest first.
 func (s *Store) CompactionHashes() []Hash {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -106,10 +101,9 @@ func (s *Store) CompactionHashes() []Hash {
 	return hashes
 }
 
-// remember keeps the hash of a compaction, and forgets the oldest one if there are too
-// many. It skips a compaction to revision 0, since HashKV(0) asks for the newest
-// revision. etcd does not skip it, and from then on answers HashKV(0) with the hash of
-// no rows.
+// storeHash records the hash of a compaction, evicting the oldest if necessary. It skips a compaction to
+// revision 0, because HashKV(0) means the latest revision. etcd does not skip it, and from then on returns
+// the hash of no rows for HashKV(0).
 func (s *Store) remember(c compactionHash) {
 	if c.rev == 0 {
 		return
@@ -122,22 +116,22 @@ func (s *Store) remember(c compactionHash) {
 	s.hashes = append(s.hashes, c)
 }
 
-// hasher computes one hash in steps. It belongs to a pinned reader or to the sweep, which waits
-// for it.
+// hasher computes one hash incrementally. Its rows cannot disappear, because it belongs either to a pinned
+// reader or to the sweep, which waits for it.
 type hasher struct {
 	store     *Store
 	compacted int64
-	// rev is the hashed revision. Rows up to compacted are hashed only if they are visible at
-	// keepAt. As in etcd, keepAt is rev if any key is visible there, and otherwise
-	// compacted. look searches for such a key until looked is set.
+	// rev is the revision to hash. Rows at or below compacted are hashed only if they are visible at keepAt.
+	// As in etcd, keepAt is rev if any key is visible at rev, and compacted otherwise. probe searches for
+	// such a key until probeDone is set.
 	rev, keepAt int64
 	look        walker
 	looked      bool
 	sum         uint32
-	// freedBytes is the length of the rows that a compaction to sweepTo removes. It is
-	// not computed if sweepTo is 0.
+	// freedBytes is the size of the rows that a compaction to sweepTo removes. It is not computed if sweepTo
+	// is 0.
 	sweepTo, freedBytes int64
-	// The rows from next to end are still to be hashed.
+	// next and end bound the engine keys that remain to be hashed.
 	next, end []byte
 }
 
@@ -151,7 +145,7 @@ func (h *hasher) begin(rev int64) {
 	}
 }
 
-// run hashes up to maxRows rows and tells whether none is left.
+// run hashes up to maxRows rows and reports whether the hash is complete.
 func (h *hasher) run(maxRows int) (done bool, err error) {
 	for visits := maxRows * visitsPerRow; !h.looked; visits -= rangeChunk {
 		if visits <= 0 {
@@ -166,7 +160,7 @@ func (h *hasher) run(maxRows int) (done bool, err error) {
 	return h.next == nil, nil
 }
 
-// lookOn looks for a visible key among the next ones.
+// probeNextChunk searches the next chunk of the index for a key that is visible at h.rev.
 func (h *hasher) lookOn() {
 	x, found := h.store.index, false
 	h.store.mu.RLock()
@@ -219,9 +213,9 @@ func (h *hasher) countFreed(at keyindex.Revision, key, row []byte) error {
 	return nil
 }
 
-// kept tells whether a row up to the compact revision is hashed. A tombstone never is:
-// compaction removes it below the compact revision, and etcd leaves it out at the
-// compact revision.
+// survivesCompaction reports whether a row at or below the compact revision is included in the hash. A
+// tombstone never is: compaction removes it below the compact revision, and etcd omits it at the compact
+// revision.
 func (h *hasher) kept(at keyindex.Revision, row []byte) (bool, error) {
 	if at.Tombstone {
 		return false, nil

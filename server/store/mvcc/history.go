@@ -11,27 +11,25 @@ import (
 	"metastore.io/metastore/server/store/mvcc/keyindex"
 )
 
-// ErrLargeRevision is returned by History for a revision that is larger than the caller allows.
-var ErrLargeRevision = errors.New("mvcc: revision is large")
+// ErrLargeRevision is returned by History for a revision that exceeds the caller's size limit.
+var ErrLargeRevision = errors.New("mvcc: revision exceeds the size limit of the history read")
 
 // AnySize allows History to read revisions of any size.
 const AnySize = math.MaxInt
 
-// History calls fn for each revision from..to that has wanted events, in ascending order, with all
-// of these events in order, and returns the next revision to read. It stops after about
-// maxBytes of wanted rows and previous values, but not before it has read one revision, at the
-// newest revision, or when fn returns an error. Events share memory and must not be changed.
+// History calls fn, in ascending order, for each revision in from..to that has events matching the filter,
+// and returns the next revision to read. It stops at the latest revision, when fn returns an error, or after
+// about maxBytes of rows and previous values, but it always reads at least one revision. Events share memory
+// and must not be modified. All events are read before fn is called, so a slow fn blocks nothing.
 //
-// If the first revision has several events, and takes more than both maxBytes and largeBytes,
-// the error is ErrLargeRevision, and next is this revision. The caller can then limit how many
-// large revisions are in memory at a time.
+// If the first revision has several events and exceeds both maxBytes and largeBytes, History returns that
+// revision and ErrLargeRevision. This lets the caller limit how many large revisions are in memory at a time.
 //
-// It also stops before a large delete that lacks rows. If from is that revision, the error is
-// ErrDeleting.
+// History also stops before a large delete with unwritten tombstones, and returns ErrDeletePending if that is
+// revision from.
 //
-// If from is below the compact revision, the error is ErrCompacted. The compact
-// revision itself can be read, as in etcd. All events are read before fn is called, so
-// a slow fn holds up nothing.
+// It returns ErrCompacted if from is below the compact revision. The compact revision itself can be read, as
+// in etcd.
 func (s *Store) History(from, to int64, maxBytes, largeBytes int, wanted Wanted, fn func(rev int64, evs []*mvccpb.Event) error) (next int64, err error) {
 	to = min(to, s.Rev())
 	if from < s.CompactRev() {
@@ -52,8 +50,8 @@ func (s *Store) History(from, to int64, maxBytes, largeBytes int, wanted Wanted,
 	if err = h.read(from); err == nil {
 		evs, err = h.events()
 	}
-	// A compaction raises the compact revision before it removes anything. If from can
-	// still be read, all rows were there.
+	// A compaction raises the compact revision before it removes anything. If from is still readable, no row
+	// was missing from the scan.
 	if from < s.CompactRev() {
 		return from, ErrCompacted
 	}
@@ -66,35 +64,35 @@ func (s *Store) History(from, to int64, maxBytes, largeBytes int, wanted Wanted,
 	return h.deliver(evs, fn)
 }
 
-// Wanted selects the events and previous values that History reads.
+// HistoryFilter selects the events and previous values that History reads.
 type Wanted struct {
-	// Keys are the keys whose events are wanted; nil wants all.
+	// Keys selects the keys whose events are returned. Nil selects all keys.
 	Keys *KeySet
-	// Prev tells whether the events of a key get a PrevKv; nil gives none. It is missing if the
+	// Prev reports whether a key's events need PrevKv. If Prev is nil, none do. PrevKv is omitted if the
 	// revision before the event is compacted.
 	Prev func(key []byte) bool
 }
 
-// EveryKey wants the previous values of all keys.
+// EveryKey is a HistoryFilter.Prev that requests previous values for all keys.
 func EveryKey([]byte) bool { return true }
 
-// history is the progress of a call of History.
+// historyRead is the state of one History call.
 type history struct {
 	store  *Store
 	wanted Wanted
-	// rows are copies, in the order of their revisions.
+	// rows holds copies of the matching rows, in revision order.
 	rows   []historyRow
 	copies copier
-	// bytes is the length of the rows, and later of their previous values.
+	// bytes is the size of the rows and, in the second phase, of their previous values.
 	bytes                int
 	maxBytes, largeBytes int
-	// skipBudget is what the scan may still spend on unwanted rows. lookupFrom is the revision at
-	// which the budget ran out, or 0. See lookupCost.
+	// skipBudget is the cost that the scan may still spend on rows that do not match. lookupFrom is the
+	// revision at which the budget ran out, or 0. See lookupCost.
 	skipBudget int
 	lookupFrom int64
 	// next is the next revision to read.
 	next int64
-	// large says that next was left out because it is large.
+	// skippedLarge is set if revision next was left out because of its size.
 	large bool
 }
 
@@ -103,10 +101,10 @@ type historyRow struct {
 	data []byte
 }
 
-// eventBytes is about the memory that an event takes beside its row and previous value.
+// eventBytes estimates the memory of an event, excluding its row and previous value.
 const eventBytes = 256
 
-// read collects the wanted rows of one step.
+// read collects the matching rows, starting at revision from.
 func (h *history) read(from int64) error {
 	s := h.store
 	if h.wanted.Keys != nil {
@@ -122,7 +120,7 @@ func (h *history) read(from int64) error {
 	return h.lookUp(h.lookupFrom)
 }
 
-// scanRow adds a row of the scan if it is wanted.
+// scanRow adds a scanned row if it matches the filter.
 func (h *history) scanRow(key, row []byte) (more bool, err error) {
 	at, err := parseRowKey(key)
 	if err != nil || h.endsBefore(at) {
@@ -144,7 +142,7 @@ func (h *history) scanRow(key, row []byte) (more bool, err error) {
 	return h.lookupFrom == 0, nil
 }
 
-// endsBefore ends the step, and returns true, if the step is full and at begins another revision.
+// endsBefore ends the read and returns true if maxBytes is reached and at starts a new revision.
 func (h *history) endsBefore(at Revision) bool {
 	if n := len(h.rows); n == 0 || h.bytes < h.maxBytes || h.rows[n-1].at.Main == at.Main {
 		return false
@@ -153,7 +151,7 @@ func (h *history) endsBefore(at Revision) bool {
 	return true
 }
 
-// add copies a row into the step. It returns false if the row's revision is left out as large.
+// add copies a row into the result. It returns false if the row's revision is dropped for being too large.
 func (h *history) add(at Revision, row []byte) bool {
 	if n := len(h.rows); n > 0 && h.bytes >= h.maxBytes && h.leavesOut(n) {
 		return false
@@ -163,7 +161,7 @@ func (h *history) add(at Revision, row []byte) bool {
 	return true
 }
 
-// dropRevision removes the rows from the revision main on.
+// dropRevision removes the rows of revision main and all later revisions.
 func (h *history) dropRevision(main int64) {
 	n := len(h.rows)
 	for ; n > 0 && h.rows[n-1].at.Main >= main; n-- {
@@ -173,8 +171,8 @@ func (h *history) dropRevision(main int64) {
 	h.rows = h.rows[:n]
 }
 
-// leavesOut checks how much memory the first n rows take. If it is too much, it removes the
-// revision of the n-th row and all later ones, and returns true.
+// dropIfLarge checks whether the first n rows exceed largeBytes. If so, it drops the revision of the n-th row
+// and all later ones, and returns true.
 func (h *history) leavesOut(n int) bool {
 	if h.bytes+n*eventBytes <= h.largeBytes {
 		return false
@@ -184,7 +182,7 @@ func (h *history) leavesOut(n int) bool {
 	return true
 }
 
-// events decodes the rows, and reads the previous values that are wanted.
+// events decodes the rows into events and loads the requested previous values.
 func (h *history) events() ([]*mvccpb.Event, error) {
 	evs := make([]*mvccpb.Event, len(h.rows))
 	slots := make([]eventSlot, len(h.rows))
@@ -208,12 +206,12 @@ func (h *history) events() ([]*mvccpb.Event, error) {
 	return evs[:len(h.rows)], nil
 }
 
-// prevs reads the previous values. Once they take maxBytes, it drops all later revisions.
+// loadPrevValues loads the previous values. Once they reach maxBytes, it drops all later revisions.
 func (h *history) prevs(slots []eventSlot) error {
 	h.bytes = 0
 	for i, part := 0, rangeChunk; i < len(h.rows); {
 		left := h.maxBytes - h.bytes
-		if left <= 0 { // the rest of a large revision
+		if left <= 0 { // the current revision must be completed anyway
 			left = partBytes
 		}
 		n, err := h.store.prevs(slots[i:min(i+part, len(h.rows))], h.wanted.Prev, left)
@@ -221,7 +219,7 @@ func (h *history) prevs(slots []eventSlot) error {
 			return err
 		}
 		if part = rangeChunk; n == 0 {
-			part = 1 // the others have to wait
+			part = 1 // load the first value alone to guarantee progress
 			continue
 		}
 		for ; n > 0; n-- {
@@ -238,8 +236,8 @@ func (h *history) prevs(slots []eventSlot) error {
 	return nil
 }
 
-// endAfter removes what follows the revision of the i-th row. It is called often for a large
-// revision, so it takes no time if nothing follows.
+// endAfter drops everything after the revision of the i-th row. It is called repeatedly for a large revision,
+// so it returns in constant time if there is nothing to drop.
 func (h *history) endAfter(i int) {
 	main := h.rows[i].at.Main
 	if h.rows[len(h.rows)-1].at.Main == main {
@@ -251,9 +249,9 @@ func (h *history) endAfter(i int) {
 	h.next, h.rows = h.rows[i].at.Main, h.rows[:i]
 }
 
-// prevs reads the previous values of some events, and returns for how many of them, from the first one
-// on. After about maxBytes, it stops. That may be before it has the value of the first one, since it
-// reads the oldest values first.
+// loadPrevValues loads the previous values of events, stopping after about maxBytes, and returns how many
+// leading events are complete. That can be 0, because values are loaded in revision order, not in event
+// order.
 func (s *Store) prevs(slots []eventSlot, wantsPrev func(key []byte) bool, maxBytes int) (n int, err error) {
 	f := fetches.Get().(*fetch)
 	f.copies, f.stepBytes = new(copier), min(maxBytes, partBytes)
@@ -300,7 +298,7 @@ func (s *Store) prevs(slots []eventSlot, wantsPrev func(key []byte) bool, maxByt
 	return len(slots), nil
 }
 
-// deliver hands the events to fn, revision by revision.
+// deliver calls fn with the events of each revision.
 func (h *history) deliver(evs []*mvccpb.Event, fn func(int64, []*mvccpb.Event) error) (int64, error) {
 	for i := 0; i < len(evs); {
 		main := h.rows[i].at.Main

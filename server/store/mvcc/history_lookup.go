@@ -8,13 +8,13 @@ import (
 	"metastore.io/metastore/server/store/mvcc/keyindex"
 )
 
-// History has two ways to find the changes of some keys. A scan of the revisions reads the rows of
-// all other keys too. A lookup in the index visits every wanted key, changed or not. How many rows a
-// scan would skip is not known in advance, since one revision may have millions. So History
-// scans until the skipped rows have cost as much as a lookup would, and then switches to the lookup.
-// That costs at most about twice as much as the better choice, whatever the size of the ranges.
+// History can find the changes of a set of keys in two ways. Scanning the revisions also reads the rows of
+// all other keys. Looking them up in the index visits every selected key, whether it changed or not. The
+// number of rows that a scan would skip is unknown in advance, because one revision may have millions.
+// History therefore scans until the skipped rows have cost as much as a lookup would, and then switches to
+// the lookup. That is at most about twice as expensive as the better choice, for ranges of any size.
 //
-// Costs are in units of one scanned byte.
+// The unit of cost is one scanned byte.
 const (
 	scanRowCost   = 256
 	visitKeyCost  = 32
@@ -33,7 +33,7 @@ func (s *Store) lookupCost(keys *KeySet) (cost int) {
 	return cost
 }
 
-// lookUp adds the wanted rows of the revisions from..h.next-1, and reads no others.
+// lookUp uses the index to add the matching rows of revisions from..h.next-1, without reading any other rows.
 func (h *history) lookUp(from int64) error {
 	s := h.store
 	s.mu.RLock()
@@ -58,8 +58,8 @@ func (h *history) lookUp(from int64) error {
 	return h.fetch(l.changes)
 }
 
-// fetch adds the rows of changes until the step is full. The parts grow, so that little is read
-// in vain if the rows are large.
+// fetch loads the rows of changes until maxBytes is reached. The batch size starts small and doubles, so that
+// little is read in vain if the rows are large.
 func (h *history) fetch(changes []Revision) error {
 	var mem engine.Scratch
 	for part := firstPart; len(changes) > 0; part = min(2*part, rangeChunk) {
@@ -86,20 +86,20 @@ func (h *history) fetch(changes []Revision) error {
 	return nil
 }
 
-// lookup collects the oldest changes of some keys in the revisions from..to. It lowers to
-// instead of collecting many more than limit changes, but never splits a revision.
+// lookup collects the oldest changes of a set of keys in the revisions from..to. It lowers to rather than
+// collect many more than limit changes, but never splits a revision.
 type lookup struct {
 	from, to  int64
 	compacted int64
 	limit     int
-	// changes has all changes of the visited keys in from..to. Until trim, it is unordered and may
-	// have later ones. kept is its length after the last trim.
+	// changes holds all changes of the visited keys in from..to. Until trim is called, it is unsorted and may
+	// include later changes. trimmedLen is its length after the last trim.
 	changes []Revision
 	kept    int
 }
 
-// visitChunk collects the changes of the first keys of r, and returns the key to continue with.
-// The caller holds Store.mu, so both keys and changes count toward the size of a chunk.
+// visitChunk collects the changes of the first keys in r, and returns the key to resume at. The caller holds
+// Store.mu, so both keys and changes count toward the chunk size.
 func (l *lookup) visitChunk(x *keyindex.Index, r KeyRange) (next []byte, more bool) {
 	keys, before := 0, len(l.changes)
 	x.Ascend(r.From, r.To, func(id keyindex.ID, _ bool) bool {

@@ -13,18 +13,19 @@ import (
 )
 
 var (
-	// ErrNoImage says that an image is intact but does not belong to the rows in the engine.
+	// ErrCheckpointMismatch means that an index checkpoint is intact but does not match the rows in the
+	// engine.
 	ErrNoImage = keyindex.ErrNoImage
-	// ErrImageDamaged says that the checksums of an image are wrong.
+	// ErrCheckpointCorrupt means that an index checkpoint is truncated, malformed or fails its checksums.
 	ErrImageDamaged = keyindex.ErrImageDamaged
-	// ErrLongKey says that there can be no image, since a key with its revisions is too long for it.
+	// ErrKeyHistoryTooLarge means that a key with its revisions is too large for an index checkpoint.
 	ErrLongKey = keyindex.ErrLongKey
 
-	errUnsettled = errors.New("mvcc: an image amid a compaction or a large delete")
-	errUnapplied = errors.New("mvcc: an image of a batch that is not applied")
+	errUnsettled = errors.New("mvcc: cannot write an index checkpoint during a compaction or a large delete")
+	errUnapplied = errors.New("mvcc: the index checkpoint includes a write batch that was not applied in time")
 )
 
-// Applied is the last entry of the log whose effects the engine holds.
+// Applied identifies the last Raft entry whose effects are in the engine.
 type Applied struct{ Index, Term uint64 }
 
 func imageHeader(prefix engine.Prefix, applied Applied, rev, compactRev int64) keyindex.ImageHeader {
@@ -33,21 +34,20 @@ func imageHeader(prefix engine.Prefix, applied Applied, rev, compactRev int64) k
 	}
 }
 
-// Settled tells whether all large deletes have written their rows, and all compactions have removed
-// theirs.
+// BackgroundWorkDone reports whether all large deletes have written their tombstones and all compactions have
+// removed their rows.
 func (s *Store) Settled() bool { return s.finished.Load() >= s.CompactRev() && !s.Deleting() }
 
-// applyMillis is how long the batch may take that is being applied when an image is complete.
+// maxPublishWaitMillis is how long a completed checkpoint waits for the batch in progress to be published.
 const applyMillis = 1000
 
-// imageRevisions is how many revisions are read for an image in one go. The store's writer may
-// have to wait for them.
+// checkpointStepRevisions is how many revisions a checkpoint reads per lock acquisition. The writer may be
+// blocked for that long.
 const imageRevisions = 256
 
-// WriteImage writes the image of the index, with which OpenImage opens the store without
-// reading all rows. applied returns the last entry that was applied. Others may be applied
-// meanwhile; OpenImage then also reads the rows of the latest revisions. There can be an image
-// only while the store is Settled.
+// WriteCheckpoint writes an index checkpoint, from which OpenCheckpoint can open the store without scanning
+// all rows. applied must return the last applied entry. Entries may be applied concurrently; OpenCheckpoint
+// replays the rows of those revisions. WriteCheckpoint fails unless BackgroundWorkDone holds throughout.
 func (s *Store) WriteImage(w io.WriterAt, applied func() Applied) error {
 	compacted := s.CompactRev()
 	if !s.Settled() {
@@ -56,7 +56,7 @@ func (s *Store) WriteImage(w io.WriterAt, applied func() Applied) error {
 	m := keyindex.NewImager(w, keyindex.ImageHeader{Prefix: uint32(s.prefix), Revision: s.Rev(), CompactRevision: compacted})
 	for more := true; more; {
 		s.mu.RLock()
-		// A sweep may remove the key where Read goes on.
+		// A sweep could remove the key at which Read resumes.
 		unsettled := s.CompactRev() != compacted || s.Deleting()
 		if !unsettled {
 			more = m.Read(s.index, imageRevisions)
@@ -69,7 +69,7 @@ func (s *Store) WriteImage(w io.WriterAt, applied func() Applied) error {
 			return err
 		}
 	}
-	// The index has revisions before their batch is applied.
+	// The checkpoint may have seen staged revisions. Wait until their batch is published.
 	for tries := 0; m.Needs > s.Rev(); tries++ {
 		if tries == applyMillis {
 			return errUnapplied
@@ -81,16 +81,17 @@ func (s *Store) WriteImage(w io.WriterAt, applied func() Applied) error {
 	return m.End()
 }
 
-// An image is used only if few rows are newer: at most a maxNewerShare-th of its number of keys,
-// or minNewer. With more, it is quicker to read all rows.
+// A checkpoint is used only if the rows written after it number at most 1/replayRowsDivisor of its keys, or
+// minReplayRows. Beyond that, scanning all rows is faster.
 const (
 	maxNewerShare = 3
 	minNewer      = 1 << 10
 )
 
-// OpenImage is Open with the image of the index instead of all rows. applied is the last entry
-// that the engine has applied. imageAt is the entry at which the image was written. If the
-// error wraps ErrNoImage or ErrImageDamaged, the image is of no use, but Open may work.
+// OpenCheckpoint is like Open, but loads the index from a checkpoint instead of scanning all rows. applied is
+// the engine's last applied entry, and checkpointAt the entry at which the checkpoint was written. If the
+// error wraps ErrCheckpointMismatch or ErrCheckpointCorrupt, the checkpoint is unusable but Open may still
+// succeed.
 func OpenImage(e engine.Engine, prefix engine.Prefix, image io.Reader, applied Applied) (s *Store, imageAt Applied, err error) {
 	h, err := keyindex.ReadImageHeader(image)
 	if err != nil {
@@ -103,7 +104,7 @@ func OpenImage(e engine.Engine, prefix engine.Prefix, image io.Reader, applied A
 	imageAt = Applied{h.AppliedIndex, h.AppliedTerm}
 	isLater := imageAt.Index > applied.Index || imageAt.Index == applied.Index && imageAt.Term != applied.Term
 	if h.Prefix != uint32(prefix) || isLater || c.Scheduled != h.CompactRevision || c.Finished != h.CompactRevision {
-		return nil, imageAt, fmt.Errorf("%w: it has the prefix %d, entry %d of term %d, compact revision %d", ErrNoImage, h.Prefix, imageAt.Index, imageAt.Term, h.CompactRevision)
+		return nil, imageAt, fmt.Errorf("%w: it was written for prefix %d at entry %d of term %d, compact revision %d", ErrNoImage, h.Prefix, imageAt.Index, imageAt.Term, h.CompactRevision)
 	}
 	if err := CheckDeletesWritten(e, prefix); errors.Is(err, ErrDeleting) {
 		return nil, imageAt, fmt.Errorf("%w: %w", ErrNoImage, err)
@@ -126,12 +127,12 @@ func OpenImage(e engine.Engine, prefix engine.Prefix, image io.Reader, applied A
 	return s, imageAt, s.countRows()
 }
 
-// newerRows sorts the rows after rev, the revision of an image, and returns the newest revision.
-// It fails if there are more than maxRows, or if the engine does not have the rows of rev itself.
+// newerRows sorts the rows after the checkpoint revision rev, and returns the latest revision. It fails if
+// there are more than maxRows of them, or if the engine lacks the rows of rev itself.
 func newerRows(e engine.Engine, prefix engine.Prefix, rev int64, c Compaction, maxRows int) (newer *keyindex.Sorter, newest int64, err error) {
 	var kv mvccpb.KeyValue
 	newer, newest = keyindex.NewSorter(), rev
-	found := rev <= max(c.Scheduled, firstRevision) // the rows of rev may be compacted, or never have existed
+	found := rev <= max(c.Scheduled, firstRevision) // rev may have been compacted away, or never have had rows
 	err = e.Scan(engine.Revisions, appendMain(nil, prefix, rev), engine.PrefixEnd(prefix.Key()), func(key, row []byte) (bool, error) {
 		at, err := readRow(key, row, &kv)
 		if err != nil {
@@ -142,25 +143,24 @@ func newerRows(e engine.Engine, prefix engine.Prefix, rev int64, c Compaction, m
 			return true, nil
 		}
 		if maxRows--; maxRows < 0 || newer.SizeBytes() >= maxSortedBytes {
-			return false, fmt.Errorf("%w: it ends at revision %d, and many rows came later", ErrNoImage, rev)
+			return false, fmt.Errorf("%w: it ends at revision %d, and too many rows were written since", ErrNoImage, rev)
 		}
 		newest = at.Main
 		newer.Add(kv.Key, at, kv.CreateRevision, kv.Version, kv.Lease)
 		return true, nil
 	})
 	if err == nil && !found {
-		err = fmt.Errorf("%w: it has revision %d, the rows do not", ErrNoImage, rev)
+		err = fmt.Errorf("%w: its revision %d is missing from the stored rows", ErrNoImage, rev)
 	}
 	newer.End()
 	return newer, newest, err
 }
 
-// CompareIndex returns an error that names the first difference between the indexes of
-// two stores of the same rows, nil when there is none. Nothing may be applied to either
-// meanwhile.
+// CompareIndex returns an error that describes the first difference between the indexes of two stores opened
+// on the same rows, or nil. Neither store may be written during the call.
 func (s *Store) CompareIndex(o *Store) error {
 	if a, b := s.Rev(), o.Rev(); a != b {
-		return fmt.Errorf("revision %d and revision %d", a, b)
+		return fmt.Errorf("revisions differ: %d and %d", a, b)
 	}
 	return s.index.Compare(o.index)
 }

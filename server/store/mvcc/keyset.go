@@ -6,7 +6,7 @@ import (
 	"sort"
 )
 
-// KeyRange is From <= key < To; a nil To is unbounded.
+// KeyRange is the range From <= key < To. A nil To is unbounded.
 type KeyRange struct{ From, To []byte }
 
 // KeySet is a set of keys, as ascending ranges that do not overlap.

@@ -6,13 +6,14 @@ import (
 	"metastore.io/metastore/server/store/mvcc/keyindex"
 )
 
-// The index has no list of a lease's keys. There are two ways to find them: to search all keys of the index,
-// or to look up the keys that the caller has listed.
+// The index does not list the keys of each lease. They can be found either by scanning the index, or by
+// looking up each key of a list that the caller supplies.
 
-// Count returns how many keys of from <= key < to there are; a nil to is unbounded.
+// Count returns the number of live keys in from <= key < to. A nil to is unbounded.
 func (w *Writer) Count(from, to []byte) int64 { return w.s.index.Count(from, to) }
 
-// FindLeased searches ranges for a key with this lease. Each is from <= key < to; a nil to is unbounded.
+// FindLeased returns a key in one of the ranges that is attached to lease. Each range is from <= key < to; a
+// nil to is unbounded.
 func (w *Writer) FindLeased(ranges iter.Seq2[[]byte, []byte], lease int64) (key []byte, found bool) {
 	leased := w.s.index.Leased(lease)
 	for from, to := range ranges {
@@ -27,19 +28,20 @@ func (w *Writer) FindLeased(ranges iter.Seq2[[]byte, []byte], lease int64) (key 
 	return key, found
 }
 
-// IsSearchFaster tells whether a search for a lease among so many keys is faster than to look up its keys.
+// IsScanFaster reports whether scanning scannedKeys index entries for a lease is faster than looking up its
+// leaseKeys keys individually.
 func (w *Writer) IsSearchFaster(among int64, leaseKeys int) bool {
 	return among+w.s.index.LeasedVisits() < int64(leaseKeys)*keyindex.VisitsPerLookup
 }
 
-// LeaseKeys lists the keys of a lease. It may also have keys that are deleted already.
+// LeaseKeys lists the keys of a lease. It may include keys that are already deleted.
 type LeaseKeys interface {
 	Len() int
 	Sorted() [][]byte
 }
 
-// DeleteLeased deletes the keys of a lease, and returns their number. If inSteps is set, that may become a
-// large delete. The running command must change nothing else.
+// DeleteLeased deletes the keys of a lease and returns their number. If allowLarge is set, this may become a
+// large delete. The current command must make no other changes.
 func (w *Writer) DeleteLeased(lease int64, keys LeaseKeys, inSteps bool) (deleted int) {
 	x, ids := w.s.index, w.leased(lease, keys)
 	if inSteps && w.isTooMany(len(ids)) {
@@ -50,7 +52,7 @@ func (w *Writer) DeleteLeased(lease int64, keys LeaseKeys, inSteps bool) (delete
 	return len(ids)
 }
 
-// leased returns the keys of a lease in order.
+// leasedKeys returns the IDs of a lease's live keys, in key order.
 func (w *Writer) leased(lease int64, keys LeaseKeys) []keyindex.ID {
 	x, ids := w.s.index, make([]keyindex.ID, 0, keys.Len())
 	if w.IsSearchFaster(w.Count(nil, nil), keys.Len()) {

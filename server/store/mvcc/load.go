@@ -9,8 +9,8 @@ import (
 	"metastore.io/metastore/server/store/mvcc/keyindex"
 )
 
-// Loader makes the image of rows that are being loaded into an empty engine, so that
-// the first start need not read them again.
+// Loader builds an index checkpoint from rows that are being bulk-loaded into an empty engine, so that the
+// first start does not have to scan them.
 type Loader struct {
 	prefix engine.Prefix
 	parts  []*LoaderPart
@@ -18,27 +18,27 @@ type Loader struct {
 	attached map[int64][]byte
 }
 
-// LoaderPart takes the rows of an engine.Part in their order. One goroutine at a time uses it.
+// LoaderPart receives the rows of one engine.Part, in order. It is not safe for concurrent use.
 type LoaderPart struct {
 	kv mvccpb.KeyValue
-	// last is the main revision of the newest row, sizeBytes the length of all rows.
+	// last is the main revision of the latest row, and sizeBytes the size of all rows.
 	last, sizeBytes int64
 	sorter          *keyindex.Sorter
 }
 
-// NewLoader makes a Loader for the rows with a prefix.
+// NewLoader returns a Loader for the keyspace with the given prefix.
 func NewLoader(prefix engine.Prefix) *Loader {
 	return &Loader{prefix: prefix, attached: map[int64][]byte{}}
 }
 
-// Part adds a part. Its rows are newer than the rows of all earlier parts.
+// Part adds a part, whose rows must be newer than those of all earlier parts.
 func (l *Loader) Part() *LoaderPart {
 	p := &LoaderPart{sorter: keyindex.NewSorter()}
 	l.parts = append(l.parts, p)
 	return p
 }
 
-// Add takes a row of the space Revisions. It keeps neither slice.
+// Add records a row of engine.Revisions. It does not retain either slice.
 func (p *LoaderPart) Add(key, row []byte) error {
 	kv := &p.kv
 	at, err := readRow(key, row, kv)
@@ -51,10 +51,10 @@ func (p *LoaderPart) Add(key, row []byte) error {
 	return nil
 }
 
-// End is called after the last row.
+// End must be called after the last row.
 func (p *LoaderPart) End() { p.sorter.End() }
 
-// Rev is the revision of a store with these rows and the compaction c.
+// Rev returns the revision of a store with the loaded rows and the compaction state c.
 func (l *Loader) Rev(c Compaction) int64 {
 	var last int64
 	for _, p := range l.parts {
@@ -63,8 +63,7 @@ func (l *Loader) Rev(c Compaction) int64 {
 	return c.newest(last)
 }
 
-// StageSize stages the note of the length of the rows (size.go), which a start with an
-// image reads.
+// StageSize stages the size record (see size.go), which OpenCheckpoint reads.
 func (l *Loader) StageSize(b *engine.Batch, c Compaction) {
 	n := rowSize{rev: l.Rev(c), finished: c.Finished}
 	for _, p := range l.parts {
@@ -73,9 +72,9 @@ func (l *Loader) StageSize(b *engine.Batch, c Compaction) {
 	n.stage(b, l.prefix)
 }
 
-// WriteImage writes the image after all parts have ended. It is for an engine that has
-// these rows, the compaction c, and applied as its last applied entry. It is of use
-// only if c is finished. The header is written last.
+// WriteCheckpoint writes the index checkpoint for an engine that has the loaded rows, the compaction state c
+// and the given applied entry. All parts must have ended. The checkpoint is usable only if c is finished. The
+// header is written last.
 func (l *Loader) WriteImage(w io.WriterAt, applied Applied, c Compaction) error {
 	sorters := make([]*keyindex.Sorter, len(l.parts))
 	for i, p := range l.parts {
@@ -88,6 +87,6 @@ func (l *Loader) WriteImage(w io.WriterAt, applied Applied, c Compaction) error 
 	})
 }
 
-// Attached maps each lease with live keys to one of these keys. It is complete after
-// WriteImage, even if that returned ErrLongKey.
+// Attached maps each lease that has live keys to one of those keys. It is complete after WriteCheckpoint,
+// even if that returned ErrKeyHistoryTooLarge.
 func (l *Loader) Attached() map[int64][]byte { return l.attached }

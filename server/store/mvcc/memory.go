@@ -2,21 +2,20 @@ package mvcc
 
 import "go.etcd.io/etcd/api/v3/mvccpb"
 
-// An allocator and a copier give out memory for answers and events, with one allocation for
-// many pieces. Memory that was given out is never used again. If somebody keeps a piece, all
-// pieces of the same allocation stay in memory, so their number and size are limited.
+// allocator and copier serve many small objects for responses and events from one allocation. They never
+// reuse memory. Retaining one object retains its whole allocation, so the allocations are kept small.
 
 const (
-	// copyChunkLen is how much memory for copies is allocated at once. A copy of
-	// ownCopyLen or more has an allocation of its own.
+	// copyChunkLen is the maximum size of a copier's chunk. A copy of at least separateCopyLen bytes gets its
+	// own allocation.
 	copyChunkLen = 16 << 10
 	ownCopyLen   = copyChunkLen / 4
-	// maxAllocated is how many pairs or events are allocated at once, at most.
+	// maxSlabLen is the maximum number of key-value pairs or events in one allocation.
 	maxAllocated = 64
 )
 
-// allocator gives out zero values from arrays. Each array is twice as long as the one
-// before, so that a small answer does not take much memory.
+// allocator hands out zero values from slabs. Slabs double in size, so that a small response uses little
+// memory.
 type allocator[T any] struct {
 	free []T
 	size int
@@ -32,14 +31,14 @@ func (s *allocator[T]) next() *T {
 	return v
 }
 
-// copier copies bytes into large chunks. Each chunk is twice as large as the one before,
-// up to copyChunkLen, so that a store with few keys takes little memory.
+// copier copies bytes into shared chunks. Chunks double in size up to copyChunkLen, so that a store with few
+// keys uses little memory.
 type copier struct {
 	chunk []byte
 	size  int
 }
 
-// room makes a new chunk if the last one has no room for n bytes.
+// ensureCapacity allocates a new chunk if the current one has fewer than n bytes free.
 func (c *copier) room(n int) {
 	if len(c.chunk) < n {
 		c.size = min(max(2*c.size, 4*n, 512), copyChunkLen)
@@ -59,7 +58,7 @@ func (c *copier) copy(b []byte) []byte {
 	return to
 }
 
-// row returns the row of a pair. From then on the pair's key and value lie in the row.
+// encodeRow returns the encoded row of kv, and makes kv's key and value alias it.
 func (c *copier) row(kv *mvccpb.KeyValue) []byte {
 	n := rowOverheadLen + len(kv.Key) + len(kv.Value)
 	if n >= ownCopyLen {
@@ -71,7 +70,7 @@ func (c *copier) row(kv *mvccpb.KeyValue) []byte {
 	return row[:len(row):len(row)]
 }
 
-// eventSlot is an event with its pair.
+// eventSlot lets an event and its key-value pair share one allocation.
 type eventSlot struct {
 	event mvccpb.Event
 	kv    mvccpb.KeyValue

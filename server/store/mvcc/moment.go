@@ -1,18 +1,18 @@
 package mvcc
 
-// Moment is a point between two changes, which may belong to the same command. It lets another goroutine
-// read later what a command would have read at that point.
+// ReadPoint is a position between two changes, possibly within one command. It lets another goroutine read
+// later what the command would have read at that position.
 type Moment struct {
 	s *Store
-	// next is the change that follows the moment.
+	// next is the first change after the read point.
 	next Revision
 }
 
-// Now returns the moment after all staged changes. It can be read once the batch is published.
+// ReadPoint returns the position after all staged changes. It can be read once the batch is published.
 func (w *Writer) Now() Moment { return Moment{w.s, Revision{Main: w.rev + 1, Sub: w.sub}} }
 
-// Range returns the pairs that Writer.Range would have returned at the moment. A later compaction does not
-// matter until CompactStep begins with it. From then on, the error is ErrCompacted.
+// Range returns what Writer.Range would have returned at the read point. A later compaction has no effect
+// until CompactStep starts on it; from then on, Range returns ErrCompacted.
 func (m Moment) Range(key, end []byte, o RangeOptions) (RangeResult, error) {
 	s, rev := m.s, o.Rev
 	s.mu.RLock()

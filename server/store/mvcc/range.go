@@ -9,24 +9,22 @@ import (
 	"metastore.io/metastore/server/store/mvcc/keyindex"
 )
 
-// rangeChunk is how many keys a reader visits at most while it holds the lock of the
-// index.
+// maxKeysPerLock is the maximum number of keys visited per acquisition of the index lock.
 const rangeChunk = 256
 
 const (
-	// fillRows is how many rows are read from the engine at once, at most.
+	// maxFetchBatchRows is the maximum number of rows loaded from the engine at a time.
 	fillRows = 16 * rangeChunk
-	// If the size of an answer matters, firstPart rows are read first. Their size tells how
-	// many rows make up partBytes, and that many are then read at once.
+	// A size-limited read first loads firstFetchBatchRows rows. From their size, it estimates how many rows
+	// make up fetchBatchBytes, and then loads that many at a time.
 	firstPart = 8
 	partBytes = 1 << 20
 	// pairOverheadBytes is the size of an encoded pair without its key and value.
 	pairOverheadBytes = 24
 )
 
-// Range reads the pairs of key <= k < end at one revision. A nil or empty end
-// is the single key; "\0" is unbounded; any other end at or below key is an
-// empty range.
+// Range reads the keys in key <= k < end at one revision. An empty end selects the single key, "\0" is
+// unbounded, and any other end at or below key selects nothing.
 func (s *Store) Range(key, end []byte, o RangeOptions) (RangeResult, error) {
 	s.mu.RLock()
 	v := view{store: s, current: s.published.Load(), compacted: s.compacted.Load()}
@@ -40,17 +38,17 @@ func (s *Store) Range(key, end []byte, o RangeOptions) (RangeResult, error) {
 	return v.read(key, end, rev, o)
 }
 
-// view is the state that a read sees: the published state, or the state of the writer.
+// view is the state that a read sees: either the published state or the writer's.
 type view struct {
 	store              *Store
 	current, compacted int64
-	// staged holds the rows that the engine does not have yet; nil for readers.
+	// staged is the writer whose rows are not in the engine yet. It is nil for reads of the published state.
 	staged *Writer
-	// before is set for a read inside of a command, see Moment. The read sees the changes before it.
+	// before, if set, limits the read to earlier changes; see ReadPoint.
 	before Revision
 }
 
-// visible returns the revision of a key that a read at rev finds. The caller holds mu.
+// visible returns the revision of a key that a read at rev sees. The caller must hold Store.mu.
 func (v *view) visible(id keyindex.ID, rev int64) (Revision, bool) {
 	if v.before.Main != 0 {
 		return v.store.index.VisibleBefore(id, v.before)
@@ -58,7 +56,7 @@ func (v *view) visible(id keyindex.ID, rev int64) (Revision, bool) {
 	return v.store.index.Visible(id, rev)
 }
 
-// resolve returns the revision to read at when rev was asked for.
+// resolve validates a requested revision and maps 0 or less to the current one.
 func (v *view) resolve(rev int64) (int64, error) {
 	switch {
 	case rev <= 0:
@@ -71,7 +69,7 @@ func (v *view) resolve(rev int64) (int64, error) {
 	return rev, nil
 }
 
-// UpperBound translates the end of a range from etcd's form; nil is unbounded.
+// UpperBound converts a range end from etcd's convention to one in which nil is unbounded.
 func UpperBound(end []byte) []byte {
 	if len(end) == 1 && end[0] == 0 {
 		return nil
@@ -79,7 +77,7 @@ func UpperBound(end []byte) []byte {
 	return end
 }
 
-// read is called with mu read-locked and releases it.
+// read performs a range read. It must be called with Store.mu read-locked, and releases it.
 func (v *view) read(key, end []byte, rev int64, o RangeOptions) (RangeResult, error) {
 	if len(end) == 0 && v.staged == nil && !o.CountOnly && !o.KeysOnly {
 		return v.readOne(key, rev, o)
@@ -111,13 +109,13 @@ func (v *view) read(key, end []byte, rev int64, o RangeOptions) (RangeResult, er
 	return res, v.readRange(f, &res, key, to, rev, o, known)
 }
 
-// single holds the answer to a read of a single key, so that it needs only one allocation.
+// singleResult holds the result of a single-key read in one allocation.
 type single struct {
 	kv  mvccpb.KeyValue
 	kvs [1]*mvccpb.KeyValue
 }
 
-// readOne reads one key that is not staged. It is called with mu read-locked and
+// readOne reads a single key from the published state. It must be called with Store.mu read-locked, and
 // releases it.
 func (v *view) readOne(key []byte, rev int64, o RangeOptions) (RangeResult, error) {
 	s, res := v.store, RangeResult{Rev: v.current}
@@ -153,7 +151,7 @@ func (v *view) readOne(key []byte, rev int64, o RangeOptions) (RangeResult, erro
 	return res, nil
 }
 
-// wanted is how many pairs a range of count pairs yields under a limit.
+// limitCount returns how many of count pairs a read with the given limit returns.
 func wanted(count, limit int64) int64 {
 	if limit > 0 {
 		return min(count, limit)
@@ -161,8 +159,7 @@ func wanted(count, limit int64) int64 {
 	return count
 }
 
-// count is how many keys there are at the newest revision of the view. The caller
-// holds mu.
+// count returns the number of keys in a range at the view's latest revision. The caller must hold Store.mu.
 func (v *view) count(from, to []byte) int64 {
 	if v.staged != nil {
 		return v.store.index.Count(from, to)
@@ -170,9 +167,9 @@ func (v *view) count(from, to []byte) int64 {
 	return v.store.index.CountPublished(from, to)
 }
 
-// readRange reads the range in chunks. It is called with mu read-locked and releases it.
-// Each chunk takes the lock anew. That is safe: revisions up to rev do not change, later
-// ones are ignored, and the pin keeps the sweep from removing any.
+// readRange reads a range in chunks. It must be called with Store.mu read-locked, and releases it. Dropping
+// the lock between chunks is safe: revisions up to rev are immutable, later ones are ignored, and the
+// reader's pin keeps the sweep from removing any.
 func (v *view) readRange(f *fetch, res *RangeResult, from, to []byte, rev int64, o RangeOptions, known bool) error {
 	walk := walker{from: from, to: to}
 	pairs := !o.CountOnly
@@ -205,7 +202,7 @@ func (v *view) readRange(f *fetch, res *RangeResult, from, to []byte, rev int64,
 		if !more {
 			break
 		}
-		if o.Grow != nil { // ask whether the caller still waits for the answer
+		if o.Grow != nil { // lets the caller abort if its client has gone away
 			if err := o.Grow(0); err != nil {
 				return err
 			}
@@ -218,15 +215,15 @@ func (v *view) readRange(f *fetch, res *RangeResult, from, to []byte, rev int64,
 	return nil
 }
 
-// walker goes through a range of the index in chunks of bounded length.
+// walker iterates over a range of the index in chunks of bounded length.
 type walker struct {
 	from, to []byte
-	// next is memory for from after the first chunk.
+	// next backs from after the first chunk.
 	next []byte
 }
 
-// chunk calls fn for the next keys until it returns false, and tells whether more keys
-// follow. The caller holds mu.
+// chunk calls fn for the keys of the next chunk until fn returns false, and reports whether more keys follow.
+// The caller must hold Store.mu.
 func (w *walker) chunk(x *keyindex.Index, fn func(id keyindex.ID, live bool) bool) (more bool) {
 	n := 0
 	x.Ascend(w.from, w.to, func(id keyindex.ID, live bool) bool {
@@ -241,8 +238,8 @@ func (w *walker) chunk(x *keyindex.Index, fn func(id keyindex.ID, live bool) boo
 	return more
 }
 
-// collect adds the pair of a key if it is visible at rev, and tells whether it is. The
-// caller holds mu.
+// collect adds a key's pair to f if the key is visible at rev, and reports whether it is. The caller must
+// hold Store.mu.
 func (v *view) collect(f *fetch, id keyindex.ID, rev int64, o RangeOptions) bool {
 	x := v.store.index
 	at, ok := v.visible(id, rev)

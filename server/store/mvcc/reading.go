@@ -2,18 +2,17 @@ package mvcc
 
 import "sync/atomic"
 
-// Reading is a task that only reads, and that has to end before rows are removed. It takes
-// long on a slow volume. So the goroutine that applies hands it to another goroutine, if there
-// is one.
+// BackgroundScan is a read-only task that must finish before rows are removed. It can take long on a slow
+// volume, so the apply goroutine hands it to another goroutine if one is available.
 type Reading struct {
 	step   func(maxRows int) (done bool, err error)
 	beside bool
 	done   atomic.Bool
 }
 
-// NewReading returns a reading. step reads up to about maxRows rows, and tells whether none is
-// left. beside hands the reading to another goroutine, which calls Step. If beside is nil, Done
-// does the steps.
+// NewBackgroundScan returns a scan whose step function reads up to about maxRows rows and reports whether it
+// is done. offload hands the scan to another goroutine, which calls Step. If offload is nil, Done runs the
+// steps instead.
 func NewReading(step func(maxRows int) (done bool, err error), beside func(*Reading)) *Reading {
 	r := &Reading{step: step, beside: beside != nil}
 	if r.beside {
@@ -22,8 +21,7 @@ func NewReading(step func(maxRows int) (done bool, err error), beside func(*Read
 	return r
 }
 
-// Step does a step of the task, and tells whether it was the last one. Its errors come from
-// the engine.
+// Step runs one step of the scan and reports whether it was the last. Any error comes from the engine.
 func (r *Reading) Step(maxRows int) (done bool, err error) {
 	done, err = r.step(max(maxRows, 1))
 	if err != nil {
@@ -33,7 +31,8 @@ func (r *Reading) Step(maxRows int) (done bool, err error) {
 	return done, nil
 }
 
-// Done tells whether the last step was done. Only the goroutine that applies may call it.
+// Done reports whether the scan has finished, running one step first if it was not offloaded. Only the apply
+// goroutine may call it.
 func (r *Reading) Done(maxRows int) (bool, error) {
 	if r.beside {
 		return r.done.Load(), nil

@@ -27,8 +27,8 @@ func appendRowKey(dst []byte, prefix engine.Prefix, at keyindex.Revision) []byte
 	return dst
 }
 
-// appendMain appends the beginning that the engine keys of a main revision share.
-// A scan of all revisions from main on starts there.
+// appendRevisionPrefix appends the prefix shared by all engine keys of a main revision. A scan from that
+// revision starts there.
 func appendMain(dst []byte, prefix engine.Prefix, main int64) []byte {
 	dst = binary.BigEndian.AppendUint32(dst, uint32(prefix))
 	return binary.BigEndian.AppendUint64(dst, uint64(main))
@@ -38,7 +38,7 @@ func appendMain(dst []byte, prefix engine.Prefix, main int64) []byte {
 func parseRowKey(key []byte) (keyindex.Revision, error) {
 	tombstone := len(key) == rowKeyLen+1 && key[rowKeyLen] == tombstoneEnd
 	if len(key) != rowKeyLen && !tombstone || key[prefixLen+8] != separator {
-		return keyindex.Revision{}, fmt.Errorf("mvcc: row key %x: %w", key, engine.ErrCorrupt)
+		return keyindex.Revision{}, fmt.Errorf("mvcc: malformed row key %x: %w", key, engine.ErrCorrupt)
 	}
 	main := int64(binary.BigEndian.Uint64(key[prefixLen:]))
 	sub := binary.BigEndian.Uint64(key[prefixLen+9:])

@@ -19,11 +19,11 @@ const (
 	tagLease   = 6<<3 | 0
 )
 
-// rowOverheadLen is the greatest length of a row without its key and value.
+// rowOverheadLen is the maximum length of a row, excluding its key and value.
 const rowOverheadLen = 6 * (1 + binary.MaxVarintLen64)
 
-// appendRow appends the pair in protobuf, with the same bytes as proto.Marshal. If dst
-// has room for the row, the pair's Key and Value lie there from then on.
+// appendRow appends kv in the same encoding as proto.Marshal. If dst has enough capacity, kv's Key and Value
+// alias dst afterwards.
 func appendRow(dst []byte, kv *mvccpb.KeyValue) []byte {
 	dst = appendBytesField(dst, tagKey, kv.Key)
 	kv.Key = last(dst, len(kv.Key))
@@ -35,7 +35,7 @@ func appendRow(dst []byte, kv *mvccpb.KeyValue) []byte {
 	return appendIntField(dst, tagLease, kv.Lease)
 }
 
-// last returns the last n bytes of b.
+// tail returns the last n bytes of b.
 func last(b []byte, n int) []byte { return b[len(b)-n : len(b) : len(b)] }
 
 func appendIntField(dst []byte, tag byte, v int64) []byte {
@@ -53,8 +53,8 @@ func appendBytesField(dst []byte, tag byte, v []byte) []byte {
 	return append(dst, v...)
 }
 
-// DecodeRow fills an empty kv from a row. Key and Value share the row's memory. A field
-// other than the six known ones is corruption, not an extension.
+// DecodeRow decodes a row into an empty kv, whose Key and Value then alias the row. An unknown field is
+// treated as corruption, not as an extension.
 func DecodeRow(row []byte, kv *mvccpb.KeyValue) error {
 	for rest := row; len(rest) > 0; {
 		tag := rest[0]
@@ -100,5 +100,5 @@ func setIntField(kv *mvccpb.KeyValue, tag byte, v int64) bool {
 }
 
 func errRow(row []byte, tag byte) error {
-	return fmt.Errorf("mvcc: row of %d bytes does not decode at tag %d: %w", len(row), tag, engine.ErrCorrupt)
+	return fmt.Errorf("mvcc: cannot decode a row of %d bytes at tag %d: %w", len(row), tag, engine.ErrCorrupt)
 }

@@ -10,30 +10,29 @@ import (
 )
 
 const (
-	// rowCacheBytes bounds the cache of a store, and sharedCacheBytes the cache of a shared
-	// store. Rows are dropped in chunks of rowChunkBytes; the first chunks are smaller. A
-	// row of more than a quarter of rowChunkBytes is not cached.
+	// rowCacheBytes limits the row cache of a store, and sharedCacheBytes that of a shared store. Rows are
+	// evicted in chunks of rowChunkBytes; the first chunks are smaller. Rows larger than a quarter of
+	// rowChunkBytes are not cached.
 	rowCacheBytes    = 64 << 20
 	sharedCacheBytes = 1 << 20
 	rowChunkBytes    = 64 << 10
-	// The cache shrinks when Go uses more than one shortShare-th of its memory limit.
+	// The cache shrinks while the process uses more than 1/memoryPressureDivisor of the Go memory limit.
 	shortShare = 2
-	// The cache keeps at most twice as many rows as there are keys, and extraRows more.
-	// Most rows beyond that have been overwritten.
+	// The cache holds at most twice as many rows as the store has keys, plus extraRows. Most rows beyond that
+	// have been overwritten.
 	extraRows = 1 << 10
-	// At most droppedChunks are dropped for a new one, since readers wait meanwhile.
+	// maxEvictedChunks limits the chunks evicted for one new chunk, because eviction blocks readers.
 	droppedChunks = 8
 )
 
-// rowCache keeps the rows that were read last, for an engine on disk. It never has to
-// be told of changes: the row of a revision does not change, and a row that a sweep has
-// removed is not asked for, since its revision is not in the index any more. All methods
-// may run concurrently.
+// rowCache is a FIFO cache of rows read from an on-disk engine. It needs no invalidation: the row of a
+// revision never changes, and a row that a sweep has removed is never requested, because its revision is no
+// longer in the index. It is safe for concurrent use.
 type rowCache struct {
 	mu     sync.RWMutex
 	places rowTables
-	// chunks hold the rows, the oldest chunk first. first is its number; the others
-	// count on from there.
+	// chunks holds the rows, oldest chunk first. Chunks are numbered consecutively, and first is the number
+	// of chunks[0].
 	chunks []rowChunk
 	first  uint32
 	// keys returns the number of keys in the store.
@@ -54,7 +53,7 @@ type rowChunk struct {
 	rows []rowID
 }
 
-// cachedRow is a row to keep.
+// cachedRow is a row to add to the cache.
 type cachedRow struct {
 	id  rowID
 	row []byte
@@ -66,15 +65,14 @@ func newRowCache(keys func() int) *rowCache {
 
 func idOf(at keyindex.Revision) rowID { return rowID{at.Main, at.Sub} }
 
-// get returns a row, nil if it is not cached. The row keeps its whole chunk in memory,
-// so the caller copies it.
+// get returns a cached row, or nil. The row pins its whole chunk, so the caller must copy it to retain it.
 func (c *rowCache) get(id rowID) []byte {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	return c.find(id)
 }
 
-// find is get with mu held.
+// find is like get, but the caller must hold mu.
 func (c *rowCache) find(id rowID) []byte {
 	p, ok := c.places.get(id)
 	if !ok {
@@ -83,7 +81,7 @@ func (c *rowCache) find(id rowID) []byte {
 	return c.chunks[p.chunk-c.first].data[p.from:p.to:p.to]
 }
 
-// fill gives the pairs their rows, as far as these are cached.
+// fill sets the rows of those pairs that are cached.
 func (c *rowCache) fill(part []pendingPair) error {
 	size := 0
 	c.mu.RLock()
@@ -129,8 +127,8 @@ func (c *rowCache) add(rows []cachedRow) {
 	}
 }
 
-// nextChunkBytes is the size of the next chunk, which has to hold a row. It is twice the
-// size of the last one, so that a few rows take little memory.
+// nextChunkBytes returns the size for a new chunk that must hold a row of the given size. Chunks double in
+// size, so that a few rows use little memory.
 func (c *rowCache) nextChunkBytes(row int) int {
 	last := 0
 	if n := len(c.chunks); n > 0 {
@@ -139,7 +137,7 @@ func (c *rowCache) nextChunkBytes(row int) int {
 	return min(max(2*last, 4*row), rowChunkBytes)
 }
 
-// makeRoom drops the oldest chunks to make room for a new one.
+// evict drops the oldest chunks before a new one is added.
 func (c *rowCache) makeRoom() {
 	most := c.maxBytes/rowChunkBytes - 1
 	if memoryIsShort() {
@@ -156,7 +154,8 @@ func (c *rowCache) makeRoom() {
 	}
 }
 
-// memoryIsShort tells whether Go uses more than one shortShare-th of its memory limit.
+// underMemoryPressure reports whether the process uses more than 1/memoryPressureDivisor of the Go memory
+// limit.
 func memoryIsShort() bool {
 	limit := debug.SetMemoryLimit(-1)
 	if limit == math.MaxInt64 {

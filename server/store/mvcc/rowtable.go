@@ -2,22 +2,22 @@ package mvcc
 
 import "math/bits"
 
-// rowTable finds the places of cached rows. It is an open hash table, since Go's maps take
-// several times as long for these keys. The zero value is empty.
+// rowTable maps revisions to the locations of cached rows. It is a hash table with linear probing, because
+// Go's map is several times slower for these keys. The zero value is an empty table.
 type rowTable struct {
-	// The number of slots is a power of two, and at most three quarters of them are taken. A
-	// row lies in its home slot (see home), or in the first one after it that was free.
+	// len(slots) is a power of two, and the load factor is at most 3/4. A row is stored in its home slot or
+	// in the first free slot after it.
 	slots []rowSlot
 	taken int
 	shift int
-	// early makes the table grow earlier: it is how many 256ths of the slots are not used besides
-	// the last quarter.
+	// growthStagger lowers the maximum load factor by this many 256ths, so that sibling tables grow at
+	// different times.
 	early int
-	// usedBits is how many top bits of a hash select the table. home skips them.
+	// shardBits is the number of top hash bits that select the table. home skips them.
 	usedBits int
 }
 
-// rowSlot has no pointers, so the garbage collector does not look into it.
+// rowSlot contains no pointers, so the garbage collector does not scan it.
 type rowSlot struct {
 	id    rowID
 	place rowPlace
@@ -25,7 +25,7 @@ type rowSlot struct {
 
 const minRowSlots = 16
 
-// isFree works because there are no empty rows.
+// isFree reports whether the slot is unused. It relies on rows never being empty.
 func (s *rowSlot) isFree() bool { return s.place.to == 0 }
 
 // hash spreads successive revisions evenly over its highest bits (Knuth, The Art of Computer
@@ -35,10 +35,10 @@ func (id rowID) hash() uint64 {
 	return (uint64(id.main) + uint64(id.sub)<<40) * golden
 }
 
-// home is the slot that the hash of a row chooses.
+// home returns the slot at which probing for a row starts.
 func (t *rowTable) home(id rowID) int { return int(id.hash() << t.usedBits >> t.shift) }
 
-// find returns the slot with a row, or the free one where it belongs.
+// find returns the slot that holds a row, or the free slot where it would be inserted.
 func (t *rowTable) find(id rowID) *rowSlot {
 	for i := t.home(id); ; i++ {
 		if s := &t.slots[i&(len(t.slots)-1)]; s.isFree() || s.id == id {
@@ -55,7 +55,7 @@ func (t *rowTable) get(id rowID) (p rowPlace, ok bool) {
 	return s.place, !s.isFree()
 }
 
-// put adds a row that is not there.
+// put adds a row, which must not be present.
 func (t *rowTable) put(id rowID, p rowPlace) {
 	if t.taken*256 >= len(t.slots)*(192-t.early) {
 		t.grow()
@@ -75,7 +75,7 @@ func (t *rowTable) grow() {
 	}
 }
 
-// remove frees the slot of a row, and moves rows behind it closer to their home slots.
+// remove frees a row's slot and shifts later rows of the probe sequence back into the gap.
 func (t *rowTable) remove(id rowID) {
 	if _, ok := t.get(id); !ok {
 		return
@@ -94,7 +94,7 @@ func (t *rowTable) remove(id rowID) {
 		if s.isFree() {
 			break
 		}
-		if (i-t.home(s.id))&mask >= i-gap { // its home is not behind the gap
+		if (i-t.home(s.id))&mask >= i-gap { // the row's home slot is at or before the gap
 			t.slots[gap&mask] = *s
 			gap = i
 		}
@@ -103,20 +103,20 @@ func (t *rowTable) remove(id rowID) {
 }
 
 const (
-	// oneTable is how many rows lie in a single table. More are spread over manyTables.
+	// maxUnshardedRows is the number of rows beyond which one table is split into tableShards tables.
 	oneTable   = 4 << 10
 	manyTables = 1 << tableBits
 	tableBits  = 6
 )
 
-// rowTables are the tables of a cache. A table that grows holds up all readers, so a large cache
-// has many small ones, which grow one after the other. The zero value is empty.
+// shardedRowTable is the hash table of a row cache. Growing a table blocks all readers, so a large cache uses
+// many small tables that grow at different times. The zero value is empty.
 type rowTables struct {
 	tables []rowTable
 	taken  int
 }
 
-// of returns the table for a row. There has to be one table, or manyTables.
+// shard returns the table for a row. There must be either one table or tableShards tables.
 func (t *rowTables) of(id rowID) *rowTable {
 	return &t.tables[id.hash()>>(64-tableBits)&uint64(len(t.tables)-1)]
 }
@@ -128,7 +128,7 @@ func (t *rowTables) get(id rowID) (p rowPlace, ok bool) {
 	return t.of(id).get(id)
 }
 
-// put adds a row that is not there.
+// put adds a row, which must not be present.
 func (t *rowTables) put(id rowID, p rowPlace) {
 	switch {
 	case t.tables == nil:
@@ -140,7 +140,7 @@ func (t *rowTables) put(id rowID, p rowPlace) {
 	t.taken++
 }
 
-// spread moves the rows of the only table to many.
+// split distributes the rows of the single table over tableShards tables.
 func (t *rowTables) spread() {
 	old := t.tables[0].slots
 	t.tables = make([]rowTable, manyTables)
@@ -154,7 +154,7 @@ func (t *rowTables) spread() {
 	}
 }
 
-// remove takes a row out that is there.
+// remove removes a row, which must be present.
 func (t *rowTables) remove(id rowID) {
 	t.of(id).remove(id)
 	if t.taken--; t.taken == 0 {

@@ -7,33 +7,32 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// An engine on disk keeps deleted rows until it rewrites its files, and cannot tell how
-// many of its bytes are in use. So the store counts the bytes of its rows' keys and
-// values. A start that reads all rows counts them again. For a start with an image, a
-// note lies in Meta:
+// An on-disk engine keeps deleted rows until it rewrites its files, and cannot tell how many of its bytes are
+// in use. The store therefore tracks the size of its rows' keys and values. Open recomputes it while scanning
+// all rows. OpenCheckpoint starts from a size record in engine.Meta:
 //
 //	key    LocalRows 4 | "mvcc/size/" | prefix 4
 //	value  version 1 | revision 8 | finished compaction 8 | bytes 8    big endian
 //
-// Members write it at different times, so it belongs to engine.LocalRows: it is in no hash
-// and in no snapshot.
+// Members write the record at different times, so it is stored under engine.LocalRows, which hashes and
+// snapshots exclude.
 const (
 	sizeVersion = 1
-	// noteBytes is how much is written between two notes. A start has to read as much,
-	// at most.
+	// sizeRecordIntervalBytes is how much is written between two size records, and thus the most that has to
+	// be rescanned at startup.
 	noteBytes = 1 << 20
 )
 
 var sizeName = []byte("mvcc/size/")
 
-// RowBytes is the length of the keys and values of all rows. It is not kept up to date
-// where an engine in memory has only this store, since the engine knows its size.
+// RowBytes returns the total size of the keys and values of all rows. It is not maintained for an unshared
+// store in a memory engine, because that engine knows its own size.
 func (s *Store) RowBytes() int64 { return s.rowBytes.Load() }
 
 func (s *Store) countsRows() bool { return s.shared || !s.engine.InMemory() }
 
-// rowSize is the length of the rows up to the revision rev, when finished was the last
-// finished compaction.
+// sizeRecord is the size of the rows up to revision rev, at a time when the last finished compaction was
+// finished.
 type rowSize struct{ rev, finished, bytes int64 }
 
 func (n rowSize) stage(b *engine.Batch, prefix engine.Prefix) {
@@ -44,8 +43,9 @@ func (n rowSize) stage(b *engine.Batch, prefix engine.Prefix) {
 	b.Put(engine.Meta, engine.LocalRows.Key(sizeName, prefix.Key()), v)
 }
 
-// noteSize stages a note of the size in three cases: there is none since the start, or none since
-// the last compaction, or noteBytes were written since the last note. A shared store needs none.
+// maybeStageSize stages a size record if there has been none since startup or since the last compaction, or
+// if sizeRecordIntervalBytes were written since the last one. Shared stores and memory engines need no
+// record.
 func (s *Store) noteSize(b *engine.Batch, n rowSize) {
 	if s.shared || s.engine.InMemory() || s.noted.rev > 0 && n.finished == s.noted.finished && n.bytes-s.noted.bytes < noteBytes {
 		return
@@ -54,15 +54,16 @@ func (s *Store) noteSize(b *engine.Batch, n rowSize) {
 	n.stage(b, s.prefix)
 }
 
-// countRows sets rowBytes after a start with an image. It reads the rows since the last note. If
-// that is from before the last compaction, it reads all rows: older versions write no notes.
+// loadRowBytes computes rowBytes after opening from a checkpoint, by scanning the rows written since the last
+// size record. It scans all rows if the record predates the last compaction, which happens because older
+// versions write no records.
 func (s *Store) countRows() error {
 	if s.engine.InMemory() {
 		return nil
 	}
 	v, _, err := s.engine.Get(engine.Meta, engine.LocalRows.Key(sizeName, s.prefix.Key()))
 	if err != nil {
-		return fmt.Errorf("read the size of the rows: %w", err)
+		return fmt.Errorf("read the size record: %w", err)
 	}
 	n := decodeRowSize(v)
 	if n.finished != s.finished.Load() || n.rev > s.Rev() {
@@ -77,8 +78,8 @@ func (s *Store) countRows() error {
 	return err
 }
 
-// decodeRowSize decodes a note. It returns the size of no rows if there is no note, or
-// one of an unknown version.
+// decodeSizeRecord decodes a size record. It returns the zero value if the record is missing or has an
+// unknown version.
 func decodeRowSize(v []byte) (n rowSize) {
 	if len(v) != 1+3*8 || v[0] != sizeVersion {
 		return n

@@ -11,77 +11,74 @@ import (
 	"metastore.io/metastore/server/store/mvcc/keyindex"
 )
 
-// Store keeps the revisions of one keyspace.
+// Store is the multi-version key-value store of one keyspace.
 type Store struct {
 	engine engine.Engine
 	prefix engine.Prefix
-	// cache is nil where the engine has its rows in memory.
+	// cache is nil for a memory engine.
 	cache *rowCache
-	// shared says that this is one of many stores in the engine, see OpenShared.
+	// shared is set if this is one of many stores in the engine; see OpenShared.
 	shared bool
 
-	// mu guards index, published, compacted and epoch. The writer holds mu for a limited
-	// number of changes to the index. A reader holds mu while it visits a limited number of
-	// keys. It is not held while the engine is called.
+	// mu guards index, published, compacted and epoch. The writer holds it for a bounded number of index
+	// changes, and a reader for a bounded number of keys. It is never held during an engine call.
 	mu    sync.RWMutex
 	index *keyindex.Index
-	// published is the newest revision that readers see. compacted is the oldest revision that
-	// they may ask for. The writer changes both together under mu. Rev and CompactRev load
-	// them without it. Invariant: compacted <= published; neither ever falls.
+	// published is the latest revision visible to readers, and compacted the oldest one that they may
+	// request. The writer updates both together under mu; Rev and CompactRev load them without it. Invariant:
+	// compacted <= published, and neither ever decreases.
 	published, compacted atomic.Int64
 
-	// finished is the revision of the newest compaction that is done. Written by the
-	// goroutine that applies.
+	// finished is the revision of the latest completed compaction. Only the apply goroutine writes it.
 	finished atomic.Int64
 
-	// sweptTo is SweptTo. The goroutine that applies changes it under mu.
+	// oldestRetained is the value of OldestRetainedRev. The apply goroutine writes it under mu.
 	sweptTo atomic.Int64
 
-	// deleting counts the large deletes that lack rows. The goroutine that applies changes it under mu.
+	// pendingDeletes counts the large deletes with unwritten tombstones. The apply goroutine writes it under
+	// mu.
 	deleting atomic.Int32
 
-	// changed counts the rows that were written since the store was opened.
+	// rowsWritten counts the rows written since the store was opened.
 	changed atomic.Int64
 
 	// maxKeys is MaxKeys, or less in tests.
 	maxKeys int
 	full    atomic.Bool
 
-	// rowBytes is the length of the rows' keys and values. Written by the goroutine
-	// that applies; see size.go.
+	// rowBytes is the size of the rows' keys and values; see size.go. Only the apply goroutine writes it.
 	rowBytes atomic.Int64
 
-	// hashes has the hashes of the last compactions, the oldest first. The sweep adds them under
-	// mu.
+	// hashes holds the hashes of the latest compactions, oldest first. The sweep appends to it under mu.
 	hashes []compactionHash
 
-	// pinned counts the readers that are under way, by the epoch in which they began. A
-	// reader checks its revision against compacted or sweptTo, and pins itself without releasing
-	// mu in between. A sweep begins a new epoch and waits until the old one has no readers.
-	// So all readers beside a sweep read at or above the compact revision, and the sweep
-	// removes nothing that is visible there.
-	// Invariant: outside of a sweep's wait, pinned[1-epoch] is 0.
+	// pinned counts the active readers by the epoch in which they started. A reader checks its revision
+	// against compacted or oldestRetained and pins itself without releasing mu in between. A sweep starts a
+	// new epoch and waits until the old one has no readers. All readers that run concurrently with a sweep
+	// therefore read at or above the compact revision, where the sweep removes nothing visible.
+	//
+	// Invariant: pinned[1-epoch] is 0 except while a sweep waits.
 	pinned [2]atomic.Int64
 	epoch  int
 
-	// The rest belongs to the applying goroutine.
+	// The apply goroutine owns all remaining fields.
 	writer Writer
-	// writtenSinceStep counts the rows that batches have written while DeleteStep had work.
+	// writtenSinceStep counts the rows that batches have written since the last DeleteStep, while a large
+	// delete was pending.
 	writtenSinceStep int
-	// onDetach may be nil, see OnDetach.
+	// onDetach is the optional callback set by OnDetach.
 	onDetach func(lease int64, key []byte)
-	// sweep is the compaction under way. resumed is the revision of the last compaction that an
-	// earlier run began; some of its rows may be gone already.
+	// sweep is the compaction in progress, or nil. compactedAtOpen is the compact revision when the store was
+	// opened; some rows of that compaction may already have been removed.
 	sweep   *sweep
 	swept   Swept
 	resumed int64
-	// noted is the last note of rowBytes in the engine.
+	// lastSizeRecord is the size record most recently written to the engine.
 	noted rowSize
 }
 
-// Open reads the rows with the prefix and rebuilds the index. A compaction that was not
-// finished is in force at once, and CompactStep goes on with it. A large delete that was not
-// finished gets its last rows now.
+// Open rebuilds the index from the rows under prefix. An unfinished compaction takes effect immediately, and
+// CompactStep resumes it. Unfinished large deletes are completed before Open returns.
 func Open(e engine.Engine, prefix engine.Prefix) (*Store, error) {
 	c, err := ReadCompaction(e, prefix)
 	if err != nil {
@@ -90,8 +87,8 @@ func Open(e engine.Engine, prefix engine.Prefix) (*Store, error) {
 	return newStore(e, prefix, c, keyindex.New(), new(Memory)).open(c)
 }
 
-// OpenShared is Open for one of many stores in an engine. It counts its rows with every
-// engine, and its cache is small.
+// OpenShared is like Open for one of many stores in an engine. Such a store tracks its size with either
+// engine, and has a small row cache.
 func OpenShared(e engine.Engine, prefix engine.Prefix, m *Memory) (*Store, error) {
 	c, err := ReadCompaction(e, prefix)
 	if err != nil {
@@ -109,7 +106,7 @@ func newShared(e engine.Engine, prefix engine.Prefix, c Compaction, m *Memory) *
 	return s
 }
 
-// Emptied returns a store without keys at the same revision. s does not change.
+// EmptyCopy returns a store at the same revision as s, but without keys.
 func (s *Store) Emptied() *Store {
 	e := newShared(s.engine, s.prefix, Compaction{Scheduled: s.CompactRev(), Finished: s.finished.Load()}, new(Memory))
 	e.published.Store(s.Rev())
@@ -119,36 +116,35 @@ func (s *Store) Emptied() *Store {
 func (s *Store) open(c Compaction) (*Store, error) {
 	last, err := s.restore(maxSortedBytes)
 	if err != nil {
-		return nil, fmt.Errorf("restore the revisions with the prefix %d: %w", s.prefix, err)
+		return nil, fmt.Errorf("rebuild the key index for prefix %d: %w", s.prefix, err)
 	}
 	notes, err := readDeletions(s.engine, s.prefix)
 	if err != nil {
 		return nil, err
 	}
-	for _, d := range notes { // its revision may have no row yet
+	for _, d := range notes { // the delete's revision may not have any row yet
 		last.Main = max(last.Main, d.First.Main)
 	}
 	s.begin(c.newest(last.Main))
 	if err := s.finishDeletions(notes); err != nil {
-		return nil, fmt.Errorf("finish the deletes with the prefix %d: %w", s.prefix, err)
+		return nil, fmt.Errorf("finish pending large deletes for prefix %d: %w", s.prefix, err)
 	}
 	return s, nil
 }
 
-// begin publishes what was restored.
+// publishLoaded makes the rebuilt index visible at revision rev.
 func (s *Store) begin(rev int64) {
 	s.index.Publish()
 	s.noteFull()
 	s.published.Store(rev)
 }
 
-// maxSortedBytes bounds the memory for sorting at a start. A member must be able to start with
-// the memory that it needs to run. So sorting may use about as much as garbage takes in a
-// running member.
+// maxSortedBytes limits the memory used for sorting at startup. A member must be able to start within the
+// memory that it needs to run, so the limit is about the size of a running member's garbage.
 const maxSortedBytes = 48 << 20
 
-// restore rebuilds the index. It first sorts as many rows as fit into about sortedBytes of
-// memory, which is the fastest way. It adds the other rows one by one.
+// rebuildIndex builds the index from the stored rows. It sorts as many rows as fit into about sortedBytes of
+// memory, which is fastest, and inserts the rest one by one.
 func (s *Store) restore(sortedBytes int) (last keyindex.Revision, err error) {
 	var kv mvccpb.KeyValue
 	var sizeBytes int64
@@ -182,7 +178,7 @@ func (s *Store) restore(sortedBytes int) (last keyindex.Revision, err error) {
 	return last, err
 }
 
-// takeSorted gives an empty store the index of sorted rows.
+// setIndexFromSorted builds the index of an empty store from sorted rows.
 func (s *Store) takeSorted(rows *keyindex.Sorter) (err error) {
 	rows.End()
 	if s.index, err = rows.Index(); err != nil { // for example, two rows of a key have the same revision
@@ -191,7 +187,7 @@ func (s *Store) takeSorted(rows *keyindex.Sorter) (err error) {
 	return nil
 }
 
-// readRow decodes a row as an engine has it. The pair shares the row's memory.
+// readRow decodes an engine key and row. kv aliases the row afterwards.
 func readRow(key, row []byte, kv *mvccpb.KeyValue) (keyindex.Revision, error) {
 	at, err := parseRowKey(key)
 	if err != nil {
@@ -219,39 +215,39 @@ func newStore(e engine.Engine, prefix engine.Prefix, c Compaction, x *keyindex.I
 	return s
 }
 
-// Keys returns the number of keys, with deleted ones that a compaction has not removed.
+// Keys returns the number of keys in the index, including deleted keys that have not been compacted.
 func (s *Store) Keys() int {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.index.Len()
 }
 
-// MaxKeys is the number of keys at which a store is full. The index then still has room for the
-// puts that are under way.
+// MaxKeys is the number of keys at which a store is full. It leaves headroom in the index for puts that are
+// already in flight.
 const MaxKeys = keyindex.MaxKeys / 8 * 7
 
-// Full tells whether the store has so many keys that it must get no new ones.
+// Full reports whether the store has reached MaxKeys and must not accept new keys.
 func (s *Store) Full() bool { return s.full.Load() }
 
-// noteFull is called when the number of keys has changed.
+// updateFull must be called after the number of keys has changed.
 func (s *Store) noteFull() {
 	if full := s.index.Len() >= s.maxKeys; full != s.full.Load() {
 		s.full.Store(full)
 	}
 }
 
-// Rev is the newest published revision.
+// Rev returns the latest published revision.
 func (s *Store) Rev() int64 { return s.published.Load() }
 
-// Changed is how many rows were written since the store was opened.
+// RowsWritten returns the number of rows written since the store was opened.
 func (s *Store) Changed() int64 { return s.changed.Load() }
 
-// CompactRev is the revision of the last compaction, the oldest one that can
-// be read; -1 when there was none.
+// CompactRev returns the revision of the latest compaction, which is the oldest readable revision, or -1 if
+// there was none.
 func (s *Store) CompactRev() int64 { return s.compacted.Load() }
 
-// AttachedKeys calls fn for every live key that has a lease, in the order of the keys.
-// fn may keep key. Only the applying goroutine may call it.
+// AttachedKeys calls fn, in key order, for every live key that has a lease. fn may retain key. Only the apply
+// goroutine may call it.
 func (s *Store) AttachedKeys(fn func(lease int64, key []byte)) {
 	if !s.index.HasLeases() {
 		return
@@ -264,9 +260,9 @@ func (s *Store) AttachedKeys(fn func(lease int64, key []byte)) {
 	})
 }
 
-// OnDetach names the function that hears of deleted keys that had a lease. It is called on the goroutine
-// that applies, when the row of the delete is staged, and must not keep key. For a large delete, that is
-// later than DeleteRange, but before the key is put again.
+// OnDetach sets the callback for deleted keys that had a lease. It runs on the apply goroutine when the
+// tombstone is staged, and must not retain key. For a large delete, that is after DeleteRange returns but
+// before the key is put again.
 func (s *Store) OnDetach(fn func(lease int64, key []byte)) { s.onDetach = fn }
 
 func (s *Store) detach(lease int64, key []byte) {
@@ -275,18 +271,18 @@ func (s *Store) detach(lease int64, key []byte) {
 	}
 }
 
-// LeaseOf returns the lease of a key, 0 if it has none or is deleted. It sees staged changes.
+// LeaseOf returns the lease of a key, or 0 if the key has none or does not exist. It sees staged changes.
 func (s *Store) LeaseOf(key []byte) int64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.index.Lease(s.index.Find(key))
 }
 
-// pin is a reader under way.
+// pin is the registration of an active reader; see Store.pinned.
 type pin struct{ count *atomic.Int64 }
 
-// pin registers a reader that has checked its revision. The caller has held mu since that
-// check. unpin needs no lock.
+// pin registers a reader. The caller must have held mu since it validated the reader's revision. unpin needs
+// no lock.
 func (s *Store) pin() pin {
 	p := pin{&s.pinned[s.epoch]}
 	p.count.Add(1)

@@ -12,74 +12,74 @@ import (
 	"metastore.io/metastore/server/store/mvcc/keyindex"
 )
 
-// Writer stages the changes of one batch of commands: rows go into the engine
-// batch, revisions into the index, where readers ignore them until Publish.
+// Writer stages the changes of one batch of commands. Rows go into the engine batch, and revisions into the
+// index, where readers ignore them until Publish.
 //
 //	w := store.Writer(b)
 //	for each command { w.Begin(); w.Put(...); rev, evs := w.End() }
 //	w.Finish(...); engine.Apply(b); w.Publish()
 //
-// A batch that was begun must be published. After an error the store cannot be used
-// any more and has to be opened again.
+// Every batch must be published; there is no rollback. After an error, the store is unusable and must be
+// reopened.
 type Writer struct {
 	s *Store
 	b *engine.Batch
-	// base is the published revision when the batch began; rows above it are
-	// staged here, those up to it are in the engine.
+	// base is the published revision at the start of the batch. Rows above it are staged here, and rows up to
+	// it are in the engine.
 	base int64
-	// rev is the revision after the commands that ended, compacted the compact
-	// revision after them. Invariant: base <= rev.
+	// rev and compacted are the revision and the compact revision after the completed commands. Invariant:
+	// base <= rev.
 	rev, compacted int64
-	// addedBytes is the length of the staged rows.
+	// addedBytes is the size of the staged rows.
 	addedBytes int64
-	// sub is the number of changes of the running command, whose revision is rev+1.
+	// sub is the number of changes made by the current command, whose revision is rev+1.
 	sub uint32
 	// open is set from Store.Writer to Publish.
 	open bool
-	// rows are the staged revisions in ascending order.
+	// rows holds the staged revisions in ascending order.
 	rows []stagedRow
-	// events are the events of the running command. They lie in mem.events.
+	// events holds the events of the current command. It is backed by mem.events.
 	events []*mvccpb.Event
-	// prevs lists the previous values for the events of the running command. It stays empty
-	// with skipPrevValues, when nobody wants any.
+	// prevs lists the previous values to load for the current command's events. It stays empty if
+	// skipPrevValues is set.
 	prevs          []prevRef
 	skipPrevValues bool
 	mem            *Memory
-	// deleted counts the keys of ranges and leases whose tombstones are staged, and maxDeleted is their limit if it
-	// is above 0. deletions has the deletes of the running command that were beyond it.
+	// deleted counts the tombstones staged for range deletes and lease revocations. maxDeleted is their
+	// limit, or 0 for none. largeDeletes holds the current command's deletes that exceeded it.
 	deleted, maxDeleted int
 	deletions           []Deletion
-	// fetch has the previous values that Finish reads.
+	// fetch collects the previous values that Finish loads.
 	fetch fetch
 }
 
-// Memory provides writers with memory for events and rows. Stores that are written by the same
-// goroutine can share it. Then none of them holds memory between its batches.
+// WriterMemory holds the reusable buffers of a Writer. Stores that are written by the same goroutine can
+// share one, so that none of them retains memory between batches.
 type Memory struct {
 	slots  allocator[eventSlot]
 	pairs  allocator[mvccpb.KeyValue]
 	copies copier
 	events []*mvccpb.Event
-	// changes is memory for deleteKeys.
+	// changes is scratch space for deleteKeys.
 	changes []keyindex.Change
-	// pair is memory for EachKey.
+	// pair is scratch space for EachKey.
 	pair mvccpb.KeyValue
-	// rows are spare slices for later batches.
+	// rows holds spare slices for later batches.
 	rows [][]stagedRow
-	// key is memory for the key that is being written, with or without its engine prefix.
+	// key is scratch space for the user key or engine key being written.
 	key []byte
 }
 
-// maxSpareRows is how many slices of rows are kept.
+// maxSpareRows limits the number of slices in WriterMemory.rows.
 const maxSpareRows = 16
 
-// stagedRow is a revision of this batch.
+// stagedRow is a revision written by the current batch.
 type stagedRow struct {
 	at keyindex.Revision
 	kv *mvccpb.KeyValue
 }
 
-// prevRef is an event whose previous value is still to be read.
+// prevRef is an event whose previous value has not been loaded yet.
 type prevRef struct {
 	event *mvccpb.Event
 	at    keyindex.Revision
@@ -87,10 +87,10 @@ type prevRef struct {
 
 func (w *Writer) init(s *Store, m *Memory) { w.s, w.mem, w.fetch = s, m, m.fetch() }
 
-// fetch reads previous values.
+// newPrevFetch returns a fetch for loading previous values.
 func (m *Memory) fetch() fetch { return fetch{overwritten: true, copies: &m.copies} }
 
-// Writer begins a batch. The batch before it must have been published.
+// Writer starts a batch. The previous batch must have been published.
 func (s *Store) Writer(b *engine.Batch) *Writer {
 	w := &s.writer
 	w.b, w.open = b, true
@@ -104,8 +104,8 @@ func (s *Store) Writer(b *engine.Batch) *Writer {
 	return w
 }
 
-// SkipPrevValues leaves the previous values out of the batch's events. It is called
-// before the first command.
+// SkipPrevValues omits the previous values from the batch's events. It must be called before the first
+// command.
 func (w *Writer) SkipPrevValues() { w.skipPrevValues = true }
 
 // Begin starts a command.
@@ -115,17 +115,16 @@ func (w *Writer) Begin() {
 	w.prevs = w.prevs[:0]
 }
 
-// Rev is the revision before the running command's changes.
+// Rev returns the revision before the current command's changes.
 func (w *Writer) Rev() int64 { return w.rev }
 
-// WarmKeys is how many keys Warm takes at most.
+// MaxPrefetchKeys is the maximum number of keys for one Prefetch call.
 const WarmKeys = keyindex.WarmKeys
 
-// Warm makes the next puts of some keys faster.
+// Prefetch loads the index entries of keys into the CPU cache, to speed up the next puts.
 func (w *Writer) Warm(keys [][]byte) { w.s.index.Warm(keys) }
 
-// Put sets a key and returns the lease that it had, 0 when there was none. It keeps
-// neither key nor value.
+// Put sets a key and returns its previous lease, or 0. It retains neither key nor value.
 func (w *Writer) Put(key, value []byte, lease int64) (prevLease int64) {
 	at := w.takeRevisions(1, false)
 	w.s.mu.Lock()
@@ -144,7 +143,7 @@ func (w *Writer) Put(key, value []byte, lease int64) (prevLease int64) {
 	return c.PrevLease
 }
 
-// takeRevisions takes the revisions for the running command's next n changes, and returns the first.
+// allocRevisions allocates sub revisions for the current command's next n changes, and returns the first.
 func (w *Writer) takeRevisions(n int, tombstone bool) keyindex.Revision {
 	if n > int(keyindex.MaxSub-w.sub) {
 		panic("mvcc: more than 2^31 changes in one command")
@@ -154,8 +153,8 @@ func (w *Writer) takeRevisions(n int, tombstone bool) keyindex.Revision {
 	return at
 }
 
-// stage puts the slot's pair into the batch as the row of a revision. From then on the
-// pair's key and value lie in the row.
+// stage adds the slot's key-value pair to the batch as the row of a revision. The pair's key and value alias
+// the row afterwards.
 func (w *Writer) stage(at keyindex.Revision, slot *eventSlot) {
 	row := w.mem.copies.row(&slot.kv)
 	w.mem.key = appendRowKey(w.mem.key[:0], w.s.prefix, at)
@@ -173,10 +172,10 @@ func (w *Writer) emit(slot *eventSlot, kind mvccpb.Event_EventType, c keyindex.C
 	}
 }
 
-// DeleteRange deletes the keys of key <= k < end, with the same rules for end
-// as in Range, and returns their number. See also Store.OnDetach.
+// DeleteRange deletes the keys in key <= k < end, with the same conventions for end as Range, and returns
+// their number. See also Store.OnDetach.
 func (w *Writer) DeleteRange(key, end []byte) int64 {
-	x := w.s.index // only this goroutine changes it, so it needs no lock for reading
+	x := w.s.index // only this goroutine writes the index, so it can read without the lock
 	if len(end) == 0 {
 		id := x.Find(key)
 		if id == 0 || !x.Live(id) {
@@ -196,7 +195,7 @@ func (w *Writer) DeleteRange(key, end []byte) int64 {
 	return int64(keys)
 }
 
-// deleteAtOnce deletes keys with their rows, and counts them for the batch's limit.
+// deleteImmediately deletes keys and stages their tombstones, which count toward the batch's limit.
 func (w *Writer) deleteAtOnce(ids []keyindex.ID) {
 	w.deleted += len(ids)
 	for part := range slices.Chunk(ids, rangeChunk) {
@@ -204,8 +203,8 @@ func (w *Writer) deleteAtOnce(ids []keyindex.ID) {
 	}
 }
 
-// deleteKeys deletes up to rangeChunk keys. It takes the lock once, since it may have to wait for
-// readers each time.
+// deleteKeys deletes up to maxKeysPerLock keys. It takes the lock only once, because each acquisition may
+// have to wait for readers.
 func (w *Writer) deleteKeys(ids []keyindex.ID) {
 	changes := w.mem.changes[:0]
 	at := w.takeRevisions(len(ids), true)
@@ -220,7 +219,7 @@ func (w *Writer) deleteKeys(ids []keyindex.ID) {
 		w.mem.key = w.s.index.AppendKey(w.mem.key[:0], id)
 		slot.kv.Key = w.mem.key
 		w.stage(at, slot)
-		// The row has the key only; the event tells the revision as well.
+		// The tombstone row holds only the key, but the event also needs the revision.
 		slot.kv.ModRevision = at.Main
 		w.emit(slot, mvccpb.Event_DELETE, changes[i])
 		w.s.detach(changes[i].PrevLease, slot.kv.Key)
@@ -228,8 +227,7 @@ func (w *Writer) deleteKeys(ids []keyindex.ID) {
 	}
 }
 
-// Range reads as Store.Range does, and sees everything staged, the running
-// command's changes included.
+// Range is like Store.Range, but also sees all staged changes, including those of the current command.
 func (w *Writer) Range(key, end []byte, o RangeOptions) (RangeResult, error) {
 	v := view{store: w.s, current: w.rev, compacted: w.compacted, staged: w}
 	if w.sub > 0 {
@@ -243,8 +241,9 @@ func (w *Writer) Range(key, end []byte, o RangeOptions) (RangeResult, error) {
 	return v.read(key, end, rev, o)
 }
 
-// EachKey calls fn for the keys of a range in order, until it returns false. fn gets the pair without its
-// key and value, and must not keep it. It returns whether the range has any key. Only the index is read.
+// EachKey calls fn for each key in a range, in order, until fn returns false, and reports whether the range
+// has any key. It reads only the index, so fn receives the metadata without key and value, and must not
+// retain it.
 func (w *Writer) EachKey(key, end []byte, fn func(*mvccpb.KeyValue) bool) (found bool) {
 	x, kv := w.s.index, &w.mem.pair
 	visit := func(id keyindex.ID) bool {
@@ -260,7 +259,7 @@ func (w *Writer) EachKey(key, end []byte, fn func(*mvccpb.KeyValue) bool) (found
 	return found
 }
 
-// row returns the staged pair of a revision.
+// stagedKV returns the key-value pair staged at a revision.
 func (w *Writer) row(at keyindex.Revision) *mvccpb.KeyValue {
 	i := sort.Search(len(w.rows), func(i int) bool {
 		r := &w.rows[i].at
@@ -269,13 +268,13 @@ func (w *Writer) row(at keyindex.Revision) *mvccpb.KeyValue {
 	return w.rows[i].kv
 }
 
-// maxPrevs limits the previous values for the events of a command. Reading more would delay
-// other commands.
+// maxPrevs limits the previous values loaded for one command's events. Loading more would delay other
+// commands.
 const maxPrevs = 1024
 
-// End ends a command. It returns the revision after it, and its events in order, which may be
-// kept but not changed. prevs tells whether their PrevKv are complete after Finish; they are
-// missing otherwise. There are no events for the keys of Deletions.
+// End finishes a command and returns the resulting revision and the command's events, in order. The caller
+// may retain the events but must not modify them. hasPrevs reports whether Finish will fill in their PrevKv.
+// Keys of LargeDeletes have no events.
 func (w *Writer) End() (rev int64, evs []*mvccpb.Event, prevs bool) {
 	if w.sub == 0 {
 		return w.rev, nil, false
@@ -296,22 +295,21 @@ func (w *Writer) End() (rev int64, evs []*mvccpb.Event, prevs bool) {
 	w.sub = 0
 	evs = w.events[:len(w.events):len(w.events)]
 	w.mem.events = w.events[len(w.events):]
-	if cap(w.mem.events) == 0 || cap(w.events) > maxKeptLen { // the rest of a large array would keep it in memory
+	if cap(w.mem.events) == 0 || cap(w.events) > maxKeptLen { // reusing the tail of a large array would retain all of it
 		w.mem.events = make([]*mvccpb.Event, 0, eventMemLen)
 	}
 	return w.rev, evs, prevs
 }
 
 const (
-	// eventMemLen is how many event pointers are allocated at once.
+	// eventMemLen is the number of event pointers in one allocation.
 	eventMemLen = 64
-	// maxKeptLen is the greatest length of memory for events and rows that later commands use again.
+	// maxReusedLen is the capacity above which event and row slices are not reused.
 	maxKeptLen = 16 << 10
 )
 
-// Finish reads the previous values of the batch's events, and returns how many bytes it has read.
-// If these are more than maxBytes, some values are missing. If it fails, the batch must not be
-// applied.
+// Finish loads the previous values for the batch's events and returns the number of bytes read. If that
+// exceeds maxBytes, some values are missing. If Finish fails, the batch must not be applied.
 func (w *Writer) Finish(maxBytes int) (bytes int, err error) {
 	err = w.s.fill(&w.fetch, func(n int) error {
 		if bytes += n; bytes > maxBytes {
@@ -327,10 +325,10 @@ func (w *Writer) Finish(maxBytes int) (bytes int, err error) {
 	return bytes, nil
 }
 
-var errEnough = errors.New("mvcc: enough was read")
+var errEnough = errors.New("mvcc: read limit reached")
 
-// Compact makes rev the oldest revision that can be read. CompactStep removes the rows later;
-// the marker that is staged here makes sure of this, even after a restart.
+// Compact makes rev the oldest readable revision. It only stages a marker; CompactStep removes the rows
+// later, even after a restart.
 func (w *Writer) Compact(rev int64) error {
 	switch {
 	case rev <= w.compacted:
@@ -343,9 +341,9 @@ func (w *Writer) Compact(rev int64) error {
 	return nil
 }
 
-var errUnread = errors.New("mvcc: publish before Finish has read all previous values")
+var errUnread = errors.New("mvcc: Publish called before Finish loaded the previous values")
 
-// Publish shows the batch to readers; the engine has applied it.
+// Publish makes the batch visible to readers. The engine must have applied it.
 func (w *Writer) Publish() {
 	if len(w.fetch.pending) > 0 {
 		panic(errUnread)
@@ -367,7 +365,7 @@ func (w *Writer) Publish() {
 	w.releaseMemory()
 }
 
-// releaseMemory releases the memory that only a batch needs.
+// releaseMemory drops or recycles the buffers that are needed only during a batch.
 func (w *Writer) releaseMemory() {
 	clear(w.rows)
 	clear(w.prevs)
