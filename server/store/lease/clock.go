@@ -6,22 +6,21 @@ import (
 	"time"
 )
 
-// retryInterval is the time between two reports of an expired lease. Its revocation is
-// committed meanwhile.
+// retryInterval is how long Expired waits before it reports an expired lease again, which gives the
+// revocation time to commit.
 const retryInterval = 3 * time.Second
 
 const (
-	// maxDeferred is how many renewed leases one call of Expired moves to their new place
-	// in the queue, at most.
+	// maxRequeuedPerCall limits how many renewed leases one Expired call repositions in the queue.
 	maxDeferred = 4096
-	// maxStarted is how many clocks startSome starts. That takes some milliseconds.
+	// maxTimersStartedPerCall limits the work of startPendingTimers to a few milliseconds.
 	maxStarted = 16384
 )
 
-// Promote starts the clocks of all leases: each expires after its TTL and extend. It
-// gets its whole TTL, since this member does not know of renewals by the last primary.
-// The caller also sends heartbeats, so that only some clocks start here, and the others with
-// the next calls of Expired.
+// Promote makes this registry the primary and starts the expiry timers. Each lease gets its full TTL plus
+// extend, because this member does not know when the previous primary last renewed it. The caller also sends
+// Raft heartbeats and must not stall, so Promote starts only some timers and later Expired calls start the
+// rest.
 func (r *Registry) Promote(now time.Time, extend time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -32,7 +31,7 @@ func (r *Registry) Promote(now time.Time, extend time.Duration) {
 	r.startSome(now)
 }
 
-// startSome starts some of the clocks that have not started since the promotion.
+// startPendingTimers starts a bounded number of the timers that have not started since Promote.
 func (r *Registry) startSome(now time.Time) {
 	for n := 0; r.waiting > 0 && n < maxStarted; n++ {
 		r.waiting--
@@ -42,7 +41,7 @@ func (r *Registry) startSome(now time.Time) {
 	}
 }
 
-// Demote stops all clocks.
+// Demote stops all expiry timers.
 func (r *Registry) Demote() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -51,17 +50,17 @@ func (r *Registry) Demote() {
 	r.queue, r.waiting = deadlines{}, 0
 }
 
-// runs tells whether the clock of a lease runs. The caller holds mu.
+// timerRunning reports whether the expiry timer of a lease is running. The caller must hold mu.
 func (r *Registry) runs(e *entry) bool { return r.primary && e.promotion == r.promotions }
 
-// IsPrimary tells whether clocks run here.
+// IsPrimary reports whether this registry tracks lease expiry, which is the case between Promote and Demote.
 func (r *Registry) IsPrimary() bool {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	return r.primary
 }
 
-// Renew lets a lease expire a TTL from now. It returns ErrExpired if it is too late for that.
+// Renew extends a lease to expire one TTL from now. It returns ErrExpired if the lease has already expired.
 func (r *Registry) Renew(id ID, now time.Time) (ttlSeconds int64, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -72,8 +71,8 @@ func (r *Registry) Renew(id ID, now time.Time) (ttlSeconds int64, err error) {
 	if e.left(now) == 0 {
 		return 0, ErrExpired
 	}
-	// A deadline never moves back, so that the extension after a promotion stays. The
-	// queue is not changed here; Expired does so when it meets the lease.
+	// Never move a deadline earlier, which would cancel the extension granted by Promote. The queue is not
+	// updated here; Expired repositions the lease when it reaches the front.
 	if deadline := now.Add(e.ttl()); deadline.After(e.deadline) {
 		e.deadline = deadline
 	}
@@ -81,7 +80,7 @@ func (r *Registry) Renew(id ID, now time.Time) (ttlSeconds int64, err error) {
 	return e.TTLSeconds, nil
 }
 
-// Remaining is the time until a lease expires, 0 if it has expired.
+// Remaining returns the time until a lease expires, or 0 if it has expired.
 func (r *Registry) Remaining(id ID, now time.Time) (time.Duration, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -92,10 +91,9 @@ func (r *Registry) Remaining(id ID, now time.Time) (time.Duration, error) {
 	return e.left(now), nil
 }
 
-// ByExpiry lists all leases by the time at which they expire, and leases with the same
-// time in the order of their grants. A follower has no clocks and lists them by ID;
-// etcd's followers list them in any order. Leases that are granted or revoked
-// during the call may be missing.
+// ByExpiry returns all leases sorted by expiry time, with ties in grant order. A follower has no timers and
+// sorts by ID; etcd's followers use an arbitrary order. Leases granted or revoked during the call may be
+// missing.
 func (r *Registry) ByExpiry(now time.Time) []ID {
 	type due struct {
 		id    ID
@@ -113,7 +111,7 @@ func (r *Registry) ByExpiry(now time.Time) []ID {
 			}
 		}
 		all = append(all, d)
-		if len(all)%1000 == 0 { // others need the registry, too
+		if len(all)%1000 == 0 { // yield the lock to waiting writers
 			r.mu.RUnlock()
 			r.mu.RLock()
 		}
@@ -129,8 +127,8 @@ func (r *Registry) ByExpiry(now time.Time) []ID {
 	return ids
 }
 
-// left is the time until a lease expires, 0 if it has expired. A lease that was reported
-// stays expired even if the clock goes back, since its revocation may be under way.
+// remaining returns the time until the lease expires, or 0 if it has expired. A lease that Expired has
+// reported stays expired even if the clock goes backward, because its revocation may be in flight.
 func (e *entry) left(now time.Time) time.Duration {
 	if e.reported {
 		return 0
@@ -138,7 +136,7 @@ func (e *entry) left(now time.Time) time.Duration {
 	return max(e.deadline.Sub(now), 0)
 }
 
-// running finds a lease and starts its clock if that has not started.
+// lookupWithTimer returns a lease, starting its timer if necessary.
 func (r *Registry) running(id ID, now time.Time) (*entry, error) {
 	if !r.primary {
 		return nil, ErrNotPrimary
@@ -160,7 +158,7 @@ func (r *Registry) start(e *entry, now time.Time) {
 	r.queue.push(e)
 }
 
-// firstDeadline is the deadline of a lease whose clock starts only now.
+// firstDeadline returns the deadline for a lease whose timer has not started yet.
 func (r *Registry) firstDeadline(e *entry, now time.Time) time.Time {
 	if _, granted := r.unstarted[e.ID]; granted {
 		return now.Add(e.ttl())
@@ -168,11 +166,12 @@ func (r *Registry) firstDeadline(e *entry, now time.Time) time.Time {
 	return r.promoted.Add(e.ttl() + r.extension)
 }
 
-// Expired lists expired leases, in the order in which they expired: up to limit leases, or fewer if
-// they have more than limit keys together. keys is how many leases and keys these are, whichever is
-// more for each lease. A lease that is not revoked is reported again after retryInterval. Expired also starts the clocks of leases
-// that were granted since the last call. It returns none while another call holds the registry,
-// since its caller, who also sends heartbeats, must not wait.
+// Expired returns expired leases in order of expiry. Each lease costs the number of its keys, and at least 1;
+// Expired stops once the total cost, returned in keys, reaches limit. A lease that is not revoked is reported
+// again after retryInterval. Expired also starts the timers of leases granted since the last call.
+//
+// It returns nothing if another call holds the lock, because its caller also sends Raft heartbeats and must
+// not block.
 func (r *Registry) Expired(now time.Time, limit int) (ids []ID, keys int) {
 	if !r.mu.TryLock() {
 		return nil, 0
@@ -202,8 +201,7 @@ func (r *Registry) Expired(now time.Time, limit int) (ids []ID, keys int) {
 		due = append(due, e)
 		keys += max(1, len(e.keys))
 	}
-	// Leases that were reported before come from the queue by their retry time. The
-	// answer is in the order of the deadlines.
+	// Previously reported leases leave the queue in retry order, so sort the result by deadline.
 	slices.SortFunc(due, func(a, b *entry) int {
 		return cmp.Or(a.deadline.Compare(b.deadline), cmp.Compare(a.ID, b.ID))
 	})
@@ -214,9 +212,9 @@ func (r *Registry) Expired(now time.Time, limit int) (ids []ID, keys int) {
 	return ids, keys
 }
 
-// NextExpiry is the time at which Expired has to be called next. It is in the past if
-// there is a lease whose clock has not started. It returns false if there is no lease,
-// if no clock runs here, or, as Expired, while another call holds the registry.
+// NextExpiry returns when Expired should be called next. The time is in the past if some timer has not
+// started. It returns false if there are no leases, if the registry is not the primary, or, like Expired, if
+// another call holds the lock.
 func (r *Registry) NextExpiry() (time.Time, bool) {
 	if !r.mu.TryRLock() {
 		return time.Time{}, false

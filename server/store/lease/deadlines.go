@@ -5,9 +5,9 @@ import (
 	"container/heap"
 )
 
-// deadlines is a binary heap of entries by checkAt. A renewal does not change it: the
-// entry moves when checkAt comes, which is once per TTL at most. A timing wheel would
-// round the deadlines. Entries know their index, so that a revoked one can be removed.
+// expiryQueue is a min-heap of leases ordered by checkAt. A renewal does not touch it: the lease is
+// repositioned when checkAt arrives, which is at most once per TTL. A timing wheel was rejected because it
+// rounds deadlines. Entries record their heap index, so that a revoked lease can be removed.
 type deadlines struct {
 	// entries is a heap. Invariant: entries[i].heapIndex == i.
 	entries []*entry
@@ -19,7 +19,7 @@ func (d *deadlines) fix(e *entry) { heap.Fix(d, int(e.heapIndex)) }
 
 func (d *deadlines) remove(e *entry) { heap.Remove(d, int(e.heapIndex)) }
 
-// first is the entry with the earliest checkAt, nil if there is none.
+// first returns the entry with the earliest checkAt, or nil if the queue is empty.
 func (d *deadlines) first() *entry {
 	if len(d.entries) == 0 {
 		return nil
@@ -27,7 +27,7 @@ func (d *deadlines) first() *entry {
 	return d.entries[0]
 }
 
-// The methods of heap.Interface.
+// The following methods implement heap.Interface.
 
 func (d *deadlines) Len() int { return len(d.entries) }
 

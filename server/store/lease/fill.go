@@ -7,17 +7,17 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// Filler makes the registry of a keyspace while the keyspace is being filled, so that little is
-// left to do when it is opened. Keys may come before their leases.
+// Importer builds the registry of a keyspace while its rows are imported, so that finishing the import is
+// fast. Keys may arrive before their leases.
 type Filler struct {
 	r *Registry
-	// keys are attached to leases, of which some may be missing.
+	// keys holds the attached keys by lease, including leases that have not been imported yet.
 	keys map[ID]map[string]struct{}
-	// damaged: a row did not decode.
+	// corrupt is set if a lease row could not be decoded.
 	damaged bool
 }
 
-// NewFiller begins with the leases that the engine has already.
+// NewImporter returns an Importer that starts with the leases already in the engine.
 func NewFiller(e engine.Engine, prefix engine.Prefix) (*Filler, error) {
 	f := &Filler{keys: map[ID]map[string]struct{}{}}
 	var err error
@@ -27,7 +27,7 @@ func NewFiller(e engine.Engine, prefix engine.Prefix) (*Filler, error) {
 	return f, err
 }
 
-// Add takes a new row of engine.Meta. It ignores rows that are not leases of this keyspace.
+// Add processes an imported engine.Meta row. It ignores rows that are not leases of this keyspace.
 func (f *Filler) Add(key, value []byte) {
 	prefix := f.r.prefix.Key([]byte(rowPrefix))
 	if !bytes.HasPrefix(key, prefix) {
@@ -40,7 +40,7 @@ func (f *Filler) Add(key, value []byte) {
 	}
 }
 
-// Move notes that a key has changed its lease; 0: no lease.
+// Move records that a key moved from one lease to another. 0 means no lease.
 func (f *Filler) Move(key []byte, from, to ID) {
 	delete(f.keys[from], string(key))
 	if to == 0 {
@@ -52,7 +52,8 @@ func (f *Filler) Move(key []byte, from, to ID) {
 	f.keys[to][string(key)] = struct{}{}
 }
 
-// Registry returns the leases with their keys, or nil if the rows do not fit together.
+// Registry returns the imported leases with their keys, or nil if a row was corrupt or a key refers to a
+// missing lease.
 func (f *Filler) Registry() *Registry {
 	for id, keys := range f.keys {
 		if e := f.r.leases[id]; e != nil {

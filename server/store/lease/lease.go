@@ -1,13 +1,16 @@
-// Package lease owns the granted leases of one keyspace: their rows in the engine,
-// the keys attached to them, and, on the leader only, their clocks.
+// Package lease manages the leases of one keyspace, like etcd's lessor: their rows in the engine, their
+// attached keys and, on the leader only, their expiry timers.
 //
-// Leases and attached keys are part of the replicated state: package state calls Grant,
-// Revoke, Attach and Detach while it applies, and they read no clock. The clocks are not
-// replicated. On the leader, package host promotes the registry, renews leases, asks for
-// expired ones and proposes their revocation. It passes the time with each call. A lease
-// is never reported as expired before its TTL has passed since the last renewal, and
-// after a promotion not before its TTL and the extension have. All methods may run
-// concurrently, but one goroutine makes the calls that apply.
+// Leases and attached keys are replicated state. Package state calls Grant, Revoke, Attach and Detach while
+// applying entries, and these methods do not read the clock.
+//
+// Expiry timers are not replicated. On the leader, the Raft driver promotes the registry to primary, renews
+// leases, polls for expired ones and proposes their revocation, passing the current time with each call. A
+// lease is never reported as expired before its TTL has elapsed since the last renewal, or before its TTL
+// plus the extension has elapsed since a promotion.
+//
+// All methods are safe for concurrent use, but only the apply goroutine may call those that change replicated
+// state.
 package lease
 
 import (
@@ -22,13 +25,13 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// ID names a lease. 0 is no lease.
+// ID identifies a lease. 0 means no lease.
 type ID int64
 
-// MaxTTLSeconds is the longest TTL, as etcd has it.
+// MaxTTLSeconds is the maximum lease TTL, the same as in etcd.
 const MaxTTLSeconds = 9_000_000_000
 
-// Errors of this package, with the same texts as in etcd.
+// These errors have the same texts as in etcd.
 var (
 	ErrNotFound    = errors.New("lease not found")
 	ErrExists      = errors.New("lease already exists")
@@ -36,7 +39,7 @@ var (
 	ErrNotPrimary  = errors.New("not a primary lessor")
 )
 
-// ErrExpired means that a lease has expired, and that it and its keys are there until it is revoked.
+// ErrExpired means that a lease has expired but has not been revoked yet, so it and its keys still exist.
 var ErrExpired = errors.New("lease expired")
 
 // Lease is a granted lease.
@@ -45,37 +48,35 @@ type Lease struct {
 	TTLSeconds int64
 }
 
-// entry is a granted lease. deadline, checkAt, reported and heapIndex are valid only while its
-// clock runs, see Registry.runs.
+// entry is the registry's state for one lease. deadline, checkAt, reported and heapIndex are valid only while
+// its timer runs; see Registry.timerRunning.
 type entry struct {
 	Lease
-	// order is the number of the grant since the start.
+	// order is the sequence number of the grant since startup.
 	order uint64
 	// keys is nil until a key is attached.
 	keys Keys
 
 	// deadline is when the lease expires.
 	deadline time.Time
-	// checkAt is when Expired looks at the lease. That is the deadline, or an earlier
-	// one if the lease was renewed since, or the time of the next report if it was
-	// reported already.
+	// checkAt is when Expired next examines the lease: the deadline, an earlier deadline if the lease has
+	// been renewed since, or the retry time if it has already been reported.
 	checkAt time.Time
 	// reported is set once Expired has reported the lease.
 	reported bool
-	// promotion is the number of the promotion after which the clock was started.
+	// promotion is the value of Registry.promotions when the timer was started.
 	promotion uint32
 	// heapIndex is the index in Registry.queue, and listIndex the index in Registry.list.
 	heapIndex, listIndex int32
 }
 
-// ttl returns the TTL. A Duration has room for MaxTTLSeconds and an extension of some
-// years.
+// ttl returns the TTL as a Duration, which can hold MaxTTLSeconds plus an extension of several years.
 func (e *entry) ttl() time.Duration {
 	return time.Duration(min(e.TTLSeconds, MaxTTLSeconds)) * time.Second
 }
 
-// Observer is told what happens to leases. Its methods run concurrently, under
-// the registry's lock.
+// Observer is notified of lease events. Its methods are called with the registry's lock held, and may run
+// concurrently if several registries share it.
 type Observer interface {
 	Granted(ttlSeconds int64)
 	Revoked()
@@ -95,31 +96,30 @@ type Registry struct {
 
 	mu     sync.RWMutex
 	leases map[ID]*entry
-	// list has the same leases as the map, in any order.
-	// Invariant: list[i].listIndex == i.
+	// list holds the same leases as the map, in arbitrary order. Invariant: list[i].listIndex == i.
 	list []*entry
-	// granted is the number of grants since the start.
+	// granted counts the grants since startup.
 	granted uint64
 
 	// primary is true between Promote and Demote.
 	primary bool
-	// queue holds every lease whose clock runs.
+	// queue holds every lease whose timer is running.
 	queue deadlines
-	// waiting is how many leases at the beginning of list may have a clock that has not started
-	// since Promote.
+	// pendingTimers is the number of leases at the start of list whose timers may not have started since
+	// Promote.
 	waiting int
-	// unstarted are the leases that were granted while primary and whose clock has not
-	// started: Grant reads no clock, so the next call that is given the time starts it.
+	// unstarted holds leases granted on the primary whose timers have not started. Grant does not read the
+	// clock, so the next call that receives the time starts them.
 	unstarted map[ID]*entry
-	// promoted is the time of Promote, and extension its argument. promotions counts its calls.
+	// promotedAt and extension are the arguments of the last Promote call, and promotions counts the calls.
 	promoted   time.Time
 	extension  time.Duration
 	promotions uint32
 }
 
-// Row format in engine.Meta: one row a lease.
+// Each lease is one row in engine.Meta:
 //
-//	key:   keyspace's prefix (4 bytes, BE) | "lease/" | ID (8 bytes, BE)
+//	key:   keyspace prefix (4 bytes, BE) | "lease/" | ID (8 bytes, BE)
 //	value: version (1 byte: 1) | TTL in seconds (8 bytes, BE)
 const (
 	rowPrefix  = "lease/"
@@ -132,8 +132,8 @@ func rowKey(prefix engine.Prefix, id ID) []byte {
 	return binary.BigEndian.AppendUint64(key, uint64(id))
 }
 
-// Open reads the granted leases. It does not read the attached keys, which are stored
-// with the keys in mvcc: the caller attaches them.
+// Open loads the leases of a keyspace. Attachments are stored with the keys in mvcc, so the caller must
+// attach the keys afterwards.
 func Open(e engine.Engine, prefix engine.Prefix) (*Registry, error) {
 	r := None(prefix)
 	err := Scan(e, prefix, func(l Lease) error { r.restore(l); return nil })
@@ -143,7 +143,7 @@ func Open(e engine.Engine, prefix engine.Prefix) (*Registry, error) {
 	return r, nil
 }
 
-// restore adds a lease whose row is stored.
+// restore adds a lease whose row is already stored.
 func (r *Registry) restore(l Lease) {
 	r.add(l)
 }
@@ -160,7 +160,7 @@ func (r *Registry) add(l Lease) *entry {
 	return e
 }
 
-// None returns an empty registry, without reading the engine's rows.
+// NewEmpty returns an empty registry without reading the engine.
 func None(prefix engine.Prefix) *Registry {
 	return &Registry{prefix: prefix, observer: unobserved{}, leases: make(map[ID]*entry), unstarted: make(map[ID]*entry)}
 }
@@ -168,8 +168,7 @@ func None(prefix engine.Prefix) *Registry {
 // Observe sets the observer. It must be called before anything else uses the registry.
 func (r *Registry) Observe(o Observer) { r.observer = o }
 
-// Scan calls fn for every granted lease that r holds, in the order of the rows, until fn
-// returns an error.
+// Scan calls fn for every lease stored in r, in row order, until fn returns an error.
 func Scan(r engine.Reader, prefix engine.Prefix, fn func(Lease) error) error {
 	from := prefix.Key([]byte(rowPrefix))
 	err := r.Scan(engine.Meta, from, engine.PrefixEnd(from), func(key, value []byte) (bool, error) {
@@ -185,7 +184,7 @@ func Scan(r engine.Reader, prefix engine.Prefix, fn func(Lease) error) error {
 	return nil
 }
 
-// Stage stages the row of a granted lease.
+// Stage adds the lease's row to b.
 func (l Lease) Stage(b *engine.Batch, prefix engine.Prefix) {
 	value := make([]byte, 1, rowBytes)
 	value[0] = rowVersion
@@ -194,10 +193,10 @@ func (l Lease) Stage(b *engine.Batch, prefix engine.Prefix) {
 
 func decodeRow(id, value []byte) (Lease, error) {
 	if len(id) != 8 {
-		return Lease{}, fmt.Errorf("lease row with an ID of %d bytes: %w", len(id), engine.ErrCorrupt)
+		return Lease{}, fmt.Errorf("lease row has an ID of %d bytes instead of 8: %w", len(id), engine.ErrCorrupt)
 	}
 	if len(value) != rowBytes || value[0] != rowVersion {
-		return Lease{}, fmt.Errorf("lease row %x is not of format %d: %w", id, rowVersion, engine.ErrCorrupt)
+		return Lease{}, fmt.Errorf("lease row %x is not valid in format version %d: %w", id, rowVersion, engine.ErrCorrupt)
 	}
 	return Lease{
 		ID:         ID(binary.BigEndian.Uint64(id)),
@@ -205,8 +204,8 @@ func decodeRow(id, value []byte) (Lease, error) {
 	}, nil
 }
 
-// Grant adds a lease and stages its row. A TTL below one second counts as one.
-// On an error nothing is staged.
+// Grant adds a lease and stages its row. A TTL below one second is raised to one second. On error, nothing is
+// staged.
 func (r *Registry) Grant(b *engine.Batch, id ID, ttlSeconds int64) error {
 	if id == 0 {
 		return ErrNotFound
@@ -228,18 +227,18 @@ func (r *Registry) Grant(b *engine.Batch, id ID, ttlSeconds int64) error {
 	return nil
 }
 
-// Revoke removes a lease and stages the removal. It returns the attached keys, and the caller
-// has to delete them.
+// Revoke removes a lease and stages the deletion of its row. It returns the attached keys, which the caller
+// must delete.
 func (r *Registry) Revoke(b *engine.Batch, id ID) (Keys, error) {
 	e := r.remove(id)
 	if e == nil {
 		return nil, ErrNotFound
 	}
 	b.Delete(engine.Meta, rowKey(r.prefix, id))
-	return e.keys, nil // nobody else has the lease now
+	return e.keys, nil // safe without the lock: the entry is no longer reachable
 }
 
-// remove returns nil if there is no such lease.
+// remove removes a lease from the registry and returns it, or nil if it does not exist.
 func (r *Registry) remove(id ID) *entry {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -260,7 +259,7 @@ func (r *Registry) remove(id ID) *entry {
 	return e
 }
 
-// Attach binds a key to a lease.
+// Attach attaches a key to a lease.
 func (r *Registry) Attach(id ID, key []byte) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -275,7 +274,7 @@ func (r *Registry) Attach(id ID, key []byte) error {
 	return nil
 }
 
-// Detach unbinds a key. Neither the binding nor the lease has to exist.
+// Detach detaches a key from a lease. It does nothing if the lease does not exist or the key is not attached.
 func (r *Registry) Detach(id ID, key []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -284,7 +283,7 @@ func (r *Registry) Detach(id ID, key []byte) {
 	}
 }
 
-// Lookup finds a granted lease.
+// Lookup returns the lease with the given ID.
 func (r *Registry) Lookup(id ID) (Lease, bool) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -295,8 +294,7 @@ func (r *Registry) Lookup(id ID) (Lease, bool) {
 	return e.Lease, true
 }
 
-// Keys are the keys attached to a lease, sorted. Keys that are attached or detached during the
-// call may be missing.
+// Keys returns the sorted keys attached to a lease. Keys attached or detached during the call may be missing.
 func (r *Registry) Keys(id ID) [][]byte { return sorted(r.keysOf(id)) }
 
 func (r *Registry) keysOf(id ID) (keys [][]byte) {
@@ -309,7 +307,7 @@ func (r *Registry) keysOf(id ID) (keys [][]byte) {
 	keys = make([][]byte, 0, len(e.keys))
 	for k := range e.keys {
 		keys = append(keys, []byte(k))
-		if len(keys)%1000 == 0 { // others need the registry, too
+		if len(keys)%1000 == 0 { // yield the lock to waiting writers
 			r.mu.RUnlock()
 			r.mu.RLock()
 		}
@@ -317,7 +315,7 @@ func (r *Registry) keysOf(id ID) (keys [][]byte) {
 	return keys
 }
 
-// KeyCount is how many keys are attached to a lease.
+// KeyCount returns the number of keys attached to a lease.
 func (r *Registry) KeyCount(id ID) int {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -327,7 +325,7 @@ func (r *Registry) KeyCount(id ID) int {
 	return 0
 }
 
-// Find returns any key of a lease for which is returns true.
+// Find returns an arbitrary key of the lease for which match returns true.
 func (r *Registry) Find(id ID, is func(key []byte) bool) (key []byte, found bool) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -340,7 +338,7 @@ func (r *Registry) Find(id ID, is func(key []byte) bool) (key []byte, found bool
 		if key = append(key[:0], k...); is(key) {
 			return key, true
 		}
-		if looked++; looked%1000 == 0 { // others need the registry, too
+		if looked++; looked%1000 == 0 { // yield the lock to waiting writers
 			r.mu.RUnlock()
 			r.mu.RLock()
 		}
@@ -348,7 +346,7 @@ func (r *Registry) Find(id ID, is func(key []byte) bool) (key []byte, found bool
 	return nil, false
 }
 
-// List names all leases, ascending.
+// List returns the IDs of all leases in ascending order.
 func (r *Registry) List() []ID {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -360,17 +358,17 @@ func (r *Registry) List() []ID {
 	return ids
 }
 
-// Len is the number of leases.
+// Len returns the number of leases.
 func (r *Registry) Len() int {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	return len(r.leases)
 }
 
-// Keys are the keys of a lease.
+// Keys is the set of keys attached to a lease.
 type Keys map[string]struct{}
 
-// Len is the number of keys.
+// Len returns the number of keys.
 func (k Keys) Len() int { return len(k) }
 
 // Sorted returns the keys in order.
