@@ -9,8 +9,8 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// edit is a copy of a state that is being changed. Each change stages its row, so a
-// request makes an edit only when nothing can fail any more.
+// edit is a mutable copy of a State. Each change stages its row immediately, so a request must finish all
+// validation before it creates an edit.
 type edit struct {
 	*State
 	b *engine.Batch
@@ -23,7 +23,7 @@ func (s *State) edit(b *engine.Batch) edit {
 	return edit{&next, b}
 }
 
-// commit gives the copy a new revision and returns it.
+// commit increments the auth revision and returns the new State.
 func (e edit) commit() *State {
 	e.revision++
 	putStatus(e.b, e.prefix, e.enabled, e.revision)
@@ -54,7 +54,7 @@ func (e edit) putRole(r *authpb.Role) {
 	putRole(e.b, e.prefix, r)
 }
 
-// deleteRole also takes the role from every user, in the order of their names.
+// deleteRole deletes a role and revokes it from all users, in name order for determinism.
 func (e edit) deleteRole(name string) {
 	delete(e.roles, name)
 	delete(e.ranges, name)
@@ -66,7 +66,7 @@ func (e edit) deleteRole(name string) {
 	}
 }
 
-// withRoles is a copy of the user with other roles.
+// withRoles returns a copy of u with the given roles.
 func withRoles(u *authpb.User, roles []string) *authpb.User {
 	return &authpb.User{Name: u.Name, Password: u.Password, Options: u.Options, Roles: roles}
 }
@@ -75,8 +75,8 @@ func without(roles []string, name string) []string {
 	return slices.DeleteFunc(slices.Clone(roles), func(r string) bool { return r == name })
 }
 
-// Enable turns authentication on. There must be a root user with the root role. The
-// revision stays.
+// Enable enables authentication, which requires a root user with the root role. It does not change the auth
+// revision.
 func (s *State) Enable(b *engine.Batch) (*State, error) {
 	if s.enabled {
 		return s, nil
@@ -94,7 +94,7 @@ func (s *State) Enable(b *engine.Batch) (*State, error) {
 	return &next, nil
 }
 
-// Disable turns authentication off.
+// Disable disables authentication.
 func (s *State) Disable(b *engine.Batch) *State {
 	if !s.enabled {
 		return s

@@ -8,22 +8,22 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// Identity is the caller of a request. The zero value is an unknown caller.
+// Identity identifies the caller of a request. The zero value is an unauthenticated caller.
 type Identity struct {
 	User string
-	// Revision is State.Revision from when the caller was identified.
+	// Revision is the auth revision at which the caller was authenticated.
 	Revision uint64
 }
 
-// Account is a user as it was when a caller was identified. The zero value is no user.
+// Account is a snapshot of a user at the time of authentication. The zero value is no user.
 type Account struct{ user *authpb.User }
 
 func (a Account) name() string { return string(a.user.GetName()) }
 
-// Account finds a user.
+// Account returns the current snapshot of a user, or the zero value if the user does not exist.
 func (s *State) Account(name string) Account { return Account{s.users[name]} }
 
-// IsSame tells whether the user of an account still exists with the same password.
+// IsCurrent reports whether the account's user still exists with the same password.
 func (s *State) IsSame(a Account) bool {
 	if a.user == nil {
 		return false
@@ -35,8 +35,8 @@ func (s *State) IsSame(a Account) bool {
 // LeaseKeys returns the keys that are attached to a lease.
 type LeaseKeys func(id int64) [][]byte
 
-// permit checks whether a caller has a permission for a whole range. It returns
-// ErrOldRevision if users or roles have changed since the caller was identified.
+// checkPermission verifies that the caller has a permission for the whole range. It returns ErrOldRevision if
+// users or roles have changed since the caller was authenticated.
 func (s *State) permit(by Identity, key, end []byte, need authpb.Permission_Type) error {
 	switch {
 	case !s.enabled:
@@ -56,17 +56,18 @@ func (s *State) permit(by Identity, key, end []byte, need authpb.Permission_Type
 	return ErrPermissionDenied
 }
 
-// CheckRead checks whether a caller may read a whole range.
+// CheckRead returns an error unless the caller may read the whole range.
 func (s *State) CheckRead(by Identity, key, end []byte) error {
 	return s.permit(by, key, end, authpb.Permission_READ)
 }
 
-// CheckWrite checks whether a caller may write a whole range.
+// CheckWrite returns an error unless the caller may write the whole range.
 func (s *State) CheckWrite(by Identity, key, end []byte) error {
 	return s.permit(by, key, end, authpb.Permission_WRITE)
 }
 
-// Unwritable returns the ranges in which CheckWrite refuses every key, in order. A nil to is unbounded.
+// Unwritable returns, in order, the ranges in which CheckWrite denies every key. A nil range end is
+// unbounded.
 func (s *State) Unwritable(by Identity) iter.Seq2[[]byte, []byte] {
 	if s.CheckWrite(by, nil, []byte{0}) == nil {
 		return spans{{open: true}}.gaps
@@ -77,7 +78,7 @@ func (s *State) Unwritable(by Identity) iter.Seq2[[]byte, []byte] {
 	return s.allowed[by.User].of(authpb.Permission_WRITE).gaps
 }
 
-// CheckAdmin checks whether a caller has the root role.
+// CheckAdmin returns an error if authentication is enabled and the caller lacks the root role.
 func (s *State) CheckAdmin(by Identity) error {
 	if !s.enabled {
 		return nil
@@ -95,7 +96,7 @@ func (s *State) CheckAdmin(by Identity) error {
 	return nil
 }
 
-// CheckKnown checks whether the caller was identified.
+// CheckIdentified returns an error if authentication is enabled and the caller is unauthenticated.
 func (s *State) CheckKnown(by Identity) error {
 	if s.enabled && by == (Identity{}) {
 		return ErrUserEmpty
@@ -103,8 +104,8 @@ func (s *State) CheckKnown(by Identity) error {
 	return nil
 }
 
-// CheckFresh is called after a read, before its answer is sent. It fails if users or
-// roles have changed since the caller was identified.
+// CheckRevision returns ErrOldRevision if users or roles have changed since the caller was authenticated.
+// Call it after a read, before sending the response.
 func (s *State) CheckFresh(by Identity) error {
 	if by.Revision != 0 && by.Revision != s.revision {
 		return ErrOldRevision
@@ -112,7 +113,7 @@ func (s *State) CheckFresh(by Identity) error {
 	return nil
 }
 
-// CheckPut checks a put. With a lease, the caller must be able to write every key of the
+// CheckPut authorizes a put. If the put uses a lease, the caller must be allowed to write every key of that
 // lease, as for revoking it.
 func (s *State) CheckPut(by Identity, r *pb.PutRequest, keys LeaseKeys) error {
 	if err := s.CheckWrite(by, r.Key, nil); err != nil {
@@ -127,8 +128,7 @@ func (s *State) CheckPut(by Identity, r *pb.PutRequest, keys LeaseKeys) error {
 	return nil
 }
 
-// CheckDelete checks a delete. If it returns the deleted pairs, the caller must be able to
-// read them too.
+// CheckDelete authorizes a delete. If it returns the previous values, the caller also needs read permission.
 func (s *State) CheckDelete(by Identity, r *pb.DeleteRangeRequest) error {
 	if err := s.CheckWrite(by, r.Key, r.RangeEnd); err != nil {
 		return err
@@ -139,13 +139,12 @@ func (s *State) CheckDelete(by Identity, r *pb.DeleteRangeRequest) error {
 	return nil
 }
 
-// CheckLeaseWrite checks whether a caller may revoke or renew a lease. For that it must be
-// able to write every key of the lease.
+// CheckLeaseWrite authorizes revoking or renewing a lease, which requires write permission for all its keys.
 func (s *State) CheckLeaseWrite(by Identity, id int64, keys LeaseKeys) error {
 	return s.checkLease(by, id, keys, authpb.Permission_WRITE)
 }
 
-// CheckLeaseRead checks whether a caller may list the keys of a lease.
+// CheckLeaseRead authorizes listing the keys of a lease, which requires read permission for all of them.
 func (s *State) CheckLeaseRead(by Identity, id int64, keys LeaseKeys) error {
 	return s.checkLease(by, id, keys, authpb.Permission_READ)
 }
@@ -162,8 +161,7 @@ func (s *State) checkLease(by Identity, id int64, keys LeaseKeys, need authpb.Pe
 	return nil
 }
 
-// CheckTxn checks every compare and the requests of both branches, also in nested
-// transactions.
+// CheckTxn authorizes all compares and the operations of both branches, including nested transactions.
 func (s *State) CheckTxn(by Identity, t *pb.TxnRequest, keys LeaseKeys) error {
 	if !s.enabled {
 		return nil
@@ -184,10 +182,10 @@ func (s *State) CheckTxn(by Identity, t *pb.TxnRequest, keys LeaseKeys) error {
 	return nil
 }
 
-// onlyOnce returns the keys of each lease once. The puts of a transaction all need the same right to
-// them, and a lease may have very many.
+// oncePerLease wraps keys so that it returns each lease's keys only on the first call. All puts of a
+// transaction need the same permission for them, and a lease may have very many.
 func onlyOnce(keys LeaseKeys) LeaseKeys {
-	var seen map[int64]bool // few transactions have a lease
+	var seen map[int64]bool // allocated lazily, because few transactions use a lease
 	return func(id int64) [][]byte {
 		if seen[id] {
 			return nil

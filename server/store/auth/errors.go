@@ -2,7 +2,7 @@ package auth
 
 import "errors"
 
-// Errors of this package, with the same texts as in etcd.
+// These errors have the same texts as in etcd.
 var (
 	ErrRootUserNotExist     = errors.New("auth: root user does not exist")
 	ErrRootRoleNotExist     = errors.New("auth: root user does not have root role")
@@ -19,10 +19,10 @@ var (
 	ErrRoleNotGranted       = errors.New("auth: role is not granted to the user")
 	ErrPermissionNotGranted = errors.New("auth: permission is not granted to the role")
 	ErrNotEnabled           = errors.New("auth: authentication is not enabled")
-	// ErrOldRevision says that users or roles have changed since the caller was identified.
+	// ErrOldRevision means that users or roles have changed since the caller was authenticated.
 	ErrOldRevision  = errors.New("auth: revision in header is old")
 	ErrInvalidToken = errors.New("auth: invalid auth token")
-	// ErrInvalidMgmt says that a change is invalid or would lock out root.
+	// ErrInvalidMgmt means that a change is invalid or would lock out the root user.
 	ErrInvalidMgmt = errors.New("auth: invalid auth management")
 
 	ErrInvalidOptions = errors.New("auth: invalid auth options")
@@ -32,7 +32,7 @@ var (
 	ErrVerifyOnly     = errors.New("auth: token signing attempted with verify-only key")
 )
 
-// results are the errors with which a change can be refused, on every member alike.
+// commandErrors are the errors with which every member deterministically rejects a command.
 var results = []error{
 	ErrRootUserNotExist, ErrRootRoleNotExist, ErrUserAlreadyExist, ErrUserEmpty, ErrUserNotFound,
 	ErrRoleAlreadyExist, ErrRoleNotFound, ErrRoleEmpty, ErrPermissionNotGiven, ErrAuthFailed,
@@ -40,8 +40,8 @@ var results = []error{
 	ErrNotEnabled, ErrOldRevision, ErrInvalidMgmt,
 }
 
-// IsResult tells whether err refuses a request, on every member alike. Any other error is
-// a failure of this member.
+// IsCommandError reports whether err is a deterministic rejection of a command. Any other error is a local
+// failure of this member.
 func IsResult(err error) bool {
 	for _, r := range results {
 		if errors.Is(err, r) {

@@ -13,17 +13,17 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 )
 
-// JWT signs and verifies tokens. They contain the user and the revision of users and
-// roles, so that no member has to store them.
+// JWT signs and verifies JSON Web Tokens. A token contains the user name and the auth revision, so members do
+// not have to store it.
 type JWT struct {
 	method jwt.SigningMethod
-	// sign is nil if only the public key is known.
+	// signingKey is nil if only the public key is configured.
 	sign, verify any
 	ttl          time.Duration
 }
 
-// newJWT reads the options sign-method, priv-key, pub-key and ttl. The keys are names of
-// files. Other options are ignored, as in etcd.
+// newJWT parses the options sign-method, priv-key, pub-key and ttl. The key options are file paths. Unknown
+// options are ignored, as in etcd.
 func newJWT(options map[string]string) (*JWT, error) {
 	j := &JWT{ttl: DefaultTokenTTL, method: jwt.GetSigningMethod(options["sign-method"])}
 	if v := options["ttl"]; v != "" {
@@ -45,7 +45,7 @@ func newJWT(options map[string]string) (*JWT, error) {
 		return nil, fmt.Errorf("%w: %w: %q", ErrInvalidOptions, ErrInvalidMethod, options["sign-method"])
 	}
 	if err := j.setKeys(private, public); err != nil {
-		return nil, fmt.Errorf("keys for %s: %w", j.method.Alg(), err)
+		return nil, fmt.Errorf("load the keys for %s: %w", j.method.Alg(), err)
 	}
 	return j, nil
 }
@@ -108,7 +108,7 @@ type publicKey interface {
 	Equal(crypto.PublicKey) bool
 }
 
-// setPair sets a private key, a public key or both. They must belong together.
+// setKeyPair sets the private key, the public key or both. If both are given, they must match.
 func setPair[K crypto.Signer, P publicKey](j *JWT, private, public []byte,
 	parsePrivate func([]byte) (K, error), parsePublic func([]byte) (P, error)) error {
 	if len(private) > 0 {
@@ -134,8 +134,8 @@ func setPair[K crypto.Signer, P publicKey](j *JWT, private, public []byte,
 	return nil
 }
 
-// Sign makes the token of a user of a keyspace at a revision. All keyspaces share the key, so
-// the token names its keyspace, unless that is the default one, 0.
+// Sign returns a token for a user of a keyspace at an auth revision. All keyspaces share the signing key, so
+// the token carries a keyspace claim, except for the default keyspace, 0.
 func (j *JWT) Sign(user string, revision uint64, keyspace uint32, now time.Time) (string, error) {
 	if j.sign == nil {
 		return "", ErrVerifyOnly
@@ -152,13 +152,13 @@ func (j *JWT) Sign(user string, revision uint64, keyspace uint32, now time.Time)
 	return signed, nil
 }
 
-// Identify returns the caller of a token that was made for this keyspace. Every error is
-// ErrInvalidToken.
+// Identify verifies that a token was issued for the keyspace and returns its identity. It returns
+// ErrInvalidToken for any failure.
 func (j *JWT) Identify(token string, keyspace uint32, now time.Time) (Identity, error) {
 	parser := jwt.NewParser(jwt.WithTimeFunc(func() time.Time { return now }))
 	parsed, err := parser.Parse(token, func(t *jwt.Token) (any, error) {
 		if t.Method.Alg() != j.method.Alg() {
-			return nil, errors.New("another signing method")
+			return nil, errors.New("unexpected signing method")
 		}
 		return j.verify, nil
 	})

@@ -7,8 +7,7 @@ import (
 	"golang.org/x/crypto/bcrypt"
 )
 
-// Cost returns wanted if it is a valid bcrypt cost, and bcrypt's default otherwise, as
-// etcd does.
+// BcryptCost returns requested if it is a valid bcrypt cost, and bcrypt's default otherwise, as etcd does.
 func Cost(wanted int) int {
 	if wanted < bcrypt.MinCost || wanted > bcrypt.MaxCost {
 		return bcrypt.DefaultCost
@@ -16,8 +15,8 @@ func Cost(wanted int) int {
 	return wanted
 }
 
-// HashPassword returns the bcrypt hash of a password in base64, as requests contain it. It
-// is slow on purpose.
+// HashPassword returns the base64-encoded bcrypt hash of a password, the form used in requests. It is
+// deliberately slow.
 func HashPassword(password string, cost int) (string, error) {
 	hash, err := bcrypt.GenerateFromPassword([]byte(password), cost)
 	if err != nil {
@@ -26,21 +25,21 @@ func HashPassword(password string, cost int) (string, error) {
 	return base64.StdEncoding.EncodeToString(hash), nil
 }
 
-// maxForeignCost is the highest bcrypt cost of a hash that a client has computed. Checking a
-// password then takes a core for about a second, and twice as long with each further step.
+// maxClientHashCost is the highest bcrypt cost accepted for a client-supplied hash. Verifying a password at
+// this cost takes about a second of CPU, and each increment doubles that.
 const maxForeignCost = 14
 
-// CheckHash refuses a user's password hash that is too costly, unless this member computes such
-// hashes itself.
+// CheckHash rejects a password hash whose bcrypt cost exceeds both maxClientHashCost and this member's
+// configured cost.
 func CheckHash(user string, hash []byte, ownCost int) error {
 	most := max(ownCost, maxForeignCost)
-	if cost, err := bcrypt.Cost(hash); err == nil && cost > most { // else no password matches it
-		return fmt.Errorf("the password hash of user %q has the bcrypt cost %d: up to %d is allowed", user, cost, most)
+	if cost, err := bcrypt.Cost(hash); err == nil && cost > most { // an unparsable hash is harmless: no password matches it
+		return fmt.Errorf("the password hash of user %q has bcrypt cost %d; the maximum is %d", user, cost, most)
 	}
 	return nil
 }
 
-// CheckPassword checks the password of a user. It is slow on purpose.
+// CheckPassword verifies a user's password. It is deliberately slow.
 func (s *State) CheckPassword(user, password string) error {
 	if !s.enabled {
 		return ErrNotEnabled
@@ -58,8 +57,8 @@ func (s *State) CheckPassword(user, password string) error {
 	return nil
 }
 
-// CheckAuthenticated checks whether a user may get a token after CheckPassword succeeded
-// on an earlier state.
+// CheckAuthenticated verifies that a user may still be issued a token, after CheckPassword succeeded on an
+// earlier State.
 func (s *State) CheckAuthenticated(user string) error {
 	if !s.enabled {
 		return ErrNotEnabled

@@ -9,14 +9,14 @@ import (
 	"go.etcd.io/etcd/api/v3/authpb"
 )
 
-// span is the range of keys from <= key < to. If it is open, it has no end.
+// span is the key range from <= key < to. If unbounded is set, to is ignored.
 type span struct {
 	from, to string
 	open     bool
 }
 
-// spanOf converts a range as in etcd's API. An empty end means a single key, and an end of a
-// single zero byte means an open range.
+// newSpan converts a range in etcd's API convention: an empty end means a single key, and a single zero byte
+// means unbounded.
 func spanOf(key, end []byte) span {
 	switch {
 	case len(end) == 0:
@@ -29,7 +29,7 @@ func spanOf(key, end []byte) span {
 
 func isOpen(end []byte) bool { return len(end) == 1 && end[0] == 0 }
 
-// validRange tells whether a permission may be given for a range.
+// validRange reports whether a permission may be granted for the range.
 func validRange(key, end []byte) bool {
 	switch {
 	case len(key) == 0:
@@ -40,11 +40,11 @@ func validRange(key, end []byte) bool {
 	return bytes.Compare(key, end) < 0
 }
 
-// endsBefore tells whether s ends before o does.
+// endsBefore reports whether s ends before o.
 func (s span) endsBefore(o span) bool { return !s.open && (o.open || s.to < o.to) }
 
-// spans are sorted and do not touch each other. So if they cover a span, a single one of them
-// covers it.
+// spans is a sorted list of spans that neither overlap nor touch. A range is therefore covered only if a
+// single element covers it.
 type spans []span
 
 // merge sorts a list and joins spans that overlap or touch.
@@ -67,8 +67,8 @@ func merge(list []span) spans {
 	return out
 }
 
-// cover tells whether every key of a span is covered. If the span has no keys, because its
-// end is not after its start, only the start has to be covered, as in etcd.
+// cover reports whether every key of s is in the list. If s is empty because its end is not after its start,
+// only the start has to be covered, as in etcd.
 func (list spans) cover(s span) bool {
 	i := sort.Search(len(list), func(i int) bool { return list[i].from > s.from }) - 1
 	if i < 0 || (!list[i].open && list[i].to <= s.from) {
@@ -89,10 +89,10 @@ func (list spans) gaps(yield func(from, to []byte) bool) {
 	yield([]byte(from), nil)
 }
 
-// permissions are the ranges that a user may read and write.
+// permissions holds the merged ranges that a user may read and write.
 type permissions struct {
 	read, write spans
-	// granted is the number of ranges from which these were merged.
+	// grantedRanges is the number of ranges before merging.
 	granted int
 }
 
@@ -103,7 +103,7 @@ func (p *permissions) of(need authpb.Permission_Type) spans {
 	return p.write
 }
 
-// ranges are the ranges that a role may read and write, as they were granted.
+// roleRanges holds the unmerged ranges that a role may read and write.
 type ranges struct{ read, write []span }
 
 func rangesOf(role *authpb.Role) *ranges {
@@ -120,7 +120,7 @@ func rangesOf(role *authpb.Role) *ranges {
 	return &r
 }
 
-// permissionsOf merges the ranges of all roles of a user. A role that does not exist gives none.
+// userPermissions merges the ranges of all of a user's roles. Roles that do not exist are ignored.
 func permissionsOf(u *authpb.User, roles map[string]*ranges) *permissions {
 	var read, write []span
 	for _, name := range u.Roles {

@@ -24,8 +24,8 @@ func (s *State) AddRole(b *engine.Batch, r *pb.AuthRoleAddRequest) (*State, erro
 	return e.commit(), nil
 }
 
-// DeleteRole removes a role, also from its users. The root role can only be removed while
-// authentication is off.
+// DeleteRole deletes a role and revokes it from its users. The root role cannot be deleted while
+// authentication is enabled.
 func (s *State) DeleteRole(b *engine.Batch, r *pb.AuthRoleDeleteRequest) (*State, error) {
 	if s.enabled && r.Role == rootRole {
 		return nil, ErrInvalidMgmt
@@ -38,21 +38,21 @@ func (s *State) DeleteRole(b *engine.Batch, r *pb.AuthRoleDeleteRequest) (*State
 	return e.commit(), nil
 }
 
-// GrantPermission gives a role a permission for a range. If it already has one for that
-// range, the type is replaced.
+// GrantPermission grants a role a permission for a range. If the role already has one for that range, its
+// type is replaced.
 func (s *State) GrantPermission(b *engine.Batch, r *pb.AuthRoleGrantPermissionRequest) (*State, error) {
 	return s.grant(b, r, func(perms []*authpb.Permission) []*authpb.Permission { return perms })
 }
 
-// ReplacePermission is GrantPermission, but also removes every other permission that the
-// role has for exactly the same range.
+// ReplacePermission is like GrantPermission, but also removes all other permissions that the role has for
+// exactly the same range.
 func (s *State) ReplacePermission(b *engine.Batch, r *pb.AuthRoleGrantPermissionRequest) (*State, error) {
 	return s.grant(b, r, func(perms []*authpb.Permission) []*authpb.Permission {
 		return withoutRange(perms, r.Perm.Key, r.Perm.RangeEnd)
 	})
 }
 
-// grant adds a permission to the ones that keep returns.
+// grant adds a permission to those of the role's existing permissions that keep returns.
 func (s *State) grant(b *engine.Batch, r *pb.AuthRoleGrantPermissionRequest, keep func([]*authpb.Permission) []*authpb.Permission) (*State, error) {
 	if r.Perm == nil {
 		return nil, ErrPermissionNotGiven
@@ -69,9 +69,9 @@ func (s *State) grant(b *engine.Batch, r *pb.AuthRoleGrantPermissionRequest, kee
 	return e.commit(), nil
 }
 
-// withPermission adds or replaces a permission as etcd does, since clients see the order:
-// it sorts by key only, and not stably. Also like etcd, it replaces only the first
-// permission of a key; see HidesPermission.
+// withPermission adds or replaces a permission exactly as etcd does, because clients see the order: it sorts
+// by key only, and not stably. Like etcd, it replaces only the first permission with the same key; see
+// GrantLeavesDuplicate.
 func withPermission(perms []*authpb.Permission, p *authpb.Permission) []*authpb.Permission {
 	given := &authpb.Permission{PermType: p.PermType, Key: p.Key, RangeEnd: p.RangeEnd}
 	out := slices.Clone(perms)
@@ -88,10 +88,10 @@ func firstOfKey(perms []*authpb.Permission, key []byte) int {
 	return sort.Search(len(perms), func(i int) bool { return bytes.Compare(perms[i].Key, key) >= 0 })
 }
 
-// HidesPermission tells whether a role has a permission for exactly this range that
-// GrantPermission would not replace: the role would keep rights that the new permission
-// takes away. ReplacePermission replaces it. Members of the first release do not know that
-// command, so while a cluster may have some, the old permission is revoked before the grant.
+// GrantLeavesDuplicate reports whether a role has a permission for exactly this range that GrantPermission
+// would fail to replace, so that the role would keep access that the new permission is meant to remove.
+// ReplacePermission does replace it, but the first release lacks that command. While a cluster may have such
+// members, the caller revokes the old permission before granting the new one.
 func (s *State) HidesPermission(role string, p *authpb.Permission) bool {
 	r, ok := s.roles[role]
 	if !ok || p == nil {

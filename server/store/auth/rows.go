@@ -12,19 +12,18 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// Rows in engine.Meta. A key is the keyspace's prefix (4 bytes, BE), "auth/" and:
+// The auth state is stored in engine.Meta. Each key is the keyspace prefix (4 bytes, BE), "auth/" and one of:
 //
 //	"status"          enabled (1 B: 0 or 1) | revision (8 B, BE)
 //	"user/" | name    flags (1 B) | password hash (bytes) | roles
 //	"role/" | name    permissions
 //
-// Each value begins with its format version, one byte: 1. Bit 0 of a user's
-// flags says that the user has no password; the other bits are 0. Bytes are a
-// uvarint length and that many bytes; roles and permissions are a uvarint count
-// and that many items:
+// Each value starts with a one-byte format version, 1. Bit 0 of a user's flags is set if the user has no
+// password; the other bits are 0. A bytes field has a uvarint length prefix. Roles and permissions are a
+// uvarint count followed by that many items:
 //
 //	role          name (bytes)
-//	permission    type (uvarint, authpb's) | key (bytes) | range end (bytes)
+//	permission    type (uvarint, authpb.Permission_Type) | key (bytes) | range end (bytes)
 const (
 	rowVersion = 1
 
@@ -71,7 +70,7 @@ func putRole(b *engine.Batch, prefix engine.Prefix, r *authpb.Role) {
 	b.Put(engine.Meta, rowKey(prefix, rowRole, string(r.Name)), v)
 }
 
-// Import stages users and roles of another store. The keyspace must have none yet.
+// Import stages users and roles copied from another store. The keyspace must not have any yet.
 func Import(b *engine.Batch, prefix engine.Prefix, enabled bool, revision uint64, users []*authpb.User, roles []*authpb.Role) {
 	putStatus(b, prefix, enabled, max(revision, firstRevision))
 	for _, u := range users {
@@ -82,8 +81,7 @@ func Import(b *engine.Batch, prefix engine.Prefix, enabled bool, revision uint64
 	}
 }
 
-// Open reads the users and roles of a keyspace. If a row does not decode, the error wraps
-// engine.ErrCorrupt.
+// Open loads the users and roles of a keyspace. The error wraps engine.ErrCorrupt if a row cannot be decoded.
 func Open(r engine.Reader, prefix engine.Prefix) (*State, error) {
 	s := newState(prefix)
 	from := rowKey(prefix, "", "")
@@ -106,11 +104,11 @@ func Open(r engine.Reader, prefix engine.Prefix) (*State, error) {
 	return s, nil
 }
 
-// row adds a stored row to the state. It may keep the value.
+// decodeRow adds a stored row to the state. It may retain value.
 func (s *State) row(key, value []byte) error {
 	d := decoder{b: value}
 	if v := d.byte(); v != rowVersion {
-		d.fail(fmt.Errorf("format version %d, only %d is known", v, rowVersion))
+		d.fail(fmt.Errorf("unsupported format version %d, expected %d", v, rowVersion))
 	}
 	name := string(key)
 	switch {
@@ -124,7 +122,7 @@ func (s *State) row(key, value []byte) error {
 		name = name[len(rowRole):]
 		s.roles[name] = d.role(name)
 	default:
-		return errors.New("unknown name")
+		return errors.New("unknown row name")
 	}
 	return d.end()
 }
@@ -133,14 +131,14 @@ func appendBytes(b, v []byte) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(v))), v...)
 }
 
-// decoder reads one field after the other. After the first failure all reads return zero
-// values, and end returns the error.
+// decoder reads fields sequentially. After the first error, all reads return zero values and end returns that
+// error.
 type decoder struct {
 	b   []byte
 	err error
 }
 
-var errShort = errors.New("it ends too early")
+var errShort = errors.New("unexpected end of row")
 
 func (d *decoder) fail(err error) {
 	if d.err == nil {
@@ -225,7 +223,7 @@ func (d *decoder) role(name string) *authpb.Role {
 
 func (d *decoder) end() error {
 	if d.err == nil && len(d.b) > 0 {
-		d.fail(fmt.Errorf("%d bytes too many", len(d.b)))
+		d.fail(fmt.Errorf("%d unexpected trailing bytes", len(d.b)))
 	}
 	return d.err
 }

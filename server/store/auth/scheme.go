@@ -5,16 +5,16 @@ import (
 	"strings"
 )
 
-// Scheme is the kind of tokens that --auth-token selects. The zero value is simple tokens.
+// Scheme is the token type selected by --auth-token. The zero value means simple tokens.
 type Scheme struct {
 	// JWT is set if tokens are JSON Web Tokens.
 	JWT *JWT
-	// None is set if there are no tokens, so that nobody can authenticate with a password.
+	// None is set if tokens are disabled, so that password authentication is impossible.
 	None bool
 }
 
-// ParseScheme parses the value of --auth-token: "simple", "jwt" with options after commas,
-// or an empty string. Errors wrap the errors of this package.
+// ParseScheme parses the value of --auth-token: "simple", "jwt" followed by comma-separated options, or an
+// empty string.
 func ParseScheme(value string) (Scheme, error) {
 	kind, rest, more := strings.Cut(value, ",")
 	options := map[string]string{}
@@ -23,10 +23,10 @@ func ParseScheme(value string) (Scheme, error) {
 		pair, rest, more = strings.Cut(rest, ",")
 		parts := strings.Split(pair, "=")
 		if len(parts) != 2 {
-			return Scheme{}, fmt.Errorf("%w: %q is not name=value", ErrInvalidOptions, pair)
+			return Scheme{}, fmt.Errorf("%w: option %q must have the form name=value", ErrInvalidOptions, pair)
 		}
 		if _, twice := options[parts[0]]; twice {
-			return Scheme{}, fmt.Errorf("%w: %s is given twice", ErrInvalidOptions, parts[0])
+			return Scheme{}, fmt.Errorf("%w: duplicate option %s", ErrInvalidOptions, parts[0])
 		}
 		options[parts[0]] = parts[1]
 	}

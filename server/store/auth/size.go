@@ -5,15 +5,15 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Sizer computes State.SizeBytes for users and roles that are not stored yet. It does not make the ranges
-// of each user, which may take thousands of times more memory than the users and roles themselves.
+// Sizer computes State.SizeBytes for users and roles that are not stored yet. It does not build each user's
+// merged ranges, which can take thousands of times more memory than the users and roles themselves.
 type Sizer struct {
-	// ranges is the number of ranges of each role.
+	// ranges holds the number of ranges of each role.
 	ranges map[string]int
 	bytes  int
 }
 
-// AddRole adds a role. All roles come before the users.
+// AddRole adds a role. All roles must be added before any user.
 func (s *Sizer) AddRole(r *authpb.Role) {
 	if s.ranges == nil {
 		s.ranges = map[string]int{}
@@ -31,5 +31,5 @@ func (s *Sizer) AddUser(u *authpb.User) {
 	s.bytes += proto.Size(u)
 }
 
-// Bytes is the size of everything that was added.
+// Bytes returns the size of all added users and roles.
 func (s *Sizer) Bytes() int { return s.bytes }

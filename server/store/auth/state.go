@@ -9,7 +9,7 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// spanBytes is the memory of a span. Its keys belong to the role.
+// spanBytes is the memory used by a span, excluding its keys, which belong to the role.
 const spanBytes = 40
 
 const (
@@ -19,16 +19,16 @@ const (
 	firstRevision = 1
 )
 
-// State has the users and roles of one keyspace at one revision. It is immutable, and so
-// are the messages in it: a change replaces them.
+// State holds the users and roles of one keyspace at one auth revision. It is immutable, as are the protobuf
+// messages in it; a change replaces them.
 type State struct {
 	prefix   engine.Prefix
 	enabled  bool
 	revision uint64
 	users    map[string]*authpb.User // Roles sorted
 	roles    map[string]*authpb.Role // KeyPermission sorted by key
-	// ranges has the permissions of each role as spans, and allowed for each user the merged ones of its
-	// roles. All of them share the keys.
+	// ranges holds the spans of each role, and allowed the merged spans of each user's roles. They share the
+	// memory of their keys.
 	ranges  map[string]*ranges
 	allowed map[string]*permissions
 }
@@ -40,21 +40,21 @@ func newState(prefix engine.Prefix) *State {
 	}
 }
 
-// Enabled tells whether authentication is on.
+// Enabled reports whether authentication is enabled.
 func (s *State) Enabled() bool { return s.enabled }
 
-// Revision rises with every change of users and roles, and when authentication
-// is disabled.
+// Revision returns the auth revision, which increases with every change to users or roles and when
+// authentication is disabled.
 func (s *State) Revision() uint64 { return s.revision }
 
-// Users returns all users, sorted by name. They must not be changed.
+// Users returns all users, sorted by name. The caller must not modify them.
 func (s *State) Users() []*authpb.User { return sorted(s.users) }
 
-// Roles returns all roles, sorted by name. They must not be changed.
+// Roles returns all roles, sorted by name. The caller must not modify them.
 func (s *State) Roles() []*authpb.Role { return sorted(s.roles) }
 
-// SizeBytes is about how much memory a change of users and roles takes, with the ranges that each user
-// gets from each of its roles.
+// SizeBytes estimates the memory of the users and roles, including the ranges that each user inherits from
+// each role.
 func (s *State) SizeBytes() (n int) {
 	for _, p := range s.allowed {
 		n += spanBytes * p.granted
@@ -100,7 +100,8 @@ func (s *State) UserRoles(name string) ([]string, error) {
 	return slices.Clone(u.Roles), nil
 }
 
-// RolePermissions returns the permissions of a role. The root role has one for all keys.
+// RolePermissions returns the permissions of a role. For the root role, it returns read-write access to all
+// keys.
 func (s *State) RolePermissions(name string) ([]*authpb.Permission, error) {
 	r, ok := s.roles[name]
 	switch {
@@ -112,7 +113,7 @@ func (s *State) RolePermissions(name string) ([]*authpb.Permission, error) {
 	return slices.Clone(r.KeyPermission), nil
 }
 
-// HasRole tells whether a user exists and has a role.
+// HasRole reports whether the user exists and has the role.
 func (s *State) HasRole(user, role string) bool {
 	u, ok := s.users[user]
 	return ok && hasRole(u, role)

@@ -9,17 +9,15 @@ import (
 	"time"
 )
 
-// DefaultTokenTTL is how long a simple token stays valid without use. A JWT is valid for this
-// time in all. Both are as in etcd.
+// DefaultTokenTTL is the idle timeout of a simple token and the total lifetime of a JWT, as in etcd.
 const DefaultTokenTTL = 300 * time.Second
 
-// sweepInterval is the time between two searches for expired tokens.
+// sweepInterval is the minimum time between two scans for expired tokens.
 const sweepInterval = time.Second
 
-// Tokens holds the simple tokens that this member has applied. They are not part of the
-// replicated state. A member that was restarted, or that got a snapshot instead of log
-// entries, does not know earlier tokens; their users have to authenticate again. All
-// methods may run concurrently.
+// Tokens holds the simple tokens whose commands this member has applied. They are not part of the persisted
+// state, so a member that restarted or received a Raft snapshot does not know earlier tokens, and their users
+// must authenticate again. Tokens is safe for concurrent use.
 type Tokens struct {
 	ttl time.Duration
 	now func() time.Time
@@ -27,12 +25,12 @@ type Tokens struct {
 	mu     sync.Mutex
 	tokens map[string]*simpleToken
 	swept  time.Time
-	// cleared: Clear was called, so that older tokens must not come back.
+	// cleared is set once Clear was called, so that Inherit does not bring back invalidated tokens.
 	cleared bool
 }
 
 type simpleToken struct {
-	// account is the user as it was at the login. The token ends with the password.
+	// account is the user at the time of login. Changing the password invalidates the token.
 	account  Account
 	deadline time.Time
 }
@@ -45,10 +43,10 @@ func NewTokens(ttl time.Duration, now func() time.Time) *Tokens {
 	return &Tokens{ttl: ttl, now: now, tokens: map[string]*simpleToken{}, swept: now()}
 }
 
-// Another returns an empty set with the same time to live.
+// NewSibling returns an empty set with the same TTL and clock.
 func (t *Tokens) Another() *Tokens { return NewTokens(t.ttl, t.now) }
 
-// TakeOver adds the tokens of another set, which are older than any change of this one.
+// Inherit adds the tokens of another set, which must predate every change to this one.
 func (t *Tokens) TakeOver(from *Tokens) {
 	from.mu.Lock()
 	all := make(map[string]simpleToken, len(from.tokens))
@@ -68,14 +66,15 @@ func (t *Tokens) TakeOver(from *Tokens) {
 	}
 }
 
-// NewPrefix returns a random prefix, the secret part of a simple token.
+// NewTokenSecret returns the random, secret prefix for a simple token.
 func NewPrefix() string { return rand.Text() }
 
-// SimpleToken returns the token for a prefix whose request was applied at index.
+// SimpleToken returns the token for a secret prefix whose authenticate command was applied at the given Raft
+// index.
 func SimpleToken(prefix string, index uint64) string { return fmt.Sprintf("%s.%d", prefix, index) }
 
-// TokenIndex returns the index at which a simple token was applied. A member that has not
-// applied that entry yet cannot know the token. ok is false if token is no simple token.
+// TokenIndex returns the Raft index at which a simple token was issued. A member cannot know the token until
+// it has applied that entry. ok is false if token is not a simple token.
 func TokenIndex(token string) (index uint64, ok bool) {
 	prefix, rest, found := strings.Cut(token, ".")
 	index, err := strconv.ParseUint(rest, 10, 64)
@@ -99,8 +98,8 @@ func (t *Tokens) Assign(token string, user Account) {
 	}
 }
 
-// Lookup returns the user of a token, and restarts the token's time to live. A token is of no use
-// if its user was deleted or has another password since the login.
+// Lookup returns the user of a token and resets the token's TTL. A token is invalid if its user was deleted
+// or has changed the password since login.
 func (t *Tokens) Lookup(token string, users *State) (user string, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -120,7 +119,7 @@ func (t *Tokens) Lookup(token string, users *State) (user string, ok bool) {
 	return s.account.name(), true
 }
 
-// Forget drops the tokens of a user.
+// InvalidateUser removes all tokens of a user.
 func (t *Tokens) Forget(user string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -131,7 +130,7 @@ func (t *Tokens) Forget(user string) {
 	}
 }
 
-// Clear drops all tokens.
+// Clear removes all tokens.
 func (t *Tokens) Clear() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

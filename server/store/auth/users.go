@@ -10,8 +10,7 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// AddUser adds a user. The request holds the hash of the password, see
-// HashPassword.
+// AddUser adds a user. The request must contain the password hash; see HashPassword.
 func (s *State) AddUser(b *engine.Batch, r *pb.AuthUserAddRequest) (*State, error) {
 	if r.Name == "" {
 		return nil, ErrUserEmpty
@@ -28,8 +27,7 @@ func (s *State) AddUser(b *engine.Batch, r *pb.AuthUserAddRequest) (*State, erro
 	return e.commit(), nil
 }
 
-// setPassword sets the password hash of a user, unless the user has the option to have no
-// password.
+// setPassword sets a user's password hash, unless the user has the NoPassword option.
 func setPassword(u *authpb.User, hash string) error {
 	u.Password = nil
 	if u.Options.GetNoPassword() {
@@ -43,7 +41,7 @@ func setPassword(u *authpb.User, hash string) error {
 	return nil
 }
 
-// DeleteUser removes a user. Root can only be removed while authentication is off.
+// DeleteUser deletes a user. The root user cannot be deleted while authentication is enabled.
 func (s *State) DeleteUser(b *engine.Batch, r *pb.AuthUserDeleteRequest) (*State, error) {
 	if s.enabled && r.Name == rootUser {
 		return nil, ErrInvalidMgmt
@@ -71,8 +69,8 @@ func (s *State) ChangePassword(b *engine.Batch, r *pb.AuthUserChangePasswordRequ
 	return e.commit(), nil
 }
 
-// GrantRole gives a user a role. The root role need not exist. If the user already has the
-// role, the revision stays.
+// GrantRole grants a role to a user. The root role can be granted even if it does not exist. If the user
+// already has the role, the auth revision does not change.
 func (s *State) GrantRole(b *engine.Batch, r *pb.AuthUserGrantRoleRequest) (*State, error) {
 	u, ok := s.users[r.User]
 	if !ok {
@@ -90,8 +88,8 @@ func (s *State) GrantRole(b *engine.Batch, r *pb.AuthUserGrantRoleRequest) (*Sta
 	return e.commit(), nil
 }
 
-// RevokeRole takes a role from a user. Root cannot lose the root role while authentication
-// is on.
+// RevokeRole revokes a role from a user. The root user cannot lose the root role while authentication is
+// enabled.
 func (s *State) RevokeRole(b *engine.Batch, r *pb.AuthUserRevokeRoleRequest) (*State, error) {
 	if s.enabled && r.Name == rootUser && r.Role == rootRole {
 		return nil, ErrInvalidMgmt
