@@ -16,7 +16,7 @@ const (
 	readWrite = authpb.Permission_READWRITE
 )
 
-// open is the end of a range that has none.
+// open is the end of an unbounded range.
 const open = "\x00"
 
 func perm(t authpb.Permission_Type, key, end string) *authpb.Permission {

@@ -17,7 +17,7 @@ import (
 
 const testPrefix engine.Prefix = 9
 
-// book applies changes to a state and its rows to an engine.
+// testStore applies changes to a State and their rows to an engine.
 type book struct {
 	*State
 	t *testing.T
@@ -169,7 +169,7 @@ func TestRevisions(t *testing.T) {
 	}
 }
 
-// HidesPermission finds a permission that a grant would not replace.
+// GrantLeavesDuplicate detects a permission that a grant would not replace.
 func TestHiddenPermissions(t *testing.T) {
 	k := enabled(t)
 	k.must(addRole("many"))
@@ -293,7 +293,7 @@ func TestRequestsAreCheckedWhole(t *testing.T) {
 	}
 }
 
-// A lease may have very many keys. A transaction looks at them once, whatever it puts with the lease.
+// A lease may have very many keys, so a transaction checks them once, however many puts use the lease.
 func TestLeasesAreCheckedOnce(t *testing.T) {
 	k := enabled(t)
 	me := Identity{User: "u", Revision: k.Revision()}
@@ -341,7 +341,7 @@ func TestPasswords(t *testing.T) {
 	}
 }
 
-// The bytes of the first formats: they must decode for ever.
+// Data in the first formats must remain decodable forever.
 func TestRowFormats(t *testing.T) {
 	b := engine.NewBatch()
 	Import(b, 1, true, 5,

@@ -52,8 +52,7 @@ func TestTokensLiveWhileUsed(t *testing.T) {
 	}
 }
 
-// Tokens that a keyspace brings from its old place don't bring back logins that have ended
-// since.
+// Tokens inherited from a moved keyspace do not revive logins that have since been invalidated.
 func TestTokensTakenOver(t *testing.T) {
 	k := enabled(t)
 	k.must(op((*State).AddUser, &pb.AuthUserAddRequest{Name: "w", HashedPassword: "b25l"}))
@@ -145,7 +144,7 @@ func TestJWT(t *testing.T) {
 			t.Errorf("%s: signed by a public key: %v", method, err)
 		}
 	}
-	// A public key must not pass for the secret of another method.
+	// A public key must not be accepted as the secret of another signing method.
 	secret := filepath.Join(t.TempDir(), "secret")
 	if err := os.WriteFile(secret, []byte("s3cret"), 0o600); err != nil {
 		t.Fatal(err)
@@ -189,7 +188,7 @@ func TestSchemes(t *testing.T) {
 	}
 }
 
-// TestTokenOfAKeyspace: members sign for all keyspaces with one key.
+// Members sign the tokens of all keyspaces with one key, so a token must be bound to its keyspace.
 func TestTokenOfAKeyspace(t *testing.T) {
 	secret := filepath.Join(t.TempDir(), "secret")
 	if err := os.WriteFile(secret, []byte("secret"), 0o600); err != nil {

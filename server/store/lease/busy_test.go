@@ -8,8 +8,8 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// The goroutine that looks for expired leases sends heartbeats, too. It does not wait for a call
-// that lists a million keys.
+// The goroutine that polls for expired leases also sends Raft heartbeats, so it must not wait for a call that
+// lists a million keys.
 func TestExpiryDoesNotWait(t *testing.T) {
 	r, now := None(1), time.Now()
 	r.Promote(now, 0)
@@ -17,7 +17,7 @@ func TestExpiryDoesNotWait(t *testing.T) {
 		t.Fatal(err)
 	}
 	later := now.Add(time.Hour)
-	r.Expired(now, 1) // the clock of the lease starts
+	r.Expired(now, 1) // starts the lease's timer
 	r.mu.Lock()
 	if _, any := r.NextExpiry(); any || len(expired(r, later, 1)) > 0 {
 		t.Error("there is an answer though the registry is in use")
@@ -28,8 +28,8 @@ func TestExpiryDoesNotWait(t *testing.T) {
 	}
 }
 
-// The goroutine that promotes a registry sends heartbeats, too. So the clocks of many leases start in
-// parts, with the same deadlines, while leases come, go and are renewed.
+// The goroutine that promotes a registry also sends Raft heartbeats, so timers start in batches. The
+// deadlines are the same, even while leases are granted, revoked and renewed.
 func TestManyClocksStartInParts(t *testing.T) {
 	const leases, ttl, extend = 10 * maxStarted, 100, 5 * time.Second
 	r, b, now := None(1), engine.NewBatch(), time.Now()
@@ -38,7 +38,7 @@ func TestManyClocksStartInParts(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for range 2 { // the second time, all clocks ran before
+	for range 2 { // the second time, all timers were running before
 		r.Promote(now, extend)
 		calls := 1
 		for before := r.queue.Len(); r.waiting > 0; calls++ {
@@ -71,8 +71,8 @@ func TestManyClocksStartInParts(t *testing.T) {
 	}
 }
 
-// A put with a lease waits for the registry on the goroutine that applies. It does not wait until
-// somebody has got all keys of a large lease.
+// A put with a lease takes the registry's lock on the apply goroutine. It must not wait until a reader has
+// listed all keys of a large lease.
 func TestAttachBesideAllKeys(t *testing.T) {
 	const keys = 200_000
 	r := None(1)
@@ -86,7 +86,7 @@ func TestAttachBesideAllKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// The scheduler decides how often a call gives way while this goroutine runs.
+	// The scheduler decides how often the reader yields the lock to this goroutine.
 	for range 100 {
 		if attachedBeside(t, r, func() {
 			if got := len(r.Keys(1)); got != keys {
@@ -99,7 +99,7 @@ func TestAttachBesideAllKeys(t *testing.T) {
 	t.Error("no key was attached while somebody got all keys")
 }
 
-// attachedBeside counts the keys that were attached while read held the registry.
+// attachedBeside counts the keys that were attached while read was running.
 func attachedBeside(t *testing.T, r *Registry, read func()) (attached int) {
 	done := make(chan struct{})
 	go func() {

@@ -56,8 +56,7 @@ func TestFollowerHasNoClocks(t *testing.T) {
 	check()
 }
 
-// Leases are listed in the order in which they expire, including renewed leases and leases
-// whose clock has not started.
+// Leases are listed in order of expiry, including renewed leases and leases whose timer has not started.
 func TestListByExpiry(t *testing.T) {
 	r := newRegistry(t, 50, 10, 90)
 	want := func(what string, ids ...lease.ID) {
@@ -73,7 +72,7 @@ func TestListByExpiry(t *testing.T) {
 	grant(t, r, 8, 30)
 	grant(t, r, 7, 30)
 	want("new ones", 9, 2, 8, 7, 1, 3)
-	r.Expired(at(0), 1) // starts both clocks at the same time
+	r.Expired(at(0), 1) // starts both timers at the same time
 	want("equal ones", 9, 2, 8, 7, 1, 3)
 	if _, err := r.Renew(2, at(45)); err == nil {
 		t.Error("lease 2 was renewed after its end")
@@ -96,7 +95,7 @@ func TestPromotionExtends(t *testing.T) {
 	wantExpired(t, r, 7, 2)
 	wantExpired(t, r, 11.999, 2)
 	wantExpired(t, r, 12, 1)
-	// A second promotion gives everything its whole time again.
+	// A second promotion gives every lease its full TTL again.
 	r.Demote()
 	r.Promote(at(20), 0)
 	wantExpired(t, r, 24.999)
@@ -187,7 +186,7 @@ func TestReportedLeaseStaysExpired(t *testing.T) {
 	if left, err := r.Remaining(1, at(8)); err != nil || left != 0 {
 		t.Errorf("%v are left, %v", left, err)
 	}
-	// A new primary knows nothing of that.
+	// A new primary does not know that the lease was reported.
 	r.Promote(at(8), 0)
 	if _, err := r.Renew(1, at(9)); err != nil {
 		t.Error(err)
@@ -358,7 +357,7 @@ func TestKeysCountForExpiry(t *testing.T) {
 			}
 		}
 	}
-	r.Expired(at(0), 1) // starts the clocks
+	r.Expired(at(0), 1) // starts the timers
 	for want := 5; want > 0; want -= 2 {
 		if ids, keys := r.Expired(at(11), 50); len(ids) != min(want, 2) || keys != 30*len(ids) {
 			t.Errorf("with %d left, leases %v with %d keys expire", want, ids, keys)

@@ -141,7 +141,7 @@ func TestOpenRefusesDamage(t *testing.T) {
 	}
 }
 
-// A row written by the first format must open for ever.
+// A row in the first format must remain readable forever.
 func TestRowFormat(t *testing.T) {
 	e := openEngine(t, t.TempDir())
 	defer e.Close()

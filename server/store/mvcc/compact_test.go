@@ -5,9 +5,8 @@ import (
 	"testing"
 )
 
-// A compaction removes all old revisions of a key from the index together. Removing
-// some at each step would copy the others each time. Meanwhile the key can be read,
-// written and deleted.
+// A compaction removes all old revisions of a key from the index at once, because removing some in each step
+// would copy the rest each time. The key can be read, written and deleted in the meantime.
 func TestLongHistoryIsCutOnce(t *testing.T) {
 	const revisions, step = 3000, 100
 	s := openStore(t, openEngine(t, t.TempDir()))

@@ -101,7 +101,7 @@ type readerCheck struct {
 	rnd   *rand.Rand
 }
 
-// ok makes one round of reads and tells whether all were right.
+// ok does one round of reads and reports whether all were correct.
 func (c *readerCheck) ok() bool {
 	before := c.s.Rev()
 	all := []byte{0}

@@ -17,7 +17,7 @@ import (
 	"metastore.io/metastore/server/store/mvcc/keyindex"
 )
 
-// twin is a store with the leases of its keys, as its caller would keep them.
+// twin is a store together with the lease attachments that its caller would track.
 type twin struct {
 	*Store
 	leases map[string]int64
@@ -40,8 +40,7 @@ func newTwin(t *testing.T, s *Store) *twin {
 	return w
 }
 
-// play does the same random things for the same seed, and returns all answers. It returns the number of
-// deletes that were left to steps, too.
+// play runs a random workload determined by the seed. It returns all results and the number of large deletes.
 func (s *twin) play(t *testing.T, seed uint64, keys, maxDeleted int) (_ string, deletions int) {
 	var answers strings.Builder
 	r := rand.New(rand.NewPCG(seed, 1))
@@ -52,7 +51,7 @@ func (s *twin) play(t *testing.T, seed uint64, keys, maxDeleted int) (_ string, 
 		answers.WriteString(showRange(from(key(), end(), o)))
 	}
 	var later []func()
-	// readStaged reads now, and expects the same pairs from the moment after the batch.
+	// readStaged reads the staged state, and expects the ReadPoint to return the same pairs after the batch.
 	readStaged := func(w *Writer) {
 		read(func(key, end []byte, o RangeOptions) (RangeResult, error) {
 			want, err := w.Range(key, end, o)
@@ -131,7 +130,7 @@ func (s *twin) revoke(w *Writer, lease int64) (deleted int) {
 	return w.DeleteLeased(lease, listed(keys), true)
 }
 
-// listed are the keys of a lease, in order.
+// listed is a LeaseKeys that returns its keys in order.
 type listed []string
 
 func (l listed) Len() int { return len(l) }
@@ -143,7 +142,7 @@ func (l listed) Sorted() (keys [][]byte) {
 	return keys
 }
 
-// searched are so many keys of a lease that the store must not ask for them.
+// searched is a LeaseKeys with so many keys that the store must scan the index instead of listing them.
 type searched int
 
 func (s searched) Len() int         { return int(s) }
@@ -159,7 +158,8 @@ func TestLeaseOfDeletedKeys(t *testing.T) {
 	})
 }
 
-// After a delete of all keys, their leases end one by one. A search for each would go through all leases.
+// After all keys are deleted, their leases are revoked one by one. Scanning for each would traverse the whole
+// lease table.
 func TestSmallLeasesOfAnEmptyStore(t *testing.T) {
 	s := openStore(t, openEngine(t, t.TempDir()))
 	command(t, s, func(w *Writer) {
@@ -218,8 +218,8 @@ func rowsIn(t *testing.T, r engine.Reader, space engine.Space, prefix []byte) (r
 	return rows
 }
 
-// A store that writes its deletes in steps answers as one that writes them at once, whenever its steps and
-// restarts come.
+// A store with large deletes returns the same results as one that writes tombstones immediately, whenever its
+// steps and restarts happen.
 func TestDeletesInStepsChangeNoAnswer(t *testing.T) {
 	for keys, batches := range map[int]int{12: 400, 300: 120, 6000: 12} {
 		t.Run(fmt.Sprint(keys, " keys"), func(t *testing.T) {
@@ -315,7 +315,7 @@ func TestOnlyCompleteRevisionsAreRead(t *testing.T) {
 	}
 }
 
-// Level 8 writes these bytes, and later versions have to read them.
+// Feature level 8 writes these bytes, so later versions must be able to read them.
 func TestNoteOfADelete(t *testing.T) {
 	s := deleting(t)
 	const key, value = "\x00\x00\x00\x01mvcc/deleting/\x00\x00\x00\x00\x00\x00\x00\x07\x00\x00\x00\x00", "\x01\x00\x00\x00\x03\x00\x00\x00\x01be"
@@ -333,7 +333,7 @@ func TestNoteOfADelete(t *testing.T) {
 	}
 }
 
-// Level 9 writes these bytes, and later versions have to read them.
+// Feature level 9 writes these bytes, so later versions must be able to read them.
 func TestNoteOfALease(t *testing.T) {
 	s := openStore(t, openEngine(t, t.TempDir()))
 	command(t, s, func(w *Writer) {
@@ -354,7 +354,7 @@ func TestNoteOfALease(t *testing.T) {
 	}
 }
 
-// A moment can be read after a later compaction, until its rows are being removed.
+// A ReadPoint can be read after a later compaction, until the sweep starts.
 func TestMomentBeforeACompaction(t *testing.T) {
 	s := openStore(t, openEngine(t, t.TempDir()))
 	put(t, s, "k", "old")
@@ -390,7 +390,8 @@ func TestLargeDeleteStagesOneRow(t *testing.T) {
 	})
 }
 
-// Hashes, snapshots and compactions wait for a moment without unfinished deletes. It has to come.
+// Hashes, snapshots and compactions wait until no large delete is pending, so that state must be reached
+// under load.
 func TestStepsKeepUpWithDeletes(t *testing.T) {
 	const keys = 1000
 	s := openStore(t, openEngine(t, t.TempDir()))

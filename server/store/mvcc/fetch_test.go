@@ -13,8 +13,8 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// An answer may wait long for its client. So it must not take much more memory than its
-// counted size, also when it reuses the memory of an earlier answer.
+// A response may wait long for its client, so it must not use much more memory than is accounted for, even
+// with a pooled buffer.
 func TestAnswersTakeMemoryOfTheirSize(t *testing.T) {
 	for range 10 {
 		Recycle(make([]byte, 0, pieceBytes))
@@ -26,8 +26,7 @@ func TestAnswersTakeMemoryOfTheirSize(t *testing.T) {
 	}
 }
 
-// Large pairs may follow small ones. The limit of an answer still ends the read soon after they
-// begin.
+// The size limit stops a read promptly even if large pairs follow small ones.
 func TestLargePairsAfterSmallOnesAreCounted(t *testing.T) {
 	const small, large, limit = 2 * fillRows, 40, 3 << 20
 	e := &slow{Engine: openEngine(t, t.TempDir())}
@@ -77,7 +76,7 @@ func (e *copying) GetMany(s engine.Space, keys, values [][]byte, mem *engine.Scr
 	return n, err
 }
 
-// A list of old keys does not keep their rows, with values of any size, in memory.
+// A keys-only read at an old revision does not retain the rows, whose values can be large.
 func TestOldKeysDoNotLieInTheirRows(t *testing.T) {
 	e := &copying{Engine: openEngine(t, t.TempDir())}
 	s := openStore(t, e)
@@ -102,7 +101,7 @@ func TestOldKeysDoNotLieInTheirRows(t *testing.T) {
 	}
 }
 
-// However large an encoded answer is, no piece of it is larger than pieceBytes or its only pair.
+// No buffer of an encoded result exceeds responseBufferBytes, unless it holds a single larger pair.
 func TestLargeAnswersComeInPieces(t *testing.T) {
 	s := openStore(t, openEngine(t, t.TempDir()))
 	const keys, largest = 600, 2*pieceBytes + 5
@@ -143,8 +142,7 @@ func TestLargeAnswersComeInPieces(t *testing.T) {
 	}
 }
 
-// A slow watcher may keep previous values for long. They must not lie in the engine's memory, which
-// would then stay with all that is around them.
+// A slow watcher may retain previous values for long, so they must not alias and pin the engine's memory.
 func TestPreviousValuesAreCopies(t *testing.T) {
 	e := openEngine(t, t.TempDir()).(*slow).Engine
 	s := openStore(t, e)

@@ -10,7 +10,8 @@ import (
 	"metastore.io/metastore/server/store/mvcc/keyindex"
 )
 
-// The end of a lease does not detach a key that is deleted already. So the next start would miss the lease.
+// Revoking a lease does not detach a deleted key, so a tombstone with a lease would make the next start fail
+// on the missing lease.
 func TestImportedTombstoneHasNoLease(t *testing.T) {
 	e := openEngine(t, t.TempDir())
 	f, err := NewFiller(e, 1, &Memory{})

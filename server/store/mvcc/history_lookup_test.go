@@ -17,8 +17,8 @@ func (e countedScans) Scan(s engine.Space, from, to []byte, fn func(key, value [
 	})
 }
 
-// The rows that History reads follow the events that it returns, for ranges of any size, in a large
-// revision and among many small ones.
+// The number of rows that History reads is proportional to the events that it returns, for ranges of any
+// size, in one large revision and in many small ones.
 func TestHistoryReadsFewUnwantedRows(t *testing.T) {
 	const keys, lease, otherWrites = 20_000, 7, 5000
 	key := func(i int) []byte { return fmt.Appendf(nil, "k%05d", i) }

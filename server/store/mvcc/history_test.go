@@ -21,7 +21,7 @@ func (r *replayed) add(_ int64, evs []*mvccpb.Event) error {
 	return nil
 }
 
-// Deletes are short, but the values before them may be long. They count, too.
+// Tombstones are small, but their previous values may be large and count toward the limit.
 func TestHistoryCountsPreviousValues(t *testing.T) {
 	const keys, valueBytes, stepBytes = 300, 100 << 10, 128 << 10
 	s := openStore(t, openEngine(t, t.TempDir()))

@@ -70,8 +70,8 @@ func imageOf(t testing.TB, s *Store) []byte {
 	return f.data
 }
 
-// A store that is opened with its image equals one that is opened from its rows, and
-// stays equal to it through further changes.
+// A store opened from its checkpoint equals one opened from its rows, and stays equal through further
+// changes.
 func TestImage(t *testing.T) { testImage(t, 0, 5) }
 
 func TestSoakImage(t *testing.T) { testImage(t, 5, 40) }
@@ -97,7 +97,7 @@ func testImage(t *testing.T, firstSeed, endSeed uint64) {
 	}
 }
 
-// goOn changes a store and compares it with one that is opened from its rows.
+// mutateAndCompare changes a store and compares it with one opened from its rows.
 func goOn(t *testing.T, s *Store, seed uint64) {
 	t.Helper()
 	r := rand.New(rand.NewPCG(seed, 2))
@@ -116,7 +116,7 @@ func goOn(t *testing.T, s *Store, seed uint64) {
 	}
 }
 
-// An image is refused where the engine holds other rows than it was written of.
+// A checkpoint is rejected if the engine holds different rows than it was taken of.
 func TestImageOfAnotherMoment(t *testing.T) {
 	s := busyStore(t, 1, 50)
 	image := imageOf(t, s)
@@ -157,7 +157,7 @@ func TestImageOfAnotherMoment(t *testing.T) {
 	}
 }
 
-// changingFile changes a store between the writes of its image.
+// changingFile modifies a store between the writes of its checkpoint.
 type changingFile struct {
 	memoryFile
 	change func()
@@ -168,8 +168,8 @@ func (f *changingFile) WriteAt(b []byte, at int64) (int, error) {
 	return f.memoryFile.WriteAt(b, at)
 }
 
-// An image that was written while the store changed gives the same index as all rows, also when
-// the store has changed further since.
+// A checkpoint written during concurrent changes yields the same index as the rows, even after further
+// changes.
 func TestImageOfAChangingStore(t *testing.T) { testImageOfAChangingStore(t, 0, 2) }
 
 func TestSoakImageOfAChangingStore(t *testing.T) { testImageOfAChangingStore(t, 2, 20) }
@@ -210,7 +210,7 @@ func testImageOfAChangingStore(t *testing.T, firstSeed, endSeed uint64) {
 	}
 }
 
-// A compaction ends the writing of an image, because it may remove rows that are in the image.
+// A compaction aborts a checkpoint, because it may remove rows that the checkpoint refers to.
 func TestCompactionDuringAnImage(t *testing.T) {
 	s := busyStore(t, 1, 3000)
 	f := &changingFile{change: func() {
@@ -223,8 +223,8 @@ func TestCompactionDuringAnImage(t *testing.T) {
 	}
 }
 
-// A batch changes the index before it changes the engine. An image with such changes would be
-// wrong after a crash.
+// A batch changes the index before the engine. A checkpoint that included such changes would be wrong after a
+// crash.
 func TestImageAmidABatch(t *testing.T) { synctest.Test(t, testImageAmidABatch) }
 
 func testImageAmidABatch(t *testing.T) {
@@ -248,7 +248,7 @@ func testImageAmidABatch(t *testing.T) {
 
 var writeImage = flag.Bool("image.write", false, "write testdata/image-v1")
 
-// The bytes of an image change only with the version of the format.
+// The bytes of a checkpoint may change only with the format version.
 func TestImageGolden(t *testing.T) {
 	const name = "testdata/image-v1"
 	s := openStore(t, openEngine(t, t.TempDir()))
@@ -271,7 +271,7 @@ func TestImageGolden(t *testing.T) {
 	}
 }
 
-// BenchmarkImage reads and writes the image of a million keys.
+// BenchmarkCheckpoint reads and writes the checkpoint of a million keys.
 func BenchmarkImage(b *testing.B) {
 	const n = 1_000_000
 	s, _ := benchFull(b, n)

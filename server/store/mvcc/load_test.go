@@ -10,8 +10,7 @@ import (
 	"metastore.io/metastore/server/store/mvcc/keyindex"
 )
 
-// A Loader makes the same image of a store's rows as the store itself, whatever the
-// order of their keys and wherever its parts end.
+// A Loader writes the same checkpoint as the store itself, for any key order and any split into parts.
 func TestLoaderWritesTheImageOfTheStore(t *testing.T) { testLoaderWritesTheImageOfTheStore(t, 0, 5) }
 
 func TestSoakLoaderWritesTheImageOfTheStore(t *testing.T) {
@@ -29,7 +28,7 @@ func testLoaderWritesTheImageOfTheStore(t *testing.T, firstSeed, endSeed uint64)
 	}
 }
 
-// loadedImage is the image that a Loader makes of a store's rows, in parts of partRows.
+// loadedCheckpoint returns the checkpoint that a Loader builds from a store's rows, in parts of partRows.
 func loadedImage(t *testing.T, s *Store, partRows int) []byte {
 	t.Helper()
 	l, n := NewLoader(s.prefix), 0

@@ -139,8 +139,8 @@ func (o *oracle) compact() {
 	if o.rnd.IntN(2) == 0 {
 		rev = o.ours.Rev()
 	}
-	// For revision 0 see Store.remember. If the last key was deleted at rev, the hash that
-	// etcd computes during the compaction covers other rows than HashByRev before it.
+	// For revision 0, see Store.storeHash. If the last key was deleted at rev, the hash that etcd computes
+	// during the compaction covers different rows than HashByRev did before it.
 	etcdDiffers := !anyVisible(o.ours, rev)
 	done, want := o.theirs.Compact(traceutil.TODO(), rev)
 	var err error

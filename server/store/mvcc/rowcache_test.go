@@ -145,7 +145,7 @@ func TestRowCacheConcurrently(t *testing.T) {
 	for g := range 4 {
 		all.Go(func() {
 			for i := range 20_000 {
-				id := i / 2 * (g%2 + 1) // some meet
+				id := i / 2 * (g%2 + 1) // some IDs collide
 				rows := numberedRows(id, 1, 100)
 				if row := c.get(rows[0].id); row != nil && !bytes.Equal(row, rows[0].row) {
 					t.Errorf("row %d is %x", id, row)

@@ -38,7 +38,7 @@ func TestRowBytes(t *testing.T) {
 	}
 }
 
-// A start with an image reads only the rows since the last note.
+// Opening from a checkpoint scans only the rows written since the last size record.
 func TestRowBytesBesideAnImage(t *testing.T) {
 	s := busyStore(t, 3, 300)
 	compact(t, s, s.Rev()-5)
@@ -67,7 +67,7 @@ func TestRowBytesBesideAnImage(t *testing.T) {
 	open("without a note")
 }
 
-// A store that is full of keys has room again when some were deleted and compacted.
+// A full store accepts keys again after some were deleted and compacted.
 func TestFull(t *testing.T) {
 	s := openStore(t, openEngine(t, t.TempDir()))
 	s.maxKeys = 2

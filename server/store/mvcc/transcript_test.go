@@ -101,7 +101,7 @@ func (s *scene) write(verb, line, rest string) (out string) {
 	if verb == "txn" || verb == "batch" {
 		ops = strings.Split(rest, " ; ")
 	}
-	var parts []func() string // events have their previous values when all are through
+	var parts []func() string // events get their previous values only after the whole batch
 	say := func(text string) { parts = append(parts, func() string { return text }) }
 	batch(s.t, s.store, func(w *Writer) {
 		finish := func() {

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// An uncounted read ends at its limit, also at old revisions, and returns the same pairs as
-// a counted one.
+// A read with SkipCount stops at its limit, even at old revisions, and returns the same pairs as a counted
+// read.
 func TestUncountedRangeEndsAtItsLimit(t *testing.T) {
 	s := openStore(t, openEngine(t, t.TempDir()))
 	const keys = 3 * rangeChunk
@@ -39,7 +39,7 @@ func TestUncountedRangeEndsAtItsLimit(t *testing.T) {
 	}
 }
 
-// Every kind of read calls Grow again and again, and ends with its error.
+// Every kind of read calls Reserve repeatedly, and aborts with its error.
 func TestRangeEndsWhenNobodyWaits(t *testing.T) {
 	s := openStore(t, openEngine(t, t.TempDir()))
 	const keys = 10 * rangeChunk

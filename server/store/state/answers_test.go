@@ -17,8 +17,9 @@ import (
 	"metastore.io/metastore/server/store/txn"
 )
 
-// A batch reads only so much for answers, and nothing if nobody waits for them: all members apply a command,
-// and do so again after a restart. The rest is read later, whatever has happened to the keys meanwhile.
+// A batch reads only up to its budget for responses, and nothing if no client waits: every member applies a
+// command, and does so again after a restart. Deferred reads return the same data, whatever happens to the
+// keys in between.
 func TestAnswersOfWritesAreReadLater(t *testing.T) {
 	const keys, few = 10, 40_000
 	all := &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true}
@@ -43,8 +44,8 @@ func TestAnswersOfWritesAreReadLater(t *testing.T) {
 		body       proto.Message
 		limitBytes int
 		unanswered bool
-		later      bool // the batch leaves something to read
-		pairs      int  // in the answer
+		later      bool // some reads are deferred
+		pairs      int  // in the response
 	}{
 		"delete":                    {KindDeleteRange, all, 1 << 20, false, false, keys},
 		"delete, large":             {KindDeleteRange, all, few, false, true, keys},
@@ -89,7 +90,8 @@ func TestAnswersOfWritesAreReadLater(t *testing.T) {
 	}
 }
 
-// withValues returns a machine with so many keys that begin with k. Each has a value of 10,000 bytes.
+// withValues returns a machine with the given number of keys that start with k, each with a 10,000-byte
+// value.
 func withValues(t *testing.T, keys, maxAnswersBytes int) *testMachine {
 	t.Helper()
 	m := openMachineOf(t, memory.Opener{}, t.TempDir(), Options{Group: testGroup, MaxAnswersBytes: maxAnswersBytes})
@@ -113,7 +115,8 @@ func pairsOf(response proto.Message) (pairs []*mvccpb.KeyValue) {
 	return pairs
 }
 
-// A client must not repeat a command because its answer could not be read. So the error hides its cause.
+// A client must not retry a command just because its response could not be read, so the error does not wrap
+// its cause.
 func TestAnswerThatCannotBeRead(t *testing.T) {
 	full := errors.New("no memory")
 	list := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}}}
@@ -129,7 +132,7 @@ func TestAnswerThatCannotBeRead(t *testing.T) {
 	}
 }
 
-// If a client gives up, its answer is never read. A compaction waits only answerTime for such an answer.
+// If a client goes away, its deferred reads never start. A compaction waits only maxResponseHold for them.
 func TestAnswerThatNobodyReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := withValues(t, 3, 1)
@@ -144,8 +147,8 @@ func TestAnswerThatNobodyReads(t *testing.T) {
 	})
 }
 
-// An answer gets answerTime from the compaction that passes it, within KeepTime. Neither the wait for another
-// reader nor the time of the answer's batch counts.
+// A response gets maxResponseHold from the time it blocks a compaction, within MaxCompactionHold. Neither the
+// wait for another reader nor the duration of its batch counts against that.
 func TestAnswerAfterASlowReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := withValues(t, 3, 1)
@@ -174,7 +177,7 @@ func TestAnswerAfterASlowReader(t *testing.T) {
 	})
 }
 
-// Deleted keys take time, too, although they add nothing to the answer.
+// Visiting deleted keys uses up the read budget, although they add nothing to the response.
 func TestListOfDeletedKeysIsReadLater(t *testing.T) {
 	m := withValues(t, 0, 2*stepBytes)
 	for i := range 2000 {
@@ -187,8 +190,8 @@ func TestListOfDeletedKeysIsReadLater(t *testing.T) {
 	}
 }
 
-// Events of a command that changes very many keys have no previous values: watchers read them
-// from history, and others need not wait.
+// The events of a command that changes very many keys have no previous values. Watchers read those from
+// history, so other commands are not delayed.
 func TestEventsOfALargeDelete(t *testing.T) {
 	m := newMachine(t)
 	for keys, want := range map[int]bool{10: true, 2000: false} {
@@ -203,7 +206,7 @@ func TestEventsOfALargeDelete(t *testing.T) {
 	}
 }
 
-// The same holds for a command that changes much data.
+// The events of a command that overwrites large values have no previous values either.
 func TestEventsOfLargeValues(t *testing.T) {
 	const keys = 3 * maxPrevBytes >> 20
 	m := newMachine(t)
@@ -220,8 +223,7 @@ func TestEventsOfLargeValues(t *testing.T) {
 	}
 }
 
-// A compare over a range looks at all its keys, even if they are not in memory all at
-// once.
+// A range compare covers all keys, even if they span several pages.
 func TestComparesOfManyKeys(t *testing.T) {
 	const keys = 3*txn.ComparePageSize + 1
 	m := newMachine(t)
@@ -245,7 +247,7 @@ func TestComparesOfManyKeys(t *testing.T) {
 	}
 }
 
-// Entries that write very much are applied in several batches.
+// Entries that write a lot of data are split into several batches.
 func TestLargeBatchesAreDivided(t *testing.T) {
 	m := newMachine(t)
 	first := m.entry(command(t, KindPut, &pb.PutRequest{Key: []byte("k"), Value: make([]byte, maxBatchBytes/4)}))
@@ -263,7 +265,7 @@ func TestLargeBatchesAreDivided(t *testing.T) {
 	}
 }
 
-// A read that begins anew counts as large as its largest try.
+// A retried read reserves only as much as its largest attempt.
 func TestGrowOfAnotherTry(t *testing.T) {
 	total, grown := 0, 0
 	grow := Grow(func(n int) error { total += n; return nil })

@@ -50,8 +50,8 @@ func wantText(t *testing.T, got proto.Message, want proto.Message) {
 	}
 }
 
-// seeded holds a=1, b=2 (revisions 2, 3) and the leases 1 and 2; the key l
-// (revision 4) is attached to lease 1.
+// seeded returns a machine with a=1 and b=2 (revisions 2 and 3), leases 1 and 2, and the key l (revision 4)
+// attached to lease 1.
 func seeded(t *testing.T) *testMachine {
 	m := newMachine(t)
 	m.do(KindPut, put("a", "1"))
@@ -62,8 +62,7 @@ func seeded(t *testing.T) *testMachine {
 	return m
 }
 
-// TestFailedCommandsChangeNothing: invariant 9. Each fails, and nothing but the
-// applied index is different afterwards.
+// A failed command changes nothing but the applied index (invariant 9).
 func TestFailedCommandsChangeNothing(t *testing.T) {
 	badTxn := func(last *pb.RequestOp) *pb.TxnRequest {
 		return &pb.TxnRequest{Success: []*pb.RequestOp{
@@ -169,8 +168,8 @@ func TestHeadersAndRevisions(t *testing.T) {
 	wantText(t, m.do(KindAlarm, &pb.AlarmRequest{}), &pb.AlarmResponse{Header: at(7)})
 }
 
-// TestTxn: one revision, inner requests see earlier ones, nested compares see
-// the state before, the header of a nested response is empty.
+// A transaction creates one revision, its operations see earlier ones, nested compares see the state before
+// it, and a nested response has an empty header.
 func TestTxn(t *testing.T) {
 	m := seeded(t)
 	readA := opRange(&pb.RangeRequest{Key: []byte("a")})
@@ -363,8 +362,7 @@ func TestReadTxnRefusesWrites(t *testing.T) {
 	}
 }
 
-// A restart and an election add entries without effect, and the member tells its
-// name again: none of that is a change that Hash may show.
+// Restarts and elections add no-op entries and republish the member's name. None of that may change Hash.
 func TestHashTellsTheContent(t *testing.T) {
 	for name, o := range testEngines() {
 		t.Run(name, func(t *testing.T) {
@@ -387,8 +385,8 @@ func TestHashTellsTheContent(t *testing.T) {
 	}
 }
 
-// As in etcd, what was deleted and compacted makes room at once, even if the engine
-// frees its space later.
+// As in etcd, deleted and compacted data stops counting toward the used size immediately, even if the engine
+// reclaims the space later.
 func TestCompactionMakesRoom(t *testing.T) {
 	for name, o := range testEngines() {
 		t.Run(name, func(t *testing.T) {

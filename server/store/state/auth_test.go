@@ -17,8 +17,7 @@ import (
 	"metastore.io/metastore/server/store/engine/memory"
 )
 
-// withUsers has checking on, with root, and the user u who may read and write
-// the keys from a on and before c.
+// withUsers enables authentication, with root and a user u who may read and write the range [a, c).
 func withUsers(t *testing.T, m *testMachine) {
 	t.Helper()
 	hash, err := auth.HashPassword("pw", bcrypt.MinCost)
@@ -39,7 +38,7 @@ func (m *testMachine) as(user string) auth.Identity {
 	return auth.Identity{User: user, Revision: m.Auth().Revision()}
 }
 
-// by is a command of a user.
+// commandAs returns a command issued by the given user.
 func by(t *testing.T, id auth.Identity, k Kind, body proto.Message) Command {
 	c := command(t, k, body)
 	c.By = id
@@ -87,7 +86,7 @@ func TestCommandsAreJudgedWhenApplied(t *testing.T) {
 	if err := m.runAs(root, KindPut, leased); err != nil {
 		t.Fatal(err)
 	}
-	// A user may neither revoke nor use a lease that holds a key of others.
+	// A user may neither revoke nor use a lease that has a key outside the user's permissions.
 	if err := m.runAs(u, KindLeaseRevoke, &pb.LeaseRevokeRequest{ID: 1}); !errors.Is(err, auth.ErrPermissionDenied) {
 		t.Errorf("revoke: %v", err)
 	}
@@ -98,8 +97,7 @@ func TestCommandsAreJudgedWhenApplied(t *testing.T) {
 	}
 }
 
-// A permission that is revoked before a command is applied holds no more, also
-// within one entry.
+// Revoking a permission affects the next command, even within the same entry.
 func TestRevokedBeforeApplied(t *testing.T) {
 	m := newMachine(t)
 	withUsers(t, m)
@@ -126,8 +124,8 @@ func (e *watchedEngine) Apply(b *engine.Batch) error {
 	return e.Engine.Apply(b)
 }
 
-// When a change of users counts, readers see all writes before it and none after it, however many
-// entries are applied at once.
+// When an auth change becomes visible, readers see all writes before it and none after it, however the
+// entries are batched.
 func TestUsersChangeBetweenWrites(t *testing.T) {
 	m := newMachine(t)
 	withUsers(t, m)
@@ -168,7 +166,7 @@ func TestUsersChangeBetweenWrites(t *testing.T) {
 	}
 }
 
-// Users are part of what a machine opens with; tokens are not.
+// Users survive a restart, but tokens do not.
 func TestUsersOutliveTheMachine(t *testing.T) {
 	dir := t.TempDir()
 	m := openMachine(t, memory.Opener{}, dir)
@@ -200,7 +198,7 @@ func TestUsersOutliveTheMachine(t *testing.T) {
 	}
 }
 
-// Tokens end with the user's right to them.
+// Deleting a user, changing the password or disabling authentication invalidates tokens.
 func TestTokensEndWithTheirUsers(t *testing.T) {
 	for name, end := range map[string]func(m *testMachine) error{
 		"deleted": func(m *testMachine) error {
@@ -223,8 +221,8 @@ func TestTokensEndWithTheirUsers(t *testing.T) {
 	}
 }
 
-// A put with a lease does not check all of its keys if they are many and the caller has used it before,
-// unless users or roles have changed.
+// A put with a large lease does not recheck all its keys for a caller who has used it before, unless users or
+// roles have changed.
 func TestKeysOfALeaseAreCheckedOnce(t *testing.T) {
 	m := newMachine(t)
 	withUsers(t, m)
@@ -237,7 +235,7 @@ func TestKeysOfALeaseAreCheckedOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// wantKnown checks what is known of u and the lease.
+	// wantKnown checks the cached permission of u for the lease.
 	wantKnown := func(barred string) {
 		t.Helper()
 		m.applier.reset(&m.step, m.Keyspace, nil)
@@ -276,7 +274,7 @@ func TestKeysOfALeaseAreCheckedOnce(t *testing.T) {
 	}
 }
 
-// The search for another's key goes through the lease or through the keys of others, with the same result.
+// Scanning the lease and scanning the unwritable ranges both find the same denied key.
 func TestLeaseWithAnothersKey(t *testing.T) {
 	for _, others := range []int{0, 100 * fewLeaseKeys} {
 		for key, want := range map[string]error{"A": auth.ErrPermissionDenied, "b": nil, "c": auth.ErrPermissionDenied} {

@@ -17,9 +17,8 @@ import (
 	"metastore.io/metastore/server/sys/goheap"
 )
 
-// The benchmarks are in process, over the memory engine: what a member does with
-// committed entries and with reads that need no round, and nothing else. The heap
-// grows as a member's does.
+// These benchmarks run in process on the memory engine. They measure only applying committed entries and
+// serving serializable reads. The heap grows as it does in a real member.
 var likeMember = sync.OnceFunc(func() { started, _ := goheap.Tune(0); started() })
 
 const (
@@ -77,8 +76,8 @@ func BenchmarkApplySingle(b *testing.B) {
 	})
 }
 
-// BenchmarkApplyRandom applies entries of as many puts as 1,000 clients often have under way
-// together, to random keys of more than the processor's caches hold.
+// BenchmarkApplyRandom applies entries with as many puts as 1,000 clients typically have in flight, to random
+// keys that do not fit into the CPU caches.
 func BenchmarkApplyRandom(b *testing.B) {
 	likeMember()
 	const keys, batch = 300_000, 200
@@ -99,8 +98,7 @@ func BenchmarkApplyRandom(b *testing.B) {
 	perSecond(b, int64(b.N)*batch)
 }
 
-// eachSize runs a benchmark on as many keys as the processor's caches hold, and on
-// more.
+// eachSize runs a benchmark with a key count that fits into the CPU caches, and with one that does not.
 func eachSize(b *testing.B, bench func(b *testing.B, keys int)) {
 	likeMember()
 	for _, keys := range []int{1000, benchKeys} {
@@ -108,10 +106,9 @@ func eachSize(b *testing.B, bench func(b *testing.B, keys int)) {
 	}
 }
 
-// BenchmarkMixed has 50 goroutines: one applies entries of 100 puts, as long as
-// the others read keys and check what they get. Reads and puts count. The keys to
-// read are made beforehand and lie in the order in which they are read, which is
-// random to the store: what is measured is the store, not who asks it.
+// BenchmarkMixed runs 50 goroutines: one applies entries of 100 puts while the others read keys and verify
+// the results. Both reads and puts are counted. The keys to read are generated in advance and laid out in
+// read order, which is random to the store, so that the benchmark measures the store and not its caller.
 func BenchmarkMixed(b *testing.B) {
 	eachSize(b, benchMixed)
 }

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestNameOfDeletedKeyspace: a keyspace is deleted and another one with its name is
-// created. A member that applies both commands together finds the new one, too.
+// A member that applies the deletion of a keyspace and the creation of another with the same name in one
+// batch finds the new one.
 func TestNameOfDeletedKeyspace(t *testing.T) {
 	m := newMachine(t)
 	m.must(CreateKeyspace("one", KeyspaceSettings{}, false))
@@ -20,8 +20,8 @@ func TestNameOfDeletedKeyspace(t *testing.T) {
 	}
 }
 
-// TestOpenedWithItsLastRows: a keyspace is not opened by the entry that has its last rows,
-// which the engine does not hold yet.
+// The entry that imports the last rows cannot also finish the import, because the engine does not have those
+// rows yet.
 func TestOpenedWithItsLastRows(t *testing.T) {
 	m := newMachine(t)
 	m.must(CreateKeyspace("one", KeyspaceSettings{}, true))

@@ -8,8 +8,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// Defragment after a compaction frees the room of everything that was compacted. It stops
-// waiting if the compaction does not go on.
+// Defragment after a compaction reclaims the space of everything that was compacted. It stops waiting if the
+// compaction stalls.
 func TestDefragmentAwaitsTheCompaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMachine(t)
@@ -32,7 +32,7 @@ func TestDefragmentAwaitsTheCompaction(t *testing.T) {
 		}
 		m.do(KindPut, &pb.PutRequest{Key: []byte("k")})
 		m.do(KindCompact, &pb.CompactionRequest{Revision: m.KV().Rev()})
-		if err := m.Defragment(); err != nil { // its patience ends
+		if err := m.Defragment(); err != nil { // returns after maxCompactionWait
 			t.Fatal(err)
 		}
 	})

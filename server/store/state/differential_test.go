@@ -75,7 +75,7 @@ var kinds = map[string]error{
 	rpctypes.ErrorDesc(rpctypes.ErrGRPCLeaseProvided):    nil,
 }
 
-// pending is a command whose answer by etcd is known already.
+// pending is a queued command together with etcd's response to it.
 type pending struct {
 	command Command
 	request proto.Message
@@ -184,7 +184,7 @@ func (d *differ) alarmed() {
 	for range 6 {
 		send(d, KindPut, d.gen.put(), d.etcd.kv.Put)
 		send(d, KindDeleteRange, d.gen.delete(), d.etcd.kv.DeleteRange)
-		// A read-only transaction is no command in etcd, and never meets an alarm.
+		// etcd does not propose a read-only transaction, so alarms do not affect it.
 		if r := d.gen.txn(2, false); !txn.IsReadOnly(r) {
 			send(d, KindTxn, r, d.etcd.kv.Txn)
 		}
@@ -215,8 +215,8 @@ func send[Q, R proto.Message](d *differ, k Kind, r Q, do call[Q, R]) {
 	}
 }
 
-// kindOf finds the sentinel of an error; refused means that there is none, and
-// that the request must not get to the machine.
+// kindOf maps an etcd error to its sentinel. refused means that there is none, and that the request must not
+// reach the machine.
 func (d *differ) kindOf(err error) (kind error, refused bool) {
 	d.t.Helper()
 	if err == nil {
@@ -245,7 +245,7 @@ func (d *differ) flush() {
 		last := &entries[len(entries)-1]
 		last.Commands = append(last.Commands, p.command)
 	}
-	d.m.o.MaxAnswersBytes = []int{1, 100, maxAnswersBytes}[len(d.events)%3] // so that some answers are read later
+	d.m.o.MaxAnswersBytes = []int{1, 100, maxAnswersBytes}[len(d.events)%3] // so that some reads are deferred
 	out := d.m.apply(entries...)
 	d.events = append(d.events, out.Events...)
 	var results []Result
@@ -261,7 +261,7 @@ func (d *differ) flush() {
 	d.queue = d.queue[:0]
 }
 
-// read asks both for something that needs no command.
+// read sends a read-only request to both etcd and the machine.
 func read[Q, R proto.Message](d *differ, r Q, do call[Q, R], mine func(Q) (R, error)) {
 	d.t.Helper()
 	d.flush()
@@ -289,8 +289,7 @@ func (d *differ) compare(request, got proto.Message, err error, want proto.Messa
 	}
 }
 
-// clearIdentity removes what the state machine does not know: whose answer it
-// is, and in which term.
+// clearIdentity clears the header fields that the state machine does not set: the cluster, member and term.
 func clearIdentity(m proto.Message) {
 	if h, ok := m.(interface{ GetHeader() *pb.ResponseHeader }); ok && h.GetHeader() != nil {
 		header := h.GetHeader()
@@ -332,7 +331,7 @@ func (d *differ) compareHashes() {
 	d.flush()
 	rev := d.m.KV().Rev()
 	if rev == d.m.KV().CompactRev() {
-		return // etcd answers with the hash that it took before that compaction
+		return // etcd returns the hash from before that compaction
 	}
 	want, err := d.etcd.upkeep.HashKV(d.ctx, &pb.HashKVRequest{Revision: rev})
 	if err != nil {

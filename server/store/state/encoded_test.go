@@ -9,10 +9,10 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// pairOverheadBytes is the most that a pair is taken to have beside its row.
+// pairOverheadBytes is an upper bound on the size of an encoded pair beyond its row.
 const pairOverheadBytes = 24
 
-// On the wire, an answer with encoded pairs equals the usual one, whatever the request.
+// For any request, the response of RangeEncoded is identical on the wire to that of Range.
 func TestRangeEncoded(t *testing.T) {
 	m := newMachine(t)
 	const keys = 5000

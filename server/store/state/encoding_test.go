@@ -21,7 +21,7 @@ var sampleMember = Member{
 	PeerURLs: []string{"http://a:2380", "http://b:2380"}, ClientURLs: []string{"http://a:2379"},
 }
 
-// The bytes of the first formats: they must decode for ever.
+// Data in the first formats must remain decodable forever.
 func TestFormats(t *testing.T) {
 	cmds := EncodeCommands(Origin{Member: 1, Incarnation: 0x0203}, 300, sampleCommands[:2])
 	want := "\x01" + "\x00\x00\x00\x00\x00\x00\x00\x01" + "\x00\x00\x00\x00\x00\x00\x02\x03" +

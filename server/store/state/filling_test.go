@@ -34,8 +34,8 @@ func (o countingOpener) Open(dir string) (engine.Engine, error) {
 	return &countingEngine{Engine: e}, err
 }
 
-// leasedRows fills in one revision for each number, from first on. Each key is written three times:
-// with one lease, with another one, and then in turn with none, with the first one, or deleted.
+// leasedRows returns a chunk with n revisions, starting at first. Each key is written three times: with one
+// lease, with another, and then alternately with none, with the first lease, or as a delete.
 func leasedRows(t testing.TB, first, n, leases int) (f Filling) {
 	t.Helper()
 	for i := first; i < first+n; i++ {
@@ -60,8 +60,8 @@ func leasedRows(t testing.TB, first, n, leases int) (f Filling) {
 	return f
 }
 
-// TestLargeImportOpensAtOnce: the command that opens a filled keyspace does not read all leases.
-// Their keys are the same as after a restart, even if that came in the middle.
+// Finishing an import does not scan all leases. Their keys are the same as after a restart, even one in the
+// middle of the import.
 func TestLargeImportOpensAtOnce(t *testing.T) {
 	const rows, leases = 3000, 1000
 	for name, opener := range testEngines() {

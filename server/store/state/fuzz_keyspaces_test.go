@@ -11,7 +11,7 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// The keyspaces of fuzzMachine. One is open, the other one is being filled.
+// These are the keyspaces of fuzzMachine. One is open, and the other is importing.
 const (
 	fuzzOpen    = firstKeyspace
 	fuzzFilling = firstKeyspace + 1

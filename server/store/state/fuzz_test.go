@@ -78,7 +78,7 @@ func FuzzRow(f *testing.F) {
 	})
 }
 
-// fuzzMachine is a machine with something of everything, on a disk of its own.
+// fuzzMachine returns a machine with every kind of state, on its own disk.
 func fuzzMachine(t testing.TB) *testMachine {
 	t.Helper()
 	m := openMachine(t, memory.Opener{FS: memdisk.New(1)}, "/engine")
@@ -92,8 +92,8 @@ func fuzzMachine(t testing.TB) *testMachine {
 	return m
 }
 
-// FuzzApply applies any two commands in any keyspaces, which are committed and so have to have a
-// result, the same on every member: in one entry, in two, and after a restart.
+// FuzzApply applies two arbitrary commands to arbitrary keyspaces. Once committed, they must have the same
+// result on every member: in one entry, in two entries, and after a restart.
 func FuzzApply(f *testing.F) {
 	add := func(c Command) { f.Add(uint8(c.Kind), c.Body, uint8(KindPut), []byte("\x0a\x01a\x12\x01w")) }
 	for _, c := range []struct {
@@ -120,7 +120,7 @@ func FuzzApply(f *testing.F) {
 		{KindRoleGrantPermission, &pb.AuthRoleGrantPermissionRequest{Name: "r"}},
 		{KindAuthenticate, &pb.InternalAuthenticateRequest{Name: "root"}},
 	} {
-		body, _ := proto.Marshal(c.body) // the name that is no UTF-8 gives nothing
+		body, _ := proto.Marshal(c.body) // a name with invalid UTF-8 yields an empty body
 		add(Command{Kind: c.kind, Body: body})
 	}
 	add(LeaseExpire(1, []lease.ID{1, 1, 2}))

@@ -7,15 +7,14 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// generator makes random requests around a small set of keys, leases and
-// revisions, so that they meet.
+// generator creates random requests over a small set of keys, leases and revisions, so that they collide
+// often.
 type generator struct {
 	rng *rand.Rand
 	// rev and compacted are about what the store has; bounds for revisions.
 	rev, compacted int64
-	// keep lets the puts of a transaction keep values and leases. Then it has
-	// no deletes up to the end of all keys: etcd does not see that such a
-	// delete names the same key, and panics.
+	// keep lets a transaction's puts use ignore_value and ignore_lease. The transaction then has no unbounded
+	// deletes, because etcd does not detect that they overlap the put, and panics.
 	keep bool
 }
 

@@ -8,8 +8,7 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// TestAddGroup: a group begins with the current members that are not leaving, also after a
-// restart.
+// A new Raft group starts with the members that are not leaving, also after a restart.
 func TestAddGroup(t *testing.T) {
 	for name, opener := range testEngines() {
 		t.Run(name, func(t *testing.T) {
@@ -88,8 +87,7 @@ func TestAddGroup(t *testing.T) {
 	}
 }
 
-// TestPlacement: a further group has the keyspaces that it is given. If one was taken away, a
-// leader that knows an old state cannot bring it back.
+// A Raft group holds the keyspaces placed in it. A leader with stale state cannot bring back a removed one.
 func TestPlacement(t *testing.T) {
 	for name, opener := range testEngines() {
 		t.Run(name, func(t *testing.T) {
@@ -102,7 +100,7 @@ func TestPlacement(t *testing.T) {
 			m.bootstrap()
 			one := &KeyspaceInfo{ID: KeyspaceID(engine.FirstKeyspace) + 7, Name: "one"}
 			m.must(PlaceKeyspace(10, one))
-			m.must(PlaceKeyspace(11, one)) // who lost the answer asks again
+			m.must(PlaceKeyspace(11, one)) // a retry after a lost response
 			if r := m.in(one.ID, KindPut, put("a", "b")); r.Err != nil {
 				t.Fatal(r.Err)
 			}

@@ -96,7 +96,7 @@ func (m *testMachine) runAll(cmds ...Command) Outcome {
 	return m.apply(m.entry(cmds...))
 }
 
-// do is run where the request has to succeed.
+// do is like run, but fails the test if the request fails.
 func (m *testMachine) do(k Kind, body proto.Message) proto.Message {
 	m.t.Helper()
 	r := m.run(k, body)

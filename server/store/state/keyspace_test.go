@@ -19,7 +19,7 @@ import (
 
 const firstKeyspace = KeyspaceID(engine.FirstKeyspace)
 
-// anyCommand is a command for any keyspace, or one that creates, fills or deletes some.
+// anyCommand returns a command for a random keyspace, or one that creates, imports or deletes a keyspace.
 func (g *generator) anyCommand(t *testing.T, term uint64) Command {
 	id := firstKeyspace + KeyspaceID(g.rng.Intn(8))
 	name := string(rune('a' + g.rng.Intn(5)))
@@ -55,7 +55,7 @@ func (g *generator) anyCommand(t *testing.T, term uint64) Command {
 	return DeleteKeyspace(id)
 }
 
-// fillingOf has a row of each revision from first on, and a lease.
+// importChunk returns a chunk with one row per revision, starting at first, and a lease.
 func fillingOf(t testing.TB, id KeyspaceID, first, rows int) (f Filling) {
 	t.Helper()
 	for rev := first + 2; rev < first+2+rows; rev++ {
@@ -73,7 +73,7 @@ func fillingOf(t testing.TB, id KeyspaceID, first, rows int) (f Filling) {
 	return f
 }
 
-// describeKeyspaces tells all that can be seen of the keyspaces.
+// describeKeyspaces returns all observable state of the keyspaces as text.
 func (m *testMachine) describeKeyspaces() string {
 	m.t.Helper()
 	var s strings.Builder
@@ -92,7 +92,7 @@ func (m *testMachine) describeKeyspaces() string {
 	return s.String()
 }
 
-// in is run for another keyspace.
+// runIn is like run for a non-default keyspace.
 func (m *testMachine) in(id KeyspaceID, k Kind, body proto.Message) Result {
 	m.t.Helper()
 	c := command(m.t, k, body)
@@ -100,7 +100,7 @@ func (m *testMachine) in(id KeyspaceID, k Kind, body proto.Message) Result {
 	return m.runAll(c).Entries[0].Results[0]
 }
 
-// TestKeyspaces: what is done to one keyspace is not seen in another, and outlives a restart.
+// Changes to one keyspace are invisible in the others, and survive a restart.
 func TestKeyspaces(t *testing.T) {
 	for name, opener := range testEngines() {
 		t.Run(name, func(t *testing.T) {
@@ -166,8 +166,7 @@ func (m *testMachine) must(c Command) {
 	}
 }
 
-// TestDeletedKeyspace: it refuses commands at once, its rows go, and its ID is never used
-// again.
+// A deleted keyspace rejects commands immediately, its rows are purged, and its ID is never reused.
 func TestDeletedKeyspace(t *testing.T) {
 	for name, opener := range testEngines() {
 		t.Run(name, func(t *testing.T) {
@@ -206,7 +205,7 @@ func TestDeletedKeyspace(t *testing.T) {
 	}
 }
 
-// TestFilledKeyspace: it cannot be used before it is whole, also after a restart.
+// An imported keyspace is unusable until the import has finished, also across a restart.
 func TestFilledKeyspace(t *testing.T) {
 	for name, opener := range testEngines() {
 		t.Run(name, func(t *testing.T) {
@@ -301,7 +300,7 @@ func TestCommandsOfManyKeyspaces(t *testing.T) {
 		a.in(id)
 	}
 	find := func(id KeyspaceID) time.Duration {
-		shortest := time.Hour // others use the processor, too
+		shortest := time.Hour // take the minimum, because the CPU is shared
 		for range 20 {
 			began := time.Now()
 			for range calls {

@@ -15,8 +15,8 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// withLeasedKeys returns a machine that deletes ranges in steps if its level allows that. The lease 1 has the
-// key a, and so many keys that begin with z.
+// withLeasedKeys returns a machine that uses large deletes if its feature level allows them. Lease 1 has the
+// key a and the given number of keys that start with z.
 func withLeasedKeys(t *testing.T, level Level, keys int) *testMachine {
 	t.Helper()
 	m := openMachineOf(t, memory.Opener{}, t.TempDir(), Options{Group: testGroup, MaxDeletedKeys: 1})
@@ -64,7 +64,8 @@ func TestRevokesInStepsNeedTheirLevel(t *testing.T) {
 	}
 }
 
-// A deleted key has left its lease at once. Otherwise answers would depend on how far a member is with its steps.
+// A deleted key is detached from its lease immediately. Otherwise responses would depend on how many
+// tombstones a member has written.
 func TestLeasesOfALargeDelete(t *testing.T) {
 	for _, keys := range []int{3, 2 * fewLeaseKeys} {
 		m := withLeasedKeys(t, NewestLevel, keys)

@@ -46,7 +46,7 @@ func TestLevel(t *testing.T) {
 	}
 }
 
-// A state of a newer version is told apart from a damaged one, whatever else is in it.
+// State from a newer version is distinguished from corrupt state, whatever other rows it has.
 func TestNewerLevel(t *testing.T) {
 	m := newMachine(t)
 	b := engine.NewBatch()
@@ -61,8 +61,7 @@ func TestNewerLevel(t *testing.T) {
 	}
 }
 
-// etcd replaces only the first permission of a key. A right that is taken back by a second
-// grant then stays.
+// etcd replaces only the first permission of a key, so a second grant may fail to remove access.
 func TestReplacePermission(t *testing.T) {
 	m := newMachine(t)
 	m.do(KindRoleAdd, &pb.AuthRoleAddRequest{Name: "r"})

@@ -53,8 +53,7 @@ func TestBootstrap(t *testing.T) {
 	}
 }
 
-// TestLearnerLimit: a change carries how many learners there may be, so that all
-// members judge it alike.
+// A membership change carries its learner limit, so that all members validate it in the same way.
 func TestLearnerLimit(t *testing.T) {
 	m := newMachine(t)
 	add := func(id uint64, limit int32) MemberChange {

@@ -8,7 +8,7 @@ import (
 	"metastore.io/metastore/server/store/engine/memory"
 )
 
-// alone has the groups of a member that is about to go on alone.
+// survivor holds the Raft groups of a member from which a new cluster is forced.
 type alone struct {
 	*testMachine
 	others []*testMachine
@@ -39,7 +39,7 @@ func (a *alone) goOn() {
 	}
 }
 
-// make makes a keyspace with some keys in a group.
+// make creates a keyspace with some keys in a group.
 func (a *alone) make(name string, in *testMachine, filling bool) KeyspaceID {
 	a.t.Helper()
 	a.must(CreateKeyspaceIn(in.group, name, KeyspaceSettings{}, filling))
@@ -59,7 +59,7 @@ func (m *testMachine) mustPut(id KeyspaceID) {
 	}
 }
 
-// The first group may have missed the last step of an import or a move. Its keyspace is complete then, and stays.
+// A keyspace is kept if the first group missed only the last step of its import or move.
 func TestGoOnWithACompleteKeyspace(t *testing.T) {
 	t.Parallel()
 	a := newAlone(t)
@@ -95,7 +95,7 @@ func TestGoOnWithACompleteKeyspace(t *testing.T) {
 	}
 }
 
-// A group that removes the rows of a keyspace must not get it back from a first group that has missed the deletion.
+// A first group that missed a deletion must not place the keyspace again in the group that purges it.
 func TestGoOnWithoutADeletedKeyspace(t *testing.T) {
 	t.Parallel()
 	testGoOnWithoutADeletedKeyspace(t, func(*testMachine) {})
@@ -123,7 +123,8 @@ func testGoOnWithoutADeletedKeyspace(t *testing.T, remove func(*testMachine)) {
 	}
 }
 
-// Of two missed keyspaces with one name, the newest can come back under it. Its clients know the latest revisions.
+// Of two missed keyspaces with the same name, the newer one can be undeleted under that name, because its
+// clients have seen the latest revisions.
 func TestTheNewestMissedKeyspaceComesBack(t *testing.T) {
 	t.Parallel()
 	a := newAlone(t)
@@ -135,7 +136,7 @@ func TestTheNewestMissedKeyspaceComesBack(t *testing.T) {
 	a.must(ReviveKeyspace(KeyspaceID(engine.FirstKeyspace)+20, "one"))
 }
 
-// If the first group has missed that a keyspace came back, the time to bring it back begins anew.
+// If the first group missed an undelete, the keyspace's retention period restarts.
 func TestGoOnWithARevivedKeyspace(t *testing.T) {
 	t.Parallel()
 	a := newAlone(t)

@@ -71,7 +71,7 @@ func (m *mover) copyAll() {
 	m.to.must(OpenKeyspace(m.target))
 }
 
-// answer is what clients can see of a keyspace at all revisions.
+// clientView returns what clients can read from a keyspace at all revisions.
 func answer(t *testing.T, k *Keyspace) string {
 	t.Helper()
 	out := fmt.Sprintf("revision %d, compacted %d, %d leases, %v, users %v\n", k.KV().Rev(), k.KV().CompactRev(), k.Leases().Len(), k.Alarms(), k.Auth().UserNames())
@@ -93,7 +93,7 @@ func answer(t *testing.T, k *Keyspace) string {
 	return out
 }
 
-// TestMoveKeyspace: whatever happens while it moves, a keyspace is the same at its new place.
+// A keyspace has the same contents after a move, whatever happens during it.
 func TestMoveKeyspace(t *testing.T) {
 	for name, opener := range testEngines() {
 		t.Run(name, func(t *testing.T) {
@@ -130,7 +130,7 @@ func TestMoveKeyspace(t *testing.T) {
 			there.begin(2)
 			there.copyMore()
 			fill(home, first.ID(), 50)
-			// This compaction gives up rows of keys that were deleted after the first copy.
+			// This compaction removes rows of keys that were deleted after the first copy.
 			do(home, first.ID(), KindCompact, &pb.CompactionRequest{Revision: first.KV().Rev() - 3})
 			home.settle()
 			there.copyMore()
@@ -157,7 +157,7 @@ func TestMoveKeyspace(t *testing.T) {
 			}
 			check(2, there.target)
 
-			// After a restart and the rest of the compaction, it goes back.
+			// After a restart and the rest of the compaction, the keyspace moves back.
 			other.settle()
 			if _, err := other.Flush(); err != nil {
 				t.Fatal(err)
@@ -205,7 +205,7 @@ func (o observedOpener) Open(dir string) (engine.Engine, error) {
 	return observed{e, o.observe}, err
 }
 
-// TestCurrentDuringMove: a keyspace that moves is there all the time.
+// FindByOrigin finds a keyspace at every point of its move.
 func TestCurrentDuringMove(t *testing.T) {
 	observe := func() {}
 	home := openMachineOf(t, observedOpener{testEngines()["memory"], &observe}, t.TempDir(), Options{Group: FirstGroup})
@@ -226,7 +226,7 @@ func TestCurrentDuringMove(t *testing.T) {
 	}
 }
 
-// TestAbandonedMove: the source can be used again, and the target is gone.
+// After an aborted move, the source is usable again and the target is deleted.
 func TestAbandonedMove(t *testing.T) {
 	home := openMachineOf(t, testEngines()["memory"], t.TempDir(), Options{Group: FirstGroup})
 	home.bootstrap()
@@ -248,7 +248,7 @@ func TestAbandonedMove(t *testing.T) {
 	}
 	home.must(FreezeKeyspace(one.ID(), target, false))
 	before := home.CatalogChanges()
-	home.must(FreezeKeyspace(one.ID(), target, true)) // it comes late, from a mover that has given up
+	home.must(FreezeKeyspace(one.ID(), target, true)) // a late command from a mover that has already aborted
 	if home.CatalogChanges() == before {
 		t.Error("a leader cannot see that it has to end a freeze")
 	}

@@ -10,8 +10,7 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// A command's bytes belong to the log: neither events, nor the rows, nor answers
-// change with them.
+// A command's bytes belong to the Raft log, so events, rows and responses must not alias them.
 func TestPutsKeepNothingOfTheirCommands(t *testing.T) {
 	m := newMachine(t)
 	put := &pb.PutRequest{Key: []byte("key"), Value: []byte("value"), PrevKv: true}
@@ -37,7 +36,7 @@ func TestPutsKeepNothingOfTheirCommands(t *testing.T) {
 	}
 }
 
-// The key of a command is found in what clients send, and nothing in what is damaged.
+// changedKey finds the key in well-formed requests, and returns nothing for malformed ones.
 func TestChangedKey(t *testing.T) {
 	encode := func(m proto.Message) []byte {
 		b, err := proto.Marshal(m)

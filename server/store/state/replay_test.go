@@ -14,9 +14,8 @@ import (
 	"metastore.io/metastore/server/store/lease"
 )
 
-// randomEntries are entries 2 to n+1 of every kind. They are made without looking at
-// any answer, so that many of their commands fail. The failures have to be equal
-// everywhere, too.
+// randomEntries returns entries 2 to n+1 with commands of every kind. They are generated without looking at
+// any result, so many commands fail; the failures must be deterministic too.
 func randomEntries(t *testing.T, seed int64, n int) []Entry {
 	t.Helper()
 	g := &generator{rng: rand.New(rand.NewSource(seed)), rev: 1, compacted: -1}
@@ -90,7 +89,7 @@ func (m *testMachine) applyInBatches(rng *rand.Rand, maxBatch int, entries []Ent
 	}
 }
 
-// sameState compares everything that two machines can tell.
+// sameState compares all observable state of two machines.
 func sameState(t *testing.T, name string, a, b *testMachine) {
 	t.Helper()
 	a.settle()
@@ -260,8 +259,7 @@ func (e *brokenEngine) Apply(b *engine.Batch) error {
 	return e.Engine.Apply(b)
 }
 
-// TestReadersSeeWholeBatches: who sees an applied index sees its effects, and a
-// snapshot carries its own position.
+// A reader that sees an applied index also sees its effects, and a snapshot carries its own log position.
 func TestReadersSeeWholeBatches(t *testing.T) {
 	m := newMachine(t)
 	const batches = 300

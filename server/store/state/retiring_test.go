@@ -16,7 +16,7 @@ import (
 	"metastore.io/metastore/server/store/engine/memory"
 )
 
-// fillSome gives a keyspace keys with a history, a lease with a key, a user and an alarm.
+// fillSome gives a keyspace keys with history, a lease with a key, a user and an alarm.
 func (m *testMachine) fillSome(id KeyspaceID) {
 	m.t.Helper()
 	for _, c := range []Command{
@@ -40,8 +40,7 @@ func (m *testMachine) wantError(c Command, want error) {
 
 var deletedAt = time.UnixMilli(1_000)
 
-// A deleted keyspace comes back with all that it had, also after a restart, and under another name if its
-// own is taken.
+// An undeleted keyspace has all its data, also after a restart, and can use another name if its own is taken.
 func TestRetiredKeyspaceComesBack(t *testing.T) {
 	for name, opener := range testEngines() {
 		t.Run(name, func(t *testing.T) {
@@ -97,8 +96,8 @@ func TestRetiredKeyspaceComesBack(t *testing.T) {
 	}
 }
 
-// Once a retired keyspace is purged, it cannot come back, and its rows go. Only a purge of this very
-// deletion counts.
+// A purged keyspace cannot be undeleted, and its rows are removed. A purge applies only to the deletion that
+// it was issued for.
 func TestRetiredKeyspaceEnds(t *testing.T) {
 	m := newMachine(t)
 	m.must(CreateKeyspace("one", KeyspaceSettings{}, false))
@@ -114,7 +113,7 @@ func TestRetiredKeyspaceEnds(t *testing.T) {
 	if m.keyspaceBytes.Load() == 0 {
 		t.Error("its rows do not count")
 	}
-	m.wantError(AbandonKeyspace(id), ErrKeyspaceNotFound) // it may come late, for a restore that has ended
+	m.wantError(AbandonKeyspace(id), ErrKeyspaceNotFound) // may arrive late, for a restore that has already ended
 	m.wantError(PurgeKeyspace(&KeyspaceInfo{ID: id, DeletedAt: 999}), ErrKeyspaceNotFound)
 	m.must(PurgeKeyspace(m.FindRetired(id).Info()))
 	m.wantError(ReviveKeyspace(id, "one"), ErrKeyspaceNotFound)
@@ -133,8 +132,8 @@ func TestRetiredKeyspaceEnds(t *testing.T) {
 	}
 }
 
-// The clients of a name may know revisions of each keyspace that had it. Only the last one may take it
-// again.
+// Clients of a name may have seen revisions of every keyspace that had it, so only the last one may be
+// undeleted under it.
 func TestRetiredKeyspaceTakesNoUsedName(t *testing.T) {
 	dir := t.TempDir()
 	m := openMachine(t, memory.Opener{}, dir)
@@ -175,7 +174,7 @@ func TestRetiredKeyspaceTakesNoUsedName(t *testing.T) {
 	}
 }
 
-// If one entry brings a keyspace back and deletes it again, no reader finds the keyspace.
+// If one entry undeletes a keyspace and deletes it again, readers never see it.
 func TestKeyspaceThatIsBackAndGoneIsNotSeen(t *testing.T) {
 	m := newMachine(t)
 	var seen atomic.Bool
@@ -206,7 +205,7 @@ func TestKeyspaceThatIsBackAndGoneIsNotSeen(t *testing.T) {
 	}
 }
 
-// The move of a keyspace does not end after the keyspace was deleted and has come back.
+// A move does not complete after the keyspace was deleted and undeleted.
 func TestRetiredKeyspaceDoesNotMove(t *testing.T) {
 	m := openMachineOf(t, testEngines()["memory"], t.TempDir(), Options{Group: FirstGroup})
 	m.bootstrap()
@@ -224,7 +223,7 @@ func TestRetiredKeyspaceDoesNotMove(t *testing.T) {
 	}
 }
 
-// In its own group, a keyspace follows the newest state of the first group that was seen.
+// In its own Raft group, a keyspace follows the newest state of the first group seen so far.
 func TestShelvedKeyspace(t *testing.T) {
 	m := newMachine(t)
 	i := &KeyspaceInfo{ID: firstKeyspace, Name: "one"}
@@ -252,8 +251,8 @@ func TestShelvedKeyspace(t *testing.T) {
 	}
 }
 
-// One entry may delete a keyspace and bring it back. The second command is then refused, whatever else is in
-// the batch.
+// If one entry soft-deletes and undeletes a keyspace, the undelete is rejected, however the entries are
+// batched.
 func TestRetireAndReviveAtOnce(t *testing.T) {
 	m := newMachine(t)
 	m.must(CreateKeyspace("one", KeyspaceSettings{}, false))

@@ -27,7 +27,7 @@ func (m *testMachine) rowsOf(id KeyspaceID) (n int) {
 	return n
 }
 
-// manyRows fills in one put for each revision.
+// manyRows returns a chunk with one put per revision.
 func manyRows(t testing.TB, first, n int) (f Filling) {
 	t.Helper()
 	for rev := int64(first + 2); len(f.Revisions) < n; rev++ {
@@ -41,8 +41,8 @@ func manyRows(t testing.TB, first, n int) (f Filling) {
 	return f
 }
 
-// TestRemovalInSteps: no entry and no step removes more than a few rows of a deleted keyspace,
-// whatever way it was filled. The removal goes on after a restart, and its name can be used anew.
+// No entry or step removes more than a few rows of a deleted keyspace, however it was populated. The purge
+// resumes after a restart, and the name can be reused.
 func TestRemovalInSteps(t *testing.T) {
 	const rows, stepRows = 2000, 100
 	ways := map[string]func(m *testMachine) (KeyspaceID, Command){

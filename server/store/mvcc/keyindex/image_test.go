@@ -113,8 +113,8 @@ func (f *memoryFile) WriteAt(b []byte, at int64) (int, error) {
 	return copy(f.data[at:], b), nil
 }
 
-// sortedImage is the image that sorters make of rows, in runs of at most runLen rows
-// and with four runs to a sorter. It also returns the leases of live keys.
+// sortedCheckpoint returns the checkpoint that sorters build from rows, with at most runLen rows per run and
+// four runs per sorter. It also returns the leases of live keys.
 func sortedImage(t testing.TB, rows []row, rev int64, runLen int) ([]byte, map[int64]bool) {
 	t.Helper()
 	sorters := []*Sorter{{}}
@@ -156,8 +156,8 @@ func sortedIndex(t testing.TB, rows []row, runLen int) *Index {
 	return x
 }
 
-// An index is the same whether it comes from changes, from the rows that these left, or
-// from an image, and a Sorter makes the same image of the rows.
+// An index is the same whether it is built by changes, from the resulting rows or from a checkpoint, and a
+// Sorter builds the same checkpoint from the rows.
 func TestImage(t *testing.T) { testImage(t, 0, 5) }
 
 func TestSoakImage(t *testing.T) { testImage(t, 5, 40) }
@@ -244,7 +244,7 @@ func TestImageOfManyBlocks(t *testing.T) {
 	}
 }
 
-// Every flipped bit, every cut and an additional byte are found.
+// Every bit flip, every truncation and a trailing byte are detected.
 func TestImageDamaged(t *testing.T) {
 	x, _, rev := changedIndex(3, 60)
 	image := imageOf(t, x, rev)
@@ -334,8 +334,7 @@ func TestCountPublished(t *testing.T) {
 	check("b", "d", 2, 2)
 }
 
-// An image is read in parts of n revisions, even if one key has more. The image does not depend on
-// n.
+// A checkpoint is written in steps of n revisions, even if one key has more. Its bytes do not depend on n.
 func TestImageIsReadInParts(t *testing.T) {
 	const keys, revisions = 10, 100
 	x := New()
@@ -362,8 +361,8 @@ func TestImageIsReadInParts(t *testing.T) {
 	}
 }
 
-// BenchmarkImageOfALongHistory also tells for how long changes of the index wait at most, while one
-// key has some million revisions.
+// BenchmarkCheckpointLongHistory also reports the longest time that writers are blocked while one key has
+// millions of revisions.
 func BenchmarkImageOfALongHistory(b *testing.B) {
 	const revisions = 4_000_000
 	x := New()
@@ -371,7 +370,7 @@ func BenchmarkImageOfALongHistory(b *testing.B) {
 		x.Put([]byte("k"), Revision{Main: 2 + rev}, 0)
 	}
 	x.Publish()
-	wait := time.Hour // the shortest of all runs: others use the processor, too
+	wait := time.Hour // the minimum of all runs, because the CPU is shared
 	for b.Loop() {
 		m := NewImager(&memoryFile{}, headerOf(2+revisions))
 		longest := time.Duration(0)

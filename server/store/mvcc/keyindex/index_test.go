@@ -39,8 +39,7 @@ func testSeed(t testing.TB) *rand.Rand {
 }
 
 func TestTreeAgainstSortedSlice(t *testing.T) {
-	// Keys of zeros differ only in their length, so that the heads in nodes do not tell
-	// them apart.
+	// Keys of zero bytes differ only in length, so their abbreviated keys are equal.
 	kinds := []func(rnd *rand.Rand, i int) string{
 		func(rnd *rand.Rand, i int) string { return fmt.Sprintf("key/%d", rnd.IntN(1<<30)) },
 		func(rnd *rand.Rand, i int) string { return fmt.Sprintf("%08d", i) },
@@ -235,7 +234,7 @@ func checkRevisions(t *testing.T, keys *keyTable, r *keyRecord, model []Revision
 }
 
 func TestArenaReusesBlocks(t *testing.T) {
-	for _, maxChunks := range []int{arenaChunks, 2} { // with 2, most blocks get memory of their own
+	for _, maxChunks := range []int{arenaChunks, 2} { // with 2, most blocks are standalone
 		a := newArena()
 		a.maxChunks = maxChunks
 		useArena(t, a)

@@ -13,8 +13,8 @@ import (
 // longestKey is the length of the longest keys in these tests.
 const longestKey = 600
 
-// checkBlocks checks that every block of the arena is either referred to, a hole or
-// unused, and that every prefix counts its users.
+// checkBlocks checks that every arena block is referenced, free or unused, and that all prefix reference
+// counts are correct.
 func checkBlocks(t testing.TB, x *Index) {
 	t.Helper()
 	keys := &x.keys
@@ -78,7 +78,7 @@ func checkLeaves(t testing.TB, tr *tree, node uint32, height int, shared map[ref
 	}
 }
 
-// Keys that begin alike stay as they are while others come and go.
+// Keys with shared prefixes stay intact while other keys are added and removed.
 func TestKeysShareTheirBeginnings(t *testing.T) {
 	rnd := testSeed(t)
 	kinds := map[string]func() []byte{
@@ -97,8 +97,8 @@ func TestKeysShareTheirBeginnings(t *testing.T) {
 	}
 }
 
-// A leaf gives up the prefix of keys that were removed, also when it takes keys from its
-// neighbour. With these seeds it once kept the prefix, and keys were out of order.
+// A leaf drops the prefix of removed keys, even when it receives keys from a sibling. With these seeds it
+// once kept the prefix, which put keys out of order.
 func TestLeafTakesOtherKeys(t *testing.T) {
 	for _, seed := range []uint64{11013394620916088601, 12247354482597887563} {
 		rnd := rand.New(rand.NewPCG(seed, 1))

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// Keys that share long beginnings, that differ only in zeros at their ends, or that are
-// the beginning of others are sorted like with bytes.Compare.
+// Keys with long common prefixes, keys that differ only in trailing zeros, and keys that are prefixes of
+// others sort as with bytes.Compare.
 func TestSortOfRun(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(7, 7))
 	keys := [][]byte{nil, {0}, {0, 0}, make([]byte, 8), make([]byte, 9), make([]byte, 40)}

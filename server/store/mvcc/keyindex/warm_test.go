@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Keys in each state can be warmed, which changes nothing.
+// Keys in any state can be prefetched, without changing the index.
 func TestWarm(t *testing.T) {
 	fill := func() (x *Index, keys [][]byte) {
 		x, main := New(), int64(0)
