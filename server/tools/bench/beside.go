@@ -35,7 +35,7 @@ const (
 	kindAlone
 )
 
-var besideKinds = []string{"concurrent put", "baseline put"}
+var besideKinds = []string{"put beside", "put alone"}
 
 // measureInterference first measures writes alone, and then while background runs. It stops background by
 // closing quit.
@@ -58,9 +58,9 @@ func (r *run) beside(ctx context.Context, rec *recorder, name string, other func
 	rec.tick()
 	p99, longest := rec.at(kindBeside, 99), rec.at(kindBeside, 100)
 	return []Figure{
-		{"p99 during " + name + ", relative to baseline", p99 / max(1, rec.at(kindAlone, 99)), "times"},
-		{"maximum write latency during " + name, longest / 1000, "ms"},
-		{"maximum write latency at baseline", rec.at(kindAlone, 100) / 1000, "ms"},
+		{"p99 beside " + name + ", to p99 alone", p99 / max(1, rec.at(kindAlone, 99)), "times"},
+		{"longest put beside " + name, longest / 1000, "ms"},
+		{"longest put alone", rec.at(kindAlone, 100) / 1000, "ms"},
 	}, err
 }
 
@@ -108,7 +108,7 @@ func (n *snapshots) measure(ctx context.Context, rec *recorder) ([]Figure, error
 	})
 	return append(shown,
 		Figure{"snapshots", float64(n.whole), ""},
-		Figure{"snapshot throughput", float64(n.bytes) / 1e6 / max(took.Seconds(), 1e-6), "MB/s"}), err
+		Figure{"of them", float64(n.bytes) / 1e6 / max(took.Seconds(), 1e-6), "MB a second"}), err
 }
 
 // readSnapshot reads one whole snapshot and verifies the SHA-256 checksum at its end.
@@ -173,14 +173,14 @@ func (g *lag) prepare(ctx context.Context, _ *recorder) error {
 
 func (g *lag) measure(ctx context.Context, rec *recorder) ([]Figure, error) {
 	var took time.Duration
-	shown, err := g.r.beside(ctx, rec, "watcher catch-up", func(quit chan struct{}) error {
+	shown, err := g.r.beside(ctx, rec, "a watcher behind", func(quit chan struct{}) error {
 		began := time.Now()
 		defer func() { took = time.Since(began) }()
 		return g.replay(ctx, quit)
 	})
 	return append(shown,
-		Figure{"events replayed", float64(g.events) / max(took.Seconds(), 1e-6), "per second"},
-		Figure{"completed replays", float64(g.rounds), ""}), err
+		Figure{"events replayed", float64(g.events) / max(took.Seconds(), 1e-6), "a second"},
+		Figure{"whole replays", float64(g.rounds), ""}), err
 }
 
 // replay repeatedly watches from fromRev until the watcher reaches toRev. It stops when quit is closed.

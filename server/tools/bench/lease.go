@@ -152,7 +152,7 @@ type expiry struct {
 	shard       *shard
 }
 
-func (x *expiry) kinds() ([]string, int) { return []string{"expiry", "concurrent put"}, 1 }
+func (x *expiry) kinds() ([]string, int) { return []string{"expiry", "put beside"}, 1 }
 
 func (x *expiry) close() { x.watches.close() }
 
@@ -216,9 +216,9 @@ func (x *expiry) measure(ctx context.Context, rec *recorder) ([]Figure, error) {
 	took := x.last.Sub(x.first)
 	rec.tick()
 	return []Figure{
-		{"first to last deletion", took.Seconds(), "s"},
-		{"keys deleted", float64(len(x.ids)) / max(took.Seconds(), 1e-6), "per second"},
-		{"maximum write latency during expiry", rec.at(1, 100) / 1000, "ms"},
+		{"first to last key", took.Seconds(), "s"},
+		{"keys gone", float64(len(x.ids)) / max(took.Seconds(), 1e-6), "a second"},
+		{"longest put beside", rec.at(1, 100) / 1000, "ms"},
 	}, err
 }
 

@@ -38,7 +38,8 @@ type Report struct {
 	Series      []Second `json:"series"`
 }
 
-// OperationStats holds the throughput and latency of one kind of operation.
+// OperationStats holds the throughput and latency of one kind of operation. Name is part of the
+// JSON output, so its values must not change.
 type Kind struct {
 	Name       string  `json:"name"`
 	Operations int64   `json:"operations"`
@@ -62,7 +63,8 @@ type Server struct {
 	WrittenBytes int64 `json:"writtenBytes"`
 }
 
-// Metric is a named, scenario-specific result.
+// Metric is a named, scenario-specific result. Name and Unit are part of the JSON output, so their
+// values must not change.
 type Figure struct {
 	Name  string  `json:"name"`
 	Value float64 `json:"value"`
