@@ -51,7 +51,7 @@ func TestDefragmentTellsWhereThereIsNoRoom(t *testing.T) {
 		answer error
 		noRoom bool
 	}{
-		{grpcstatus.Error(codes.ResourceExhausted, "no room for a defragmentation: 5 MiB are missing"), true},
+		{grpcstatus.Error(codes.ResourceExhausted, "not enough free disk space to defragment: 5 MiB are missing"), true},
 		{grpcstatus.Error(codes.Unavailable, "the member stops"), false},
 	} {
 		err := NewEtcd(Options{}).Defragment(t.Context(), serve(t, &server{defragment: c.answer}))

@@ -130,7 +130,7 @@ func TestCheckRefusesWhatIsNoDataDir(t *testing.T) {
 	wantCode(t, dir, of("file"), exit.Usage, "not a directory")
 	wantCode(t, dir, of("empty"), exit.Empty, "is empty")
 	wantCode(t, dir, of("etcd"), exit.Foreign, "metastore snapshot restore "+filepath.Join(dir, "etcd/member/snap/db"))
-	wantCode(t, dir, of("other"), exit.Foreign, "is not a data dir of MetaStore")
+	wantCode(t, dir, of("other"), exit.Foreign, "is not a MetaStore data directory")
 	wantCode(t, dir, of("nonsense"), exit.Corrupt, "MARKER")
 
 	for name, m := range map[string]datadir.Marker{

@@ -181,7 +181,7 @@ func TestMissingGroupsAreExplained(t *testing.T) {
 	}
 	nodes := startReady(t, configs[:2]...)
 	until(t, "the log says who is missing", func() bool {
-		return strings.Contains(logged(), "fewer groups than it should") && strings.Contains(logged(), "does not answer")
+		return strings.Contains(logged(), "failed to add the missing Raft groups") && strings.Contains(logged(), "does not answer")
 	})
 	startReady(t, configs[2])
 	until(t, "there are two groups", func() bool { return len(nodes[0].groups.All()) == 2 })
@@ -204,7 +204,7 @@ func TestOnlyRootAddsGroups(t *testing.T) {
 	c.RaftGroups = 2
 	n = startReady(t, c)[0]
 	until(t, "the log says why there is one group", func() bool {
-		return strings.Contains(logged(), "fewer groups than it should") && strings.Contains(logged(), "only root may add a group")
+		return strings.Contains(logged(), "failed to add the missing Raft groups") && strings.Contains(logged(), "only root may add a group")
 	})
 	if len(n.host.Machine().Groups()) != 0 {
 		t.Error("there is another group")

@@ -173,7 +173,7 @@ func TestKeyspaceCommandsThatFail(t *testing.T) {
 	k.refuse(1, `there is no keyspace "x"`, "disarm", "x")
 	k.refuse(2, "at least one second", "create", "x", "--history=1ms")
 	k.refuse(1, `there is no keyspace "x"`, "export", "x", filepath.Join(t.TempDir(), "x.db"))
-	k.refuse(1, "the snapshot cannot be imported: it is damaged: its sha256", "import", "x", damaged)
+	k.refuse(1, "the snapshot cannot be imported: the file is corrupt: its sha256", "import", "x", damaged)
 	k.refuse(1, "the snapshot cannot be imported", "import", "x", text)
 	k.refuse(1, "quota", "import", "x", file, "--quota-bytes=1000")
 	k.refuse(2, "no such file", "import", "x", "missing.db")

@@ -286,13 +286,13 @@ func TestSnapshotRefusals(t *testing.T) {
 		code int
 		want string
 	}{
-		{"wrong hash", []string{file("wrong", flipped)}, exit.Failure, "it is damaged: its sha256 is "},
-		{"missing hash", []string{file("missing", content[:len(content)-32])}, exit.Failure, "it does not end with a sha256"},
-		{"truncated", []string{file("truncated", content[:len(content)-4096])}, exit.Failure, "it is truncated: it has "},
-		{"not bbolt", []string{file("text", []byte("not a database"))}, exit.Failure, "it is not a bbolt file"},
+		{"wrong hash", []string{file("wrong", flipped)}, exit.Failure, "the file is corrupt: its sha256 is "},
+		{"missing hash", []string{file("missing", content[:len(content)-32])}, exit.Failure, "the file does not end with a sha256"},
+		{"truncated", []string{file("truncated", content[:len(content)-4096])}, exit.Failure, "the file is truncated: it has "},
+		{"not bbolt", []string{file("text", []byte("not a database"))}, exit.Failure, "the file is not a bbolt file"},
 		{"no file", []string{good + ".not"}, exit.Failure, "no such file or directory"},
 		{"no argument", nil, exit.Usage, "one snapshot file is needed, 0 arguments are given"},
-		{"used data dir", []string{good, "--data-dir", used}, exit.Foreign, "is not empty, it holds \"notes\""},
+		{"used data dir", []string{good, "--data-dir", used}, exit.Foreign, "is not empty: it contains \"notes\""},
 		{"bump alone", []string{good, "--bump-revision=5"}, exit.Usage, "--mark-compacted and a --bump-revision above 0 go together"},
 		{"mark alone", []string{good, "--mark-compacted"}, exit.Usage, "--mark-compacted and a --bump-revision above 0 go together"},
 		{"bump too far", []string{good, "--bump-revision=18446744073709551615", "--mark-compacted"}, exit.Failure, "--bump-revision=18446744073709551615 is not valid"},

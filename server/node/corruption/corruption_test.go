@@ -153,9 +153,9 @@ func TestInitialCheck(t *testing.T) {
 		"nobody answers":      {peers: []driver.PeerHash{{ID: 2, Err: errNoAnswer}, {ID: 3, Err: errNoAnswer}}},
 		"compacted otherwise": {peers: []driver.PeerHash{peerAt(2, 7), behind}, passed: true},
 		"another one differs": {peers: []driver.PeerHash{peerAt(2, 7), peerAt(3, 8)}, passed: true},
-		"this one differs":    {[]driver.PeerHash{peerAt(2, 8), peerAt(3, 8)}, false, exit.Corrupt, "the data of this member, 1, differ from that of [2 3] at revision 9 (hash 00000007, theirs 00000008), who are a majority"},
-		"one of two differs":  {[]driver.PeerHash{peerAt(2, 8)}, false, exit.Failure, "no majority tells who is right"},
-		"three hashes":        {[]driver.PeerHash{peerAt(2, 8), peerAt(3, 9)}, false, exit.Failure, "no majority tells who is right"},
+		"this one differs":    {[]driver.PeerHash{peerAt(2, 8), peerAt(3, 8)}, false, exit.Corrupt, "the data of this member (1) differs from that of members [2 3] at revision 9 (local hash 00000007, peer hash 00000008); those members are a majority"},
+		"one of two differs":  {[]driver.PeerHash{peerAt(2, 8)}, false, exit.Failure, "no majority agrees on a hash"},
+		"three hashes":        {[]driver.PeerHash{peerAt(2, 8), peerAt(3, 9)}, false, exit.Failure, "no majority agrees on a hash"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			g := &compared{own: []driver.KeysHash{at(7)}, peers: c.peers}

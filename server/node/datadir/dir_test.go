@@ -40,8 +40,8 @@ func TestDataDirHoldsOtherFiles(t *testing.T) {
 		{"engine/1/dump", "no MetaStore marker"},
 		{"member/wal/0.wal", "no MetaStore marker"},
 		{"tmp/mine", "no MetaStore marker"},
-		{"default/MARKER", `the folder "default" in it is a data dir`},
-		{"default/member/snap/db", `the folder "default" in it is a data dir`},
+		{"default/MARKER", `its subdirectory "default" is a data directory`},
+		{"default/member/snap/db", `its subdirectory "default" is a data directory`},
 	} {
 		f := memdisk.New(1)
 		dir, name := path.Split("data/" + c.file)

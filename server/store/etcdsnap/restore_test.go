@@ -135,15 +135,15 @@ func TestBadFiles(t *testing.T) {
 		{"missing", good + ".not", HashRequired, "no such file or directory"},
 		{"folder", t.TempDir(), HashRequired, "not a regular file"},
 		{"empty", writeFile(t, nil), HashRequired, "the file is empty, not a bbolt file"},
-		{"text", writeFile(t, bytes.Repeat([]byte("text\n"), 4000)), HashRequired, "it is not a bbolt file"},
-		{"truncated", writeFile(t, content[:len(content)-5000]), HashRequired, "it is truncated: it has "},
-		{"truncated without hash", writeFile(t, content[:len(content)-5000]), HashSkipped, "it is truncated: it has "},
-		{"without hash", writeFile(t, content[:len(content)-sumBytes]), HashRequired, "it does not end with a sha256"},
-		{"half a hash", writeFile(t, content[:len(content)-sumBytes/2]), HashRequired, "it does not end with a sha256"},
-		{"flipped bit", writeFile(t, flipped), HashRequired, "it is damaged: its sha256 is "},
-		{"flipped bit in status", writeFile(t, flipped), HashIfPresent, "it is damaged: its sha256 is "},
-		{"other bbolt file", noKeys, HashSkipped, `none of etcd: it has no bucket "key"`},
-		{"newer", newer, HashSkipped, "its storage version is 3.8.0, this version knows up to 3.7"},
+		{"text", writeFile(t, bytes.Repeat([]byte("text\n"), 4000)), HashRequired, "the file is not a bbolt file"},
+		{"truncated", writeFile(t, content[:len(content)-5000]), HashRequired, "the file is truncated: it has "},
+		{"truncated without hash", writeFile(t, content[:len(content)-5000]), HashSkipped, "the file is truncated: it has "},
+		{"without hash", writeFile(t, content[:len(content)-sumBytes]), HashRequired, "the file does not end with a sha256"},
+		{"half a hash", writeFile(t, content[:len(content)-sumBytes/2]), HashRequired, "the file does not end with a sha256"},
+		{"flipped bit", writeFile(t, flipped), HashRequired, "the file is corrupt: its sha256 is "},
+		{"flipped bit in status", writeFile(t, flipped), HashIfPresent, "the file is corrupt: its sha256 is "},
+		{"other bbolt file", noKeys, HashSkipped, `not an etcd database: it has no bucket "key"`},
+		{"newer", newer, HashSkipped, "the storage version is 3.8.0, but this version supports only up to 3.7"},
 	} {
 		f, err := Open(c.path, c.check)
 		if err == nil {
@@ -201,7 +201,7 @@ func TestBadRows(t *testing.T) {
 				return err
 			}
 			return b.Put(leaseKey(1), appendLease(nil, lease.Lease{ID: 2, TTLSeconds: 5}))
-		}, "its row says ID 2"},
+		}, "invalid row with ID 2"},
 	} {
 		f := open(t, bolt(t, c.fill), HashSkipped)
 		if _, err := f.CopyTo(t.Context(), newEngine(t), testPrefix, 0, nil); err == nil || !strings.Contains(err.Error(), c.refuse) {

@@ -25,7 +25,7 @@ func TestExplainDenied(t *testing.T) {
 	}{
 		{"file", fmt.Errorf("restore: %w", denied(file)), []string{"restore: open " + file + ": ", file + " has mode 0600 and belongs to " + me, "runs as " + me, "let that user read it (chown"}},
 		{"behind another error", errors.Join(&fs.PathError{Op: "close", Path: "x", Err: fs.ErrClosed}, denied(file)), []string{file + " has mode 0600"}},
-		{"file that is to be made", denied(filepath.Join(dir, "new", "one")), []string{dir + " has mode 0750", "let that user use that folder"}},
+		{"file that is to be made", denied(filepath.Join(dir, "new", "one")), []string{dir + " has mode 0750", "let that user use that directory"}},
 		{"renamed", &os.LinkError{Op: "rename", Old: "a", New: file, Err: fs.ErrPermission}, []string{file + " has mode 0600"}},
 		{"missing file", &fs.PathError{Op: "open", Path: file, Err: fs.ErrNotExist}, nil},
 		{"no file", fs.ErrPermission, nil},

@@ -115,7 +115,7 @@ func refuseAtStart(t *testing.T, m *member.Member) {
 	if code := m.ExitCode(30 * time.Second); code != exit.Corrupt {
 		t.Errorf("the exit code is %d, want %d", code, exit.Corrupt)
 	}
-	if out := m.Output.String(); !strings.Contains(out, "who are a majority; this member must not serve: replace it") ||
+	if out := m.Output.String(); !strings.Contains(out, "those members are a majority, so this member must not serve requests: replace it") ||
 		strings.Count(out, "ready to serve client requests") != 1 {
 		t.Errorf("it said:\n%s", member.Tail(out, 10))
 	}

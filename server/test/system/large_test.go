@@ -72,7 +72,7 @@ func large(t *testing.T, engine string) {
 	began = time.Now()
 	startLimited(t, m)
 	t.Logf("served %s after a new start", time.Since(began).Round(time.Millisecond))
-	if log := m.Output.String(); !strings.Contains(log, "the index of the keys was read from its image") {
+	if log := m.Output.String(); !strings.Contains(log, "loaded the key index from its checkpoint") {
 		t.Errorf("the start read all rows: %s", log[max(0, len(log)-3000):])
 	}
 	if r, err := member.Connect(t, m).Get(ctx, "bench/", clientv3.WithPrefix(), clientv3.WithCountOnly()); err != nil || r.Count != int64(*largeKeys) {

@@ -193,7 +193,7 @@ func TestVolumeOfAMemberThatWasAway(t *testing.T) {
 		if !away.Running() {
 			t.Fatalf("the member has stopped:\n%s", member.Tail(away.Output.String(), 5))
 		}
-		if !logged("the volume has no room for a snapshot", f.members...) {
+		if !logged("the volume has too little free space for a snapshot", f.members...) {
 			return errors.New("nobody says that there is no room")
 		}
 		return nil

@@ -161,7 +161,7 @@ func TestSecondOpenIsRefused(t *testing.T) {
 	dir := t.TempDir()
 	openRocks(t, Options{}, dir)
 	_, err := Opener{}.Open(dir)
-	if err == nil || !strings.Contains(err.Error(), "another process has it open") || !strings.Contains(err.Error(), dir) {
+	if err == nil || !strings.Contains(err.Error(), "another process has the database open") || !strings.Contains(err.Error(), dir) {
 		t.Errorf("got %v, want an error that says who holds the folder", err)
 	}
 }
