@@ -2,37 +2,34 @@ package v1alpha1
 
 import "k8s.io/apimachinery/pkg/api/resource"
 
-// AlarmType is the kind of an alarm, with etcd's names. NOSPACE: the data have
-// reached the quota, and puts are refused. CORRUPT: the members' data differ, and
-// reads and writes are refused.
+// AlarmType is the type of an etcd alarm. NOSPACE: the data has reached the quota, and puts are rejected.
+// CORRUPT: the members' data is inconsistent, and reads and writes are rejected.
 //
 // +kubebuilder:validation:Enum=NOSPACE;CORRUPT
 type AlarmType string
 
 const (
-	// AlarmNoSpace: the data have reached the quota; puts are refused.
+	// AlarmNoSpace means that the data has reached the quota. Puts are rejected.
 	AlarmNoSpace AlarmType = "NOSPACE"
-	// AlarmCorrupt: the members' data differ; reads and writes are refused.
+	// AlarmCorrupt means that the members' data is inconsistent. Reads and writes are rejected.
 	AlarmCorrupt AlarmType = "CORRUPT"
 )
 
-// AlarmStatus is an alarm that the cluster has raised.
+// AlarmStatus is an active alarm.
 type AlarmStatus struct {
 	Type AlarmType `json:"type"`
-	// MemberID is the member that the alarm names, in hexadecimal; 0 if it names the
-	// whole cluster.
+	// MemberID is the hexadecimal ID of the affected member, or 0 for a cluster-wide alarm.
 	MemberID string `json:"memberID"`
-	// Member is the pod of that member; empty if it has none.
+	// Member is the affected member's pod, if it has one.
 	//
 	// +optional
 	Member string `json:"member,omitempty"`
 }
 
-// AutoGrowSpec lets the operator grow full volumes.
+// AutoGrowSpec enables automatic volume expansion.
 type AutoGrowSpec struct {
-	// MaxSize is the size up to which the volumes grow, by half of their size at a time.
-	// They grow when a full volume has stopped a member. Unless server.quotaBackendBytes
-	// is set, they also grow when the data have reached the quota and no space can be
-	// freed.
+	// MaxSize is the limit for automatic expansion. Volumes grow by 50% at a time, when a member has stopped
+	// because its volume is full. Unless server.quotaBackendBytes is set, they also grow when the quota is
+	// reached and no space can be reclaimed.
 	MaxSize resource.Quantity `json:"maxSize"`
 }

@@ -1,16 +1,15 @@
 package v1alpha1
 
-// AuthSpec turns on users and passwords.
+// AuthSpec enables authentication.
 type AuthSpec struct {
-	// RootCredentialsSecretRef is a Secret with the password of the user root under the
-	// key password, as in the type kubernetes.io/basic-auth. The key username is optional;
-	// if it exists, it has to be root. The operator creates that user, and changes the
-	// password when the Secret changes.
+	// RootCredentialsSecretRef references a Secret with the root user's password under the key password, as
+	// in kubernetes.io/basic-auth. The key username, if present, must be root. The operator creates the user
+	// and updates its password when the Secret changes.
 	RootCredentialsSecretRef SecretRef `json:"rootCredentialsSecretRef"`
 }
 
-// AuthStatus says whether members check users.
+// AuthStatus is the observed state of authentication.
 type AuthStatus struct {
-	// Enabled is true while members check users and passwords.
+	// Enabled is true if authentication is enabled.
 	Enabled bool `json:"enabled"`
 }

@@ -7,25 +7,25 @@ import (
 // KindMetaStoreBackup is the kind of a MetaStoreBackup.
 const KindMetaStoreBackup = "MetaStoreBackup"
 
-// LabelPurpose, on a MetaStoreBackup that the operator made for a MetaStoreCluster by
-// itself, says why.
+// LabelPurpose is set on a MetaStoreBackup that the operator created automatically for a MetaStoreCluster.
+// Its value is the reason for the backup.
 const LabelPurpose = "metastore.io/purpose"
 
-// FinalizerArtifact keeps a MetaStoreBackup with deletionPolicy Delete until its
-// artifact is gone, or could not be deleted for 15 minutes.
+// FinalizerArtifact keeps a MetaStoreBackup with deletionPolicy Delete until its artifact is deleted, or
+// deletion has failed for 15 minutes.
 const FinalizerArtifact = "metastore.io/backup-artifact"
 
-// The conditions of a MetaStoreBackup besides Ready, Reconciling and Stalled:
-// one of them is True in the end, and stays so.
+// Terminal conditions of a MetaStoreBackup, in addition to Ready, Reconciling and Stalled. One of them
+// eventually becomes True and stays True.
 const (
-	// ConditionComplete is True once the artifact is there and verified.
+	// ConditionComplete is True once the artifact is stored and verified.
 	ConditionComplete = "Complete"
-	// ConditionFailed is True once there will be no artifact; its reason says why.
+	// ConditionFailed is True once the backup has failed permanently.
 	ConditionFailed = "Failed"
 )
 
-// MetaStoreBackup is one backup of a MetaStoreCluster, or of a MetaStoreKeyspace alone. It
-// always ends Complete or Failed.
+// MetaStoreBackup is one backup of a MetaStoreCluster or of a single MetaStoreKeyspace. It always ends as
+// Complete or Failed.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:resource:shortName=msb,categories=all
@@ -38,15 +38,15 @@ const (
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
 // +kubebuilder:printcolumn:name="Keyspace",type=string,JSONPath=`.spec.keyspaceRef.name`
 // +kubebuilder:printcolumn:name="Message",type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].message`,description="The current state, and the next step"
-// +kubebuilder:validation:XValidation:rule="size(self.metadata.name) <= 100",messageExpression="'metadata.name is %s; allowed are at most 100 characters'.format([self.metadata.name])"
+// +kubebuilder:validation:XValidation:rule="size(self.metadata.name) <= 100",messageExpression="'metadata.name is %s; must be at most 100 characters'.format([self.metadata.name])"
 type MetaStoreBackup struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitempty"`
 
-	// +kubebuilder:validation:XValidation:rule="self == oldSelf",messageExpression="'the spec of the backup of %s cannot be changed; make another backup'.format([has(oldSelf.clusterRef) ? oldSelf.clusterRef.name : oldSelf.keyspaceRef.name])"
+	// +kubebuilder:validation:XValidation:rule="self == oldSelf",messageExpression="'the spec of the backup of %s cannot be changed; create another backup'.format([has(oldSelf.clusterRef) ? oldSelf.clusterRef.name : oldSelf.keyspaceRef.name])"
 	Spec MetaStoreBackupSpec `json:"spec"`
-	// Status is what the operator last reported. Until its first report
-	// observedGeneration is -1, so that no tool takes the new object for ready.
+	// Status is the observed state. observedGeneration is -1 until the first reconcile, so that tools do not
+	// consider a new object ready.
 	//
 	// +optional
 	// +kubebuilder:default:={"observedGeneration":-1}
@@ -62,7 +62,7 @@ type MetaStoreBackupList struct {
 	Items           []MetaStoreBackup `json:"items"`
 }
 
-// BackupCompression says how a backup is compressed.
+// BackupCompression is the compression algorithm of a backup.
 //
 // +kubebuilder:validation:Enum=Zstd;None
 type BackupCompression string
@@ -72,34 +72,33 @@ const (
 	BackupCompressionNone BackupCompression = "None"
 )
 
-// BackupVerification says how a backup is checked before it counts as complete.
+// BackupVerification is how a backup is verified before it is marked complete.
 //
 // +kubebuilder:validation:Enum=Checksum;RestoreTest
 type BackupVerification string
 
 const (
-	// VerifyChecksum reads what was stored once more and compares checksums.
+	// VerifyChecksum reads the artifact back and compares checksums.
 	VerifyChecksum BackupVerification = "Checksum"
-	// VerifyRestoreTest also starts a temporary server from it and compares hashes.
+	// VerifyRestoreTest also starts a temporary server from the artifact and compares hashes.
 	VerifyRestoreTest BackupVerification = "RestoreTest"
 )
 
-// ArtifactPolicy says what happens to the stored backup when the MetaStoreBackup is
-// deleted.
+// ArtifactPolicy determines what happens to the artifact when its MetaStoreBackup is deleted.
 //
 // +kubebuilder:validation:Enum=Retain;Delete
 type ArtifactPolicy string
 
 const (
-	// ArtifactRetain keeps it; a restore finds it by its destination and name.
+	// ArtifactRetain keeps the artifact. A restore can reference it by destination and name.
 	ArtifactRetain ArtifactPolicy = "Retain"
-	// ArtifactDelete deletes it first, if another complete backup of the cluster or keyspace
-	// stays, or the TTL is over. If the destination cannot be reached, the MetaStoreBackup is
-	// deleted after 15 minutes all the same. An event says what was left where.
+	// ArtifactDelete deletes the artifact, provided that another complete backup of the cluster or keyspace
+	// remains or the TTL has expired. If the destination is unreachable, the MetaStoreBackup is deleted
+	// anyway after 15 minutes, and an event reports the leftover artifact.
 	ArtifactDelete ArtifactPolicy = "Delete"
 )
 
-// ClusterRef names a MetaStoreCluster of the same namespace.
+// ClusterRef references a MetaStoreCluster in the same namespace.
 type ClusterRef struct {
 	// Name of the MetaStoreCluster.
 	//
@@ -108,7 +107,7 @@ type ClusterRef struct {
 	Name string `json:"name"`
 }
 
-// KeyspaceRef names a MetaStoreKeyspace of the same namespace.
+// KeyspaceRef references a MetaStoreKeyspace in the same namespace.
 type KeyspaceRef struct {
 	// Name of the MetaStoreKeyspace.
 	//
@@ -117,91 +116,88 @@ type KeyspaceRef struct {
 	Name string `json:"name"`
 }
 
-// BackupSettings say where and how a backup is made.
+// BackupSettings specifies where and how a backup is stored.
 type BackupSettings struct {
 	Destination BackupDestination `json:"destination"`
 
-	// Compression of the stored backup; Zstd when left out.
+	// Compression of the artifact. Defaults to Zstd.
 	//
 	// +optional
 	Compression BackupCompression `json:"compression,omitempty"`
 
-	// Encryption of the stored backup; none when left out.
+	// Encryption of the artifact. Defaults to none.
 	//
 	// +optional
 	Encryption *BackupEncryption `json:"encryption,omitempty"`
 
-	// Verify says how the backup is checked before it counts as complete. Checksum, the
-	// default, reads what was stored once more and compares checksums. RestoreTest also
-	// starts a temporary server from it and compares hashes.
+	// Verify is how the backup is verified before it is marked complete. Checksum (default) reads the
+	// artifact back and compares checksums. RestoreTest also starts a temporary server from it and compares
+	// hashes.
 	//
 	// +optional
 	Verify BackupVerification `json:"verify,omitempty"`
 
-	// ActiveDeadlineSeconds is how long the backup may take, counted from its creation;
-	// 3600 when left out. After that it fails.
+	// ActiveDeadlineSeconds is the time from creation after which an unfinished backup fails. Defaults to
+	// 3600.
 	//
 	// +optional
-	// +kubebuilder:validation:XValidation:rule="self >= 10 && self <= 604800",messageExpression="'activeDeadlineSeconds is %s; allowed is 10 to 604800'.format([self])"
+	// +kubebuilder:validation:XValidation:rule="self >= 10 && self <= 604800",messageExpression="'activeDeadlineSeconds is %s; must be between 10 and 604800'.format([self])"
 	ActiveDeadlineSeconds *int64 `json:"activeDeadlineSeconds,omitempty"`
 
-	// BackoffLimit is how often the backup is tried again after a failure that may pass;
-	// 3 when left out.
+	// BackoffLimit is the number of retries after transient failures. Defaults to 3.
 	//
 	// +optional
-	// +kubebuilder:validation:XValidation:rule="self >= 0 && self <= 20",messageExpression="'backoffLimit is %s; allowed is 0 to 20'.format([self])"
+	// +kubebuilder:validation:XValidation:rule="self >= 0 && self <= 20",messageExpression="'backoffLimit is %s; must be between 0 and 20'.format([self])"
 	BackoffLimit *int32 `json:"backoffLimit,omitempty"`
 
-	// Resources are the requests and limits of the container that makes the backup; none
-	// when left out.
+	// Resources are the requests and limits of the backup container. Defaults to none.
 	//
 	// +optional
 	Resources *MemberResources `json:"resources,omitempty"`
 }
 
-// MetaStoreBackupSpec says what is backed up, and how.
+// MetaStoreBackupSpec specifies what to back up, and how.
 //
-// +kubebuilder:validation:XValidation:rule="has(self.clusterRef) != has(self.keyspaceRef)",messageExpression="'a backup has %s; allowed is exactly one of clusterRef and keyspaceRef'.format([has(self.clusterRef) ? 'clusterRef and keyspaceRef' : 'neither'])"
+// +kubebuilder:validation:XValidation:rule="has(self.clusterRef) != has(self.keyspaceRef)",messageExpression="'a backup has %s; must have exactly one of clusterRef and keyspaceRef'.format([has(self.clusterRef) ? 'clusterRef and keyspaceRef' : 'neither'])"
 type MetaStoreBackupSpec struct {
-	// ClusterRef is the cluster to back up with all its keyspaces, in the same namespace. The
-	// backup is taken from a follower if possible.
+	// ClusterRef is the cluster to back up, with all its keyspaces, in the same namespace. The snapshot is
+	// taken from a follower if possible.
 	//
 	// +optional
 	ClusterRef ClusterRef `json:"clusterRef,omitzero"`
 
-	// KeyspaceRef is the keyspace to back up alone, in the same namespace. Its cluster may be in
-	// another namespace.
+	// KeyspaceRef is a single keyspace to back up, in the same namespace. Its cluster may be in another
+	// namespace.
 	//
 	// +optional
 	KeyspaceRef *KeyspaceRef `json:"keyspaceRef,omitempty"`
 
 	BackupSettings `json:",inline"`
 
-	// TTLSecondsAfterFinished is how long the MetaStoreBackup is kept after its end; left out,
-	// it stays. DeletionPolicy decides about the stored backup.
+	// TTLSecondsAfterFinished is how long a finished MetaStoreBackup is kept. If unset, it is kept forever.
+	// The artifact follows deletionPolicy.
 	//
 	// +optional
-	// +kubebuilder:validation:XValidation:rule="self >= 0",messageExpression="'ttlSecondsAfterFinished is %s; allowed is 0 or more'.format([self])"
+	// +kubebuilder:validation:XValidation:rule="self >= 0",messageExpression="'ttlSecondsAfterFinished is %s; must be at least 0'.format([self])"
 	TTLSecondsAfterFinished *int32 `json:"ttlSecondsAfterFinished,omitempty"`
 
-	// DeletionPolicy says what happens to the stored backup when the MetaStoreBackup is
-	// deleted. Retain, the default, keeps it, and a restore finds it by its destination and
-	// name. Delete deletes it, too. But it stays if it is the last complete backup of the
-	// cluster or keyspace and ttlSecondsAfterFinished is not over, or if the destination cannot
-	// be reached for 15 minutes. An event then says what was left where.
+	// DeletionPolicy determines what happens to the artifact when the MetaStoreBackup is deleted. Retain
+	// (default) keeps it; a restore can reference it by destination and name. Delete deletes it, unless it is
+	// the last complete backup of the cluster or keyspace and ttlSecondsAfterFinished has not expired, or the
+	// destination is unreachable for 15 minutes. An event reports any artifact left behind.
 	//
 	// +optional
 	DeletionPolicy ArtifactPolicy `json:"deletionPolicy,omitempty"`
 }
 
-// MetaStoreBackupStatus says how far a backup is, and what was stored.
+// MetaStoreBackupStatus is the progress and result of a backup.
 type MetaStoreBackupStatus struct {
-	// ObservedGeneration is the generation of the spec that this status belongs to.
+	// ObservedGeneration is the generation of the spec that this status reflects.
 	//
 	// +optional
 	ObservedGeneration int64 `json:"observedGeneration,omitempty"`
 
-	// StartedAt is when the first attempt began.
+	// StartedAt is when the first attempt started.
 	//
 	// +optional
 	StartedAt *metav1.Time `json:"startedAt,omitempty"`
@@ -211,32 +207,30 @@ type MetaStoreBackupStatus struct {
 	// +optional
 	CompletedAt *metav1.Time `json:"completedAt,omitempty"`
 
-	// Artifact is the folder of the stored backup in the destination:
-	// NAMESPACE/CLUSTER/BACKUP/ID or NAMESPACE/KEYSPACE/BACKUP/ID, below subPath if the
-	// destination has one. ID is the beginning of the MetaStoreBackup's UID. Older operators
-	// left it out.
+	// Artifact is the backup's directory in the destination, below subPath if set:
+	// NAMESPACE/CLUSTER/BACKUP/ID or NAMESPACE/KEYSPACE/BACKUP/ID. ID is a prefix of the MetaStoreBackup's
+	// UID; older operators omitted it.
 	//
 	// +optional
 	Artifact string `json:"artifact,omitempty"`
 
-	// Location is the full address of the stored backup: pvc://CLAIM/ARTIFACT or
-	// s3://BUCKET/PREFIX/ARTIFACT.
+	// Location is the URL of the artifact: pvc://CLAIM/ARTIFACT or s3://BUCKET/PREFIX/ARTIFACT.
 	//
 	// +optional
 	Location string `json:"location,omitempty"`
 
-	// Image is the server image that makes the backup, and later deletes it.
+	// Image is the server image used to create the artifact and later to delete it.
 	//
 	// +optional
 	Image string `json:"image,omitempty"`
 
-	// Manifest describes the stored backup; absent until the backup is complete.
+	// Manifest describes the artifact. It is set once the backup is complete.
 	//
 	// +optional
 	Manifest *BackupManifest `json:"manifest,omitempty"`
 
-	// Conditions end with Complete or Failed being True. The message of Ready says how
-	// the backup is going.
+	// Conditions of the backup. Complete or Failed eventually becomes True. The message of Ready reports
+	// progress.
 	//
 	// +optional
 	// +listType=map
@@ -244,18 +238,17 @@ type MetaStoreBackupStatus struct {
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 }
 
-// BackupManifest describes a stored backup.
+// BackupManifest describes a backup artifact.
 type BackupManifest struct {
 	// Format is the version of the storage format.
 	Format int32 `json:"format"`
-	// CreatedAt is when the snapshot was begun.
+	// CreatedAt is when the snapshot was started.
 	CreatedAt metav1.Time `json:"createdAt"`
-	// ClusterID is the cluster that was backed up, in hexadecimal. A keyspace has an ID of its
-	// own.
+	// ClusterID is the hexadecimal ID of the source cluster. Each keyspace has its own ID.
 	//
 	// +optional
 	ClusterID string `json:"clusterID,omitempty"`
-	// MemberID is the member that the snapshot was taken from, in hexadecimal.
+	// MemberID is the hexadecimal ID of the member that provided the snapshot.
 	//
 	// +optional
 	MemberID string `json:"memberID,omitempty"`
@@ -263,18 +256,17 @@ type BackupManifest struct {
 	//
 	// +optional
 	Version string `json:"version,omitempty"`
-	// Revision is the newest revision in the backup.
+	// Revision is the latest revision in the backup.
 	Revision int64 `json:"revision"`
-	// CompactRevision is the revision up to which history had been compacted; 0 if it
-	// never was.
+	// CompactRevision is the revision of the last compaction, or 0 if there was none.
 	//
 	// +optional
 	CompactRevision int64 `json:"compactRevision,omitempty"`
-	// RaftIndex is the last Raft entry in the backup.
+	// RaftIndex is the index of the last Raft entry in the backup.
 	//
 	// +optional
 	RaftIndex int64 `json:"raftIndex,omitempty"`
-	// RaftTerm is the term of that entry.
+	// RaftTerm is the term of the last Raft entry in the backup.
 	//
 	// +optional
 	RaftTerm int64 `json:"raftTerm,omitempty"`
@@ -282,7 +274,7 @@ type BackupManifest struct {
 	//
 	// +optional
 	Keys int64 `json:"keys,omitempty"`
-	// Hash is the hash of the keys at that revision, as etcd's HashKV computes it.
+	// Hash is the key-value hash at the backup's revision, as in etcd's HashKV.
 	//
 	// +optional
 	Hash int64 `json:"hash,omitempty"`
@@ -290,16 +282,15 @@ type BackupManifest struct {
 	//
 	// +optional
 	SnapshotBytes int64 `json:"snapshotBytes,omitempty"`
-	// StoredBytes is the size of the snapshot as it is stored.
+	// StoredBytes is the size of the stored snapshot.
 	//
 	// +optional
 	StoredBytes int64 `json:"storedBytes,omitempty"`
-	// SnapshotSHA256 is the checksum of the snapshot before compression and encryption,
-	// in hexadecimal.
+	// SnapshotSHA256 is the hexadecimal checksum of the snapshot before compression and encryption.
 	//
 	// +optional
 	SnapshotSHA256 string `json:"snapshotSHA256,omitempty"`
-	// StoredSHA256 is the checksum of the snapshot as it is stored, in hexadecimal.
+	// StoredSHA256 is the hexadecimal checksum of the stored snapshot.
 	//
 	// +optional
 	StoredSHA256 string `json:"storedSHA256,omitempty"`
@@ -311,7 +302,7 @@ type BackupManifest struct {
 	//
 	// +optional
 	Encryption string `json:"encryption,omitempty"`
-	// Verified is how the backup was checked: checksum or restore-test.
+	// Verified is the verification method: checksum or restore-test.
 	//
 	// +optional
 	Verified string `json:"verified,omitempty"`

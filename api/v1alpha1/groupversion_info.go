@@ -1,14 +1,11 @@
-// Package v1alpha1 is the API of MetaStore's operator: the Go types behind the
-// custom resources of the group metastore.io, and nothing else.
+// Package v1alpha1 contains the Go types of the custom resources in the metastore.io API group.
 //
-// The API server refuses objects that contradict themselves. Its message names the
-// value and what is allowed. The rules stand beside the fields that they check. CEL
-// cannot compare RocksDB's memory with the container's, so operator/tuning does that,
-// and the condition ConfigValid shows the result.
+// The API server rejects invalid objects with CEL rules, which are declared next to the fields they validate.
+// Each message states the rejected value and what is allowed. CEL cannot compare RocksDB's memory with the
+// container's, so operator/tuning checks that and the ConfigValid condition reports the result.
 //
-// All packages of the operator may import it. It imports no other package of this
-// repository. The file zz_generated.deepcopy.go and the CRDs in config/crd come from
-// these types by `make generate`.
+// Any operator package may import this package, which imports no other package of this repository. `make
+// generate` generates zz_generated.deepcopy.go and the CRDs in config/crd from these types.
 //
 // +kubebuilder:object:generate=true
 // +groupName=metastore.io

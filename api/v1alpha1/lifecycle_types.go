@@ -1,75 +1,72 @@
 package v1alpha1
 
-// UpdateStrategy says who restarts members for a change.
+// UpdateStrategy determines how members are restarted to apply a change.
 //
 // +kubebuilder:validation:Enum=RollingUpdate;OnDelete
 type UpdateStrategy string
 
 const (
-	// UpdateRolling restarts one member after the other, the leader last.
+	// UpdateRolling restarts the members one at a time, the leader last.
 	UpdateRolling UpdateStrategy = "RollingUpdate"
-	// UpdateOnDelete leaves pods of an older revision until somebody deletes them.
+	// UpdateOnDelete leaves outdated pods running until the user deletes them.
 	UpdateOnDelete UpdateStrategy = "OnDelete"
 )
 
-// UpdateSpec says how a change reaches the members that run.
+// UpdateSpec configures how changes are rolled out to members.
 type UpdateSpec struct {
-	// Strategy says who restarts the members after a change. RollingUpdate, the default,
-	// restarts one after the other, the leader last. OnDelete waits until you delete
-	// their pods. Either way, an outdated pod that does not work is replaced at once.
+	// Strategy determines how members are restarted after a change. RollingUpdate (default) restarts one at a
+	// time, the leader last. OnDelete waits for you to delete the pods. Either way, a broken outdated pod is
+	// replaced immediately.
 	//
 	// +optional
 	Strategy UpdateStrategy `json:"strategy,omitempty"`
 
-	// MinReadySeconds is how long a restarted member must have been ready before
-	// the next is restarted; 0 when left out.
+	// MinReadySeconds is how long a restarted member must be ready before the next is restarted. Defaults to
+	// 0.
 	//
 	// +optional
-	// +kubebuilder:validation:XValidation:rule="self >= 0 && self <= 3600",messageExpression="'update.minReadySeconds is %s; allowed is 0 to 3600'.format([self])"
+	// +kubebuilder:validation:XValidation:rule="self >= 0 && self <= 3600",messageExpression="'update.minReadySeconds is %s; must be between 0 and 3600'.format([self])"
 	MinReadySeconds *int32 `json:"minReadySeconds,omitempty"`
 
-	// PreUpdateBackup makes a backup before the first member is restarted with another
-	// image, and keeps it. If the backup fails, the members keep their image. Members
-	// that do not work are replaced without waiting for it.
+	// PreUpdateBackup takes and retains a backup before any member is restarted with a new image. If the
+	// backup fails, the update is blocked. Broken members are replaced without waiting for it.
 	//
 	// +optional
 	PreUpdateBackup *BackupSettings `json:"preUpdateBackup,omitempty"`
 
-	// FinishUpgrade is the version whose upgrade the operator finishes once all members run it,
-	// as in status.version. The cluster then uses that version's features, and cannot be rolled
-	// back. The field has no effect on any other version, so it can stay in the manifest: the next
-	// upgrade can be rolled back until you change it.
+	// FinishUpgrade finalizes the upgrade to this version, as shown in status.version, once all members run
+	// it. The cluster then uses that version's features and cannot be rolled back. The field has no effect on
+	// other versions, so it can stay in the manifest: the next upgrade can be rolled back until you change
+	// it.
 	//
 	// +optional
 	// +kubebuilder:validation:MaxLength=128
 	FinishUpgrade string `json:"finishUpgrade,omitempty"`
 }
 
-// FinalizerBackup keeps a MetaStoreCluster with deletionPolicy Delete or BackupThenDelete
-// until the operator has seen its deletion, and its last backup is complete.
+// FinalizerBackup keeps a MetaStoreCluster with deletionPolicy Delete or BackupThenDelete until the operator
+// has handled the deletion and any final backup is complete.
 const FinalizerBackup = "metastore.io/backup-then-delete"
 
-// DeletionPolicy says what happens to the volumes when a cluster is deleted.
+// DeletionPolicy determines what happens to the volumes when a cluster is deleted.
 //
 // +kubebuilder:validation:Enum=Retain;Delete;BackupThenDelete
 type DeletionPolicy string
 
 const (
-	// DeletionRetain keeps the volumes; a new cluster of the same name continues with them.
+	// DeletionRetain keeps the volumes for a new cluster with the same name.
 	DeletionRetain DeletionPolicy = "Retain"
 	// DeletionDelete deletes the volumes with the cluster.
 	DeletionDelete DeletionPolicy = "Delete"
-	// DeletionBackup deletes the volumes after a last backup is complete. The cluster serves
-	// until then. If it cannot be backed up, it stays and says why, until the user chooses
-	// another policy.
+	// DeletionBackup deletes the volumes after a final backup. The cluster serves until then. If the backup
+	// fails, deletion is blocked and the status gives the reason, until the user changes the policy.
 	DeletionBackup DeletionPolicy = "BackupThenDelete"
 )
 
-// BootstrapSpec says how a cluster begins.
+// BootstrapSpec specifies a cluster's initial data.
 type BootstrapSpec struct {
-	// Restore is the name of a MetaStoreRestore of mode NewCluster in the same
-	// namespace, which has to name this cluster. The first member starts once the
-	// restore has filled its volume.
+	// Restore is the name of a MetaStoreRestore with mode NewCluster in the same namespace, which must
+	// reference this cluster. The first member starts once its volume is restored.
 	//
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=50

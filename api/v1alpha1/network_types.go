@@ -2,12 +2,11 @@ package v1alpha1
 
 import networkingv1 "k8s.io/api/networking/v1"
 
-// NetworkPolicySpec says who may reach the members' ports. Members may always reach
-// port 2380 of each other, and nobody else may.
+// NetworkPolicySpec specifies who may connect to the members. Port 2380 is always open to the other members,
+// and to no one else.
 type NetworkPolicySpec struct {
-	// ClientsFrom are those who may reach all other ports; left out, everybody may. Name
-	// all who need them: your clients, the operator, the cluster's own pods, which include
-	// backups, and Prometheus.
+	// ClientsFrom lists the sources allowed on all other ports. If unset, all are allowed. Include your
+	// clients, the operator, the cluster's own pods (including backups) and Prometheus.
 	//
 	// +optional
 	// +kubebuilder:validation:MinItems=1

@@ -14,9 +14,9 @@ const (
 	SpreadZones Spread = "Zones"
 )
 
-// PodTemplateOverlay is what users may change of the members' pods. What keeps a
-// member correct (command, volumes, ports, what its probes ask) and safe (non-root,
-// read-only root file system, no capabilities) is not in here.
+// PodTemplateOverlay is the customizable part of the members' pods. It excludes what correctness (command,
+// volumes, ports, probe endpoints) and security (non-root, read-only root file system, no capabilities)
+// depend on.
 type PodTemplateOverlay struct {
 	// +optional
 	Metadata *PodMetadata `json:"metadata,omitempty"`
@@ -26,70 +26,66 @@ type PodTemplateOverlay struct {
 	Probes *ProbesOverlay `json:"probes,omitempty"`
 }
 
-// ProbesOverlay changes how often the probes ask a member, and how many failures
-// they allow.
+// ProbesOverlay overrides the timing and failure thresholds of the probes.
 type ProbesOverlay struct {
-	// Startup restarts a member that does not start in time. By default it asks every
-	// second and allows 600 failures.
+	// Startup restarts a member that does not start in time. Defaults to a period of 1 second and 600
+	// failures.
 	//
 	// +optional
 	Startup *ProbeTiming `json:"startup,omitempty"`
-	// Liveness restarts a member that hangs. By default it asks every 10 seconds and
-	// allows 6 failures.
+	// Liveness restarts a member that hangs. Defaults to a period of 10 seconds and 6 failures.
 	//
 	// +optional
 	Liveness *ProbeTiming `json:"liveness,omitempty"`
-	// Readiness takes a member without a quorum out of the Service. By default it asks
-	// every 2 seconds and allows 3 failures.
+	// Readiness removes a member without quorum from the Service. Defaults to a period of 2 seconds and 3
+	// failures.
 	//
 	// +optional
 	Readiness *ProbeTiming `json:"readiness,omitempty"`
 }
 
-// ProbeTiming replaces the timing of a probe; what is left out keeps its default.
+// ProbeTiming overrides the timing of a probe. Unset fields keep their defaults.
 type ProbeTiming struct {
-	// PeriodSeconds is the time between two checks.
+	// PeriodSeconds is the interval between probes.
 	//
 	// +optional
-	// +kubebuilder:validation:XValidation:rule="self >= 1 && self <= 300",messageExpression="'periodSeconds is %s; allowed is 1 to 300'.format([self])"
+	// +kubebuilder:validation:XValidation:rule="self >= 1 && self <= 300",messageExpression="'periodSeconds is %s; must be between 1 and 300'.format([self])"
 	PeriodSeconds *int32 `json:"periodSeconds,omitempty"`
-	// TimeoutSeconds is how long the member may take to answer; 5 when left out, for
-	// readiness 3.
+	// TimeoutSeconds is the probe timeout. Defaults to 5, or 3 for readiness.
 	//
 	// +optional
-	// +kubebuilder:validation:XValidation:rule="self >= 1 && self <= 300",messageExpression="'timeoutSeconds is %s; allowed is 1 to 300'.format([self])"
+	// +kubebuilder:validation:XValidation:rule="self >= 1 && self <= 300",messageExpression="'timeoutSeconds is %s; must be between 1 and 300'.format([self])"
 	TimeoutSeconds *int32 `json:"timeoutSeconds,omitempty"`
-	// FailureThreshold is how many checks in a row have to fail before Kubernetes acts.
+	// FailureThreshold is the number of consecutive failures before the probe fails.
 	//
 	// +optional
-	// +kubebuilder:validation:XValidation:rule="self >= 1 && self <= 86400",messageExpression="'failureThreshold is %s; allowed is 1 to 86400'.format([self])"
+	// +kubebuilder:validation:XValidation:rule="self >= 1 && self <= 86400",messageExpression="'failureThreshold is %s; must be between 1 and 86400'.format([self])"
 	FailureThreshold *int32 `json:"failureThreshold,omitempty"`
 }
 
-// PodMetadata are labels and annotations added to each pod.
+// PodMetadata holds labels and annotations to add to each pod.
 type PodMetadata struct {
-	// Labels that are added to each pod, except those of app.kubernetes.io/ and
-	// metastore.io/.
+	// Labels to add to each pod. The prefixes app.kubernetes.io/ and metastore.io/ are reserved.
 	//
 	// +optional
 	// +kubebuilder:validation:MaxProperties=64
-	// +kubebuilder:validation:XValidation:rule="self.all(k, !k.startsWith('app.kubernetes.io/') && !k.startsWith('metastore.io/'))",messageExpression="'podTemplate.metadata.labels has %s; labels of app.kubernetes.io/ and metastore.io/ belong to the operator'.format([self.filter(k, k.startsWith('app.kubernetes.io/') || k.startsWith('metastore.io/'))])"
+	// +kubebuilder:validation:XValidation:rule="self.all(k, !k.startsWith('app.kubernetes.io/') && !k.startsWith('metastore.io/'))",messageExpression="'podTemplate.metadata.labels has %s; the prefixes app.kubernetes.io/ and metastore.io/ are reserved for the operator'.format([self.filter(k, k.startsWith('app.kubernetes.io/') || k.startsWith('metastore.io/'))])"
 	Labels map[string]string `json:"labels,omitempty"`
-	// Annotations that are added to each pod, except those of metastore.io/.
+	// Annotations to add to each pod. The prefix metastore.io/ is reserved.
 	//
 	// +optional
 	// +kubebuilder:validation:MaxProperties=64
-	// +kubebuilder:validation:XValidation:rule="self.all(k, !k.startsWith('metastore.io/'))",messageExpression="'podTemplate.metadata.annotations has %s; annotations of metastore.io/ belong to the operator'.format([self.filter(k, k.startsWith('metastore.io/'))])"
+	// +kubebuilder:validation:XValidation:rule="self.all(k, !k.startsWith('metastore.io/'))",messageExpression="'podTemplate.metadata.annotations has %s; the prefix metastore.io/ is reserved for the operator'.format([self.filter(k, k.startsWith('metastore.io/'))])"
 	Annotations map[string]string `json:"annotations,omitempty"`
 }
 
-// PodSpecOverlay has the fields of a pod's spec that users may set.
+// PodSpecOverlay holds the pod spec fields that users may set.
 type PodSpecOverlay struct {
-	// NodeSelector has the labels that a node needs to run a member.
+	// NodeSelector restricts members to nodes with these labels.
 	//
 	// +optional
 	NodeSelector map[string]string `json:"nodeSelector,omitempty"`
-	// Tolerations are the taints of nodes that members accept.
+	// Tolerations of the members' pods.
 	//
 	// +optional
 	// +listType=atomic
@@ -99,9 +95,8 @@ type PodSpecOverlay struct {
 	//
 	// +optional
 	Affinity *corev1.Affinity `json:"affinity,omitempty"`
-	// TopologySpreadConstraints replace the operator's defaults, which spread members over
-	// nodes and zones where possible. An empty list turns those off. Neither affects
-	// spec.requiredSpread.
+	// TopologySpreadConstraints replace the operator's defaults, which spread members over nodes and zones
+	// where possible. An empty list disables the defaults. spec.requiredSpread applies regardless.
 	//
 	// +optional
 	// +listType=atomic
@@ -121,37 +116,35 @@ type PodSpecOverlay struct {
 	// +optional
 	// +listType=atomic
 	ImagePullSecrets []corev1.LocalObjectReference `json:"imagePullSecrets,omitempty"`
-	// TerminationGracePeriodSeconds is how long a member may take to stop, which
-	// includes handing over the leadership and writing its data out; 30 when left out.
+	// TerminationGracePeriodSeconds is the time allowed for graceful shutdown, including leadership transfer
+	// and flushing data. Defaults to 30.
 	//
 	// +optional
-	// +kubebuilder:validation:XValidation:rule="self >= 5 && self <= 3600",messageExpression="'podTemplate.spec.terminationGracePeriodSeconds is %s; allowed is 5 to 3600'.format([self])"
+	// +kubebuilder:validation:XValidation:rule="self >= 5 && self <= 3600",messageExpression="'podTemplate.spec.terminationGracePeriodSeconds is %s; must be between 5 and 3600'.format([self])"
 	TerminationGracePeriodSeconds *int64 `json:"terminationGracePeriodSeconds,omitempty"`
 	// +optional
 	SecurityContext *PodSecurityOverlay `json:"securityContext,omitempty"`
 }
 
-// PodSecurityOverlay chooses the user, the groups and the SELinux label of the pods.
-// Members cannot run as root.
+// PodSecurityOverlay sets the user, groups and SELinux label of the pods. Members cannot run as root.
 type PodSecurityOverlay struct {
-	// RunAsUser is the user ID of the server; 65532 when left out.
+	// RunAsUser is the user ID of the server. Defaults to 65532.
 	//
 	// +optional
-	// +kubebuilder:validation:XValidation:rule="self >= 1 && self <= 2147483647",messageExpression="'podTemplate.spec.securityContext.runAsUser is %s; allowed is 1 to 2147483647: members do not run as root'.format([self])"
+	// +kubebuilder:validation:XValidation:rule="self >= 1 && self <= 2147483647",messageExpression="'podTemplate.spec.securityContext.runAsUser is %s; must be between 1 and 2147483647: members do not run as root'.format([self])"
 	RunAsUser *int64 `json:"runAsUser,omitempty"`
-	// RunAsGroup is the group ID of the server; 65532 when left out.
+	// RunAsGroup is the group ID of the server. Defaults to 65532.
 	//
 	// +optional
-	// +kubebuilder:validation:XValidation:rule="self >= 1 && self <= 2147483647",messageExpression="'podTemplate.spec.securityContext.runAsGroup is %s; allowed is 1 to 2147483647: members do not run as root'.format([self])"
+	// +kubebuilder:validation:XValidation:rule="self >= 1 && self <= 2147483647",messageExpression="'podTemplate.spec.securityContext.runAsGroup is %s; must be between 1 and 2147483647: members do not run as root'.format([self])"
 	RunAsGroup *int64 `json:"runAsGroup,omitempty"`
-	// FSGroup is the group that owns the volume's files; 65532 when left out.
+	// FSGroup is the group that owns the volume's files. Defaults to 65532.
 	//
 	// +optional
-	// +kubebuilder:validation:XValidation:rule="self >= 1 && self <= 2147483647",messageExpression="'podTemplate.spec.securityContext.fsGroup is %s; allowed is 1 to 2147483647'.format([self])"
+	// +kubebuilder:validation:XValidation:rule="self >= 1 && self <= 2147483647",messageExpression="'podTemplate.spec.securityContext.fsGroup is %s; must be between 1 and 2147483647'.format([self])"
 	FSGroup *int64 `json:"fsGroup,omitempty"`
-	// FSGroupChangePolicy says when the volume's files are given to fsGroup: at every
-	// start (Always), or only if the volume's top folder has another group
-	// (OnRootMismatch, the default).
+	// FSGroupChangePolicy determines when the volume's ownership is changed to fsGroup: on every start
+	// (Always), or only if its root directory has another group (OnRootMismatch, the default).
 	//
 	// +optional
 	// +kubebuilder:validation:Enum=OnRootMismatch;Always

@@ -2,113 +2,109 @@ package v1alpha1
 
 import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-// AnnotationRecoverQuorum, on a MetaStoreCluster that has lost its quorum, allows
-// the operator to start the cluster anew from the best member that is left. Its
-// value is the cluster's name. The operator removes it once a quorum serves. Each value
-// counts once, since GitOps may put it back: later ones are NAME/2, NAME/3 and so on.
+// AnnotationRecoverQuorum, on a MetaStoreCluster that has lost quorum, approves forcing a new cluster from
+// the most up-to-date surviving member. Its value is the cluster's name. The operator removes it once quorum
+// is restored. Each value is valid only once, because a GitOps tool may restore it; later values are NAME/2,
+// NAME/3 and so on.
 const AnnotationRecoverQuorum = "metastore.io/recover-quorum"
 
-// RepairMode says what happens to a member whose data are lost or damaged.
+// RepairMode determines what happens to a member whose data is lost or corrupt.
 //
 // +kubebuilder:validation:Enum=Automatic;Manual
 type RepairMode string
 
 const (
-	// RepairAutomatic replaces the member, while the others have a quorum.
+	// RepairAutomatic replaces the member, provided that the others have quorum.
 	RepairAutomatic RepairMode = "Automatic"
-	// RepairManual only reports the member. Once somebody has removed it from the
-	// cluster, a new member takes its place.
+	// RepairManual only reports the member. A replacement is added once the user has removed it from the
+	// cluster.
 	RepairManual RepairMode = "Manual"
 )
 
-// LostNodePolicy says what happens to a member whose node does not respond.
+// LostNodePolicy determines what happens to a member whose node is unreachable.
 //
 // +kubebuilder:validation:Enum=Wait;Replace
 type LostNodePolicy string
 
 const (
-	// LostNodeWait waits for the node, or for its Node object to be deleted.
+	// LostNodeWait waits until the node returns or its Node object is deleted.
 	LostNodeWait LostNodePolicy = "Wait"
-	// LostNodeReplace gives the member up, with its volume.
+	// LostNodeReplace replaces the member and deletes its volume.
 	LostNodeReplace LostNodePolicy = "Replace"
 )
 
-// QuorumLossPolicy says what happens when most members' data are gone for good.
+// QuorumLossPolicy determines what happens when a majority of the members has lost its data.
 //
 // +kubebuilder:validation:Enum=Wait;Recover
 type QuorumLossPolicy string
 
 const (
-	// QuorumLossWait waits for somebody to allow the recovery.
+	// QuorumLossWait waits for the user to approve a recovery.
 	QuorumLossWait QuorumLossPolicy = "Wait"
-	// QuorumLossRecover starts the cluster anew from the best member that is left.
+	// QuorumLossRecover forces a new cluster from the most up-to-date surviving member.
 	QuorumLossRecover QuorumLossPolicy = "Recover"
 )
 
-// RepairSpec says what the operator does by itself when a member, a node or the
-// quorum is lost.
+// RepairSpec configures automatic repair after the loss of a member, a node or quorum.
 type RepairSpec struct {
-	// Mode says what happens to a member whose data are lost or damaged. Automatic, the
-	// default, replaces it while the others have a quorum. Manual only reports it:
-	// remove it from the cluster yourself, and a new member takes its place.
+	// Mode determines what happens to a member whose data is lost or corrupt. Automatic (default) replaces it
+	// if the others have quorum. Manual only reports it; a replacement is added once you remove it from the
+	// cluster.
 	//
 	// +optional
 	Mode RepairMode `json:"mode,omitempty"`
 
-	// GracePeriod is how long a loss must have lasted before the operator gives data up,
-	// such as 30s or 5m. When left out, it is 30 seconds for a member whose data are
-	// gone or damaged, and 5 minutes for a lost node or quorum.
+	// GracePeriod is how long a failure must last before the operator discards data, such as 30s or 5m.
+	// Defaults to 30s for lost or corrupt data, and 5m for a lost node or lost quorum.
 	//
 	// +optional
-	// +kubebuilder:validation:XValidation:rule="self.matches('^([0-9]+(h|m|s))+$') && duration(self) >= duration('1s') && duration(self) <= duration('24h')",messageExpression="'repair.gracePeriod is %s; allowed is a duration such as 30s or 5m, of 1s to 24h'.format([self])"
+	// +kubebuilder:validation:XValidation:rule="self.matches('^([0-9]+(h|m|s))+$') && duration(self) >= duration('1s') && duration(self) <= duration('24h')",messageExpression="'repair.gracePeriod is %s; must be a duration such as 30s or 5m, between 1s and 24h'.format([self])"
 	GracePeriod *metav1.Duration `json:"gracePeriod,omitempty"`
 
-	// LostNode says what happens to a member whose node does not respond. Wait, the
-	// default, waits for the node. Replace gives up the member and its volume. Once the
-	// Node object is deleted, members whose volumes are bound to that node are lost with
-	// either policy.
+	// LostNode determines what happens to a member whose node is unreachable. Wait (default) waits for the
+	// node. Replace replaces the member and its volume. With either policy, a member whose volume is bound to
+	// a deleted Node is considered lost.
 	//
 	// +optional
 	LostNode LostNodePolicy `json:"lostNode,omitempty"`
 
-	// QuorumLoss says what happens when so many members have lost their data that no
-	// quorum can come back. Wait, the default, waits until you allow the recovery.
-	// Recover starts the cluster anew from the best member that is left; writes that
-	// only lost members had are lost.
+	// QuorumLoss determines what happens when quorum is permanently lost because too many members have lost
+	// their data. Wait (default) waits for you to approve a recovery. Recover forces a new cluster from the
+	// most up-to-date surviving member, losing any writes that only the lost members had.
 	//
 	// +optional
 	QuorumLoss QuorumLossPolicy `json:"quorumLoss,omitempty"`
 }
 
-// LostQuorumStatus says what is left of the members while no quorum serves.
+// LostQuorumStatus summarizes the state of the members while there is no quorum.
 type LostQuorumStatus struct {
-	// Members is how many members the cluster had.
+	// Members is the number of members that the cluster had.
 	Members int32 `json:"members"`
 
-	// Lost is how many of them have lost their data for certain.
+	// Lost is the number of members known to have lost their data.
 	Lost int32 `json:"lost"`
 
-	// Silent is how many others do not answer. They may still have their data.
+	// Silent is the number of other unresponsive members. They may still have their data.
 	Silent int32 `json:"silent"`
 
-	// Survivor is the member that a recovery would begin anew from; empty if none could begin.
+	// Survivor is the member that a recovery would force a new cluster from, if there is one.
 	//
 	// +optional
 	Survivor string `json:"survivor,omitempty"`
 }
 
-// RecoveryStatus describes the last recovery from a lost quorum.
+// RecoveryStatus describes the last recovery from quorum loss.
 type RecoveryStatus struct {
-	// Survivor is the member that the cluster was started anew from.
+	// Survivor is the member that the new cluster was forced from.
 	Survivor string `json:"survivor"`
-	// Word identifies this recovery in the survivor's settings and data.
+	// Word is the ID of this recovery in the survivor's configuration and data.
 	Word string `json:"word"`
-	// AllowedBy says what allowed the recovery: Annotation or Spec.
+	// AllowedBy is what approved the recovery: Annotation or Spec.
 	AllowedBy string `json:"allowedBy"`
 	// StartedAt is when the survivor was chosen.
 	StartedAt metav1.Time `json:"startedAt"`
-	// Candidates is what was known of each member when the survivor was chosen:
-	// the one whose log ends with the highest term, then index, is the best.
+	// Candidates is the state of each member when the survivor was chosen. The member whose Raft log ends
+	// with the highest term, then index, wins.
 	//
 	// +optional
 	// +listType=map
@@ -120,21 +116,21 @@ type RecoveryStatus struct {
 type RecoveryCandidate struct {
 	// Member is the name of the member's pod.
 	Member string `json:"member"`
-	// Answers is false if the member could not be asked.
+	// Answers is true if the member responded.
 	Answers bool `json:"answers"`
-	// LogTerm is the term of the last entry in the member's log.
+	// LogTerm is the term of the member's last Raft log entry.
 	//
 	// +optional
 	LogTerm int64 `json:"logTerm,omitempty"`
-	// LogIndex is the index of that entry.
+	// LogIndex is the index of the member's last Raft log entry.
 	//
 	// +optional
 	LogIndex int64 `json:"logIndex,omitempty"`
-	// CommittedIndex is the highest entry that the member knew to be committed.
+	// CommittedIndex is the member's commit index.
 	//
 	// +optional
 	CommittedIndex int64 `json:"committedIndex,omitempty"`
-	// Finding is why the member is lost for certain; empty if it may come back.
+	// Finding is why the member is permanently lost, or empty if it may come back.
 	//
 	// +optional
 	Finding string `json:"finding,omitempty"`

@@ -213,8 +213,8 @@ func (j *judges) scale(t *testing.T, c client.Client) {
 	}
 	for replicas, refusal := range map[int64][]string{
 		5: nil,
-		2: {"replicas is 2; allowed are 1, 3, 5 and 7"},
-		0: {"replicas is 0; allowed are 1, 3, 5 and 7"},
+		2: {"replicas is 2; must be 1, 3, 5 or 7"},
+		0: {"replicas is 0; must be 1, 3, 5 or 7"},
 	} {
 		body := &unstructured.Unstructured{Object: map[string]any{
 			"apiVersion": "autoscaling/v1", "kind": "Scale",
@@ -240,7 +240,7 @@ func (j *judges) versions(t *testing.T, c client.Client) {
 		{from: "-", to: "1.5.0"},
 		{from: "1.4.2", to: "-"},
 		{from: "1.5.0", to: "1.4.1"}, // no member runs 1.5.0 yet, and none could
-		{from: "1.4.2", to: "1.6.0", refusal: "version is 1.6.0, and the members run 1.4.2; allowed are their minor version, the next and the one before"},
+		{from: "1.4.2", to: "1.6.0", refusal: "version is 1.6.0, and the members run 1.4.2; must be within one minor version of that"},
 		{from: "1.4.2", to: "1.3.9"},
 		{from: "1.4.2", to: "1.2.9", refusal: "version is 1.2.9, and the members run 1.4.2"},
 		{from: "1.4.2", to: "2.0.0", refusal: "version is 2.0.0, and the members run 1.4.2"},

@@ -4,20 +4,20 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// The types of a MetaStoreCluster's conditions.
+// Condition types of a MetaStoreCluster.
 const (
-	// ConditionReady is True when the cluster serves and is as the spec says.
+	// ConditionReady is True when the cluster is serving and matches its spec.
 	ConditionReady = "Ready"
-	// ConditionReconciling is True while the operator changes something; absent
-	// otherwise, and while the cluster is stalled.
+	// ConditionReconciling is True while the operator is making changes. It is absent otherwise, and while
+	// the cluster is stalled.
 	ConditionReconciling = "Reconciling"
-	// ConditionStalled is True while the operator waits for a person, absent otherwise.
+	// ConditionStalled is True while the cluster needs manual intervention, and absent otherwise.
 	ConditionStalled = "Stalled"
-	// ConditionAvailable is True when a quorum serves, Unknown when the operator cannot tell.
+	// ConditionAvailable is True when the cluster has quorum, and Unknown when the operator cannot tell.
 	ConditionAvailable = "Available"
-	// ConditionAllMembersReady is True when every member that the spec asks for is a ready voter.
+	// ConditionAllMembersReady is True when every desired member is a ready voter.
 	ConditionAllMembersReady = "AllMembersReady"
-	// ConditionUpToDate is True when every pod runs the newest revision of its template.
+	// ConditionUpToDate is True when every pod runs the latest revision of the pod template.
 	ConditionUpToDate = "UpToDate"
 	// ConditionMembersSpread is False while one node runs a majority of the members, so that its
 	// failure loses quorum. It does not affect Ready, and is absent for a single member.
@@ -25,26 +25,25 @@ const (
 	// ConditionUpgradeFinished is True when the cluster uses the newest feature level that its
 	// members support, and False while an upgrade can be rolled back. It does not affect Ready.
 	ConditionUpgradeFinished = "UpgradeFinished"
-	// ConditionTLSReady is True when members have the TLS modes of spec.tls and valid
-	// certificates; absent without TLS.
+	// ConditionTLSReady is True when the members use the TLS modes in spec.tls and have valid certificates.
+	// It is absent without TLS.
 	ConditionTLSReady = "TLSReady"
 	// ConditionStorageHealthy is False while an alarm is active or a volume is full.
 	ConditionStorageHealthy = "StorageHealthy"
-	// ConditionNetworkPolicyReady is True when the NetworkPolicy that spec.networkPolicy asks
-	// for exists, absent where nobody asks for one. It does not say that the network enforces
-	// the policy.
+	// ConditionNetworkPolicyReady is True when the NetworkPolicy exists, whether or not the network plugin
+	// enforces it. It is absent without spec.networkPolicy.
 	ConditionNetworkPolicyReady = "NetworkPolicyReady"
-	// ConditionKeyspacesReady is True when the names of keyspaces lead to the ready members, and
-	// members know these names. It is absent without spec.keyspaces.
+	// ConditionKeyspacesReady is True when the keyspace DNS names route to the ready members and the members
+	// are configured for them. It is absent without spec.keyspaces.
 	ConditionKeyspacesReady = "KeyspacesReady"
-	// ConditionAuthReady is True when members check users as spec.auth asks for and
-	// root has the Secret's password; absent where nobody asks for users.
+	// ConditionAuthReady is True when authentication is enabled as spec.auth requests and the root password
+	// matches the Secret. It is absent if authentication is neither enabled nor requested.
 	ConditionAuthReady = "AuthReady"
-	// ConditionBackupCurrent is True when the newest complete backup is as new as
-	// every MetaStoreBackupSchedule promises; absent where none does.
+	// ConditionBackupCurrent is True when the latest complete backup is as recent as every
+	// MetaStoreBackupSchedule requires. It is absent if no schedule requires one.
 	ConditionBackupCurrent = "BackupCurrent"
-	// ConditionConfigValid is False when the spec asks for something impossible, such as
-	// more cache than memory.
+	// ConditionConfigValid is False when the spec cannot be satisfied, for example if the cache is larger
+	// than the memory limit.
 	ConditionConfigValid = "ConfigValid"
 )
 
@@ -66,7 +65,7 @@ const (
 	OperationRestore     OperationType = "Restore"
 )
 
-// Health is what the operator knows of a member.
+// Health is the observed health of a member.
 //
 // +kubebuilder:validation:Enum=True;False;Unknown
 type Health string
@@ -89,8 +88,7 @@ const (
 	RoleUnknown  MemberRole = "Unknown"
 )
 
-// MetaStoreClusterStatus is what the operator last saw of the cluster, and what it
-// is doing.
+// MetaStoreClusterStatus is the observed state of the cluster and the operation in progress.
 type MetaStoreClusterStatus struct {
 	// ObservedGeneration is the last generation of the spec that the operator has acted
 	// on.
@@ -108,23 +106,22 @@ type MetaStoreClusterStatus struct {
 	// +optional
 	ReadyReplicas int32 `json:"readyReplicas"`
 
-	// Selector is the label selector of the member pods, which autoscalers need.
+	// Selector is the label selector of the member pods, for autoscalers.
 	//
 	// +optional
 	Selector string `json:"selector,omitempty"`
 
-	// ClusterID is the ID of the Raft cluster, in hexadecimal. Only a restore in place
-	// changes it.
+	// ClusterID is the hexadecimal cluster ID. It changes only with an in-place restore.
 	//
 	// +optional
 	ClusterID string `json:"clusterID,omitempty"`
 
-	// Revision is the newest revision of the keys that a member has reported.
+	// Revision is the highest key-value revision that a member has reported.
 	//
 	// +optional
 	Revision int64 `json:"revision,omitempty"`
 
-	// Leader is the pod of the leading member.
+	// Leader is the pod of the Raft leader.
 	//
 	// +optional
 	Leader string `json:"leader,omitempty"`
@@ -135,8 +132,8 @@ type MetaStoreClusterStatus struct {
 	// +kubebuilder:validation:MaxLength=128
 	Version string `json:"version,omitempty"`
 
-	// FeatureLevel is the feature level that the cluster uses. Versions that do not support it
-	// cannot run its members. The condition UpgradeFinished says whether a higher one is available.
+	// FeatureLevel is the cluster's feature level. Members cannot run a version that does not support it. The
+	// UpgradeFinished condition shows whether a higher one is available.
 	//
 	// +optional
 	FeatureLevel int32 `json:"featureLevel,omitempty"`
@@ -146,15 +143,14 @@ type MetaStoreClusterStatus struct {
 	// +optional
 	Image string `json:"image,omitempty"`
 
-	// DefaultImage is what members run while the spec names neither version nor image.
-	// At first it is the operator's default when the cluster began; later, the image of
-	// the last spec.version that all members ran.
+	// DefaultImage is the image used if the spec sets neither version nor image. It starts as the operator's
+	// default, and later is the image of the last spec.version that all members ran.
 	//
 	// +optional
 	DefaultImage string `json:"defaultImage,omitempty"`
 
-	// Architectures are the architectures of nodes that may run new pods, unless spec.podTemplate
-	// names some; absent if all may.
+	// Architectures lists the node architectures allowed for new pods, unless spec.podTemplate selects some.
+	// If empty, all are allowed.
 	//
 	// +optional
 	// +listType=atomic
@@ -167,58 +163,54 @@ type MetaStoreClusterStatus struct {
 	// +listMapKey=name
 	Members []MemberStatus `json:"members,omitempty"`
 
-	// Operation is what the operator is doing; absent when nothing is left to do.
+	// Operation is the operation in progress, if any.
 	//
 	// +optional
 	Operation *OperationStatus `json:"operation,omitempty"`
 
-	// EffectiveTuning are the memory settings that follow from the spec and the
-	// container's limits.
+	// EffectiveTuning holds the memory settings derived from the spec and the container's limits.
 	//
 	// +optional
 	EffectiveTuning *EffectiveTuning `json:"effectiveTuning,omitempty"`
 
-	// Alarms that the cluster has raised.
+	// Alarms lists the active alarms.
 	//
 	// +optional
 	// +listType=atomic
 	Alarms []AlarmStatus `json:"alarms,omitempty"`
 
-	// LostQuorum says what is left of the members while no quorum serves; absent otherwise.
+	// LostQuorum summarizes the state of the members. It is set only while there is no quorum.
 	//
 	// +optional
 	LostQuorum *LostQuorumStatus `json:"lostQuorum,omitempty"`
 
-	// Recovery describes the last recovery from a lost quorum.
+	// Recovery describes the last recovery from quorum loss.
 	//
 	// +optional
 	Recovery *RecoveryStatus `json:"recovery,omitempty"`
 
-	// TLS has the modes and certificates in use; absent without TLS.
+	// TLS holds the modes and certificates in use. Unset without TLS.
 	//
 	// +optional
 	TLS *TLSStatus `json:"tls,omitempty"`
 
-	// LastBackup is the newest complete backup. It stays here when the MetaStoreBackup
-	// is deleted.
+	// LastBackup is the latest complete backup, even if its MetaStoreBackup was deleted.
 	//
 	// +optional
 	LastBackup *LastBackupStatus `json:"lastBackup,omitempty"`
 
-	// Auth says whether members check users; absent if they neither do nor should.
+	// Auth is the state of authentication, if it is enabled or requested.
 	//
 	// +optional
 	Auth *AuthStatus `json:"auth,omitempty"`
 
-	// Groups says how the load is spread over Raft groups; absent unless spec.keyspaces.maxGroups is 2 or
-	// more.
+	// Groups is the state of Raft group balancing. It is set only if spec.keyspaces.maxGroups is 2 or more.
 	//
 	// +optional
 	Groups *GroupsStatus `json:"groups,omitempty"`
 
-	// Conditions of the cluster. Ready is True when it serves and is as the spec says;
-	// else its message says why not. Stalled is True while the operator waits for a
-	// person, and its message says for what.
+	// Conditions of the cluster. Ready is True when the cluster is serving and matches its spec. Stalled is
+	// True while it needs manual intervention. Their messages give the details.
 	//
 	// +optional
 	// +listType=map
@@ -226,25 +218,25 @@ type MetaStoreClusterStatus struct {
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
 }
 
-// GroupsStatus is what the operator knows and does about the Raft groups of a cluster.
+// GroupsStatus is the state of load balancing across a cluster's Raft groups.
 type GroupsStatus struct {
-	// Count is how many groups there are; 0 while that is not known.
+	// Count is the number of Raft groups, or 0 if unknown.
 	//
 	// +optional
 	Count int32 `json:"count,omitempty"`
-	// Reason says in one word whether the groups share the load, or why the operator waits.
+	// Reason is a CamelCase summary of the balancing state.
 	//
 	// +optional
 	Reason string `json:"reason,omitempty"`
-	// Message says the same in one sentence.
+	// Message is a human-readable explanation of reason.
 	//
 	// +optional
 	Message string `json:"message,omitempty"`
-	// LastChange is the last group that the operator added, or the last keyspace that it moved.
+	// LastChange describes the last group addition or keyspace move.
 	//
 	// +optional
 	LastChange string `json:"lastChange,omitempty"`
-	// LastChangeTime is when it did so.
+	// LastChangeTime is the time of lastChange.
 	//
 	// +optional
 	LastChangeTime *metav1.Time `json:"lastChangeTime,omitempty"`
@@ -254,39 +246,39 @@ type GroupsStatus struct {
 type LastBackupStatus struct {
 	// Name of the MetaStoreBackup.
 	Name string `json:"name"`
-	// CompletedAt is when it became complete.
+	// CompletedAt is when the backup completed.
 	CompletedAt metav1.Time `json:"completedAt"`
-	// Location is where it is stored.
+	// Location is the URL of the artifact.
 	//
 	// +optional
 	Location string `json:"location,omitempty"`
-	// Revision is the newest revision in it.
+	// Revision is the latest revision in the backup.
 	Revision int64 `json:"revision"`
-	// StoredBytes is its size as it is stored.
+	// StoredBytes is the stored size of the backup.
 	//
 	// +optional
 	StoredBytes int64 `json:"storedBytes,omitempty"`
 }
 
-// MemberStatus is one member as the operator saw it.
+// MemberStatus is the observed state of one member.
 type MemberStatus struct {
 	// Name of the member, which is the name of its pod.
 	Name string `json:"name"`
-	// ID of the member in the Raft cluster, in hexadecimal.
+	// ID is the hexadecimal member ID.
 	//
 	// +optional
 	ID string `json:"id,omitempty"`
 	// +optional
 	Role MemberRole `json:"role,omitempty"`
-	// Pod is the pod that runs the member now; empty while there is none.
+	// Pod is the member's pod, if it exists.
 	//
 	// +optional
 	Pod string `json:"pod,omitempty"`
-	// Node is the node of that pod.
+	// Node is the node that runs the pod.
 	//
 	// +optional
 	Node string `json:"node,omitempty"`
-	// Ready says whether that pod is ready.
+	// Ready is true if the pod is ready.
 	//
 	// +optional
 	Ready bool `json:"ready"`
@@ -298,12 +290,11 @@ type MemberStatus struct {
 	//
 	// +optional
 	Revision string `json:"revision,omitempty"`
-	// AppliedIndex is the last Raft entry that the member has applied.
+	// AppliedIndex is the index of the member's last applied Raft entry.
 	//
 	// +optional
 	AppliedIndex int64 `json:"appliedIndex,omitempty"`
-	// Lag is how many entries the member is behind the highest index that any member has
-	// reported.
+	// Lag is the number of entries that the member is behind the highest reported commit index.
 	//
 	// +optional
 	Lag int64 `json:"lag,omitempty"`
@@ -311,62 +302,61 @@ type MemberStatus struct {
 	//
 	// +optional
 	DBSizeBytes int64 `json:"dbSizeBytes,omitempty"`
-	// Health is True if the member answers and its pod is ready, and Unknown if the
-	// operator cannot ask the member.
+	// Health is True if the member responds and its pod is ready, and Unknown if the operator cannot reach
+	// it.
 	//
 	// +optional
 	Health Health `json:"health,omitempty"`
 }
 
-// OperationStatus is what the operator is doing.
+// OperationStatus describes the operation in progress.
 type OperationStatus struct {
 	// Type is the kind of the operation, such as Roll for restarting members or ScaleOut
 	// for adding them.
 	Type OperationType `json:"type"`
-	// Member is the pod that the present step is about.
+	// Member is the pod that the current step concerns.
 	//
 	// +optional
 	Member string `json:"member,omitempty"`
-	// Step is the present step, in one word.
+	// Step is the CamelCase name of the current step.
 	//
 	// +optional
 	Step string `json:"step,omitempty"`
-	// Reason says in one sentence why the step is taken, or what the operator waits for.
+	// Reason explains the current step, or what the operator is waiting for.
 	//
 	// +optional
 	Reason string `json:"reason,omitempty"`
-	// StartedAt is when the step or the wait began.
+	// StartedAt is when the step or wait started.
 	//
 	// +optional
 	StartedAt *metav1.Time `json:"startedAt,omitempty"`
-	// Deadline of a wait. After it the condition Stalled becomes True.
+	// Deadline is when a wait times out and Stalled becomes True.
 	//
 	// +optional
 	Deadline *metav1.Time `json:"deadline,omitempty"`
 }
 
-// EffectiveTuning are the settings in use. Sizes are in bytes; 0 and "" stand for
-// the server's own default.
+// EffectiveTuning holds the settings in use. Sizes are in bytes; 0 and "" mean the server's default.
 type EffectiveTuning struct {
 	// GoMemLimitBytes is the soft limit of the Go heap, as in GOMEMLIMIT.
 	//
 	// +optional
 	GoMemLimitBytes int64 `json:"goMemLimitBytes,omitempty"`
-	// QuotaBackendBytes is the size of the data at which puts are refused.
+	// QuotaBackendBytes is the data size at which puts are rejected.
 	//
 	// +optional
 	QuotaBackendBytes int64 `json:"quotaBackendBytes,omitempty"`
-	// RocksDB has the settings in use, as in spec.rocksdb; absent with engine Memory.
+	// RocksDB holds the effective values of spec.rocksdb. Unset with engine Memory.
 	//
 	// +optional
 	RocksDB *EffectiveRocksDB `json:"rocksdb,omitempty"`
-	// ConfirmedBy is how many members report that they run with these settings.
+	// ConfirmedBy is the number of members that report these settings.
 	//
 	// +optional
 	ConfirmedBy int32 `json:"confirmedBy,omitempty"`
 }
 
-// EffectiveRocksDB are RocksDB's settings in use. Every field is set.
+// EffectiveRocksDB holds the RocksDB settings in use. Every field is set.
 type EffectiveRocksDB struct {
 	BlockCacheBytes                int64              `json:"blockCacheBytes"`
 	WriteBufferBytes               int64              `json:"writeBufferBytes"`

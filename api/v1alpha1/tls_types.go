@@ -2,49 +2,48 @@ package v1alpha1
 
 import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-// TLSMode says which connections a port accepts: with Disabled only those without
-// TLS, with Required only those with TLS, with Permissive both.
+// TLSMode determines which connections a port accepts: only plaintext (Disabled), only TLS (Required), or
+// both (Permissive).
 //
 // +kubebuilder:validation:Enum=Disabled;Permissive;Required
 type TLSMode string
 
 const (
-	// TLSDisabled accepts connections without TLS only.
+	// TLSDisabled accepts only plaintext connections.
 	TLSDisabled TLSMode = "Disabled"
-	// TLSPermissive accepts connections with TLS and without.
+	// TLSPermissive accepts both TLS and plaintext connections.
 	TLSPermissive TLSMode = "Permissive"
-	// TLSRequired accepts connections with TLS only.
+	// TLSRequired accepts only TLS connections.
 	TLSRequired TLSMode = "Required"
 )
 
-// TLSModes are the modes of both ports. An empty one is Disabled.
+// TLSModes holds the modes of both ports. Empty means Disabled.
 type TLSModes struct {
-	// Client is the mode of the port for clients.
+	// Client is the mode of the client port.
 	//
 	// +optional
 	Client TLSMode `json:"client,omitempty"`
-	// Peer is the mode of the port for the other members.
+	// Peer is the mode of the peer port.
 	//
 	// +optional
 	Peer TLSMode `json:"peer,omitempty"`
 }
 
-// TLSSpec says which connections are encrypted.
+// TLSSpec specifies which connections are encrypted.
 type TLSSpec struct {
-	// Client is about connections of clients; left out, they are not encrypted.
+	// Client configures TLS for client connections. If unset, they are not encrypted.
 	//
 	// +optional
 	Client *ClientTLS `json:"client,omitempty"`
 
-	// Peer is about connections between members, on which both sides show a certificate;
-	// left out, they are not encrypted. Every pod that reaches port 2380 can then act as a
-	// member, even with spec.auth, unless spec.networkPolicy keeps it away.
+	// Peer configures mutual TLS between members. If unset, peer connections are not encrypted, and any pod
+	// that can reach port 2380 can act as a member, even with spec.auth, unless spec.networkPolicy blocks it.
 	//
 	// +optional
 	Peer *PeerTLS `json:"peer,omitempty"`
 }
 
-// ClientCertificates says whether clients have to show a certificate.
+// ClientCertificates determines whether clients must present a certificate.
 //
 // +kubebuilder:validation:Enum=Ignored;Required
 type ClientCertificates string
@@ -54,101 +53,94 @@ const (
 	ClientCertificatesRequired ClientCertificates = "Required"
 )
 
-// ClientTLS is about the port that clients use.
+// ClientTLS configures TLS on the client port.
 //
-// +kubebuilder:validation:XValidation:rule="self.mode == 'Disabled' || has(self.source)",messageExpression="'tls.client.mode is %s but tls.client.source is not set; allowed is one of selfSigned, secretRef and certManager'.format([self.mode])"
-// +kubebuilder:validation:XValidation:rule="!has(self.operatorSecretRef) || has(self.source) && has(self.source.secretRef)",message="tls.client.operatorSecretRef is set but tls.client.source.secretRef is not; with another source the operator sees to its own certificate"
-// +kubebuilder:validation:XValidation:rule="!has(self.clientCertificates) || self.clientCertificates != 'Required' || !has(self.source) || !has(self.source.secretRef) || has(self.operatorSecretRef)",message="tls.client.clientCertificates is Required with source.secretRef but tls.client.operatorSecretRef is not set; the operator is a client too and needs a certificate that source.secretRef's ca.crt vouches for"
+// +kubebuilder:validation:XValidation:rule="self.mode == 'Disabled' || has(self.source)",messageExpression="'tls.client.mode is %s but tls.client.source is not set; set one of selfSigned, secretRef and certManager'.format([self.mode])"
+// +kubebuilder:validation:XValidation:rule="!has(self.operatorSecretRef) || has(self.source) && has(self.source.secretRef)",message="tls.client.operatorSecretRef is set but tls.client.source.secretRef is not; with another source the operator provides its own certificate"
+// +kubebuilder:validation:XValidation:rule="!has(self.clientCertificates) || self.clientCertificates != 'Required' || !has(self.source) || !has(self.source.secretRef) || has(self.operatorSecretRef)",message="tls.client.clientCertificates is Required with source.secretRef but tls.client.operatorSecretRef is not set; the operator is a client too and needs a certificate signed by the ca.crt of source.secretRef"
 type ClientTLS struct {
-	// Mode Disabled accepts only connections without TLS, Required only those with TLS,
-	// Permissive both. It can be changed at any time: between Disabled and Required, the
-	// members go through Permissive by themselves. To avoid errors, set Permissive first,
-	// then change all clients, and only then set the final mode.
+	// Mode is Disabled (plaintext only), Required (TLS only) or Permissive (both). It can be changed at any
+	// time; members pass through Permissive automatically. To avoid client errors, set Permissive first, then
+	// migrate all clients, and only then set the final mode.
 	Mode TLSMode `json:"mode"`
 
-	// Source of the members' certificate. Only mode Disabled needs none.
+	// Source of the members' certificate. Required unless mode is Disabled.
 	//
 	// +optional
 	Source *TLSSource `json:"source,omitempty"`
 
-	// ClientCertificates says whether clients have to show a certificate that the source's
-	// authority has signed: Ignored, the default, or Required. Clients without TLS, which
-	// mode Permissive accepts, need none. If members check users, a client without a
-	// password acts as the user whose name is its certificate's common name. With the name
-	// root, it may do everything.
+	// ClientCertificates determines whether clients must present a certificate signed by the source's CA:
+	// Ignored (default) or Required. It does not apply to plaintext clients in mode Permissive. With
+	// authentication enabled, a client without a password is authenticated as its certificate's common name;
+	// the name root has full access.
 	//
 	// +optional
 	ClientCertificates ClientCertificates `json:"clientCertificates,omitempty"`
 
-	// OperatorSecretRef is a Secret with the certificate that the operator shows to
-	// members, as tls.crt and tls.key. It is only for a source with secretRef, which
-	// needs it if clientCertificates is Required.
+	// OperatorSecretRef references a Secret with the operator's client certificate (tls.crt and tls.key).
+	// Allowed only with source.secretRef, and then required if clientCertificates is Required.
 	//
 	// +optional
 	OperatorSecretRef *SecretRef `json:"operatorSecretRef,omitempty"`
 }
 
-// PeerTLS is about the port that the other members use.
+// PeerTLS configures TLS on the peer port.
 //
-// +kubebuilder:validation:XValidation:rule="self.mode == 'Disabled' || has(self.source)",messageExpression="'tls.peer.mode is %s but tls.peer.source is not set; allowed is one of selfSigned, secretRef and certManager'.format([self.mode])"
+// +kubebuilder:validation:XValidation:rule="self.mode == 'Disabled' || has(self.source)",messageExpression="'tls.peer.mode is %s but tls.peer.source is not set; set one of selfSigned, secretRef and certManager'.format([self.mode])"
 type PeerTLS struct {
-	// Mode Disabled accepts only connections without TLS, Required only those with TLS,
-	// Permissive both. It can be changed at any time: between Disabled and Required, the
-	// members go through Permissive by themselves. Only Required asks everybody for a
-	// certificate.
+	// Mode is Disabled (plaintext only), Required (TLS only) or Permissive (both). It can be changed at any
+	// time; members pass through Permissive automatically. Only Required demands a certificate from every
+	// peer.
 	Mode TLSMode `json:"mode"`
 
-	// Source of the members' certificate. Anybody with a certificate of the same authority
-	// can act as a member. So use an authority that signs nothing else, and another one
-	// for clients. Only mode Disabled needs none.
+	// Source of the members' certificate. Anyone with a certificate from the same CA can act as a member, so
+	// use a dedicated CA that is separate from the client CA. Required unless mode is Disabled.
 	//
 	// +optional
 	Source *TLSSource `json:"source,omitempty"`
 }
 
-// TLSSource is where certificates come from. It may be changed at any time. During the
-// change, the members trust the authorities of both sources.
+// TLSSource is where certificates come from. It can be changed at any time; during the change, members trust
+// the CAs of both sources.
 //
-// +kubebuilder:validation:XValidation:rule="[has(self.selfSigned), has(self.secretRef), has(self.certManager)].filter(x, x).size() == 1",message="a source is to have exactly one of selfSigned, secretRef and certManager"
+// +kubebuilder:validation:XValidation:rule="[has(self.selfSigned), has(self.secretRef), has(self.certManager)].filter(x, x).size() == 1",message="source must have exactly one of selfSigned, secretRef and certManager"
 type TLSSource struct {
-	// SelfSigned lets the operator make an authority for this cluster, and issue and
-	// renew the certificates.
+	// SelfSigned makes the operator generate a CA for this cluster, and issue and renew the certificates.
 	//
 	// +optional
 	SelfSigned *SelfSigned `json:"selfSigned,omitempty"`
 
-	// SecretRef is a Secret with tls.crt, tls.key and ca.crt that you keep up to date,
-	// for example with cert-manager.
+	// SecretRef references a Secret with tls.crt, tls.key and ca.crt that you renew, for example with
+	// cert-manager.
 	//
 	// +optional
 	SecretRef *SecretRef `json:"secretRef,omitempty"`
 
-	// CertManager lets cert-manager issue the certificates. The operator makes the
-	// Certificate objects with the right names.
+	// CertManager uses cert-manager to issue the certificates. The operator creates the Certificates with the
+	// required DNS names.
 	//
 	// +optional
 	CertManager *CertManagerSource `json:"certManager,omitempty"`
 }
 
-// CertManagerSource names the issuer.
+// CertManagerSource references a cert-manager issuer.
 type CertManagerSource struct {
 	IssuerRef CertManagerIssuer `json:"issuerRef"`
 }
 
-// CertManagerIssuer is an issuer of cert-manager. It has to write its authority to
-// the Secret's ca.crt.
+// CertManagerIssuer is a cert-manager issuer. It must write its CA to the Secret's ca.crt.
 type CertManagerIssuer struct {
 	// Name of the issuer.
 	//
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=253
 	Name string `json:"name"`
-	// Kind of the issuer, such as ClusterIssuer; Issuer when left out.
+	// Kind of the issuer, such as ClusterIssuer. Defaults to Issuer.
 	//
 	// +optional
 	// +kubebuilder:validation:MaxLength=63
 	Kind string `json:"kind,omitempty"`
-	// Group of that kind; cert-manager.io when left out.
+	// Group of the issuer. Defaults to cert-manager.io.
 	//
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
@@ -158,7 +150,7 @@ type CertManagerIssuer struct {
 // SelfSigned has no settings yet.
 type SelfSigned struct{}
 
-// SecretRef names a Secret of the cluster's namespace.
+// SecretRef references a Secret in the same namespace.
 type SecretRef struct {
 	// Name of the Secret.
 	//
@@ -167,9 +159,9 @@ type SecretRef struct {
 	Name string `json:"name"`
 }
 
-// TLSStatus has the modes and certificates in use.
+// TLSStatus holds the modes and certificates in use.
 type TLSStatus struct {
-	// Modes are the TLS modes of the newest pod template.
+	// Modes are the TLS modes of the current pod template.
 	//
 	// +optional
 	Modes TLSModes `json:"modes,omitempty"`
@@ -181,8 +173,8 @@ type TLSStatus struct {
 	// +listMapKey=name
 	Certificates []CertificateStatus `json:"certificates,omitempty"`
 
-	// Administrators says that a client's certificate gives no right to manage keyspaces: that takes the
-	// certificate admin.crt in the Secret of the members, or a user with the role root.
+	// Administrators is true if managing keyspaces requires admin.crt from the members' Secret or a user with
+	// the root role, not just a client certificate.
 	//
 	// +optional
 	Administrators bool `json:"administrators,omitempty"`
@@ -190,9 +182,8 @@ type TLSStatus struct {
 
 // CertificateStatus is one certificate in use.
 type CertificateStatus struct {
-	// Name is client or peer for the members' certificates at these ports, operator for
-	// the certificate that the operator shows to members, and client-ca or peer-ca for
-	// authorities that the operator made.
+	// Name is client or peer for the members' certificates on those ports, operator for the operator's client
+	// certificate, and client-ca or peer-ca for CAs that the operator generated.
 	Name string `json:"name"`
 	// NotAfter is when the certificate expires.
 	NotAfter metav1.Time `json:"notAfter"`
