@@ -7,16 +7,16 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// Alarm is an alarm that the cluster has raised.
+// Alarm is an active etcd alarm (NOSPACE or CORRUPT).
 type Alarm struct {
 	Type v1alpha1.AlarmType
-	// Member is the member that the alarm names; 0 if it names the whole cluster.
+	// Member is the member that the alarm was raised for, or 0 for a cluster-wide alarm.
 	Member MemberID
 }
 
-// corruptMembers removes the members whose data differ from the majority. The members have
-// compared their data themselves. Members refuse reads and writes until the alarm is disarmed,
-// even after the corrupt member was removed.
+// corruptMembers handles CORRUPT alarms, which the members raise after comparing their data. It removes the
+// members whose data differs from the majority and then disarms the alarms. The cluster rejects reads and
+// writes until the alarms are disarmed, even after the corrupt member is removed.
 func corruptMembers(w *World) *Decision {
 	corrupt := map[MemberID]bool{}
 	for _, a := range w.Alarms {
@@ -42,8 +42,8 @@ func corruptMembers(w *World) *Decision {
 	switch {
 	case corrupt[0] || good < majority(voters):
 		return w.waitSinceReported(replace, -1, 0, ReasonDataCorrupt,
-			"the members' data differ and no majority agrees, so reads and writes are refused; restore a backup, or find out which "+
-				"members have the right data, remove the others and disarm the alarm")
+			"the members' data is inconsistent and no majority agrees, so reads and writes are rejected; restore a backup, or "+
+				"determine which members have the correct data, remove the others and disarm the alarm")
 	case len(named) > 0:
 		return w.replaceCorrupt(named[0], corrupt)
 	}
@@ -51,20 +51,22 @@ func corruptMembers(w *World) *Decision {
 		if a.Type == v1alpha1.AlarmCorrupt {
 			s := step(Disarm, -1)
 			s.Alarm = a
-			return act(replace, -1, s, ReasonDataCorrupt, "member %x had other data and was removed; the others agree", uint64(a.Member))
+			return act(replace, -1, s, ReasonDataCorrupt, "disarming the CORRUPT alarm: corrupt member %x was removed and the remaining members are consistent", uint64(a.Member))
 		}
 	}
 	return nil
 }
 
-// replaceCorrupt removes a member whose data differ from the majority. It may be the leader,
-// and no member is ready while the alarm is active.
+// replaceCorrupt removes a member whose data differs from the majority. If that member is the leader,
+// leadership is transferred first. transferLeadership cannot be used for this, because no member is ready
+// while the alarm is active.
 func (w *World) replaceCorrupt(m Member, corrupt map[MemberID]bool) *Decision {
 	switch {
 	case m.Ordinal < 0:
-		return w.waitSinceReported(replace, -1, 0, ReasonDataCorrupt, "member %x, which the operator did not make, has other data than the others; remove it", uint64(m.ID))
+		return w.waitSinceReported(replace, -1, 0, ReasonDataCorrupt, "member %x has inconsistent data but is not managed by the "+
+			"operator; remove it manually", uint64(m.ID))
 	case w.Spec.Repair.Manual:
-		return w.waitSinceReported(replace, m.Ordinal, 0, ReasonDataCorrupt, "member %d has other data than the others; %s", m.Ordinal, byHand)
+		return w.waitSinceReported(replace, m.Ordinal, 0, ReasonDataCorrupt, "the data of member %d is inconsistent with the other members; %s", m.Ordinal, byHand)
 	}
 	if m.Leader {
 		for _, heir := range w.Members {
@@ -73,18 +75,19 @@ func (w *World) replaceCorrupt(m Member, corrupt map[MemberID]bool) *Decision {
 			}
 			s := step(MoveLeader, heir.Ordinal)
 			s.Member = heir.ID
-			return act(replace, m.Ordinal, s, ReasonDataCorrupt, "member %d leads and has other data than the others; member %d takes over", m.Ordinal, heir.Ordinal)
+			return act(replace, m.Ordinal, s, ReasonDataCorrupt, "the leader, member %d, has inconsistent data; transferring leadership to member %d", m.Ordinal, heir.Ordinal)
 		}
 	}
-	return act(replace, m.Ordinal, removal(m), ReasonDataCorrupt, "member %d has other data than the majority; it is replaced at the same ordinal", m.Ordinal)
+	return act(replace, m.Ordinal, removal(m), ReasonDataCorrupt, "the data of member %d is inconsistent with the majority; replacing the member", m.Ordinal)
 }
 
-// noSpace makes a cluster that has reached its quota writable again. First the history
-// is compacted, which deletes no key. Then each full member is defragmented. When all
-// members have room, the alarm is disarmed. Only data in use count for the quota, so the
-// alarm can be disarmed even if a volume has no room for a defragmentation. If the data
-// themselves are too large, the volume grows if the spec allows it. The quota grows with
-// it, and members get the new one at their next start.
+// noSpace handles a NOSPACE alarm. It compacts the revision history, which deletes no keys, defragments each
+// member that is near its quota, and disarms the alarm once all members are below their quota. Only data in
+// use counts toward the quota, so the alarm can be disarmed even if a volume has too little free space for a
+// defragmentation.
+//
+// If the live data itself is too large, the volumes are expanded where the spec allows it. The quota grows
+// with the volume and takes effect when a member restarts.
 func noSpace(w *World) *Decision {
 	var alarm *Alarm
 	for i, a := range w.Alarms {
@@ -104,12 +107,13 @@ func noSpace(w *World) *Decision {
 	disarm := step(Disarm, -1)
 	disarm.Alarm = *alarm
 	if len(full) == 0 {
-		return act(freeing, -1, disarm, ReasonNoSpace, "every member has room again")
+		return act(freeing, -1, disarm, ReasonNoSpace, "disarming the NOSPACE alarm: all members are below their quota")
 	}
 	for _, m := range full {
 		if !m.Compacted && !w.inRound(reasonHistory, reasonFragments, reasonGivingBack) {
-			d := act(freeing, m.Ordinal, step(Compact, m.Ordinal), reasonHistory, "member %d uses %d bytes of %d; the history of the keys is compacted, the keys stay", m.Ordinal, m.DBBytes, m.QuotaBytes)
-			d.ReasonIfFailed = "CompactionFailed" // belongs to no round, so that the next pass tries again
+			d := act(freeing, m.Ordinal, step(Compact, m.Ordinal), reasonHistory, "member %d uses %d bytes of its %d-byte quota; "+
+				"compacting the revision history (no keys are deleted)", m.Ordinal, m.DBBytes, m.QuotaBytes)
+			d.ReasonIfFailed = "CompactionFailed" // not part of a reclaim cycle, so the next reconcile retries
 			return d
 		}
 	}
@@ -124,12 +128,11 @@ func noSpace(w *World) *Decision {
 			return w.raiseQuota(m)
 		}
 	}
-	return act(freeing, -1, disarm, ReasonNoSpace, "every member has room again; unused space is freed later")
+	return act(freeing, -1, disarm, ReasonNoSpace, "disarming the NOSPACE alarm: all members are below their quota; unused space will be reclaimed later")
 }
 
-// The reasons in one round of freeing space: first the history is compacted, then
-// each member is defragmented. Keys that are deleted meanwhile leave new history,
-// which the next round compacts.
+// Reasons reported during one cycle of reclaiming space: the history is compacted, then each member is
+// defragmented. Keys deleted in the meantime create new history, which the next cycle compacts.
 const (
 	reasonHistory    = "HistoryKept"
 	reasonFragments  = "Fragmented"
@@ -140,21 +143,21 @@ func (w *World) inRound(reasons ...string) bool {
 	return w.Operation.Type == freeing && slices.Contains(reasons, w.Operation.Reason)
 }
 
-// full says that less than a tenth of the quota is left.
+// nearQuota reports whether the database size has reached 90% of the quota.
 func (m Member) full() bool { return m.QuotaBytes > 0 && m.DBBytes >= m.QuotaBytes-m.QuotaBytes/10 }
 
-// usesAll says that the data in use leave less than a tenth of the quota.
+// inUseNearQuota reports whether the data in use has reached 90% of the quota.
 func (m Member) usesAll() bool { return m.UsedBytes >= m.QuotaBytes-m.QuotaBytes/10 }
 
-// defragment makes every full member free its unused space, one after the other and once
-// each. How much space this frees only shows afterwards, since an engine may still count
-// deleted rows as in use. Each turn is reported before the call. If the call fails or
-// the operator dies, the member is tried again until its turn ends. Then the next member
-// has its turn.
+// defragment defragments each member that is near its quota, sequentially and once per cycle. The space
+// gained is only known afterwards, because an engine may still count deleted rows as in use.
+//
+// Each defragmentation is recorded in the status before the RPC is sent. If the RPC fails or the operator
+// restarts, the same member is retried for up to DefragmentTimeout before the next member is tried.
 func (w *World) defragment(full []Member) *Decision {
 	o := w.Operation
 	if (o.Type == freeing || o.Type == growing) && o.Reason == ReasonNoSpace {
-		return nil // the round is over
+		return nil // this cycle has finished
 	}
 	announced, taken := w.inRound(reasonFragments), w.inRound(reasonGivingBack)
 	until := o.StartedAt.Add(w.Limits.DefragmentInterval)
@@ -163,7 +166,7 @@ func (w *World) defragment(full []Member) *Decision {
 	}
 	slices.SortFunc(full, func(a, b Member) int { return cmp.Compare(a.Ordinal, b.Ordinal) })
 	for _, m := range full {
-		const sentence = "member %d is defragmented to free unused parts of its %d bytes"
+		const sentence = "defragmenting member %d to reclaim unused space (database size: %d bytes)"
 		switch turn := m.Ordinal == o.Ordinal && w.Now.Before(until); {
 		case announced && turn:
 			d := act(freeing, m.Ordinal, step(Defragment, m.Ordinal), reasonGivingBack, sentence, m.Ordinal, m.DBBytes)
@@ -178,9 +181,9 @@ func (w *World) defragment(full []Member) *Decision {
 	return nil
 }
 
-// largerQuotaComes says that a larger quota is on its way: a volume is about to
-// grow, or pods have to be restarted for a new quota, which is the task of the stage
-// rollingUpdate.
+// pendingQuotaIncrease reports whether the quota is about to increase, either because a volume is being
+// expanded or because pods need a restart to pick up a new quota. The rollingUpdate stage performs those
+// restarts.
 func (w *World) largerQuotaComes() (d *Decision, coming bool) {
 	for _, m := range w.Members {
 		why := w.Pods[m.Ordinal].NeedsRestart
@@ -189,30 +192,30 @@ func (w *World) largerQuotaComes() (d *Decision, coming bool) {
 		}
 		if w.Spec.OnDelete {
 			return w.waitSinceReported(freeing, m.Ordinal, 0, ReasonNoSpace,
-				"member %d needs a restart %s, and spec.update.strategy is OnDelete; delete its pod", m.Ordinal, why), true
+				"member %d needs a restart %s, but spec.update.strategy is OnDelete; delete its pod", m.Ordinal, why), true
 		}
 		return nil, true
 	}
 	if ordinal, ok := w.growingVolume(); ok && !w.Volumes[ordinal].Stuck {
-		return w.waitSinceReported(growing, ordinal, w.Limits.StartTimeout, "VolumeGrows", "the volume of member %d grows", ordinal), true
+		return w.waitSinceReported(growing, ordinal, w.Limits.StartTimeout, "VolumeGrows", "waiting for the volume of member %d to be expanded", ordinal), true
 	}
 	return nil, false
 }
 
-// raiseQuota handles data that do not fit into the quota. The volumes grow, and the
-// quota with them, if the spec allows it.
+// raiseQuota handles live data that exceeds the quota. If the spec allows it, raiseQuota expands the volumes,
+// which also raises the quota.
 func (w *World) raiseQuota(m Member) *Decision {
 	if next := w.nextSize(); next > 0 && w.Spec.QuotaFollowsVolume {
 		return w.growTo(m.Ordinal, next, ReasonNoSpace)
 	}
 	return w.waitSinceReported(freeing, m.Ordinal, 0, ReasonNoSpace,
-		"member %d uses %d bytes of the %d that its quota allows, and no space can be freed; delete keys, or raise "+
-			"spec.server.quotaBackendBytes or spec.storage.size (spec.storage.autoGrow does so by itself)",
+		"member %d uses %d bytes of its %d-byte quota and no space can be reclaimed; delete keys, or increase "+
+			"spec.server.quotaBackendBytes or spec.storage.size (spec.storage.autoGrow does this automatically)",
 		m.Ordinal, m.DBBytes, m.QuotaBytes)
 }
 
-// nextSize is the size that the volumes may grow to next by themselves; 0 if they
-// may not grow, or if the last growth is not finished yet.
+// nextAutoGrowBytes returns the next size for automatic volume expansion, or 0 if the volumes cannot be
+// expanded or the previous expansion is still in progress.
 func (w *World) nextSize() int64 {
 	if _, ok := w.growingVolume(); ok {
 		return 0
@@ -229,7 +232,7 @@ func (w *World) nextSize() int64 {
 	return next
 }
 
-// growingVolume returns a volume that is still smaller than its claim requests.
+// expandingVolume returns the ordinal of a volume whose capacity is still below its PVC's request.
 func (w *World) growingVolume() (ordinal int, ok bool) {
 	for _, ordinal := range sorted(w.Volumes) {
 		if v := w.Volumes[ordinal]; ordinal < w.StatefulSet.Replicas && v.CapacityBytes < v.RequestBytes {
@@ -242,5 +245,5 @@ func (w *World) growingVolume() (ordinal int, ok bool) {
 func (w *World) growTo(ordinal int, bytes int64, reason string) *Decision {
 	s := step(GrowVolume, ordinal)
 	s.Bytes = bytes
-	return act(growing, ordinal, s, reason, "the volumes of %d bytes are too small; they grow to %d", w.Spec.VolumeBytes, bytes)
+	return act(growing, ordinal, s, reason, "expanding the volumes from %d to %d bytes because they are too small", w.Spec.VolumeBytes, bytes)
 }

@@ -1,25 +1,24 @@
 package cluster
 
-// Auth says whether members should check users, and whether they do.
+// Auth is the desired and observed state of authentication.
 type Auth struct {
-	// Wanted says that members should check users, and Ready that root's password is
-	// available for it.
+	// Desired is true if the spec enables authentication. PasswordAvailable is true if the root password
+	// could be read from the user's Secret.
 	Wanted, Ready bool
-	// EnabledByOperator says that the operator has turned the check on, or was about to.
+	// EnabledByOperator is true if the operator has enabled authentication, or was about to.
 	EnabledByOperator bool
-	// Known says that members have reported whether they check users. Enabled says that they
-	// do.
+	// Known is true if the members have reported their authentication status, and Enabled is that status.
 	Known, Enabled bool
-	// Accepted says that members accept a password that the operator has, and Current
-	// that this is the wanted one.
+	// PasswordAccepted is true if the members accept one of the root passwords that the operator holds.
+	// PasswordCurrent is true if the accepted password is the desired one.
 	Accepted, Current bool
-	// Reason and Trouble describe a problem, as a word and as a sentence with its solution;
-	// empty: there is no problem.
+	// Reason and Problem are the condition reason and message (including the remedy) of an authentication
+	// problem. Problem is empty if there is none.
 	Reason, Trouble string
 }
 
-// credentialProblems reports what is wrong with root's password. Everything else
-// goes on as long as members accept the operator.
+// credentialProblems reports problems with the root password. It does not block later stages, which keep
+// working as long as the members accept the operator's credentials.
 func credentialProblems(w *World, blocked *[]Blocked) *verdict {
 	if w.Auth.Trouble != "" {
 		*blocked = append(*blocked, Blocked{Reason: w.Auth.Reason, Message: w.Auth.Trouble})
@@ -27,7 +26,7 @@ func credentialProblems(w *World, blocked *[]Blocked) *verdict {
 	return nil
 }
 
-// awaitCredentials keeps a new cluster from starting before it can be protected.
+// awaitCredentials prevents a new cluster from starting before its root password is available.
 func (w *World) awaitCredentials() *Decision {
 	switch {
 	case !w.Auth.Wanted || w.Auth.Ready || w.Bootstrapped:
@@ -35,10 +34,10 @@ func (w *World) awaitCredentials() *Decision {
 	case w.Auth.Trouble != "":
 		return w.waitSinceReported(setup, -1, 0, w.Auth.Reason, "%s", w.Auth.Trouble)
 	}
-	return w.waitSinceReported(setup, -1, w.Limits.ObjectTimeout, ReasonCredentials, "root's password is not there yet")
+	return w.waitSinceReported(setup, -1, w.Limits.ObjectTimeout, ReasonCredentials, "waiting for the root password")
 }
 
-// refusedCredentials explains why nothing is known of the members: they refuse the
+// rejectedCredentials reports the case where the membership is unknown because the members reject the
 // operator's password.
 func refusedCredentials(w *World) *Decision {
 	if w.ListKnown || !w.Auth.Enabled || w.Auth.Accepted || w.Auth.Trouble == "" {
@@ -47,19 +46,19 @@ func refusedCredentials(w *World) *Decision {
 	return w.waitSinceReported(findQuorum, -1, 0, w.Auth.Reason, "%s", w.Auth.Trouble)
 }
 
-// authentication turns the check of users on or off, and changes root's password. It
-// does not turn off what somebody else has turned on.
+// authentication enables or disables authentication and rotates the root password. It never disables
+// authentication that someone else enabled.
 func authentication(w *World) *Decision {
 	a := w.Auth
 	switch {
 	case !a.Known:
 		return nil
 	case a.Wanted && a.Ready && !a.Enabled:
-		return act(setup, -1, step(EnableAuth, -1), "AuthDiffers", "members begin to check users; root gets the password from the Secret")
+		return act(setup, -1, step(EnableAuth, -1), "AuthDiffers", "enabling authentication with the root password from the Secret")
 	case a.Wanted && a.Ready && a.Accepted && !a.Current:
-		return act(setup, -1, step(ChangePassword, -1), "PasswordDiffers", "the Secret has another password for root; members get it")
+		return act(setup, -1, step(ChangePassword, -1), "PasswordDiffers", "updating the root password to match the Secret")
 	case !a.Wanted && a.EnabledByOperator && a.Accepted:
-		return act(setup, -1, step(DisableAuth, -1), "AuthDiffers", "members stop checking users")
+		return act(setup, -1, step(DisableAuth, -1), "AuthDiffers", "disabling authentication")
 	}
 	return nil
 }

@@ -5,24 +5,24 @@ import (
 	"time"
 )
 
-// Backup is a MetaStoreBackup that a deletion or an update waits for.
+// Backup is a MetaStoreBackup that must complete before a cluster deletion or an image update.
 type Backup struct {
-	// Name is the backup's name, also before it exists.
+	// Name is the name of the MetaStoreBackup. It is set even if the object does not exist yet.
 	Name  string
 	State BackupState
-	// Why is the backup's own message, as long as it is not complete.
+	// Message is the backup's status message. It is used while the backup is not complete.
 	Why string
-	// Lacks is how many revisions of the default keyspace a complete backup lacks. LacksOthers
-	// says that it may also lack writes to other keyspaces or to users.
+	// MissingRevisions is the number of revisions of the default keyspace that were written after a complete
+	// backup. MissesOtherWrites is true if other keyspaces or users may have changed too.
 	Lacks       int64
 	LacksOthers bool
-	// CompletedAt is when it ended; zero while it has not.
+	// CompletedAt is when the backup completed, or zero if it has not.
 	CompletedAt time.Time
-	// Last says that no further backup is taken by itself, since there were too many.
+	// LastAttempt is true if the limit on automatic backups is reached, so no further one is created.
 	Last bool
 }
 
-// BackupState is the progress of a backup.
+// BackupState is the phase of a backup.
 type BackupState string
 
 const (
@@ -32,61 +32,64 @@ const (
 	BackupFailed   BackupState = "Failed"
 )
 
-// HasAll tells whether a complete backup contains all writes.
+// HasAllWrites reports whether a complete backup contains every write to the cluster.
 func (b *Backup) HasAll() bool { return b.Lacks == 0 && !b.LacksOthers }
 
 func (b *Backup) lacks() string {
 	if b.Lacks == 0 {
-		return "writes to other keyspaces than default, or to users"
+		return "writes to non-default keyspaces or to users"
 	}
 	return fmt.Sprintf("%d revisions", b.Lacks)
 }
 
-// clusterFinalizer puts a finalizer on the cluster object if the spec asks for a deletion of
-// the volumes or a keyspace needs a final backup, and removes it otherwise. It has to be there
-// before anybody deletes the cluster. The spec at the time of the deletion then decides about the volumes.
+// clusterFinalizer adds the finalizer to the cluster if the deletion policy deletes the volumes or a keyspace
+// needs a final backup, and removes it otherwise. The finalizer must be in place before the cluster is
+// deleted. What happens to the volumes is decided by the spec at the time of deletion.
 func clusterFinalizer(w *World) *Decision {
 	wanted := w.Spec.BackupThenDelete || w.Spec.DeleteVolumes || w.KeyspaceBackups.needFinalizer(w.HasFinalizer)
 	for _, v := range w.Volumes {
-		wanted = wanted || v.Owned // by an older version of the operator
+		wanted = wanted || v.Owned // owner reference set by an older operator version
 	}
 	switch {
 	case w.HasFinalizer == wanted:
 		return nil
 	case w.HasFinalizer:
-		return act(setup, -1, step(ReleaseDeletion, -1), "DeletionPolicy", "the volumes stay when the cluster is deleted, so its deletion need not wait for the operator")
+		return act(setup, -1, step(ReleaseDeletion, -1), "DeletionPolicy", "removing the cluster's finalizer because the volumes are retained on deletion")
 	case w.Spec.BackupThenDelete:
-		return act(setup, -1, step(HoldDeletion, -1), "DeletionPolicy", "the cluster will be backed up before it is deleted")
+		return act(setup, -1, step(HoldDeletion, -1), "DeletionPolicy", "adding a finalizer so that the cluster is backed up before deletion")
 	case w.KeyspaceBackups.needFinalizer(false):
-		return act(setup, -1, step(HoldDeletion, -1), "DeletionPolicy", "the deletion of the cluster will wait for the final backups of its keyspaces")
+		return act(setup, -1, step(HoldDeletion, -1), "DeletionPolicy", "adding a finalizer so that cluster deletion waits for the "+
+			"final backups of its keyspaces")
 	}
-	return act(setup, -1, step(HoldDeletion, -1), "DeletionPolicy", "the deletion of the cluster will wait until the operator has seen to the volumes")
+	return act(setup, -1, step(HoldDeletion, -1), "DeletionPolicy", "adding a finalizer so that the operator can clean up the "+
+		"volumes when the cluster is deleted")
 }
 
-// volumeFinalizers puts finalizers on the volumes of a cluster that is backed up before its
-// deletion, or that has such keyspaces. Otherwise, the deletion of the namespace would delete them before a backup could
-// begin. A volume that is deleted for another reason is released at once.
+// volumeFinalizers adds finalizers to the PVCs if the cluster or one of its keyspaces needs a final backup.
+// Without them, deleting the namespace would delete the PVCs before a backup could start. A PVC that is
+// deleted for any other reason has its finalizer removed immediately.
 func volumeFinalizers(w *World) *Decision {
 	for _, ordinal := range sorted(w.Volumes) {
 		switch v := w.Volumes[ordinal]; {
 		case v.Terminating && v.HasFinalizer && !w.NamespaceDeleting && !w.mustStay(ordinal):
-			return act(setup, ordinal, step(ReleaseVolume, ordinal), "VolumeGivenUp", "the volume of ordinal %d is given up", ordinal)
+			return act(setup, ordinal, step(ReleaseVolume, ordinal), "VolumeGivenUp", "removing the finalizer from the deleted PVC of ordinal %d", ordinal)
 		case v.Terminating || v.HasFinalizer == (w.Spec.BackupThenDelete || w.KeyspaceBackups.needFinalizer(v.HasFinalizer)):
 			continue
 		case v.HasFinalizer:
 			return w.releaseVolume(ordinal)
 		}
-		return act(setup, ordinal, step(HoldVolume, ordinal), "DeletionPolicy", "the volume of ordinal %d is kept until its data are backed up", ordinal)
+		return act(setup, ordinal, step(HoldVolume, ordinal), "DeletionPolicy", "adding a finalizer that keeps the PVC of ordinal "+
+			"%d until its data is backed up", ordinal)
 	}
 	return nil
 }
 
 func (w *World) releaseVolume(ordinal int) *Decision {
-	return act(setup, ordinal, step(ReleaseVolume, ordinal), "DeletionPolicy", "the volume of ordinal %d no longer waits for a backup", ordinal)
+	return act(setup, ordinal, step(ReleaseVolume, ordinal), "DeletionPolicy", "removing the backup finalizer from the PVC of ordinal %d", ordinal)
 }
 
-// lastBackup handles a cluster that is being deleted and waits for a last backup. The cluster
-// is released without a backup if it has never served, or if the user chooses another policy.
+// finalBackup delays the deletion of a cluster until its final backup is complete. The deletion proceeds
+// without a backup if the cluster was never bootstrapped or the user switches to another deletion policy.
 func lastBackup(w *World) *Decision {
 	if d := w.awaitKeyspaceBackups(); d != nil {
 		return d
@@ -94,48 +97,46 @@ func lastBackup(w *World) *Decision {
 	b := w.LastBackup
 	switch {
 	case !w.Spec.BackupThenDelete || b == nil:
-		return w.releaseDeletion("no last backup is asked for")
+		return w.releaseDeletion("no final backup is required")
 	case !w.Bootstrapped:
-		return w.releaseDeletion("the cluster has never served: there is nothing to back up")
+		return w.releaseDeletion("skipping the final backup because the cluster was never bootstrapped")
 	case b.State == BackupComplete && b.HasAll() && w.ListKnown:
 		w.Spec.DeleteVolumes = true
-		return w.releaseDeletion("the last backup %s is complete", b.Name)
+		return w.releaseDeletion("the final backup %s is complete", b.Name)
 	case w.NamespaceDeleting:
 		return wait(deleting, -1, w.Now, ReasonNamespaceDeleted,
-			"the namespace is being deleted, so no last backup can be made, and the volumes are kept; if you need the data, set "+
-				"the reclaim policy of their PersistentVolumes to Retain; then set spec.deletionPolicy to Delete to let the deletion "+
-				"go on")
+			"cannot take the final backup because the namespace is being deleted, so the volumes are retained; if you need the data, "+
+				"set the reclaim policy of their PersistentVolumes to Retain; then set spec.deletionPolicy to Delete to let the deletion continue")
 	case len(w.Pods) == 0:
-		// The cluster sleeps, or it is deleted in the foreground, which deletes its pods
-		// first.
+		// The cluster is hibernated, or foreground deletion has already removed its pods.
 		return wait(deleting, -1, w.Now, ReasonLastBackupFailed,
-			"the cluster is not deleted, since no member runs that could be backed up; set spec.deletionPolicy to Retain to delete "+
-				"it and keep its volumes, or to Delete to delete both")
+			"deletion is blocked because no member is running to take the final backup from; set spec.deletionPolicy to Retain to "+
+				"delete the cluster and keep its volumes, or to Delete to delete both")
 	case b.State == BackupMissing:
-		return act(deleting, -1, makeBackup(b), "LastBackup", "the cluster is being deleted; it is backed up first")
+		return act(deleting, -1, makeBackup(b), "LastBackup", "taking a final backup before deleting the cluster")
 	case b.State == BackupRunning:
 		return w.waitSinceReported(deleting, -1, w.Limits.BackupTimeout, "LastBackup",
-			"the cluster is being deleted, and waits for backup %s: %s", b.Name, b.Why)
+			"waiting for backup %s before deleting the cluster: %s", b.Name, b.Why)
 	case b.State == BackupComplete && b.HasAll():
 		return w.waitSinceReported(deleting, -1, w.Limits.StartTimeout, "LastBackup",
-			"the cluster is not deleted yet, since too few members answer to say whether its last backup %s has all writes; bring "+
-				"them back, or set spec.deletionPolicy to Retain or Delete to delete the cluster as it is", b.Name)
+			"deletion is blocked because too few members respond to confirm that the final backup %s contains all writes; bring them "+
+				"back, or set spec.deletionPolicy to Retain or Delete to delete the cluster anyway", b.Name)
 	case b.State == BackupComplete:
-		next := "stop all clients; another backup is taken within ten minutes, or at once if you delete that MetaStoreBackup"
+		next := "stop all clients; another backup starts within ten minutes, or immediately if you delete that MetaStoreBackup"
 		if b.Last {
-			next = "no further backup is taken; stop all clients, then delete that MetaStoreBackup"
+			next = "no further backup will be taken automatically; stop all clients, then delete that MetaStoreBackup"
 		}
 		return wait(deleting, -1, w.Now, ReasonLastBackupFailed,
-			"the cluster is not deleted yet, since its data have changed: its last backup %s lacks %s; %s, or set spec.deletionPolicy to Retain or Delete "+
-				"to delete the cluster as it is", b.Name, b.lacks(), next)
+			"deletion is blocked because the data has changed: the final backup %s is missing %s; %s, or set spec.deletionPolicy to "+
+				"Retain or Delete to delete the cluster anyway", b.Name, b.lacks(), next)
 	}
 	return wait(deleting, -1, w.Now, ReasonLastBackupFailed,
-		"the cluster is not deleted, since its last backup %s failed: %s; delete that MetaStoreBackup to try again, or set "+
+		"deletion is blocked because the final backup %s failed: %s; delete that MetaStoreBackup to retry, or set "+
 			"spec.deletionPolicy to Retain or Delete to delete the cluster without a backup", b.Name, b.Why)
 }
 
-// releaseDeletion settles what happens to the volumes before it releases the cluster
-// object.
+// releaseDeletion updates the owner references and finalizers of the PVCs, and then removes the cluster's
+// finalizer.
 func (w *World) releaseDeletion(format string, args ...any) *Decision {
 	if d := volumeOwners(w); d != nil {
 		return d
@@ -148,20 +149,20 @@ func (w *World) releaseDeletion(format string, args ...any) *Decision {
 	return act(deleting, -1, step(ReleaseDeletion, -1), ReasonDeleting, format, args...)
 }
 
-// awaitUpdateBackup waits for a backup before the first member gets another image.
+// awaitUpdateBackup waits for the pre-update backup before the first member is restarted with a new image.
 func (w *World) awaitUpdateBackup(m Member) *Decision {
 	b := w.UpdateBackup
 	switch {
 	case b == nil || b.State == BackupComplete:
 		return nil
 	case b.State == BackupMissing:
-		return act(rolling, m.Ordinal, makeBackup(b), "PreUpdateBackup", "members are about to get another image; the cluster is backed up first")
+		return act(rolling, m.Ordinal, makeBackup(b), "PreUpdateBackup", "taking a backup before updating the members' image")
 	case b.State == BackupRunning:
-		return w.waitSinceReported(rolling, m.Ordinal, w.Limits.BackupTimeout, "PreUpdateBackup", "members get the new image after backup %s: %s", b.Name, b.Why)
+		return w.waitSinceReported(rolling, m.Ordinal, w.Limits.BackupTimeout, "PreUpdateBackup", "waiting for backup %s before updating the members' image: %s", b.Name, b.Why)
 	}
 	return wait(rolling, m.Ordinal, w.Now, ReasonUpdateBackupFailed,
-		"members keep their image, since backup %s failed: %s; delete that MetaStoreBackup to try again, or remove "+
-			"spec.update.preUpdateBackup to go on without a backup", b.Name, b.Why)
+		"the image update is blocked because backup %s failed: %s; delete that MetaStoreBackup to retry, or remove "+
+			"spec.update.preUpdateBackup to continue without a backup", b.Name, b.Why)
 }
 
 func makeBackup(b *Backup) Step {

@@ -7,91 +7,90 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// Action is the kind of a step. Each is one call that changes something.
+// Action is the kind of a step. Each action is a single mutating call to Kubernetes or to the members.
 type Action string
 
-// The actions. Each is safe to repeat. After a crash, the operator observes the cluster
-// again and goes on from there.
+// Every action is idempotent. After a crash, the operator observes the cluster again and continues from the
+// observed state.
 const (
-	// Nothing: the decision is a wait, or there is nothing to do.
+	// Nothing means that the decision is to wait, or that there is nothing to do.
 	Nothing Action = ""
 	// ApplyObject applies the owned object named Step.Object.
 	ApplyObject Action = "ApplyObject"
-	// WriteSettings applies the start-up settings that MemberConfigs gives.
+	// WriteSettings applies the ConfigMap with the startup configuration from MemberConfigs.
 	WriteSettings Action = "WriteSettings"
 	// ApplySet applies the StatefulSet with Step.Replicas.
 	ApplySet Action = "ApplySet"
-	// DropSet deletes the StatefulSet but not its pods, so that it can be recreated with
-	// another claim template.
+	// DropSet deletes the StatefulSet and orphans its pods, so that it can be recreated with a different
+	// volume claim template.
 	DropSet Action = "DropSet"
-	// GrowVolume raises the request of a claim to the spec's size.
+	// GrowVolume raises the storage request of a PVC to Step.Bytes.
 	GrowVolume Action = "GrowVolume"
-	// OwnVolume makes the cluster the owner of a claim, so that both are deleted
-	// together. DisownVolume makes the claim stay.
+	// OwnVolume adds the cluster as an owner of a PVC, so that the PVC is garbage collected with the cluster.
+	// DisownVolume removes that owner reference.
 	OwnVolume    Action = "OwnVolume"
 	DisownVolume Action = "DisownVolume"
-	// KeepVolume gives a claim the operator's labels, and keeps Argo CD from deleting it.
+	// KeepVolume adds the operator's labels to a PVC, and the annotations that stop Argo CD from pruning it.
 	KeepVolume Action = "KeepVolume"
-	// HoldVolume puts a finalizer on a claim, which keeps it until ReleaseVolume.
+	// HoldVolume adds a finalizer to a PVC, and ReleaseVolume removes it.
 	HoldVolume    Action = "HoldVolume"
 	ReleaseVolume Action = "ReleaseVolume"
-	// RecordMember writes a member's ID to its claim.
+	// RecordMember records a member's ID in an annotation on its PVC.
 	RecordMember Action = "RecordMember"
-	// AddLearner adds a member to the cluster, without a vote, for an ordinal.
+	// AddLearner adds a learner (a non-voting member) for an ordinal.
 	AddLearner Action = "AddLearner"
-	// Promote makes a learner a voter.
+	// Promote promotes a learner to a voter.
 	Promote Action = "Promote"
-	// UpdatePeerURL changes the scheme of a member's peer URL to Step.PeerTLS.
+	// UpdatePeerURL sets a member's peer URL, with the scheme selected by Step.PeerTLS.
 	UpdatePeerURL Action = "UpdatePeerURL"
-	// EnableAuth makes members check users, DisableAuth ends that, and ChangePassword
-	// gives the user root the wanted password.
+	// EnableAuth and DisableAuth enable and disable authentication. ChangePassword sets the root user's
+	// password to the desired one.
 	EnableAuth     Action = "EnableAuth"
 	DisableAuth    Action = "DisableAuth"
 	ChangePassword Action = "ChangePassword"
-	// Remove takes a member out of the cluster.
+	// Remove removes a member from the cluster.
 	Remove Action = "Remove"
-	// MoveLeader hands the leadership to Step.Member.
+	// MoveLeader transfers leadership to Step.Member.
 	MoveLeader Action = "MoveLeader"
-	// DeletePod deletes a pod; the StatefulSet controller makes it again from the newest
-	// template.
+	// DeletePod deletes a pod, which the StatefulSet controller then recreates from the current template.
 	DeletePod Action = "DeletePod"
-	// KeepPod puts a finalizer on a pod, so that no new one is made in its place until
-	// ReleasePod.
+	// KeepPod adds a finalizer to a pod, so that the pod is not recreated until ReleasePod removes the
+	// finalizer.
 	KeepPod    Action = "KeepPod"
 	ReleasePod Action = "ReleasePod"
-	// GiveUpGrowth records at a claim that its volume does not grow, even without a pod.
+	// GiveUpGrowth records on a PVC that offline expansion of its volume has timed out.
 	GiveUpGrowth Action = "GiveUpGrowth"
-	// ForceDeletePod deletes a pod whose node cannot confirm its end any more.
+	// ForceDeletePod deletes a pod without waiting for its node to confirm termination.
 	ForceDeletePod Action = "ForceDeletePod"
-	// DeleteVolume deletes a claim, and with it the data of a member that is gone or is
-	// being replaced.
+	// DeleteVolume deletes the PVC, and thus the data, of a member that was removed or is being replaced.
 	DeleteVolume Action = "DeleteVolume"
-	// Compact deletes the history of all keys.
+	// Compact compacts the revision history of all keys.
 	Compact Action = "Compact"
-	// Defragment makes a member free the space that its engine does not use any more.
+	// Defragment makes a member reclaim the space that its storage engine no longer uses.
 	Defragment Action = "Defragment"
-	// Disarm takes Step.Alarm back.
+	// Disarm clears Step.Alarm.
 	Disarm Action = "Disarm"
-	// MarkSurvivor records at a claim that the cluster starts anew from it, and why.
+	// MarkSurvivor starts a quorum recovery by recording on a PVC that a new cluster will be forced from its
+	// data, and why that member was chosen.
 	MarkSurvivor Action = "MarkSurvivor"
-	// EndRecovery removes that record.
+	// EndRecovery removes the annotation written by MarkSurvivor.
 	EndRecovery Action = "EndRecovery"
-	// MarkStopped and MarkServing tell a restore how far the cluster is, in the
-	// annotation at the first member's claim.
+	// MarkStopped and MarkServing report the cluster's progress to the restore controller, through the
+	// restore annotation on the first member's PVC.
 	MarkStopped Action = "MarkStopped"
 	MarkServing Action = "MarkServing"
-	// HoldDeletion puts a finalizer on the cluster object, so that its deletion waits until
-	// the operator has dealt with the volumes. ReleaseDeletion removes it.
+	// HoldDeletion adds a finalizer to the cluster, so that deletion waits until the operator has handled the
+	// volumes. ReleaseDeletion removes the finalizer.
 	HoldDeletion    Action = "HoldDeletion"
 	ReleaseDeletion Action = "ReleaseDeletion"
-	// MakeBackup makes the MetaStoreBackup named Step.Object.
+	// MakeBackup creates the MetaStoreBackup named Step.Object.
 	MakeBackup Action = "MakeBackup"
-	// DropConfirmation removes the user's permission to start the cluster anew.
+	// DropConfirmation removes the annotation with which the user approved a quorum recovery.
 	DropConfirmation Action = "DropConfirmation"
 )
 
-// Operations group the steps that serve one purpose. Three are defined only here: setup
-// brings objects into shape, heal waits for a member to recover, and findQuorum for a
+// An operation groups the steps that serve one purpose. Three operations are not defined in the API package:
+// opSetup reconciles Kubernetes objects, opHeal waits for a member to recover, and opAwaitQuorum waits for
 // quorum.
 const (
 	none        v1alpha1.OperationType = ""
@@ -110,8 +109,8 @@ const (
 	deleting                           = v1alpha1.OperationDelete
 )
 
-// Step is one change. Fields that its action does not need are zero; Ordinal is
-// -1 where no pod is meant.
+// Step is a single change to make. Fields that the action does not use are zero, except Ordinal, which is -1
+// if the step does not concern a pod.
 type Step struct {
 	Action   Action
 	Object   string
@@ -120,9 +119,9 @@ type Step struct {
 	Replicas int
 	// Bytes is the size that GrowVolume requests.
 	Bytes int64
-	// Alarm is the alarm that Disarm ends.
+	// Alarm is the alarm that Disarm clears.
 	Alarm Alarm
-	// PeerTLS says whether the new peer URL has TLS.
+	// PeerTLS is true if the new peer URL uses https.
 	PeerTLS bool
 }
 
@@ -152,9 +151,9 @@ func (s Step) String() string {
 	return out
 }
 
-// EndsPodOrData says that the step cannot be undone, and could lose data if it was decided
-// from a stale cache. Before such a step, the controller observes the world again without
-// caches and calls Next again.
+// IsDestructive reports whether the step is irreversible and could lose data if it was planned from a stale
+// cache. Before such a step, the controller observes the cluster again with uncached reads and calls Next
+// again.
 func (s Step) EndsPodOrData() bool {
 	switch s.Action {
 	case DeletePod, ForceDeletePod, ReleasePod, DeleteVolume, ReleaseVolume, ReleaseDeletion, Remove, ApplySet, Promote, MarkSurvivor, EndRecovery:
@@ -163,43 +162,41 @@ func (s Step) EndsPodOrData() bool {
 	return false
 }
 
-// Decision is the outcome of Next.
+// Decision is the result of Next.
 type Decision struct {
-	// Step is what to do now; its action is Nothing for a wait.
+	// Step is the change to make now. Its action is Nothing if the decision is to wait.
 	Step      Step
 	Operation v1alpha1.OperationType
-	// Ordinal is the member that the operation is about, or -1.
+	// Ordinal is the member that the operation concerns, or -1.
 	Ordinal int
-	// Reason is one word for programs, Message one sentence for people.
+	// Reason is a machine-readable CamelCase word, and Message is its human-readable explanation.
 	Reason, Message string
-	// ReasonIfFailed is reported instead of Reason when the step has failed. It is set for
-	// steps whose success shows only in the reported reason.
+	// ReasonIfFailed is reported instead of Reason if the step fails. It is set for steps whose success is
+	// recorded only in the reported reason.
 	ReasonIfFailed string
-	// Deadline is when a wait has taken too long; zero if the decision is no wait.
+	// Deadline is when a wait becomes overdue. It is zero if the decision is not a wait.
 	Deadline time.Time
-	// Blocked lists the parts of the spec that cannot be carried out. They do not stop other
-	// steps.
+	// Blocked lists the parts of the spec that cannot be applied. They do not prevent other steps.
 	Blocked []Blocked
 }
 
-// Blocked is a part of the spec that cannot be carried out. Its message explains what the user
-// can do.
+// Blocked is a part of the spec that cannot be applied. Message tells the user how to fix it.
 type Blocked struct {
 	Reason, Message string
-	// Hinders says that it may be the reason why other steps wait.
+	// BlocksProgress is true if this problem may be the cause of other waits.
 	Hinders bool
-	// ExpectedUntil is the time until which the problem is part of a normal wait, and so does
-	// not stall the cluster; zero if a person is needed at once.
+	// ExpectedUntil is the time until which the problem is part of a normal wait and does not mark the
+	// cluster as stalled. It is zero if the user has to intervene immediately.
 	ExpectedUntil time.Time
 }
 
-// Waiting says that the decision is to wait for something.
+// Waiting reports whether the decision is to wait.
 func (d Decision) Waiting() bool { return d.Step.Action == Nothing && !d.Deadline.IsZero() }
 
-// Overdue says that the deadline of a wait has passed.
+// Overdue reports whether the decision is a wait whose deadline has passed.
 func (d Decision) Overdue(now time.Time) bool { return d.Waiting() && !now.Before(d.Deadline) }
 
-// Reasons that others branch on or users see often.
+// Reasons that other packages branch on or that users see often.
 const (
 	ReasonSteady          = "Steady"
 	ReasonAwaitingRestore = "AwaitingRestore"
@@ -243,16 +240,16 @@ const (
 	ReasonUpdateBackupFailed = "PreUpdateBackupFailed"
 )
 
-// The server's exit codes that say what is wrong with its data.
+// Server exit codes that indicate a problem with the data directory.
 const (
 	exitDataGone    = 3
 	exitDataForeign = 4
 	exitFormatNewer = 5
 	exitDataLocked  = 6
 	exitDataCorrupt = 7
-	// exitDataRemoved: the data are of a member that was removed from the cluster.
+	// exitDataRemoved means that the data belongs to a member that was removed from the cluster.
 	exitDataRemoved = 8
-	// ExitVolumeFull: there was no room left.
+	// ExitVolumeFull means that the volume ran out of space.
 	ExitVolumeFull = 9
 )
 
@@ -260,25 +257,25 @@ func act(op v1alpha1.OperationType, ordinal int, s Step, reason, format string, 
 	return &Decision{Step: s, Operation: op, Ordinal: ordinal, Reason: reason, Message: fmt.Sprintf(format, args...)}
 }
 
-// step makes the usual step: an action on an ordinal.
+// step returns a step that consists of only an action and an ordinal.
 func step(a Action, ordinal int) Step { return Step{Action: a, Ordinal: ordinal} }
 
-// removal is the step that removes a member from the cluster.
+// removeMemberStep returns the step that removes m from the cluster.
 func removal(m Member) Step {
 	s := step(Remove, m.Ordinal)
 	s.Member = m.ID
 	return s
 }
 
-// wait is a decision to do nothing until deadline.
+// wait returns a decision to wait, which becomes overdue at deadline.
 func wait(op v1alpha1.OperationType, ordinal int, deadline time.Time, reason, format string, args ...any) *Decision {
 	d := act(op, ordinal, step(Nothing, -1), reason, format, args...)
 	d.Deadline = deadline
 	return d
 }
 
-// waitBegan is when the same wait was first reported, or now if it is new. It is for waits
-// whose start nothing else in the World shows.
+// waitStart returns when the same wait was first reported in the status, or the current time for a new wait.
+// It is used for waits whose start cannot be derived from anything else in the World.
 func (w *World) waitBegan(op v1alpha1.OperationType, ordinal int, reason string) time.Time {
 	o := w.Operation
 	if o.Type == op && o.Ordinal == ordinal && o.Reason == reason && !o.StartedAt.IsZero() {
@@ -287,7 +284,7 @@ func (w *World) waitBegan(op v1alpha1.OperationType, ordinal int, reason string)
 	return w.Now
 }
 
-// waitSinceReported waits until limit after the same wait was first reported.
+// waitWithTimeout returns a wait that becomes overdue timeout after it was first reported.
 func (w *World) waitSinceReported(op v1alpha1.OperationType, ordinal int, limit time.Duration, reason, format string, args ...any) *Decision {
 	return wait(op, ordinal, w.waitBegan(op, ordinal, reason).Add(limit), reason, format, args...)
 }

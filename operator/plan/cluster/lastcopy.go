@@ -8,13 +8,12 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// keepData is the rule that no step may break, wherever it comes from. A step that destroys
-// a member's data passes only if enough other members are proven to have the data, or if
-// the user has asked for exactly this. Next applies the rule to every decision.
+// preventDataLoss enforces the planner's safety rule, which Next applies to the decision of every stage: a
+// step may destroy a member's data only if enough other members are known to have a copy, or if the user
+// explicitly requested it.
 //
-// A refused step becomes a wait. Later stages may act meanwhile, since they can bring the
-// missing copies. They may not do so during a deletion, a restore or a recovery, or before
-// there is a StatefulSet.
+// A rejected step becomes a wait. Later stages may act during that wait, because they can restore the missing
+// copies, except during a deletion, restore or quorum recovery, or before the StatefulSet exists.
 func (w *World) keepData(d *verdict) *verdict {
 	loss := w.lossBy(d.Step)
 	if loss == "" {
@@ -22,7 +21,7 @@ func (w *World) keepData(d *verdict) *verdict {
 	}
 	limit, yields := time.Duration(0), always
 	if _, unwell := w.firstUnhealthy(-1); unwell {
-		limit = w.Limits.StartTimeout // once it is well, the step may pass
+		limit = w.Limits.StartTimeout // the step may become safe once that member is healthy
 	}
 	if w.Deleting || d.Operation == restore || d.Operation == recovering || w.StatefulSet == nil {
 		yields = never
@@ -30,12 +29,12 @@ func (w *World) keepData(d *verdict) *verdict {
 	return &verdict{Decision: *w.waitSinceReported(d.Operation, d.Ordinal, limit, d.Reason, "%s", loss), yields: yields}
 }
 
-// dataAtRisk reports the members that alone have the data and whose claims were deleted.
-// The deletion of a claim cannot be undone, but it waits until the pod ends. So people have
-// to know this before they restart anything.
+// dataAtRisk reports members whose PVC was deleted and whose data has too few other copies. A PVC deletion
+// cannot be undone, but it takes effect only when the pod terminates, so users must be warned before they
+// restart anything.
 func dataAtRisk(w *World, blocked *[]Blocked) *verdict {
 	if w.Leftover != "" {
-		return nil // they were deleted with their cluster
+		return nil // the PVCs were deleted along with the previous cluster
 	}
 	for _, ordinal := range sorted(w.Pods) {
 		if loss := w.lossBy(step(DeletePod, ordinal)); loss != "" {
@@ -45,19 +44,19 @@ func dataAtRisk(w *World, blocked *[]Blocked) *verdict {
 	return nil
 }
 
-// DataAtRisk says that some pod keeps the only copy of the data and must not end.
+// DataAtRisk reports whether terminating some pod would lose data.
 func (w *World) DataAtRisk() bool { return slices.ContainsFunc(sorted(w.Pods), w.mustStay) }
 
-// mustStay tells whether the pod at an ordinal protects the only copy of the data. Stages that
-// look for the next pod skip it and continue with the others.
+// protectsLastCopy reports whether the pod at ordinal is all that keeps the last copy of the data from being
+// deleted. Stages that pick a pod to delete skip such a pod and continue with the others.
 func (w *World) mustStay(ordinal int) bool { return w.lossBy(step(DeletePod, ordinal)) != "" }
 
-// lossBy says in one sentence which data a step would lose, and what to do; empty if it
-// loses none.
+// checkDataLoss returns a message that explains which data s would lose and what the user can do, or "" if s
+// is safe.
 //
-// Every acknowledged write is in the logs of a majority of the voters. So if a majority is
-// left, it has all of them. Before a voter loses intact data, at least one other voter
-// needs a volume that stays.
+// Every acknowledged write is in the Raft logs of a majority of the voters, so no write is lost as long as a
+// majority keeps its data. In addition, a voter's intact data may be destroyed only if at least one other
+// voter has a PVC that is not being deleted.
 func (w *World) lossBy(s Step) string {
 	ends := slices.DeleteFunc(w.endsDataOf(s), w.mayGo)
 	if len(ends) == 0 {
@@ -74,7 +73,7 @@ func (w *World) lossBy(s Step) string {
 		}
 		if slices.Contains(ends, m.Ordinal) {
 			p := w.Pods[m.Ordinal]
-			standsStill := p.Kept && p.Terminating // a new pod never uses a claim that is being deleted
+			standsStill := p.Kept && p.Terminating // a new pod never mounts a terminating PVC
 			needsLasting = needsLasting || !standsStill && dataFailure(p, w.Volumes[m.Ordinal]) == ""
 			continue
 		}
@@ -86,7 +85,8 @@ func (w *World) lossBy(s Step) string {
 	}
 	for _, ordinal := range ends {
 		if v := w.Volumes[ordinal]; s.Action == DeleteVolume && w.ListKnown && w.isForeign(v) {
-			return fmt.Sprintf("the volume of ordinal %d has the data of another cluster (%x), and is not deleted; if nobody needs them, delete its claim yourself", ordinal, v.Cluster)
+			return fmt.Sprintf("refusing to delete the volume of ordinal %d because it holds the data of another cluster (%x); if the "+
+				"data is not needed, delete the PVC manually", ordinal, v.Cluster)
 		}
 	}
 	if proven >= majority(voters) && (lasting || !needsLasting) {
@@ -95,8 +95,8 @@ func (w *World) lossBy(s Step) string {
 	return w.explainLoss(s, ends[0], proven, others)
 }
 
-// endsDataOf lists the ordinals whose data a step destroys. It deletes their volume,
-// removes their member for good, or ends the pod that alone keeps a deleted claim.
+// ordinalsLosingData returns the ordinals whose data s destroys, by deleting their PVC, removing their
+// member, or terminating the pod that keeps their deleted PVC alive.
 func (w *World) endsDataOf(s Step) []int {
 	var pods []int
 	switch s.Action {
@@ -110,16 +110,16 @@ func (w *World) endsDataOf(s Step) []int {
 	return slices.DeleteFunc(pods, func(ordinal int) bool { return !w.claimDeleted(ordinal) || w.brokenForRestore(ordinal) })
 }
 
-// claimDeleted tells whether somebody has deleted the claim of an ordinal. Its data then last
-// until its pod ends, even if the claim itself is gone.
+// pvcDeleted reports whether the PVC of an ordinal has been deleted. The data then survives only until the
+// pod terminates, even if the PVC object is already gone.
 func (w *World) claimDeleted(ordinal int) bool {
 	v, hasVolume := w.Volumes[ordinal]
 	p, hasPod := w.Pods[ordinal]
 	return v.Terminating || !hasVolume && hasPod && w.Now.After(p.CreatedAt.Add(w.Limits.ClaimGrace))
 }
 
-// mayGo tells whether the data at an ordinal may be deleted: there are none, or the user gives
-// them up by deleting the cluster or by a recovery from another member.
+// isDisposable reports whether the data at ordinal may be deleted: the volume is empty, or the user has
+// discarded the data by deleting the cluster or by recovering quorum from another member.
 func (w *World) mayGo(ordinal int) bool {
 	v, ok := w.Volumes[ordinal]
 	switch {
@@ -131,8 +131,8 @@ func (w *World) mayGo(ordinal int) bool {
 	return w.Recovery != nil && w.Recovery.Ordinal != ordinal
 }
 
-// hasData says that a voter is proven to have its part of the data: it answers for this
-// cluster, and its claim was recorded for this very member.
+// hasData reports whether a voter is known to have its copy of the data: the voter responds as a member of
+// this cluster, and its PVC records its member ID.
 func (w *World) hasData(m Member) bool {
 	v := w.Volumes[m.Ordinal]
 	for _, a := range w.Alarms {
@@ -144,40 +144,40 @@ func (w *World) hasData(m Member) bool {
 	return m.Answers && !ending && v.Member == m.ID && v.Cluster == w.ClusterID
 }
 
-// isForeign says that a volume has the data of another cluster. Data that a restore has
-// replaced do not count: they were this cluster's own.
+// isForeign reports whether a volume holds the data of another cluster. Data that a restore has superseded is
+// not foreign, because it belonged to this cluster.
 func (w *World) isForeign(v Volume) bool {
 	return v.Cluster != 0 && v.Cluster != w.ClusterID && !(w.Restored && v.OtherToken)
 }
 
-// explainLoss explains which data a refused step would have destroyed, and how to get more
-// copies.
+// explainLoss describes the data that a rejected step would have destroyed, and how to create more copies.
 func (w *World) explainLoss(s Step, ordinal, proven, others int) string {
 	if w.Deleting {
-		return fmt.Sprintf("the claim of ordinal %d is being deleted, and its data with it, but spec.deletionPolicy does not say so; if you need the data, "+
-			"set the reclaim policy of its PersistentVolume to Retain; then set spec.deletionPolicy to Delete to let the deletion go on", ordinal)
+		return fmt.Sprintf("the PVC of ordinal %d is being deleted with its data, although spec.deletionPolicy does not allow that; "+
+			"if you need the data, set the reclaim policy of its PersistentVolume to Retain; then set spec.deletionPolicy to "+
+			"Delete to let the deletion continue", ordinal)
 	}
-	what := fmt.Sprintf("member %d keeps its volume", ordinal)
+	what := fmt.Sprintf("cannot delete the volume of member %d yet", ordinal)
 	switch {
 	case w.claimDeleted(ordinal):
-		what = fmt.Sprintf("somebody has deleted the claim of member %d, and its data are lost when its pod ends; "+
-			"to be safe, set the reclaim policy of its PersistentVolume to Retain", ordinal)
+		what = fmt.Sprintf("the PVC of member %d was deleted, and its data will be lost when its pod terminates; to be safe, set "+
+			"the reclaim policy of its PersistentVolume to Retain", ordinal)
 	case s.Action == Remove:
-		what = fmt.Sprintf("member %d is not removed yet", ordinal)
+		what = fmt.Sprintf("cannot remove member %d yet", ordinal)
 	}
 	switch {
 	case w.Restore != nil:
-		return fmt.Sprintf("%s; restore %s goes on when you have deleted that pod yourself", what, w.Restore.Name)
+		return fmt.Sprintf("%s; restore %s continues once you delete that pod manually", what, w.Restore.Name)
 	case !w.ListKnown:
-		return what + "; it is not known which others have the data: keep that pod until a majority of the members answers"
+		return what + "; it is unknown which other members have the data: keep that pod until a majority of the members responds"
 	case proven < others:
-		return fmt.Sprintf("%s; only %d of %d others have the data for certain: bring the rest back first", what, proven, others)
+		return fmt.Sprintf("%s; only %d of %d other members are known to have the data: bring the rest back first", what, proven, others)
 	}
-	return fmt.Sprintf("%s; too few others have the data: set spec.replicas to %d, and back when the member has a new volume", what, others+3-others%2)
+	return fmt.Sprintf("%s; too few other members have the data: set spec.replicas to %d, and change it back once the member has a new volume", what, others+3-others%2)
 }
 
-// DropForeignAnswers forgets what was learned from members of another cluster. They may
-// answer for a moment after Kubernetes has given a pod's address to another pod.
+// DropForeignResponses discards the membership and alarms if they came from members of another cluster. That
+// can happen briefly after Kubernetes reassigns a pod's IP address to another pod.
 func (w *World) DropForeignAnswers() {
 	if !w.ListKnown || w.runsRestored() || w.ClusterID == w.KnownClusterID {
 		return

@@ -2,26 +2,24 @@ package cluster
 
 import "slices"
 
-// MemberConfig is the part of a member's start-up settings that depends on the
-// membership.
+// MemberConfig is the part of a member's startup configuration that depends on the membership.
 type MemberConfig struct {
 	Ordinal int
-	// NewCluster tells the member to begin a new cluster. Invariant: it is only ever
-	// true for ordinal 0, and only before the cluster has served for the first time. A
-	// member that finds no data later must not begin an empty cluster.
+	// NewCluster tells the member to bootstrap a new cluster. Invariant: it is true only for ordinal 0, and
+	// only until the cluster has served for the first time. A member that later finds its data directory
+	// empty must not bootstrap an empty cluster.
 	NewCluster bool
-	// Peers are the ordinals of all members, itself included, in order.
+	// Peers lists the ordinals of all members, including this one, in ascending order.
 	Peers []int
-	// TLSPeers are the Peers whose peer URL has TLS, in order.
+	// TLSPeers lists the Peers whose peer URL uses https, in ascending order.
 	TLSPeers []int
-	// RecoveryWord identifies a recovery. It makes the member forget all others, once for
-	// each word.
+	// RecoveryID identifies a quorum recovery. It makes the member force a new cluster without the other
+	// members, once per ID.
 	RecoveryWord string
 }
 
-// MemberConfigs gives the start-up settings of every member. ok is false when the
-// membership is unknown: then keep the settings that are already written, and use the
-// returned ones only if there are none.
+// MemberConfigs returns the startup configuration of every member. If the membership is unknown, ok is false:
+// the caller should keep the existing configuration, and use the returned one only if none exists.
 func MemberConfigs(w World) (configs []MemberConfig, ok bool) {
 	switch {
 	case w.runsRestored() && !w.ListKnown:
@@ -56,7 +54,7 @@ func MemberConfigs(w World) (configs []MemberConfig, ok bool) {
 	return among(peers, tlsPeers), true
 }
 
-// alone completes the config of a member that starts as the only one.
+// singleMemberConfig fills in the peers of a member that starts as the cluster's only member.
 func (w *World) alone(c MemberConfig) MemberConfig {
 	c.Peers = []int{c.Ordinal}
 	if wantPeerTLS(w) {
@@ -73,10 +71,9 @@ func among(peers, tlsPeers []int) []MemberConfig {
 	return configs
 }
 
-// foundReplicas is how many replicas the cluster had, judging by its pods and by the
-// recorded volumes that are not being deleted. It is at least 1. If the first member
-// starts from restored data, the other pods and volumes are older than the restore and
-// do not count.
+// inferredReplicas returns the number of replicas that the cluster had (at least 1), based on the
+// StatefulSet, the pods and the non-terminating PVCs that record a member. If the first member starts from
+// restored data, the other pods and PVCs predate the restore and are ignored.
 func (w *World) foundReplicas() int {
 	n := 1
 	if w.runsRestored() {

@@ -2,31 +2,30 @@ package cluster
 
 import "metastore.io/metastore/api/v1alpha1"
 
-// ordinalsWithoutMember handles ordinals of the StatefulSet that have no member.
+// ordinalsWithoutMember handles StatefulSet ordinals that have no member.
 //
-// The highest one, if it is beyond the wanted size, belongs to a scale-in: the
-// StatefulSet shrinks. At any other ordinal the member was removed to be replaced.
-// Its volume holds the data of an identity that must never come back, so the claim
-// is deleted first, then the pod that still uses it. Only then does the ordinal get
-// a new member: otherwise the old pod could join in its name, with a volume that is
-// about to be deleted.
+// If the highest ordinal has no member and exceeds the desired size, a scale-down is in progress and the
+// StatefulSet is shrunk. At any other ordinal, the member was removed for replacement. Its volume holds the
+// data of an identity that must never rejoin, so the PVC is deleted first, then the pod that still mounts it,
+// and only then is a new member added. Otherwise the old pod could join as the new member with a volume that
+// is about to be deleted.
 func ordinalsWithoutMember(w *World) *Decision {
 	top := w.StatefulSet.Replicas - 1
 	if _, ok := w.member(top); !ok && top >= w.Spec.Replicas && top > 0 {
-		return act(scaleIn, top, applySet(top), "MemberRemoved", "member %d has left the cluster; its pod is deleted", top)
+		return act(scaleIn, top, applySet(top), "MemberRemoved", "member %d was removed from the cluster; deleting its pod", top)
 	}
 	for ordinal := range min(w.StatefulSet.Replicas, w.Spec.Replicas) {
 		if _, ok := w.member(ordinal); ok {
 			continue
 		}
 		if other, ok := w.joiningLearner(); ok && other.Ordinal >= 0 {
-			continue // one change at a time: that learner first
+			continue // one membership change at a time: that learner joins first
 		}
 		if d := w.clearOrdinal(ordinal); d != nil {
 			return d
 		}
 		return act(replace, ordinal, w.addLearner(ordinal), "MemberRemoved",
-			"ordinal %d gets a new member in place of the removed one", ordinal)
+			"adding a learner at ordinal %d to replace the removed member", ordinal)
 	}
 	return nil
 }
@@ -37,27 +36,27 @@ func (w *World) addLearner(ordinal int) Step {
 	return s
 }
 
-// clearOrdinal deletes the volume of an ordinal that has no member, and its pod.
+// clearOrdinal deletes the PVC and the pod of an ordinal that has no member.
 func (w *World) clearOrdinal(ordinal int) *Decision {
 	v, hasVolume := w.Volumes[ordinal]
 	p, hasPod := w.Pods[ordinal]
 	switch {
 	case hasVolume && !v.Terminating:
 		return act(replace, ordinal, step(DeleteVolume, ordinal), "MemberRemoved",
-			"the volume of ordinal %d holds a removed member's data and is deleted", ordinal)
+			"deleting the PVC of ordinal %d, which holds a removed member's data", ordinal)
 	case hasPod && p.Terminating && (p.NodeDown || p.NodeGone):
 		return act(replace, ordinal, step(ForceDeletePod, ordinal), ReasonNodeLost,
-			"pod %d cannot end, since its node does not respond, and its member was removed; the pod is deleted by force", ordinal)
+			"force-deleting pod %d: its member was removed, and it cannot terminate because its node is unreachable", ordinal)
 	case hasVolume && hasPod && !p.Terminating:
 		return act(replace, ordinal, step(DeletePod, ordinal), "VolumeGivenUp",
-			"pod %d is deleted, since it uses the volume that is being replaced", ordinal)
+			"deleting pod %d because its volume is being replaced", ordinal)
 	}
 	return nil
 }
 
-// volumesWithoutMember deletes the volumes of members that a scale-in has removed.
-// No member may ever start from such data again, and a later member at the same
-// ordinal needs an empty volume. Claims without a recorded member are left alone.
+// volumesWithoutMember deletes the PVCs of members that a scale-down has removed. No member may ever start
+// from that data again, and a future member at the same ordinal needs an empty volume. PVCs that record no
+// member are left alone.
 func volumesWithoutMember(w *World) *Decision {
 	for _, ordinal := range sorted(w.Volumes) {
 		v := w.Volumes[ordinal]
@@ -65,13 +64,12 @@ func volumesWithoutMember(w *World) *Decision {
 			continue
 		}
 		return act(scaleIn, ordinal, step(DeleteVolume, ordinal), "MemberRemoved",
-			"the volume of ordinal %d holds a removed member's data and is deleted", ordinal)
+			"deleting the PVC of ordinal %d, which holds a removed member's data", ordinal)
 	}
 	return nil
 }
 
-// memberRecords writes each member's ID to its claim, where it outlives the status
-// and the cluster object.
+// recordMemberIDs records each member's ID on its PVC, which outlives the status and the MetaStoreCluster.
 func memberRecords(w *World) *Decision {
 	for _, m := range w.Members {
 		v, ok := w.Volumes[m.Ordinal]
@@ -82,14 +80,14 @@ func memberRecords(w *World) *Decision {
 		s := step(RecordMember, m.Ordinal)
 		s.Member, s.PeerTLS = m.ID, m.PeerTLS
 		if same && v.PeerTLS != m.PeerTLS {
-			return act(rolling, m.Ordinal, s, urlChanged, "member %d has another peer URL; that is recorded at its volume", m.Ordinal)
+			return act(rolling, m.Ordinal, s, urlChanged, "recording the new peer URL of member %d on its PVC", m.Ordinal)
 		}
-		return act(w.learnerOperation(m.Ordinal), m.Ordinal, s, "MemberStarted", "member %d serves; its identity is recorded at its volume", m.Ordinal)
+		return act(w.learnerOperation(m.Ordinal), m.Ordinal, s, "MemberStarted", "member %d has started; recording its identity on its PVC", m.Ordinal)
 	}
 	return nil
 }
 
-// learnerOperation is the operation that the learner of an ordinal belongs to.
+// learnerOperation returns the operation that the learner at ordinal is part of.
 func (w *World) learnerOperation(ordinal int) v1alpha1.OperationType {
 	switch {
 	case w.Operation.Type == replace && w.Operation.Ordinal == ordinal:
@@ -102,7 +100,7 @@ func (w *World) learnerOperation(ordinal int) v1alpha1.OperationType {
 	return replace
 }
 
-// learners brings a learner to its vote, or removes it if it is not wanted any more.
+// learners advances a learner toward promotion, or removes it if it is no longer needed.
 func learners(w *World) *Decision {
 	for _, m := range w.Members {
 		if m.Learner && m.Ordinal >= 0 {
@@ -117,28 +115,28 @@ func (w *World) advanceLearner(m Member) *Decision {
 	p, hasPod := w.Pods[m.Ordinal]
 	v, hasVolume := w.Volumes[m.Ordinal]
 	if m.Ordinal >= w.Spec.Replicas {
-		return act(scaleIn, m.Ordinal, removal(m), "NotWanted", "learner %d is not wanted any more; it is removed", m.Ordinal)
+		return act(scaleIn, m.Ordinal, removal(m), "NotWanted", "removing learner %d, which is no longer needed", m.Ordinal)
 	}
 	if m.Ordinal >= w.StatefulSet.Replicas {
-		return act(op, m.Ordinal, applySet(m.Ordinal+1), "LearnerAdded", "learner %d has been added; its pod can start", m.Ordinal)
+		return act(op, m.Ordinal, applySet(m.Ordinal+1), "LearnerAdded", "learner %d was added; starting its pod", m.Ordinal)
 	}
 	if hasPod && v.Terminating && !p.Terminating && m.Started {
-		return act(op, m.Ordinal, removal(m), ReasonVolumeDeleted, "%s; the learner joins afresh", explain(m.Ordinal, ReasonVolumeDeleted))
+		return act(op, m.Ordinal, removal(m), ReasonVolumeDeleted, "%s; removing the learner so that it can rejoin", explain(m.Ordinal, ReasonVolumeDeleted))
 	}
 	if hasPod && v.Terminating && !p.Terminating {
 		return act(op, m.Ordinal, step(DeletePod, m.Ordinal), "VolumeGivenUp",
-			"pod %d is deleted, since it uses the volume that is being replaced", m.Ordinal)
+			"deleting pod %d because its volume is being replaced", m.Ordinal)
 	}
-	// The StatefulSet controller makes a claim before its pod and never afterwards.
+	// The StatefulSet controller creates a PVC only before it creates the pod, never afterwards.
 	if hasPod && !hasVolume && !p.Terminating && !m.Started && w.Now.After(p.CreatedAt.Add(w.Limits.ClaimGrace)) {
 		return act(op, m.Ordinal, step(DeletePod, m.Ordinal), "VolumeMissing",
-			"pod %d waits for a claim that does not exist; the pod is recreated, and its claim with it", m.Ordinal)
+			"pod %d is waiting for a PVC that does not exist; recreating the pod and its PVC", m.Ordinal)
 	}
-	// Only a recorded volume that stays brings a voter back after all pods have stopped.
+	// A voter can return after all pods have stopped only if its PVC records it and is not being deleted.
 	if m.Answers && m.Started && m.Lag <= w.Limits.MaxLag && v.Member == m.ID && !w.claimDeleted(m.Ordinal) {
 		s := step(Promote, m.Ordinal)
 		s.Member = m.ID
-		return act(op, m.Ordinal, s, "CaughtUp", "learner %d has caught up; it becomes a voter", m.Ordinal)
+		return act(op, m.Ordinal, s, "CaughtUp", "learner %d has caught up; promoting it to voter", m.Ordinal)
 	}
 	if reason := dataFailure(p, v); reason != "" && !m.Answers && !v.Terminating {
 		return w.replaceLearner(op, m, reason)
@@ -146,11 +144,11 @@ func (w *World) advanceLearner(m Member) *Decision {
 	return w.awaitLearner(op, m)
 }
 
-// replaceLearner starts a learner afresh. It has no vote, so the only condition is
-// that it has been failing for long enough. A learner that has never started keeps
-// its place in the membership: the data on its volume cannot be its own, so only the
-// volume is replaced. (Its pod may still show the exit code of the member before
-// it.)
+// replaceLearner replaces a learner whose data is unusable. A learner has no vote, so the only precondition
+// is that it has been failing for long enough.
+//
+// A learner that has never started stays in the membership and only gets a new volume, because the data on
+// the volume cannot be its own. (Its pod may still show the previous member's exit code.)
 func (w *World) replaceLearner(op v1alpha1.OperationType, m Member, reason string) *Decision {
 	p, v := w.Pods[m.Ordinal], w.Volumes[m.Ordinal]
 	if w.Spec.Repair.Manual {
@@ -161,12 +159,12 @@ func (w *World) replaceLearner(op v1alpha1.OperationType, m Member, reason strin
 		until = again
 	}
 	if w.Now.Before(until) {
-		return wait(op, m.Ordinal, until, reason, "%s; it is replaced if that does not change", explain(m.Ordinal, reason))
+		return wait(op, m.Ordinal, until, reason, "%s; the member will be replaced if this persists", explain(m.Ordinal, reason))
 	}
 	if _, ok := w.Volumes[m.Ordinal]; !m.Started && ok {
-		return act(op, m.Ordinal, step(DeleteVolume, m.Ordinal), reason, "%s; it needs an empty volume", explain(m.Ordinal, reason))
+		return act(op, m.Ordinal, step(DeleteVolume, m.Ordinal), reason, "%s; deleting its PVC because the learner needs an empty volume", explain(m.Ordinal, reason))
 	}
-	return act(op, m.Ordinal, removal(m), reason, "%s; it joins afresh", explain(m.Ordinal, reason))
+	return act(op, m.Ordinal, removal(m), reason, "%s; removing the learner so that it can rejoin", explain(m.Ordinal, reason))
 }
 
 func (w *World) awaitLearner(op v1alpha1.OperationType, m Member) *Decision {
@@ -174,11 +172,11 @@ func (w *World) awaitLearner(op v1alpha1.OperationType, m Member) *Decision {
 	switch {
 	case !ok:
 		return w.waitSinceReported(op, m.Ordinal, w.Limits.ObjectTimeout, "PodMissing",
-			"the StatefulSet controller has not made pod %d yet", m.Ordinal)
+			"waiting for the StatefulSet controller to create pod %d", m.Ordinal)
 	case p.Terminating:
-		return wait(op, m.Ordinal, p.TerminatingAt.Add(w.Limits.ObjectTimeout), "PodTerminating", "pod %d is being deleted", m.Ordinal)
+		return wait(op, m.Ordinal, p.TerminatingAt.Add(w.Limits.ObjectTimeout), "PodTerminating", "waiting for pod %d to terminate", m.Ordinal)
 	case !m.Answers:
 		return wait(op, m.Ordinal, p.CreatedAt.Add(w.Limits.StartTimeout), ReasonMemberStarting, "learner %d is starting%s", m.Ordinal, p.because())
 	}
-	return wait(op, m.Ordinal, p.CreatedAt.Add(w.Limits.JoinTimeout), "CatchingUp", "learner %d is %d entries behind", m.Ordinal, m.Lag)
+	return wait(op, m.Ordinal, p.CreatedAt.Add(w.Limits.JoinTimeout), "CatchingUp", "waiting for learner %d to catch up (%d entries behind)", m.Ordinal, m.Lag)
 }

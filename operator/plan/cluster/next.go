@@ -2,10 +2,9 @@ package cluster
 
 import "time"
 
-// Next decides what to do. The stages are in the order of their priority. The first stage with
-// a step decides, unless the step would lose data. A stage that only waits for one member may
-// be passed over after its deadline. So a broken member does not stop the steps for the
-// others.
+// Next decides what to do next. It runs the stages in priority order, and the first stage that returns a step
+// wins, unless that step would lose data. A stage that only waits for one member may be skipped after its
+// deadline, so that one broken member does not block the steps for the others.
 func Next(w World) Decision {
 	w.DropForeignAnswers()
 	w.postponeGrowth()
@@ -29,14 +28,14 @@ func Next(w World) Decision {
 	}
 	if fallback == nil {
 		fallback = act(none, -1, step(Nothing, -1), ReasonSteady,
-			"nothing is left to do")
+			"the cluster is fully reconciled")
 	}
 	fallback.Blocked = blocked
 	return *fallback
 }
 
-// verdict is a stage's decision. While it only waits, yields says when later stages
-// may act: never, once its deadline has passed, or always.
+// stageResult is the decision of one stage. If the decision is a wait, yields determines when later stages
+// may act: never, after the deadline, or always.
 type verdict struct {
 	Decision
 	yields yield
@@ -56,9 +55,9 @@ func (v *verdict) yieldsAt(now time.Time) bool {
 
 type stage func(w *World, blocked *[]Blocked) *verdict
 
-// stages are in the order of their priority. Those before quorum need no member to
-// answer: while the cluster is down, a full disk can still grow, a broken revision
-// can be replaced, and a lost pod can be removed.
+// stages lists the stages in priority order. The stages before quorum do not need any member to respond, so
+// that even while the cluster is down a full volume can be expanded, a broken revision replaced, and a pod on
+// a lost node removed.
 var stages = []stage{
 	dataAtRisk,
 	blocking(keptPods),
@@ -102,7 +101,7 @@ var stages = []stage{
 	yielding(always, health),
 }
 
-// blocking makes a stage whose waits hold up all later ones.
+// blocking returns a stage whose waits block all later stages.
 func blocking(f func(*World) *Decision) stage { return yielding(never, f) }
 
 func yielding(y yield, f func(*World) *Decision) stage {
@@ -114,32 +113,32 @@ func yielding(y yield, f func(*World) *Decision) stage {
 	}
 }
 
-// deletion handles a cluster that is being deleted, even if it is paused or does not
-// work. The operator changes nothing else in it.
+// deletion handles a cluster that is being deleted, even if it is paused or unavailable. No later stage runs
+// for such a cluster.
 func deletion(w *World) *Decision {
 	switch {
 	case w.Deleting && w.HasFinalizer:
 		return lastBackup(w)
 	case w.Deleting && w.Spec.DeleteVolumes:
-		return act(none, -1, step(Nothing, -1), ReasonDeleting, "the cluster is being deleted, and its volumes with it")
+		return act(none, -1, step(Nothing, -1), ReasonDeleting, "deleting the cluster and its volumes")
 	case w.Deleting:
-		return act(none, -1, step(Nothing, -1), ReasonDeleting, "the cluster is being deleted; its volumes stay")
+		return act(none, -1, step(Nothing, -1), ReasonDeleting, "deleting the cluster; its volumes are retained")
 	}
 	return nil
 }
 
-// pause comes after the stages that prepare for a deletion. They change no member, and a
-// paused cluster can be deleted, too.
+// pause stops reconciliation of a paused cluster. It runs after the stages that prepare for deletion, because
+// they do not affect members and a paused cluster can be deleted too.
 func pause(w *World) *Decision {
 	if !w.Spec.Paused {
 		return nil
 	}
-	return act(none, -1, step(Nothing, -1), ReasonPaused, "the cluster is paused; nothing is changed")
+	return act(none, -1, step(Nothing, -1), ReasonPaused, "reconciliation is paused; the operator makes no changes")
 }
 
-// invalidSpec stops before any change of the membership, since that would need new
-// settings. The pods and volumes have been looked after by then, and the existing
-// members keep the settings that they have.
+// invalidSpec blocks membership changes while the spec is invalid, because they would require a new member
+// configuration. Earlier stages still maintain the pods and volumes, and existing members keep their current
+// configuration.
 func invalidSpec(w *World) *Decision {
 	if w.SpecError == "" {
 		return nil
@@ -147,7 +146,7 @@ func invalidSpec(w *World) *Decision {
 	return w.waitSinceReported(setup, -1, 0, ReasonConfigInvalid, "%s", w.SpecError)
 }
 
-// health reports the first member that is not healthy.
+// health reports the first unhealthy member.
 func health(w *World) *Decision {
 	m, ok := w.firstUnhealthy(-1)
 	if !ok {

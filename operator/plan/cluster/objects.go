@@ -2,49 +2,48 @@ package cluster
 
 import "metastore.io/metastore/api/v1alpha1"
 
-// ownedObjects applies the owned objects except the StatefulSet. The settings come
-// last. Pods read them at their start, so they have to be written before any pod
-// that needs them.
+// ownedObjects applies the owned objects other than the StatefulSet, ending with the members' ConfigMap. Pods
+// read the ConfigMap at startup, so it must be written before any pod that needs it is created.
 func ownedObjects(w *World) *Decision {
 	if len(w.ObjectsToApply) > 0 {
 		s := step(ApplyObject, -1)
 		s.Object = w.ObjectsToApply[0]
-		return act(setup, -1, s, "ObjectDiffers", "%s is missing or differs from the spec", s.Object)
+		return act(setup, -1, s, "ObjectDiffers", "applying %s, which is missing or out of date", s.Object)
 	}
 	if w.SettingsDiffer {
 		op, ordinal := w.membershipOperation()
 		return act(op, ordinal, step(WriteSettings, -1), "SettingsDiffer",
-			"the start-up settings do not match the members or the spec")
+			"updating the members' startup configuration to match the membership and the spec")
 	}
 	return nil
 }
 
-// statefulSet creates the StatefulSet, keeps its template up to date, and ensures that it has
-// room for the existing members. The stages that change the membership grow and shrink it.
+// statefulSet creates the StatefulSet, keeps its pod template up to date, and ensures that it has enough
+// replicas for the existing members. Scaling is left to the stages that change the membership.
 func statefulSet(w *World) *Decision {
 	switch {
 	case w.StatefulSet == nil:
 		return w.createSet()
 	case w.StatefulSet.Terminating:
 		return w.waitSinceReported(setup, -1, w.Limits.ObjectTimeout, "SetTerminating",
-			"the StatefulSet is being deleted; it is recreated when it is gone")
+			"waiting for the terminating StatefulSet to disappear before recreating it")
 	}
 	if need := w.neededReplicas(); need > w.StatefulSet.Replicas && !w.Spec.Hibernated && !w.stoppedForRemoval(need-1) {
 		return act(setup, need-1, applySet(need), "SetTooSmall",
-			"the StatefulSet has %d replicas, but member %d exists", w.StatefulSet.Replicas, need-1)
+			"scaling up the StatefulSet: it has %d replicas, but member %d exists", w.StatefulSet.Replicas, need-1)
 	}
 	if w.StatefulSet.Differs {
-		return act(setup, -1, applySet(w.StatefulSet.Replicas), "SpecChanged", "the pod template differs from the spec")
+		return act(setup, -1, applySet(w.StatefulSet.Replicas), "SpecChanged", "updating the pod template to match the spec")
 	}
 	if !w.StatefulSet.Observed {
 		return w.waitSinceReported(setup, -1, w.Limits.ObjectTimeout, "SetNotObserved",
-			"the StatefulSet controller has not seen the newest spec yet")
+			"waiting for the StatefulSet controller to observe the latest spec")
 	}
 	return nil
 }
 
-// membershipOperation is the change of the membership that was last reported, since
-// settings are written in the middle of such a change.
+// membershipOperation returns the membership change that the status last reported, or opSetup if there is
+// none. The ConfigMap is rewritten in the middle of such a change, and that step is reported as part of it.
 func (w *World) membershipOperation() (op v1alpha1.OperationType, ordinal int) {
 	switch w.Operation.Type {
 	case bootstrap, scaleOut, scaleIn, replace:
@@ -53,8 +52,8 @@ func (w *World) membershipOperation() (op v1alpha1.OperationType, ordinal int) {
 	return setup, -1
 }
 
-// createSet creates the StatefulSet with one replica, or with as many as the cluster
-// had: volumes that outlived a deleted cluster bring their members back.
+// createStatefulSet creates the StatefulSet with one replica for a new cluster, or with the previous number
+// of replicas otherwise. PVCs retained from a deleted cluster bring their members back.
 func (w *World) createSet() *Decision {
 	if d := invalidSpec(w); d != nil {
 		return d
@@ -70,19 +69,18 @@ func (w *World) createSet() *Decision {
 	}
 	n := 1
 	if w.Spec.Hibernated {
-		return act(setup, -1, applySet(0), "SetMissing", "the StatefulSet is missing; the cluster sleeps")
+		return act(setup, -1, applySet(0), "SetMissing", "creating the missing StatefulSet with no replicas because the cluster is hibernated")
 	}
 	if w.Bootstrapped {
 		n = w.foundReplicas()
-		return act(setup, -1, applySet(n), "SetMissing", "the StatefulSet is missing; it is recreated with %d replicas, one for each member that was found", n)
+		return act(setup, -1, applySet(n), "SetMissing", "recreating the missing StatefulSet with %d replicas, one per existing member", n)
 	}
-	return act(bootstrap, 0, applySet(n), "SeedMissing", "the first member begins the cluster")
+	return act(bootstrap, 0, applySet(n), "SeedMissing", "bootstrapping the cluster with its first member")
 }
 
-// neededReplicas is how many replicas the known members need; somebody else may have
-// shrunk the StatefulSet. A learner that has never started does not count: its pod
-// is made when its turn comes. A cluster that has not begun yet needs its first
-// member.
+// neededReplicas returns the number of replicas that the known members require, in case someone else scaled
+// the StatefulSet down. A learner that has never started is not counted, because the learners stage creates
+// its pod. A cluster that is not bootstrapped yet needs one replica.
 func (w *World) neededReplicas() int {
 	n := 0
 	for _, m := range w.Members {
@@ -105,11 +103,12 @@ func applySet(replicas int) Step {
 	return s
 }
 
-// volumeSizes grows the claims first, and then the template for later claims. It
-// comes before every stage that waits for healthy members, so that a full disk can
-// grow. If the storage class does not allow that, the problem is reported and
-// everything else goes on. The template changes with a new StatefulSet, so it stays as
-// it is while none could be made: pods that are lost have to come back.
+// volumeSizes expands the existing PVCs and then updates the volume claim template. It runs before every
+// stage that waits for healthy members, so that a full volume can be expanded. If the storage class does not
+// allow expansion, the problem is reported and later stages continue.
+//
+// Changing the template requires recreating the StatefulSet. That is deferred while a new StatefulSet could
+// not be created, because lost pods must still be replaced.
 func volumeSizes(w *World, blocked *[]Blocked) *verdict {
 	stuck := false
 	for _, ordinal := range sorted(w.Volumes) {
@@ -121,18 +120,19 @@ func volumeSizes(w *World, blocked *[]Blocked) *verdict {
 			s := step(GrowVolume, ordinal)
 			s.Bytes = w.Spec.VolumeBytes
 			return &verdict{Decision: *act(growing, ordinal, s, "VolumeTooSmall",
-				"the claim of member %d requests %d bytes; it is raised to %d", ordinal, v.RequestBytes, w.Spec.VolumeBytes)}
+				"expanding the PVC of member %d from %d to %d bytes", ordinal, v.RequestBytes, w.Spec.VolumeBytes)}
 		}
-		stuck = stuck || !v.OtherClass // a new volume comes with the new class anyway
+		stuck = stuck || !v.OtherClass // changing the class replaces the volume anyway
 	}
 	if stuck {
-		*blocked = append(*blocked, Blocked{Reason: ReasonVolumeCannot, Message: "spec.storage.size was raised, but the " +
-			"storage class of the existing volumes does not allow expansion; set allowVolumeExpansion on the class if its driver can, or move to another class (spec.storage.storageClassName)"})
+		*blocked = append(*blocked, Blocked{Reason: ReasonVolumeCannot, Message: "spec.storage.size was increased, but the storage " +
+			"class of the existing volumes does not allow expansion; set allowVolumeExpansion on the class if its driver " +
+			"supports it, or migrate to another class (spec.storage.storageClassName)"})
 		return nil
 	}
 	if w.StatefulSet.ClaimsDiffer && !w.createSet().Waiting() {
 		return &verdict{Decision: *act(growing, -1, step(DropSet, -1), "ClaimTemplateDiffers",
-			"the StatefulSet is recreated with the new size and storage class for claims; its pods keep running")}
+			"recreating the StatefulSet to update the size and storage class of its volume claim template; its pods keep running")}
 	}
 	if d := w.growFull(); d != nil {
 		return &verdict{Decision: *d}
@@ -140,7 +140,7 @@ func volumeSizes(w *World, blocked *[]Blocked) *verdict {
 	return nil
 }
 
-// growFull grows the volumes when a full one has stopped a member.
+// expandFullVolumes expands the volumes if a member has exited because its volume is full.
 func (w *World) growFull() *Decision {
 	next := w.nextSize()
 	for _, ordinal := range sorted(w.Pods) {

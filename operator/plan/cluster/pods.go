@@ -9,7 +9,7 @@ import (
 
 func sorted[V any](m map[int]V) []int { return slices.Sorted(maps.Keys(m)) }
 
-// member returns the member of an ordinal.
+// member returns the member at the given ordinal.
 func (w *World) member(ordinal int) (Member, bool) {
 	for _, m := range w.Members {
 		if m.Ordinal == ordinal {
@@ -19,19 +19,19 @@ func (w *World) member(ordinal int) (Member, bool) {
 	return Member{}, false
 }
 
-// unhealthy explains in a few words why a member is not healthy; empty: it is healthy. A
-// healthy member has a ready pod, answers, and is caught up.
+// unhealthyReason returns a phrase that explains why m is unhealthy, to follow "member N" in a message, or ""
+// if m is healthy. A healthy member has a ready pod, responds, and is caught up.
 func (w *World) unhealthy(m Member) string {
 	p, ok := w.Pods[m.Ordinal]
 	switch {
 	case m.Ordinal < 0:
-		return "was not made by the operator"
+		return "is not managed by the operator"
 	case !ok:
 		return "has no pod"
 	case p.Terminating && p.Kept:
-		return "stands still until its volume has grown"
+		return "is stopped for offline volume expansion"
 	case p.Terminating:
-		return "has a pod that is being deleted"
+		return "has a terminating pod"
 	case !p.Ready && p.Waiting != "":
 		return fmt.Sprintf("is not running: %s", p.Waiting)
 	case !p.Ready && !p.Running:
@@ -39,15 +39,15 @@ func (w *World) unhealthy(m Member) string {
 	case !p.Ready:
 		return "is not ready"
 	case !m.Answers:
-		return "does not answer"
+		return "is not responding"
 	case m.Lag > w.Limits.MaxLag:
 		return fmt.Sprintf("is %d entries behind", m.Lag)
 	}
 	return ""
 }
 
-// voters counts all voters, and the healthy ones without the member at the ordinal
-// except (-1 for none).
+// countVoters returns the total number of voters, and the number of healthy voters other than the one at
+// ordinal except (-1 for none).
 func (w *World) voters(except int) (all, healthy int) {
 	for _, m := range w.Members {
 		if m.Learner {
@@ -73,7 +73,7 @@ func (w *World) firstUnhealthy(except int) (Member, bool) {
 	return Member{}, false
 }
 
-// rank orders false before true.
+// boolToInt returns 1 for true and 0 for false, so that false sorts first.
 func rank(b bool) int {
 	if b {
 		return 1
@@ -81,32 +81,33 @@ func rank(b bool) int {
 	return 0
 }
 
-// majority of n voters.
+// majority returns the quorum size for n voters.
 func majority(n int) int { return n/2 + 1 }
 
-// outdated says that a pod has to be made again from the newest template.
+// outdated reports whether a pod must be recreated from the current template.
 func (w *World) outdated(p Pod) bool {
 	return p.NeedsRestart != "" || w.StatefulSet.Revision != "" && p.Revision != w.StatefulSet.Revision
 }
 
-// podsOnDeletedNodes deletes pods by force if their Node object does not exist any
-// more: no kubelet is left to run them or to confirm their end. A node that merely does
-// not respond may come back with its member alive, so its pods are never deleted by
-// force here.
+// podsOnDeletedNodes force-deletes pods whose Node object no longer exists, because no kubelet is left to run
+// them or confirm their termination. It never force-deletes pods on a node that is only unreachable, which
+// may return with its member still running.
 func podsOnDeletedNodes(w *World) *Decision {
 	for _, ordinal := range sorted(w.Pods) {
 		if p := w.Pods[ordinal]; p.NodeGone && !p.Ready && !w.mustStay(ordinal) {
 			return act(heal, ordinal, step(ForceDeletePod, ordinal), ReasonNodeLost,
-				"the node of pod %d does not exist any more; the pod is deleted by force", ordinal)
+				"force-deleting pod %d because its node no longer exists", ordinal)
 		}
 	}
 	return nil
 }
 
-// maySuffice says that an outdated pod may work again by itself, and that the newest revision
-// has not shown yet that it runs. A new pod that has trouble with its data says nothing about
-// the revision. One that no node takes only keeps pods that run, unless it violates a spread
-// constraint: the next pod, whose volume may be bound to the same node, could then fare no better.
+// shouldKeepOldPod reports whether an outdated pod may still recover on its own while the new revision has
+// not yet proven that it runs.
+//
+// A new pod that fails because of its data says nothing about the revision. An unschedulable new pod protects
+// only old pods that are running, unless it violates a topology spread constraint: the next pod, whose volume
+// may be bound to the same node, would then be unschedulable too.
 func (w *World) maySuffice(old Pod) bool {
 	if !old.WasReady {
 		return false
@@ -128,11 +129,12 @@ func (w *World) maySuffice(old Pod) bool {
 	return false
 }
 
-// brokenPods replaces outdated pods that do not work: first those that
-// do not run, then those that run but have been unready and silent for a while. It
-// needs no quorum, since a broken revision must never keep its own fix from being rolled
-// out. But until the newest revision has shown that it runs, no pod that was ready before
-// is replaced: it may only lack a quorum, or its node may be starting.
+// brokenPods replaces outdated pods that are broken: first those that are not running, then those that run
+// but have been unready and unresponsive for a while. It does not require quorum, because a broken revision
+// must never block the rollout of its own fix.
+//
+// Until the new revision has proven that it runs, pods that were once ready are not replaced. Such a pod may
+// only be missing quorum, or its node may be starting.
 func brokenPods(w *World) *Decision {
 	ordinals := sorted(w.Pods)
 	slices.SortStableFunc(ordinals, func(a, b int) int {
@@ -149,7 +151,7 @@ func brokenPods(w *World) *Decision {
 		if p.Running && w.Now.Before(p.ReadyChangedAt.Add(w.Limits.SilentGrace)) || w.maySuffice(p) {
 			continue
 		}
-		return act(rolling, ordinal, w.deletePod(ordinal), "BrokenRevision", "pod %d %s and does not work; it is replaced", ordinal, w.whyRestart(ordinal))
+		return act(rolling, ordinal, w.deletePod(ordinal), "BrokenRevision", "replacing pod %d, which %s and is not working", ordinal, w.whyRestart(ordinal))
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package cluster
 
-// namesTaken stops everything if somebody else's objects have names that the cluster needs.
+// nameConflicts blocks all later stages if objects that the operator does not own have names that the cluster
+// needs.
 func namesTaken(w *World) *Decision {
 	if w.NamesTaken == "" {
 		return nil
@@ -8,23 +9,23 @@ func namesTaken(w *World) *Decision {
 	return w.waitSinceReported(setup, -1, 0, ReasonNameTaken, "%s", w.NamesTaken)
 }
 
-// leftovers waits until Kubernetes has deleted the objects of an earlier cluster of the same
-// name. Members that began with those settings and volumes would lose them while they run.
+// leftovers waits until Kubernetes has garbage collected the objects of a previous cluster with the same
+// name. Members that started with that ConfigMap and those volumes would lose them while running.
 func leftovers(w *World) *Decision {
 	if w.Leftover == "" {
 		return nil
 	}
 	return w.waitSinceReported(setup, -1, w.Limits.ObjectTimeout, "EarlierCluster",
-		"%s belongs to an earlier cluster of this name; this one begins once Kubernetes has deleted it", w.Leftover)
+		"waiting for Kubernetes to delete %s, which belongs to a previous cluster with the same name", w.Leftover)
 }
 
-// outsideProblems reports what only a person can change. It stops nothing:
-// everything else goes on, and the next pass sees when the problem is solved.
+// externalProblems reports problems that only the user can fix. It does not block later stages, and the next
+// reconcile notices when a problem is resolved.
 func outsideProblems(w *World, blocked *[]Blocked) *verdict {
 	for _, ordinal := range sorted(w.Volumes) {
 		if v := w.Volumes[ordinal]; v.Unbound && v.ClassMissing != "" && !v.Terminating {
 			*blocked = append(*blocked, Blocked{Reason: ReasonClassMissing, Message: v.ClassMissing, Hinders: true})
-			break // the others want the same
+			break // the other PVCs request the same class
 		}
 	}
 	if w.StatefulSet != nil && w.StatefulSet.Refused != "" {

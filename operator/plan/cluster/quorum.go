@@ -2,19 +2,19 @@ package cluster
 
 import "time"
 
-// AnnotationCluster, on a claim, is the ID of the cluster whose data it holds.
+// AnnotationCluster is the PVC annotation with the ID of the cluster whose data the volume holds.
 const AnnotationCluster = "metastore.io/cluster-id"
 
-// quorum stops everything that needs the membership while it is unknown. Silence proves
-// nothing, so no member is removed or added.
+// quorum blocks all later stages while the membership is unknown. A missing response proves nothing about a
+// member, so no member is added or removed.
 func quorum(w *World) *Decision {
 	if w.ListKnown {
 		return nil
 	}
 	if w.ForeignAnswers {
 		return w.waitSinceReported(findQuorum, -1, time.Minute, ReasonForeignCluster,
-			"the members that answer belong to cluster %x, and the volumes to another one, so nothing is changed; check where the "+
-				"names of the members lead, or remove the annotation %s from the claims if you have replaced the data yourself", w.ClusterID, AnnotationCluster)
+			"no changes are made because the responding members belong to cluster %x, but the volumes belong to a different cluster; "+
+				"check what the members' DNS names resolve to, or remove the annotation %s from the PVCs if you replaced the data yourself", w.ClusterID, AnnotationCluster)
 	}
 	if w.runsRestored() {
 		return w.awaitRestored()
@@ -27,7 +27,7 @@ func quorum(w *World) *Decision {
 		p := w.Pods[ordinal]
 		if d := dataFailure(p, w.Volumes[ordinal]); d != "" && w.StatefulSet.Replicas == 1 {
 			return w.waitSinceReported(findQuorum, ordinal, 0, d,
-				"%s, and there is no other member to copy from; restore a backup, or bring the volume back", explain(ordinal, d))
+				"%s, and there is no other member to replicate from; restore a backup, or recover the volume", explain(ordinal, d))
 		}
 		if p.Ready {
 			ready++
@@ -38,22 +38,22 @@ func quorum(w *World) *Decision {
 	}
 	if ready >= majority(max(1, len(ordinals))) {
 		return w.waitSinceReported(findQuorum, -1, time.Minute, ReasonUnreachable,
-			"%d pods are ready, but none of their members answers the operator, so nothing is changed; check that the operator can "+
-				"reach their client port", ready)
+			"%d pods are ready, but the operator cannot reach any member, so no changes are made; check that the operator can connect to the client port", ready)
 	}
 	return w.waitSinceReported(findQuorum, -1, w.Limits.StartTimeout, ReasonQuorumLost,
-		"no majority of the members answers; %d of %d pods are ready: bring the others back%s", ready, w.StatefulSet.Replicas, w.usedPermission())
+		"quorum is lost: %d of %d pods are ready; bring the other members back%s", ready, w.StatefulSet.Replicas, w.usedPermission())
 }
 
-// awaitSeed waits for the first member to serve.
+// awaitFirstMember waits for the first member of a new cluster to serve.
 func (w *World) awaitSeed() *Decision {
 	p, ok := w.Pods[0]
 	if !ok {
 		return w.waitSinceReported(bootstrap, 0, w.Limits.ObjectTimeout, "PodMissing",
-			"the StatefulSet controller has not made pod 0 yet")
+			"waiting for the StatefulSet controller to create pod 0")
 	}
 	if why := dataFailure(p, w.Volumes[0]); why != "" {
-		return w.waitSinceReported(bootstrap, 0, 0, why, "%s; this cluster has never served: if nobody needs what is on that volume, delete its claim and then its pod", explain(0, why))
+		return w.waitSinceReported(bootstrap, 0, 0, why, "%s; this cluster was never bootstrapped: if the data on that volume is "+
+			"not needed, delete its PVC and then its pod", explain(0, why))
 	}
 	if why := startObstacle(p); why != "" {
 		return w.waitSinceReported(bootstrap, 0, w.Limits.StartTimeout, why, "%s", explain(0, why))
@@ -62,26 +62,25 @@ func (w *World) awaitSeed() *Decision {
 		"the first member is starting%s", p.because())
 }
 
-// because returns the kubelet's explanation for a pod that does not run, as the end of a
-// sentence.
+// statusSuffix returns the state of the pod's container as a suffix for a message, including the kubelet's
+// reason if the container is not running.
 func (p Pod) because() string {
 	switch {
 	case p.Waiting != "":
 		return ": " + p.Waiting
 	case p.Running:
-		return ", its container runs"
+		return "; its container is running"
 	}
 	return ""
 }
 
-// foreignMembers reports members that the operator did not make. They are never
-// removed and keep their vote. Since the operator cannot know whether they are
-// healthy, the cluster keeps its size.
+// foreignMembers reports members that the operator did not add. They are never removed and keep their vote.
+// The cluster is not scaled while one exists, because the operator cannot tell whether it is healthy.
 func foreignMembers(w *World, blocked *[]Blocked) *verdict {
 	for _, m := range w.Members {
 		if m.Ordinal < 0 {
-			*blocked = append(*blocked, Blocked{Reason: ReasonForeignMember, Message: "the cluster has a member that " +
-				"belongs to none of its pods; remove it with etcdctl member remove if nobody needs it"})
+			*blocked = append(*blocked, Blocked{Reason: ReasonForeignMember, Message: "the cluster has a member that does not belong to " +
+				"any of its pods; remove it with etcdctl member remove if it is not needed"})
 			break
 		}
 	}

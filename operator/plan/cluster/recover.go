@@ -10,40 +10,40 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// Survivor is the report of a member while there is no quorum.
+// Survivor is the Raft state that a member reports while the cluster has no quorum.
 type Survivor struct {
 	Member MemberID
-	// LogTerm and LogIndex are the last entry of its log. Every acknowledged entry is in the
-	// logs of a majority, so among the members that are left, the one whose last entry is the
-	// newest has the most of them. Its commit index says less, since it lags behind.
+	// LogTerm and LogIndex identify the last entry in the member's Raft log. Every acknowledged entry is in
+	// the logs of a majority, so the surviving member with the most up-to-date log has the most acknowledged
+	// entries. The commit index is a weaker signal, because it lags behind.
 	LogTerm, LogIndex uint64
 	Committed         uint64
-	// OtherLogs has the last entry of each further Raft group, by the group's ID. It is nil if the
-	// member is of an older version and does not tell. LogTerm and LogIndex are about group 1.
+	// OtherLogs holds the last log entry of each additional Raft group, by group ID; LogTerm and LogIndex
+	// describe group 1. OtherLogs is nil if the member runs an older version that does not report it.
 	OtherLogs map[int]LogEnd
 }
 
-// LogEnd is the last entry of a log.
+// LogEnd identifies the last entry of a Raft log.
 type LogEnd struct{ Term, Index uint64 }
 
-// Recovery is a recovery that is under way, as recorded at the survivor's claim.
+// Recovery is a quorum recovery in progress, as recorded on the survivor's PVC.
 type Recovery struct {
 	Ordinal int
-	// Word identifies the recovery; the survivor stores it with its data.
+	// ID identifies the recovery. The survivor persists it with its data.
 	Word string
 }
 
-// Candidate describes a member at the beginning of a recovery.
+// Candidate describes a member at the start of a quorum recovery.
 type Candidate struct {
 	Ordinal int
 	Answers bool
 	Survivor
-	// Finding is why the member is lost for certain, or cannot restart; empty if it may
-	// come back.
+	// LossReason is the reason why the member is permanently lost or cannot restart, or empty if it may come
+	// back.
 	Finding string
 }
 
-// Candidates are all members that the cluster had, by ordinal.
+// Candidates returns every member that the cluster had, ordered by ordinal.
 func Candidates(w World) []Candidate {
 	var out []Candidate
 	for ordinal := range w.foundReplicas() {
@@ -60,22 +60,24 @@ func Candidates(w World) []Candidate {
 	return out
 }
 
-// DataLost tells whether the quorum is lost for good, because too many members have certainly
-// lost their data.
+// DataLost reports whether quorum is permanently lost, because too many members are known to have lost their
+// data.
 func (w *World) DataLost() bool {
 	all := Candidates(*w)
 	return !w.ListKnown && len(all)-countLost(all) < majority(len(all))
 }
 
-// Remains says what is left of a cluster without a quorum.
+// QuorumLoss summarizes the state of the members of a cluster that has no quorum.
 type Remains struct {
-	// Lost members have no data for certain. Silent ones do not answer, and may have them.
+	// Members is the total. Lost members are known to have no data. Unresponsive members may still have
+	// theirs.
 	Members, Lost, Silent int
-	// Survivor is the ordinal that a recovery would begin anew from; -1 if none could begin.
+	// Survivor is the ordinal that a recovery would force a new cluster from, or -1 if no recovery is
+	// possible.
 	Survivor int
 }
 
-// Remains judges the members as a recovery would.
+// AssessQuorumLoss classifies the members the same way a quorum recovery would.
 func (w *World) Remains() Remains {
 	all := Candidates(*w)
 	r := Remains{Members: len(all), Lost: countLost(all), Survivor: -1}
@@ -96,7 +98,7 @@ func countAnswering(all []Candidate) int {
 	return n
 }
 
-// countLost counts the members that cannot come back.
+// countLost returns the number of members that cannot come back.
 func countLost(all []Candidate) int {
 	n := 0
 	for _, c := range all {
@@ -107,15 +109,15 @@ func countLost(all []Candidate) int {
 	return n
 }
 
-// RecoveryWord identifies a recovery from this member in its present state. Each
-// recovery adds entries to the log, so no word is used twice.
+// RecoveryID returns the ID of a recovery from this member in its current state. Every recovery appends
+// entries to the log, so no ID is used twice.
 func (s Survivor) RecoveryWord() string {
 	return fmt.Sprintf("term-%d-index-%d", s.LogTerm, s.LogIndex)
 }
 
-// bestCandidate is the member to start the cluster anew from; ok is false if none
-// answers. behind are the Raft groups of which other members have newer entries. If every
-// member is behind in a group, the best one has the newest entries of group 1.
+// bestCandidate returns the member to force a new cluster from, and the Raft groups in which other members
+// have newer entries. If every member is behind in some group, it picks the one with the most up-to-date log
+// in group 1. ok is false if no member responds.
 func bestCandidate(all []Candidate) (best Candidate, behind []int, ok bool) {
 	able := slices.DeleteFunc(slices.Clone(all), func(c Candidate) bool { return !c.Answers || c.Finding != "" })
 	for _, c := range able {
@@ -128,7 +130,7 @@ func bestCandidate(all []Candidate) (best Candidate, behind []int, ok bool) {
 	return best, behind, ok
 }
 
-// log is where the member's log of a group ends.
+// logEnd returns the last entry of the member's log for a Raft group.
 func (s Survivor) log(group int) LogEnd {
 	if group == 1 {
 		return LogEnd{s.LogTerm, s.LogIndex}
@@ -140,8 +142,8 @@ func (e LogEnd) compare(o LogEnd) int {
 	return cmp.Or(cmp.Compare(e.Term, o.Term), cmp.Compare(e.Index, o.Index))
 }
 
-// behind returns the groups of which another candidate has newer entries, in order. Members of older versions are
-// only compared in group 1, see silentMembers.
+// laggingGroups returns the sorted IDs of the Raft groups in which another candidate has newer entries.
+// Members that run an older version are compared only in group 1; see membersWithoutGroupLogs.
 func (s Survivor) behind(all []Candidate) []int {
 	behind := map[int]bool{}
 	for _, o := range all {
@@ -157,8 +159,8 @@ func (s Survivor) behind(all []Candidate) []int {
 	return slices.Sorted(maps.Keys(behind))
 }
 
-// silentMembers returns the ordinals of those candidates that do not tell what they have of further Raft groups,
-// although there are such groups.
+// membersWithoutGroupLogs returns the ordinals of the candidates that do not report their logs for additional
+// Raft groups, or nil if the cluster has no such groups.
 func silentMembers(all []Candidate) (silent []int) {
 	areGroups := false
 	for _, c := range all {
@@ -173,11 +175,10 @@ func silentMembers(all []Candidate) (silent []int) {
 	return silent
 }
 
-// beginRecovery decides whether the cluster may start anew from the members that are left.
-// This loses writes that only the lost members had, so the user has to allow it: now for
-// this cluster, or in the spec for the case that too many members are lost for certain.
-// Members that merely do not answer may be alive where the operator does not see them.
-// Then there would be two clusters.
+// beginRecovery decides whether to force a new cluster from a surviving member. Doing so loses the writes
+// that only the lost members had, so the user must approve it: either once with an annotation, or in the spec
+// for the case that too many members are known to be lost. The spec does not cover members that are only
+// unresponsive. They may be running where the operator cannot reach them, which would cause a split brain.
 func (w *World) beginRecovery() *Decision {
 	all := Candidates(*w)
 	members, answer, lost := len(all), countAnswering(all), countLost(all)
@@ -190,22 +191,22 @@ func (w *World) beginRecovery() *Decision {
 	survivor, behind, ok := bestCandidate(all)
 	if !ok {
 		return w.waitSinceReported(findQuorum, -1, 0, ReasonQuorumLost,
-			"%d of %d members are lost and none of the others answers: there is nothing to begin anew from; restore a backup", lost, members)
+			"%d of %d members are lost and none of the others responds, so there is no member to recover from; restore a backup", lost, members)
 	}
-	what := fmt.Sprintf("member %d is the best of the %d that answer, out of %d members: its log ends with term %d, index %d",
+	what := fmt.Sprintf("member %d is the most up-to-date of the %d responding members (%d in total), with its log ending at term %d, index %d",
 		survivor.Ordinal, answer, members, survivor.LogTerm, survivor.LogIndex)
 	if len(behind) > 0 {
-		what += fmt.Sprintf("; but others have newer writes of the Raft groups %v, which would be lost", behind)
+		what += fmt.Sprintf("; however, other members have newer writes in Raft groups %v, which would be lost", behind)
 	}
 	silent := silentMembers(all)
 	if len(silent) > 0 {
-		what += fmt.Sprintf("; but the members %v are of an older version and do not tell what they have of other Raft groups", silent)
+		what += fmt.Sprintf("; however, members %v run an older version and do not report their logs for other Raft groups", silent)
 	}
-	// If no member has the newest writes of all groups for certain, a person has to choose.
+	// If no member is known to have the newest writes of every group, the user has to decide.
 	if !w.RecoveryAllowed && (!w.Spec.Repair.RecoverQuorum || len(behind)+len(silent) > 0) {
 		return w.waitSinceReported(findQuorum, -1, 0, ReasonQuorumLost,
-			"the data of %d of %d members are gone, so no quorum can come back; %s; to begin anew from it, set the cluster's "+
-				"annotation %s to %s, or restore a backup",
+			"quorum is permanently lost because %d of %d members have lost their data; %s; to force a new cluster from it, set the "+
+				"cluster's annotation %s to %s, or restore a backup",
 			lost, members, what, v1alpha1.AnnotationRecoverQuorum, w.NextPermission)
 	}
 	grace := w.Limits.LostGrace
@@ -213,28 +214,28 @@ func (w *World) beginRecovery() *Decision {
 		grace = w.Limits.RepairGrace
 	}
 	if until := w.waitBegan(recovering, -1, ReasonQuorumLost).Add(w.grace(grace)); w.Now.Before(until) {
-		return wait(recovering, -1, until, ReasonQuorumLost, "%s; the cluster begins anew from it if that does not change", what)
+		return wait(recovering, -1, until, ReasonQuorumLost, "%s; a new cluster will be forced from it unless quorum returns", what)
 	}
 	s := step(MarkSurvivor, survivor.Ordinal)
 	s.Member = survivor.Member
-	return act(recovering, survivor.Ordinal, s, ReasonQuorumLost, "%s; the cluster begins anew from it", what)
+	return act(recovering, survivor.Ordinal, s, ReasonQuorumLost, "%s; forcing a new cluster from it", what)
 }
 
-// usedPermission says why the user's permission has no effect; empty if there is none.
+// usedApprovalSuffix returns a message suffix that explains why the user's approval has no effect, or "" if
+// no used approval is set.
 func (w *World) usedPermission() string {
 	if !w.PermissionUsed {
 		return ""
 	}
-	return fmt.Sprintf("; the value of the annotation %s was used before: to begin anew from those that answer, set it to %s", v1alpha1.AnnotationRecoverQuorum, w.NextPermission)
+	return fmt.Sprintf("; the value of the annotation %s was already used: to force a new cluster from the responding members, set it to %s", v1alpha1.AnnotationRecoverQuorum, w.NextPermission)
 }
 
-// quorumRecovery continues a recovery that has begun. First all pods stop, so that no
-// member of the old cluster runs while the new one is made. Then the survivor's settings
-// tell it to forget the others, and its pod starts. Its data record the removal of the
-// others for good. Once it serves, the other ordinals have no member, and get new members
-// on new volumes.
+// quorumRecovery continues a recovery that has started. It first stops all pods, so that no member of the old
+// cluster runs while the new one is formed. It then configures the survivor to force a new cluster and starts
+// its pod. The survivor permanently records the removal of the other members. Once it serves, the other
+// ordinals have no member and get new members on new volumes.
 //
-// The recovery ends early if the old quorum comes back to stay.
+// The recovery ends early if the old quorum returns and is stable.
 func quorumRecovery(w *World) *Decision {
 	if w.Recovery == nil {
 		return w.dropConfirmation()
@@ -243,23 +244,22 @@ func quorumRecovery(w *World) *Decision {
 	end := step(EndRecovery, ordinal)
 	switch {
 	case w.ListKnown && w.quorumStays():
-		return act(recovering, ordinal, end, "QuorumServes", "a quorum serves; the recovery is over")
+		return act(recovering, ordinal, end, "QuorumServes", "quorum is available; the recovery is complete")
 	case w.Volumes[ordinal].Terminating || dataFailure(w.Pods[ordinal], w.Volumes[ordinal]) != "":
-		return act(recovering, ordinal, end, "SurvivorLost", "the data of member %d are lost, too; another member is chosen to begin anew from", ordinal)
+		return act(recovering, ordinal, end, "SurvivorLost", "member %d has also lost its data; choosing another member to recover from", ordinal)
 	case w.SpecError != "":
 		return invalidSpec(w)
 	case w.SettingsRecovery == w.Recovery.Word:
 		return w.startSurvivor(ordinal)
 	}
-	if d := w.stopAllPods(recovering, ReasonQuorumLost, "before the cluster begins anew"); d != nil {
+	if d := w.stopAllPods(recovering, ReasonQuorumLost, "before forcing a new cluster"); d != nil {
 		return d
 	}
-	return act(recovering, ordinal, step(WriteSettings, -1), "PodsGone", "every pod has stopped; the settings tell member %d to begin anew", ordinal)
+	return act(recovering, ordinal, step(WriteSettings, -1), "PodsGone", "all pods have stopped; configuring member %d to force a new cluster", ordinal)
 }
 
-// quorumStays says that a majority of the voters answers and keeps its data. A member
-// whose claim was deleted loses its data when its pod ends, and the recovery may be ending
-// that pod right now.
+// quorumIsStable reports whether a majority of the voters responds and will keep its data. A member whose PVC
+// was deleted loses its data when its pod terminates, and the recovery may be terminating that pod right now.
 func (w *World) quorumStays() bool {
 	voters, stay := 0, 0
 	for _, m := range w.Members {
@@ -274,55 +274,56 @@ func (w *World) quorumStays() bool {
 	return stay >= majority(voters)
 }
 
-// dropConfirmation removes the permission once nothing needs it any more.
+// dropApproval removes the user's recovery approval once it is no longer needed.
 func (w *World) dropConfirmation() *Decision {
 	if !w.RecoveryAllowed || !w.ListKnown {
 		return nil
 	}
-	return act(recovering, -1, step(DropConfirmation, -1), "QuorumServes", "a quorum serves; the permission to begin anew is taken away")
+	return act(recovering, -1, step(DropConfirmation, -1), "QuorumServes", "quorum is available; removing the annotation that "+
+		"approves forcing a new cluster")
 }
 
-// stopAllPods stops all pods. Nobody can confirm the end of a pod whose node does
-// not respond. It is deleted by force: either the loss is certain, or the user has
-// allowed it.
+// stopAllPods stops all pods. A pod on an unreachable node is force-deleted, because its termination cannot
+// be confirmed. That is acceptable here: either the loss is certain or the user has approved it.
 func (w *World) stopAllPods(op v1alpha1.OperationType, reason, before string) *Decision {
 	if w.StatefulSet != nil && w.StatefulSet.Replicas > 0 {
-		return act(op, -1, applySet(0), reason, "every pod stops %s", before)
+		return act(op, -1, applySet(0), reason, "stopping all pods %s", before)
 	}
 	ordinals := sorted(w.Pods)
 	for _, ordinal := range ordinals {
 		p := w.Pods[ordinal]
 		switch {
 		case p.NodeGone || p.Terminating && p.NodeDown:
-			return act(op, ordinal, step(ForceDeletePod, ordinal), ReasonNodeLost, "the node of pod %d is lost; the pod is deleted by force", ordinal)
+			return act(op, ordinal, step(ForceDeletePod, ordinal), ReasonNodeLost, "force-deleting pod %d because its node is lost", ordinal)
 		case !p.Terminating && w.StatefulSet == nil:
-			return act(op, ordinal, step(DeletePod, ordinal), reason, "pod %d stops %s", ordinal, before)
+			return act(op, ordinal, step(DeletePod, ordinal), reason, "stopping pod %d %s", ordinal, before)
 		}
 	}
 	if len(ordinals) == 0 {
 		return nil
 	}
-	return w.waitSinceReported(op, ordinals[0], w.Limits.ObjectTimeout, "PodTerminating", "pod %d is being deleted", ordinals[0])
+	return w.waitSinceReported(op, ordinals[0], w.Limits.ObjectTimeout, "PodTerminating", "waiting for pod %d to terminate", ordinals[0])
 }
 
-// startSurvivor starts the survivor and waits for it. If its pod runs for a while
-// and does not serve, it may have started before it could see its settings.
+// startSurvivor starts the survivor and waits for it to serve. If the pod runs for a while without serving,
+// it is restarted, because it may have started with a stale ConfigMap.
 func (w *World) startSurvivor(ordinal int) *Decision {
 	if w.StatefulSet == nil || w.StatefulSet.Replicas != ordinal+1 {
-		return act(recovering, ordinal, applySet(ordinal+1), "SettingsWritten", "the cluster begins anew from member %d", ordinal)
+		return act(recovering, ordinal, applySet(ordinal+1), "SettingsWritten", "forcing a new cluster from member %d", ordinal)
 	}
 	p, ok := w.Pods[ordinal]
 	_, answers := w.Survivors[ordinal]
 	switch {
 	case !ok:
-		return w.waitSinceReported(recovering, ordinal, w.Limits.ObjectTimeout, "PodMissing", "the StatefulSet controller has not made pod %d yet", ordinal)
+		return w.waitSinceReported(recovering, ordinal, w.Limits.ObjectTimeout, "PodMissing", "waiting for the StatefulSet controller to create pod %d", ordinal)
 	case answers && !p.Terminating && w.Now.After(p.ReadyChangedAt.Add(w.Limits.StaleSettings)):
-		return act(recovering, ordinal, step(DeletePod, ordinal), "NotForced", "member %d does not serve, since it started without its new settings; it is restarted", ordinal)
+		return act(recovering, ordinal, step(DeletePod, ordinal), "NotForced", "restarting member %d, which is not serving because "+
+			"it started with a stale configuration", ordinal)
 	}
-	return wait(recovering, ordinal, p.CreatedAt.Add(w.Limits.StartTimeout), ReasonMemberStarting, "the cluster begins anew from member %d%s", ordinal, p.because())
+	return wait(recovering, ordinal, p.CreatedAt.Add(w.Limits.StartTimeout), ReasonMemberStarting, "forcing a new cluster from member %d%s", ordinal, p.because())
 }
 
-// grace is the spec's grace period, or the given one if the spec has none.
+// gracePeriod returns the grace period from the spec, or fallback if the spec sets none.
 func (w *World) grace(otherwise time.Duration) time.Duration {
 	if g := w.Spec.Repair.Grace; g > 0 {
 		return g

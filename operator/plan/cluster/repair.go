@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// dataFailure returns the reason why a member can never serve again with its present
-// data; empty if nothing shows that.
+// dataFailure returns the reason why a member can never serve again with its current data, or "" if there is
+// no evidence of that.
 func dataFailure(p Pod, v Volume) string {
 	if v.Lost || v.NodeGone {
 		return ReasonVolumeLost
@@ -22,8 +22,8 @@ func dataFailure(p Pod, v Volume) string {
 	return ""
 }
 
-// startObstacle returns the reason why a member cannot serve although its data are
-// whole. Replacing it would be wrong: it needs a person, or time.
+// startupBlocker returns the reason why a member with intact data cannot start, or "". Such a member must not
+// be replaced: it needs time or manual intervention.
 func startObstacle(p Pod) string {
 	switch p.ExitCode {
 	case exitFormatNewer:
@@ -40,23 +40,22 @@ func explain(ordinal int, reason string) string {
 	what := map[string]string{
 		ReasonVolumeLost:     "the volume of member %d is lost",
 		ReasonDataGone:       "member %d found its data directory empty although it had started before",
-		ReasonDataForeign:    "member %d found data that is not its own",
-		ReasonDataCorrupt:    "member %d found its data corrupt",
-		ReasonFormatTooNew:   "member %d found data of a newer version than its own; set the version back to the newer one",
-		ReasonDataLocked:     "member %d found its data in use by another process",
+		ReasonDataForeign:    "member %d found data that does not belong to it",
+		ReasonDataCorrupt:    "member %d found its data to be corrupt",
+		ReasonFormatTooNew:   "member %d found data written by a newer version; set the version back to the newer one",
+		ReasonDataLocked:     "the data directory of member %d is locked by another process",
 		ReasonMemberStarting: "member %d is starting",
-		ReasonVolumeFull:     "the volume of member %d is full; raise spec.storage.size",
-		ReasonNodeLost:       "the node of member %d does not respond",
-		ReasonOtherClass:     "the volume of member %d is of another storage class than the spec's, and was given up",
-		ReasonVolumeDeleted:  "somebody has deleted the claim of member %d",
+		ReasonVolumeFull:     "the volume of member %d is full; increase spec.storage.size",
+		ReasonNodeLost:       "the node of member %d is unreachable",
+		ReasonOtherClass:     "the PVC of member %d was deleted because its storage class differs from the spec",
+		ReasonVolumeDeleted:  "the PVC of member %d was deleted",
 	}[reason]
 	return fmt.Sprintf(what, ordinal)
 }
 
-// repair begins to replace a voter whose data are lost: it removes the voter from
-// the membership. Later passes then see an ordinal without a member, delete its
-// volume and add a new learner (see ordinalsWithoutMember). If only a pod or a node
-// is gone, the StatefulSet controller brings the member back.
+// repair starts replacing a voter that has lost its data by removing it from the membership. Later reconciles
+// find an ordinal without a member, delete its PVC and add a learner (see ordinalsWithoutMember). If only a
+// pod or a node is gone, the StatefulSet controller brings the member back.
 func repair(w *World) *Decision {
 	for _, m := range w.Members {
 		p, v := w.Pods[m.Ordinal], w.Volumes[m.Ordinal]
@@ -74,7 +73,7 @@ func repair(w *World) *Decision {
 		}
 		if p.Terminating && p.NodeDown {
 			return wait(heal, m.Ordinal, p.TerminatingAt.Add(w.Limits.StartTimeout), ReasonNodeLost,
-				"pod %d cannot end, since its node does not respond; bring the node back, or delete its Node object if it is gone for good", m.Ordinal)
+				"pod %d cannot terminate because its node is unreachable; bring the node back, or delete its Node object if it is permanently gone", m.Ordinal)
 		}
 	}
 	return nil
@@ -86,25 +85,24 @@ func (w *World) replaceVoter(m Member, reason string) *Decision {
 	why := explain(m.Ordinal, reason)
 	if other, ok := w.joiningLearner(); ok {
 		return w.waitSinceReported(replace, m.Ordinal, w.Limits.JoinTimeout, reason,
-			"%s; it is replaced once learner %d has joined", why, other.Ordinal)
+			"%s; the member will be replaced after learner %d has joined", why, other.Ordinal)
 	}
 	if w.Spec.Repair.Manual {
 		return w.waitSinceReported(replace, m.Ordinal, 0, reason, "%s; %s", why, byHand)
 	}
 	if until := p.ReadyChangedAt.Add(w.repairGrace(reason)); w.Now.Before(until) {
-		return wait(replace, m.Ordinal, until, reason, "%s; it is replaced if that does not change", why)
+		return wait(replace, m.Ordinal, until, reason, "%s; the member will be replaced if this persists", why)
 	}
-	// If the claim does not record this member, the StatefulSet controller has made the
-	// volume because somebody deleted the old one. That was no repair, so there is nothing
-	// to wait for.
+	// If the PVC does not record this member, the StatefulSet controller created it because someone deleted
+	// the old one. That was not a repair, so the minimum interval between repairs does not apply.
 	if until := v.CreatedAt.Add(w.Limits.RepairInterval); v.Member == m.ID && w.Now.Before(until) {
-		return wait(replace, m.Ordinal, until, reason, "%s; its volume is too new to be replaced again already", why)
+		return wait(replace, m.Ordinal, until, reason, "%s; its volume was created too recently to be replaced again", why)
 	}
-	return act(replace, m.Ordinal, removal(m), reason, "%s; it is replaced at the same ordinal", why)
+	return act(replace, m.Ordinal, removal(m), reason, "%s; replacing the member", why)
 }
 
-// byHand is the advice for users of spec.repair.mode Manual.
-const byHand = "spec.repair.mode is Manual, so remove the member yourself (etcdctl member remove), and a new one takes its place"
+// manualRepairAdvice tells the user what to do if spec.repair.mode is Manual.
+const byHand = "spec.repair.mode is Manual, so remove the member yourself (etcdctl member remove) and the operator will add a replacement"
 
 func (w *World) repairGrace(reason string) time.Duration {
 	if reason == ReasonNodeLost {

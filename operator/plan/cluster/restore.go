@@ -2,54 +2,54 @@ package cluster
 
 import "metastore.io/metastore/api/v1alpha1"
 
-// RestorePhase is the progress of a restore into the first member's volume. The restore's
-// controller sets Stopping and Starting, and the cluster answers with Stopped and Serving.
+// RestorePhase is the phase of a restore into the first member's volume. The restore controller sets Stopping
+// and Starting, and the cluster controller acknowledges them with Stopped and Serving.
 type RestorePhase string
 
 const (
-	// RestoreStopping: every member has to stop.
+	// RestoreStopping asks the cluster controller to stop every member.
 	RestoreStopping RestorePhase = "Stopping"
-	// RestoreStopped: all pods have stopped, so that the volume can be written.
+	// RestoreStopped means that all pods have stopped and the volume can be written.
 	RestoreStopped RestorePhase = "Stopped"
-	// RestoreStarting: the volume is filled, and the first member starts from it, alone.
+	// RestoreStarting means that the volume holds the restored data, and asks the cluster controller to start
+	// the first member alone.
 	RestoreStarting RestorePhase = "Starting"
-	// RestoreServing: the first member serves. Only the old data are left to be deleted.
+	// RestoreServing means that the first member serves. Only the old data remains to be deleted.
 	RestoreServing RestorePhase = "Serving"
 )
 
-// Restore is a restore that is under way, as recorded at the first member's claim.
+// Restore is a restore in progress, as recorded on the first member's PVC.
 type Restore struct {
 	// Name is the name of the MetaStoreRestore.
 	Name  string
 	Phase RestorePhase
-	// RevisionBefore is the highest revision that was seen before the restore. The
-	// restored cluster has to be ahead of it.
+	// RevisionBefore is the highest revision observed before the restore. The restored cluster must start
+	// above it.
 	RevisionBefore int64
-	// Orphaned says that the MetaStoreRestore does not exist any more.
+	// Orphaned is true if the MetaStoreRestore no longer exists.
 	Orphaned bool
 }
 
-// seedOrdinal is the first member: a restore fills its volume, and it starts alone.
+// seedOrdinal is the ordinal of the first member, which a restore writes to and which starts alone.
 const seedOrdinal = 0
 
-// runsRestored says that the first member starts from restored data or serves them.
-// The cluster then has no other member.
+// runsRestoredData reports whether the first member is starting from restored data or serving it. The cluster
+// has no other member at that point.
 func (w *World) runsRestored() bool {
 	return w.Restore != nil && (w.Restore.Phase == RestoreStarting || w.Restore.Phase == RestoreServing)
 }
 
-// brokenForRestore says that a restore need not keep the data of an ordinal: no member can
-// serve with them, so they could not come back if the restore was undone.
+// unusableForRollback reports whether a restore in progress may discard the data of an ordinal. That is the
+// case if no member can start from the data, so that it would be useless for rolling back the restore.
 func (w *World) brokenForRestore(ordinal int) bool {
 	why := dataFailure(w.Pods[ordinal], w.Volumes[ordinal])
 	return w.Restore != nil && why != "" && why != ReasonDataForeign
 }
 
-// restoring does the cluster's part of a restore. All members stop, then the first
-// one starts alone. Nothing else is changed until the old data are deleted. The
-// other members' volumes are kept in case the restore has to be undone. After the
-// restore, they are volumes without a member, as after a recovery from a lost
-// quorum.
+// restoring performs the cluster controller's part of a restore: it stops all members and then starts the
+// first one alone. Nothing else is changed until the old data is deleted. The other members' volumes are kept
+// in case the restore is rolled back. After the restore they are volumes without a member, as after a quorum
+// recovery.
 func restoring(w *World) *Decision {
 	r := w.Restore
 	if r == nil {
@@ -57,76 +57,79 @@ func restoring(w *World) *Decision {
 	}
 	if r.Orphaned {
 		return w.waitSinceReported(restore, seedOrdinal, 0, "RestoreAbandoned",
-			"the volume of member %d is only half restored: restore %s was deleted while there was no cluster; make a "+
-				"MetaStoreRestore of mode InPlace, or check the folders on the volume and remove the annotation %s from its claim",
+			"the volume of member %d is only partially restored because restore %s was deleted while the cluster did not exist; create "+
+				"a MetaStoreRestore with mode InPlace, or check the directories on the volume and remove the annotation %s from its PVC",
 			seedOrdinal, r.Name, AnnotationRestore)
 	}
 	if w.Recovery != nil {
 		return act(restore, w.Recovery.Ordinal, step(EndRecovery, w.Recovery.Ordinal), "RestoreBegun",
-			"restore %s replaces the data, so the recovery from member %d ends", r.Name, w.Recovery.Ordinal)
+			"restore %s replaces the data; canceling the quorum recovery from member %d", r.Name, w.Recovery.Ordinal)
 	}
 	switch r.Phase {
 	case RestoreStopping:
-		if d := w.stopAllPods(restore, "Restore"+string(r.Phase), "before the volume is written"); d != nil {
+		if d := w.stopAllPods(restore, "Restore"+string(r.Phase), "before restoring the volume"); d != nil {
 			return d
 		}
-		return act(restore, seedOrdinal, step(MarkStopped, seedOrdinal), "PodsGone", "every pod has stopped; restore %s can write the volume of member %d", r.Name, seedOrdinal)
+		return act(restore, seedOrdinal, step(MarkStopped, seedOrdinal), "PodsGone", "all pods have stopped; restore %s can write the volume of member %d", r.Name, seedOrdinal)
 	case RestoreStopped:
-		return w.waitSinceReported(restore, seedOrdinal, w.Limits.RestoreTimeout, ReasonAwaitingRestore, "restore %s writes the volume of member %d", r.Name, seedOrdinal)
+		return w.waitSinceReported(restore, seedOrdinal, w.Limits.RestoreTimeout, ReasonAwaitingRestore, "waiting for restore %s to write the volume of member %d", r.Name, seedOrdinal)
 	case RestoreServing:
 		if _, ok := w.member(seedOrdinal); ok && w.Volumes[seedOrdinal].Member == 0 {
-			break // an older operator has written the mark without the member
+			break // an older operator set this phase without recording the member
 		}
-		return w.waitSinceReported(restore, seedOrdinal, w.Limits.RestoreTimeout, ReasonAwaitingRestore, "the restored member %d serves; restore %s deletes the old data", seedOrdinal, r.Name)
+		return w.waitSinceReported(restore, seedOrdinal, w.Limits.RestoreTimeout, ReasonAwaitingRestore, "the restored member %d is serving; waiting for "+
+			"restore %s to delete the old data", seedOrdinal, r.Name)
 	}
 	if !w.ListKnown {
-		return nil // it starts like any first member; awaitRestored reports that
+		return nil // it starts like any first member, and awaitRestored reports the wait
 	}
 	if m, ok := w.member(seedOrdinal); !ok || !m.Answers || len(w.Members) > 1 {
-		return w.waitSinceReported(restore, seedOrdinal, w.Limits.StartTimeout, ReasonMemberStarting, "the restored member %d does not serve yet, but others answer", seedOrdinal)
+		return w.waitSinceReported(restore, seedOrdinal, w.Limits.StartTimeout, ReasonMemberStarting, "the restored member %d is not serving yet, but "+
+			"other members are responding", seedOrdinal)
 	}
 	if w.Revision <= r.RevisionBefore {
-		return w.waitSinceReported(restore, seedOrdinal, w.Limits.StartTimeout, "RevisionBehind", "the restored member %d serves revision %d; that has to be above %d", seedOrdinal, w.Revision, r.RevisionBefore)
+		return w.waitSinceReported(restore, seedOrdinal, w.Limits.StartTimeout, "RevisionBehind", "the restored member %d is at revision %d, but "+
+			"must be above revision %d", seedOrdinal, w.Revision, r.RevisionBefore)
 	}
 	s := step(MarkServing, seedOrdinal)
 	if m, ok := w.member(seedOrdinal); ok {
 		s.Member, s.PeerTLS = m.ID, m.PeerTLS
 	}
-	return act(restore, seedOrdinal, s, "RestoredServes", "the restored member %d serves revision %d", seedOrdinal, w.Revision)
+	return act(restore, seedOrdinal, s, "RestoredServes", "the restored member %d is serving at revision %d", seedOrdinal, w.Revision)
 }
 
-// awaitBootstrapRestore waits until a restore has begun to fill the new cluster's
-// volume.
+// awaitBootstrapRestore keeps a new cluster from starting until the restore in spec.bootstrap has begun to
+// write its volume.
 func (w *World) awaitBootstrapRestore() *Decision {
 	switch {
 	case w.Spec.BootstrapRestore == "":
 		return nil
 	case w.HasOldData && w.Restored:
 		return w.waitSinceReported(bootstrap, seedOrdinal, 0, "ClusterHasData",
-			"the cluster is to begin with restore %s, but its volumes have what an earlier restore has brought; to go on with that, delete the "+
-				"MetaStoreRestore, and do not make it again before the cluster is ready; if nobody needs it, delete the claims and make the restore again",
+			"cannot bootstrap from restore %s because the volumes hold the data of an earlier restore; to keep that data, delete the "+
+				"MetaStoreRestore and do not recreate it until the cluster is ready; to discard it, delete the PVCs and recreate the restore",
 			w.Spec.BootstrapRestore)
 	case w.HasOldData:
 		return w.waitSinceReported(bootstrap, seedOrdinal, 0, "ClusterHasData",
-			"the cluster is to begin with restore %s, but there are volumes of an earlier cluster of this name; if nobody needs "+
-				"them, delete their claims and make the restore again; else make the cluster without spec.bootstrap, and restore with "+
-				"mode InPlace", w.Spec.BootstrapRestore)
+			"cannot bootstrap from restore %s because volumes of a previous cluster with the same name exist; if they are not needed, "+
+				"delete their PVCs and recreate the restore; otherwise create the cluster without spec.bootstrap and restore with mode InPlace", w.Spec.BootstrapRestore)
 	case w.Bootstrapped:
 		return nil
 	}
 	if w.RestoreFailed != "" {
-		return w.waitSinceReported(bootstrap, seedOrdinal, 0, "RestoreFailed", "restore %s has failed: %s; delete it and make another one of that name, or make this cluster anew", w.Spec.BootstrapRestore, w.RestoreFailed)
+		return w.waitSinceReported(bootstrap, seedOrdinal, 0, "RestoreFailed", "restore %s failed: %s; delete it and create another "+
+			"with the same name, or recreate this cluster", w.Spec.BootstrapRestore, w.RestoreFailed)
 	}
 	return w.waitSinceReported(bootstrap, seedOrdinal, w.Limits.RestoreTimeout, ReasonAwaitingRestore,
-		"MetaStoreRestore %s has to fill the volume of member %d first", w.Spec.BootstrapRestore, seedOrdinal)
+		"waiting for MetaStoreRestore %s to write the volume of member %d", w.Spec.BootstrapRestore, seedOrdinal)
 }
 
-// awaitRestored waits for the first member of a restored cluster. The restore
-// decides how long: if it takes too long, the restore puts the old data back.
+// awaitRestored waits for the first member of a restored cluster. The restore controller enforces the
+// timeout, and rolls back to the old data when it expires.
 func (w *World) awaitRestored() *Decision {
 	p, ok := w.Pods[seedOrdinal]
 	if !ok {
-		return w.waitSinceReported(restore, seedOrdinal, w.Limits.ObjectTimeout, "PodMissing", "the StatefulSet controller has not made pod %d yet", seedOrdinal)
+		return w.waitSinceReported(restore, seedOrdinal, w.Limits.ObjectTimeout, "PodMissing", "waiting for the StatefulSet controller to create pod %d", seedOrdinal)
 	}
 	if why := dataFailure(p, w.Volumes[seedOrdinal]); why != "" {
 		return wait(restore, seedOrdinal, p.CreatedAt.Add(w.Limits.StartTimeout), why, "%s", explain(seedOrdinal, why))
@@ -136,6 +139,5 @@ func (w *World) awaitRestored() *Decision {
 
 const restore = v1alpha1.OperationRestore
 
-// AnnotationRestore, on the first member's claim, records a restore that is under
-// way.
+// AnnotationRestore is the annotation on the first member's PVC that records a restore in progress.
 const AnnotationRestore = "metastore.io/restore"

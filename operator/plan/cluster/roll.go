@@ -7,19 +7,17 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// rollingUpdate restarts working pods that are outdated, one at a time: first the
-// unready ones, then the followers, and the leader last, after it has handed over
-// the leadership. (Pods that do not work are replaced without a turn, see
-// brokenPods.)
+// rollingUpdate restarts working but outdated pods one at a time: unready members first, then followers, and
+// the leader last, after transferring its leadership. Broken pods are replaced out of order; see brokenPods.
 //
-// With the strategy OnDelete, users restart the pods, once the backup is complete.
+// With the OnDelete strategy, the stage only takes the pre-update backup, and the user restarts the pods.
 func rollingUpdate(w *World) *Decision {
 	stale := w.rollOrder()
 	if len(stale) == 0 {
 		return nil
 	}
 	if _, ok := w.member(w.StatefulSet.Replicas); ok && w.stoppedForRemoval(w.StatefulSet.Replicas) {
-		return nil // it leaves first: without its pod, no other one can be spared
+		return nil // finish that removal first: with its pod down, no other pod can be spared
 	}
 	m := stale[0]
 	if d := w.awaitUpdateBackup(m); d != nil || w.Spec.OnDelete {
@@ -36,19 +34,18 @@ func rollingUpdate(w *World) *Decision {
 			return d
 		}
 	}
-	return act(rolling, m.Ordinal, w.deletePod(m.Ordinal), "SpecChanged", "pod %d %s and is restarted; %d to go", m.Ordinal, w.whyRestart(m.Ordinal), len(stale))
+	return act(rolling, m.Ordinal, w.deletePod(m.Ordinal), "SpecChanged", "restarting pod %d, which %s (%d remaining)", m.Ordinal, w.whyRestart(m.Ordinal), len(stale))
 }
 
-// whyRestart says why a pod is restarted.
+// restartReason returns a phrase that explains why a pod is restarted, for use in a message.
 func (w *World) whyRestart(ordinal int) string {
 	if why := w.Pods[ordinal].NeedsRestart; why != "" {
 		return "needs a restart " + string(why)
 	}
-	return "has an older revision"
+	return "has an outdated revision"
 }
 
-// rollOrder lists the members whose pods are to be restarted, in the order of
-// their turns.
+// restartOrder returns the members whose pods need a restart, in the order to restart them.
 func (w *World) rollOrder() []Member {
 	var out []Member
 	for _, m := range w.Members {
@@ -62,8 +59,7 @@ func (w *World) rollOrder() []Member {
 	return out
 }
 
-// turn orders the restarts: 0 for unready members, 1 for followers, 2 for the
-// leader.
+// restartRank orders the restarts: 0 for unhealthy members, 1 for followers, 2 for the leader.
 func (w *World) turn(m Member) int {
 	switch {
 	case m.Leader:
@@ -74,10 +70,9 @@ func (w *World) turn(m Member) int {
 	return 1
 }
 
-// awaitRejoin waits for members that were restarted already, or are being restarted:
-// the next one stops only when the last one is back, ready and caught up. It does
-// not wait for a pod that cannot end because its node does not respond. Whether the
-// others can go on without that member is decided by awaitQuorumWithout.
+// awaitRejoin waits for the members that have been or are being restarted: the next member is stopped only
+// after the previous one is ready and caught up. It does not wait for a pod that is stuck terminating on an
+// unreachable node. awaitQuorumWithout decides whether the rollout can continue without that member.
 func (w *World) awaitRejoin() *Decision {
 	for _, m := range w.Members {
 		if m.Learner || m.Ordinal < 0 || m.Ordinal >= w.StatefulSet.Replicas {
@@ -87,26 +82,26 @@ func (w *World) awaitRejoin() *Decision {
 		switch {
 		case !ok:
 			return w.waitSinceReported(rolling, m.Ordinal, w.Limits.ObjectTimeout, "PodMissing",
-				"the StatefulSet controller has not made pod %d anew yet", m.Ordinal)
+				"waiting for the StatefulSet controller to recreate pod %d", m.Ordinal)
 		case p.Terminating && p.Kept:
 			return wait(rolling, m.Ordinal, p.TerminatingAt.Add(w.Limits.GrowUnusedTimeout), "VolumeGrows",
 				"member %d %s", m.Ordinal, w.unhealthy(m))
 		case p.Terminating && !p.NodeDown:
 			return wait(rolling, m.Ordinal, p.TerminatingAt.Add(w.Limits.ObjectTimeout), "PodTerminating",
-				"pod %d is being deleted", m.Ordinal)
+				"waiting for pod %d to terminate", m.Ordinal)
 		case !p.Terminating && !w.outdated(p) && w.unhealthy(m) != "":
 			return wait(rolling, m.Ordinal, p.CreatedAt.Add(w.Limits.StartTimeout), ReasonMemberStarting,
-				"member %d has the new revision and %s; the next waits for it", m.Ordinal, w.unhealthy(m))
+				"member %d has the new revision but %s; waiting before restarting the next member", m.Ordinal, w.unhealthy(m))
 		case !p.Terminating && !w.outdated(p) && w.Now.Before(p.ReadyChangedAt.Add(w.Spec.MinReady)):
 			return wait(rolling, m.Ordinal, p.ReadyChangedAt.Add(w.Spec.MinReady), "MinReadySeconds",
-				"member %d has the new revision and has to be ready for %s before the next is restarted", m.Ordinal, w.Spec.MinReady)
+				"member %d has the new revision and must be ready for %s before the next member is restarted", m.Ordinal, w.Spec.MinReady)
 		}
 	}
 	return nil
 }
 
-// awaitQuorumWithout waits until the others have a quorum without m. In clusters of
-// one or two that is impossible: there, m is restarted once all others are healthy.
+// awaitQuorumWithout waits until the other voters form a quorum without m. That is impossible with one or two
+// voters, so in that case it waits until all others are healthy.
 func (w *World) awaitQuorumWithout(m Member) *Decision {
 	if m.Learner {
 		return nil
@@ -116,12 +111,11 @@ func (w *World) awaitQuorumWithout(m Member) *Decision {
 		return nil
 	}
 	return w.waitSinceReported(rolling, m.Ordinal, w.Limits.StartTimeout, "NoMargin",
-		"pod %d %s, but is not restarted while only %d other voters of %d are healthy", m.Ordinal, w.whyRestart(m.Ordinal), healthy, all)
+		"pod %d %s, but cannot be restarted while only %d other voters of %d are healthy", m.Ordinal, w.whyRestart(m.Ordinal), healthy, all)
 }
 
-// handOver moves the leadership from a member to a healthy voter. It prefers voters
-// with an up-to-date pod, and among these the one that is least behind. It returns nil
-// if there is no such voter.
+// transferLeadership transfers leadership to a healthy voter. It prefers voters with an up-to-date pod, and
+// among those the one with the least lag. It returns nil if there is no healthy voter.
 func (w *World) handOver(op v1alpha1.OperationType, leader Member) *Decision {
 	var best *Member
 	for _, m := range w.Members {
@@ -137,10 +131,10 @@ func (w *World) handOver(op v1alpha1.OperationType, leader Member) *Decision {
 	}
 	s := step(MoveLeader, best.Ordinal)
 	s.Member = best.ID
-	return act(op, leader.Ordinal, s, "LeaderLast", "member %d leads; member %d takes over", leader.Ordinal, best.Ordinal)
+	return act(op, leader.Ordinal, s, "LeaderLast", "transferring leadership from member %d to member %d", leader.Ordinal, best.Ordinal)
 }
 
-// compareHeirs orders candidates for the leadership, the better one first.
+// compareTransferees orders the candidates for a leadership transfer, best first.
 func (w *World) compareHeirs(a, b Member) int {
 	return cmp.Or(
 		cmp.Compare(rank(w.outdated(w.Pods[a.Ordinal])), rank(w.outdated(w.Pods[b.Ordinal]))),

@@ -1,8 +1,8 @@
 package cluster
 
-// storageClassChange moves members to the storage class of the spec, one at a time,
-// the leader last. By now the claim template has the new class. It deletes the claim;
-// deletedClaims does the rest.
+// storageClassChange migrates members to the storage class in the spec, one at a time and the leader last.
+// The volume claim template already has the new class when this stage runs. The stage only deletes the PVC;
+// deletedPVCs does the rest.
 func storageClassChange(w *World, blocked *[]Blocked) *verdict {
 	var next *Member
 	for i := range w.Members {
@@ -25,13 +25,13 @@ func storageClassChange(w *World, blocked *[]Blocked) *verdict {
 		return &verdict{Decision: *d}
 	}
 	return &verdict{Decision: *act(replace, next.Ordinal, step(DeleteVolume, next.Ordinal), ReasonOtherClass,
-		"the volume of member %d is of another storage class than the spec's; the member is replaced at the same ordinal", next.Ordinal)}
+		"replacing member %d because the storage class of its volume differs from the spec", next.Ordinal)}
 }
 
-// unboundClaims deletes claims of the wrong storage class that never got a volume.
-// They hold nothing, and their pods would wait for ever.
+// unboundPVCs deletes PVCs that have the wrong storage class and were never bound. They hold no data, and
+// their pods would stay Pending forever.
 func unboundClaims(w *World) *Decision {
-	if w.StatefulSet.ClaimsDiffer { // new claims would get the wrong class, too
+	if w.StatefulSet.ClaimsDiffer { // new PVCs would get the wrong class too
 		return nil
 	}
 	for _, ordinal := range sorted(w.Volumes) {
@@ -42,9 +42,9 @@ func unboundClaims(w *World) *Decision {
 			continue
 		case v.OtherClass && !v.Terminating:
 			return act(setup, ordinal, step(DeleteVolume, ordinal), ReasonOtherClass,
-				"the claim of ordinal %d waits for a volume of another storage class than the spec's; the claim is recreated", ordinal)
+				"recreating the unbound PVC of ordinal %d because its storage class differs from the spec", ordinal)
 		case v.Terminating && hasPod && !p.Terminating && !p.Running:
-			return act(setup, ordinal, step(DeletePod, ordinal), "VolumeGivenUp", "pod %d waits for a volume that is not wanted any more", ordinal)
+			return act(setup, ordinal, step(DeletePod, ordinal), "VolumeGivenUp", "deleting pod %d, which is waiting for a PVC that was deleted", ordinal)
 		}
 	}
 	return nil

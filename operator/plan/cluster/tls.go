@@ -7,29 +7,28 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// TLS says which connections should be encrypted, and which certificates there are.
+// TLS is the desired TLS configuration and the availability of certificates.
 type TLS struct {
-	// Wanted are the modes of the spec.
+	// Desired holds the TLS modes from the spec.
 	Wanted v1alpha1.TLSModes
-	// Client and Peer say that the certificates for that port are ready for pods.
+	// ClientCertReady and PeerCertReady are true if pods can mount the certificates for that port.
 	Client, Peer bool
-	// Trouble says in one sentence why certificates are missing or cannot be renewed,
-	// and what to do; empty if nothing is wrong.
+	// Problem explains why certificates are missing or cannot be renewed, and how to fix it. It is empty if
+	// nothing is wrong.
 	Trouble string
-	// IssuingUntil is set if Trouble is only that cert-manager has not issued a certificate
-	// yet. It is the deadline of that wait.
+	// IssuingUntil is the deadline for cert-manager to issue a certificate. It is set only if Problem is
+	// about that pending certificate.
 	IssuingUntil time.Time
 }
 
-// NextTLSModes are the TLS modes that the pod template should have now. Between Disabled and
-// Required, the mode is always Permissive for a while. This ends when nobody needs it any
-// more:
+// NextTLSModes returns the TLS modes that the pod template should have now. A transition between Disabled and
+// Required always passes through Permissive, which ends:
 //
-//   - for clients, when no pod is left in the mode that is being given up;
-//   - for peers, when in addition every member's peer URL has the scheme that stays.
+//   - for the client port, when no pod runs in the old mode;
+//   - for the peer port, when in addition every member's peer URL has the new scheme.
 //
-// Invariant: each member's pod accepts the member's own peer URL, and every other
-// pod can dial it, in every mixture of old and new pods.
+// Invariant: in any mix of old and new pods, each pod accepts connections at its member's peer URL, and every
+// other pod can dial that URL.
 func NextTLSModes(w *World) v1alpha1.TLSModes {
 	from := w.modes()
 	return v1alpha1.TLSModes{
@@ -42,7 +41,7 @@ func NextTLSModes(w *World) v1alpha1.TLSModes {
 func clientMode(m v1alpha1.TLSModes) v1alpha1.TLSMode { return orDisabled(m.Client) }
 func peerMode(m v1alpha1.TLSModes) v1alpha1.TLSMode   { return orDisabled(m.Peer) }
 
-// orDisabled spells out an empty mode.
+// orDisabled returns m, or Disabled if m is empty.
 func orDisabled(m v1alpha1.TLSMode) v1alpha1.TLSMode {
 	if m == "" {
 		return v1alpha1.TLSDisabled
@@ -50,9 +49,9 @@ func orDisabled(m v1alpha1.TLSMode) v1alpha1.TLSMode {
 	return m
 }
 
-// nextMode goes one step from a mode towards the wanted one: to Permissive as soon as there
-// are certificates, and to the wanted mode when left says that no pod or URL needs the old
-// mode any more.
+// nextMode returns the next mode on the way from the current mode to the desired one: Permissive as soon as
+// certificates are available, and the desired mode once oldModeUnused indicates that no pod or peer URL needs
+// the old mode.
 func nextMode(from, wanted v1alpha1.TLSMode, certificates, left bool) v1alpha1.TLSMode {
 	from, wanted = orDisabled(from), orDisabled(wanted)
 	switch {
@@ -68,10 +67,9 @@ func nextMode(from, wanted v1alpha1.TLSMode, certificates, left bool) v1alpha1.T
 	return from
 }
 
-// modes are the modes that the next step starts from. A cluster that has never
-// served starts with the wanted ones. A StatefulSet that has to be recreated accepts
-// both kinds of connection if its pods, or the old peer URLs of members on its
-// volumes, may need that.
+// currentTLSModes returns the modes that the next transition starts from. A cluster that was never
+// bootstrapped starts with the desired modes. A recreated StatefulSet starts as Permissive if the existing
+// pods, or the peer URLs stored on the volumes, may require that.
 func (w *World) modes() v1alpha1.TLSModes {
 	if w.StatefulSet != nil {
 		return w.StatefulSet.Modes
@@ -94,8 +92,8 @@ func (w *World) modes() v1alpha1.TLSModes {
 	return out
 }
 
-// volumesNeedTLS refuses to start members without TLS while their peer URLs still have
-// it. They could not reach each other, and the URLs cannot be changed without a quorum.
+// volumesNeedTLS refuses to start members without TLS while their stored peer URLs use https. They could not
+// reach each other, and peer URLs cannot be changed without quorum.
 func (w *World) volumesNeedTLS() *Decision {
 	if len(w.Pods) > 0 || orDisabled(w.TLS.Wanted.Peer) != v1alpha1.TLSDisabled {
 		return nil
@@ -103,14 +101,14 @@ func (w *World) volumesNeedTLS() *Decision {
 	for _, ordinal := range sorted(w.Volumes) {
 		if v := w.Volumes[ordinal]; v.Member != 0 && v.PeerTLS && !v.Terminating {
 			return w.waitSinceReported(setup, -1, 0, ReasonPeerTLSNeeded,
-				"the members on the existing volumes reach each other with TLS, such as member %d; set spec.tls.peer to mode "+
-					"Permissive with a source, and turn TLS off once they serve", ordinal)
+				"members on the existing volumes, such as member %d, use peer TLS; set spec.tls.peer to mode Permissive with a source, "+
+					"and disable TLS once they are serving", ordinal)
 		}
 	}
 	return nil
 }
 
-// permissiveIfTLS replaces Required by Permissive.
+// permissiveIfTLS returns Permissive in place of Required.
 func permissiveIfTLS(m v1alpha1.TLSMode) v1alpha1.TLSMode {
 	if orDisabled(m) == v1alpha1.TLSDisabled {
 		return m
@@ -118,8 +116,8 @@ func permissiveIfTLS(m v1alpha1.TLSMode) v1alpha1.TLSMode {
 	return v1alpha1.TLSPermissive
 }
 
-// noneHas says that no pod runs in the mode opposite to the wanted one: Disabled for
-// Required and Permissive, Required for Disabled.
+// noPodInOppositeMode reports whether no pod runs in the mode opposite to the desired one. The opposite of
+// Required and Permissive is Disabled, and the opposite of Disabled is Required.
 func (w *World) noneHas(of func(v1alpha1.TLSModes) v1alpha1.TLSMode, wanted v1alpha1.TLSMode) bool {
 	other := v1alpha1.TLSDisabled
 	if orDisabled(wanted) == v1alpha1.TLSDisabled {
@@ -133,8 +131,7 @@ func (w *World) noneHas(of func(v1alpha1.TLSModes) v1alpha1.TLSMode, wanted v1al
 	return true
 }
 
-// urlsHave says that every member's peer URL already has the scheme for the wanted
-// mode.
+// peerURLsMatch reports whether every member's peer URL already has the scheme of the desired mode.
 func (w *World) urlsHave(wanted v1alpha1.TLSMode) bool {
 	if !w.ListKnown {
 		return false
@@ -147,9 +144,8 @@ func (w *World) urlsHave(wanted v1alpha1.TLSMode) bool {
 	return true
 }
 
-// wantPeerTLS says whether peer URLs should have TLS now. While the StatefulSet
-// accepts both, they change to the wanted scheme once every pod accepts and can dial
-// it.
+// wantPeerTLS reports whether peer URLs should use https now. While the StatefulSet is Permissive, the URLs
+// switch to the desired scheme once every pod can accept and dial it.
 func wantPeerTLS(w *World) bool {
 	mode := peerMode(w.modes())
 	if mode != v1alpha1.TLSPermissive {
@@ -162,16 +158,15 @@ func wantPeerTLS(w *World) bool {
 	return !wanted
 }
 
-// The two steps that change a peer URL: first the URL itself, then the record at the
-// member's volume.
+// Reasons of the two steps that change a peer URL: updating the URL, and recording it on the member's PVC.
 const (
 	urlDiffers = "PeerURLDiffers"
 	urlChanged = "PeerURLChanged"
 )
 
-// peerURLs changes the scheme of the members' peer URLs, one at a time. The next
-// change waits until the last member has shown that it still follows the leader. If
-// the certificates do not work, only one member is cut off, and not all.
+// peerURLs changes the scheme of the members' peer URLs one at a time. Each change waits until the previous
+// member has shown that it still has a leader, so that broken certificates isolate only one member instead of
+// all.
 func peerURLs(w *World) *Decision {
 	tls := wantPeerTLS(w)
 	next, lost := w.urlsToChange(tls)
@@ -180,20 +175,20 @@ func peerURLs(w *World) *Decision {
 		return nil
 	case lost != nil:
 		return w.waitSinceReported(rolling, lost.Ordinal, w.Limits.StartTimeout, "PeerURLRefused",
-			"member %d has lost its leader since its peer URL was changed; look at its log for refused handshakes, the other members keep their URLs", lost.Ordinal)
+			"member %d has had no leader since its peer URL was changed; check its log for TLS handshake errors; the other members keep their URLs", lost.Ordinal)
 	}
 	if last := w.Operation; last.Type == rolling && (last.Reason == urlDiffers || last.Reason == urlChanged) && w.Now.Before(last.StartedAt.Add(w.Limits.PeerURLPause)) {
-		return wait(rolling, last.Ordinal, last.StartedAt.Add(w.Limits.PeerURLPause), last.Reason, "the new peer URL of member %d is being tried", last.Ordinal)
+		return wait(rolling, last.Ordinal, last.StartedAt.Add(w.Limits.PeerURLPause), last.Reason, "verifying the new peer URL of member %d", last.Ordinal)
 	}
 	s := step(UpdatePeerURL, next.Ordinal)
 	s.Member, s.PeerTLS = next.ID, tls
 	scheme := map[bool]string{true: "https", false: "http"}[tls]
-	return act(rolling, next.Ordinal, s, urlDiffers, "every member accepts %s from others; the peer URL of member %d is changed to it", scheme, next.Ordinal)
+	return act(rolling, next.Ordinal, s, urlDiffers, "all members accept %s peer connections; updating the peer URL of member %d", scheme, next.Ordinal)
 }
 
-// otherURLs corrects peer URLs that do not lead to the members' pods. They were changed
-// by hand, or the volumes were moved to another namespace. This happens before anybody
-// joins, since a new member could not reach the others.
+// mismatchedPeerURLs corrects peer URLs that do not point to their member's pod, because they were edited
+// manually or the volumes were moved to another namespace. It runs before any member is added, because a new
+// member could not reach the others.
 func otherURLs(w *World) *Decision {
 	if !slices.ContainsFunc(w.Members, func(m Member) bool { return m.OtherURL }) {
 		return nil
@@ -201,8 +196,8 @@ func otherURLs(w *World) *Decision {
 	return peerURLs(w)
 }
 
-// urlsToChange returns the next member whose peer URL has to change, and a member
-// that has lost its leader since its URL was changed.
+// urlsToChange returns the next member whose peer URL must change, and a member that has had no leader since
+// its URL was changed. Either may be nil.
 func (w *World) urlsToChange(tls bool) (next, lost *Member) {
 	for _, m := range w.Members {
 		switch {
@@ -216,8 +211,8 @@ func (w *World) urlsToChange(tls bool) (next, lost *Member) {
 	return next, lost
 }
 
-// certificateProblems reports what is wrong with the certificates. Everything else
-// goes on with the existing ones.
+// certificateProblems reports problems with the certificates. Later stages continue with the existing
+// certificates.
 func certificateProblems(w *World, blocked *[]Blocked) *verdict {
 	if w.TLS.Trouble != "" {
 		*blocked = append(*blocked, Blocked{Reason: ReasonCertificates, Message: w.TLS.Trouble, ExpectedUntil: w.TLS.IssuingUntil})
@@ -225,8 +220,7 @@ func certificateProblems(w *World, blocked *[]Blocked) *verdict {
 	return nil
 }
 
-// awaitCertificates keeps a new cluster from starting until the certificates for its TLS modes
-// exist.
+// awaitCertificates prevents a new cluster from starting until the certificates for its TLS modes exist.
 func (w *World) awaitCertificates() *Decision {
 	needs := orDisabled(w.TLS.Wanted.Client) != v1alpha1.TLSDisabled && !w.TLS.Client ||
 		orDisabled(w.TLS.Wanted.Peer) != v1alpha1.TLSDisabled && !w.TLS.Peer
@@ -238,5 +232,5 @@ func (w *World) awaitCertificates() *Decision {
 	case w.TLS.Trouble != "":
 		return w.waitSinceReported(setup, -1, 0, ReasonCertificates, "%s", w.TLS.Trouble)
 	}
-	return w.waitSinceReported(setup, -1, w.Limits.ObjectTimeout, ReasonCertificates, "the certificates are not there yet")
+	return w.waitSinceReported(setup, -1, w.Limits.ObjectTimeout, ReasonCertificates, "waiting for the certificates")
 }

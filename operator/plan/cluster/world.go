@@ -1,11 +1,11 @@
-// Package cluster decides what the operator does next for a MetaStoreCluster. It owns
-// the order of priorities, the conditions under which a member may stop or leave
-// without costing the quorum, and the deadline of each wait.
+// Package cluster is the planner for MetaStoreClusters: it decides what the operator does next. It defines
+// the order of priorities, the conditions under which a member may be stopped or removed without losing
+// quorum, and the deadline of each wait.
 //
-// Next is pure: the same World gives the same Decision. A Decision is exactly one step with
-// its reason, or a wait with its reason and its deadline. The planner remembers nothing:
-// everything is in the World. So an operator that stops between any two steps can later
-// continue. The controller makes the World, takes the step, and reports.
+// Next is a pure function from the observed state (World) to a Decision, which is either exactly one step or
+// a wait with a deadline, each with a reason. The planner keeps no state between calls, so the operator can
+// be restarted between any two steps. The controller builds the World, executes the step, and updates the
+// status.
 package cluster
 
 import (
@@ -14,201 +14,187 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// MemberID is the ID of a member in its cluster; never 0 for a real member.
+// MemberID is the ID of a cluster member. The ID of a real member is never 0.
 type MemberID uint64
 
-// World is everything that a decision may depend on, observed at one time.
+// World is a snapshot of all the desired and observed state that a decision may depend on.
 type World struct {
-	// Now is when the world was observed. The planner reads no other clock.
+	// Now is the time of the observation. The planner reads no other clock.
 	Now    time.Time
 	Spec   Spec
 	TLS    TLS
 	Auth   Auth
 	Limits Limits
-	// SpecError says in one sentence why the spec cannot be carried out; empty if it can.
-	// Settings and pod templates then stay as they are.
+	// SpecError explains why the spec is invalid, or is empty if it is valid. While it is set, the members'
+	// configuration and the pod template are not changed.
 	SpecError string
-	// Deleting says that the cluster object is being deleted.
+	// Deleting is true if the MetaStoreCluster is being deleted.
 	Deleting bool
-	// NamespaceDeleting says that the cluster's namespace is being deleted, so that
-	// nothing can be created in it. It is only looked up when a backup or a volume
-	// depends on it.
+	// NamespaceDeleting is true if the cluster's namespace is terminating, so that no objects can be created
+	// in it. It is looked up only when a backup or a volume depends on it.
 	NamespaceDeleting bool
-	// ObjectsToApply names the owned objects that are missing or differ from what they
-	// should be, in the order in which to apply them. The StatefulSet and the settings
-	// are not among them.
+	// ObjectsToApply names the owned objects that are missing or out of date, in the order to apply them. It
+	// does not include the StatefulSet and the members' ConfigMap.
 	ObjectsToApply []string
-	// NamesTaken is a sentence about foreign objects whose names the members need, and about
-	// what to do; empty: there are none.
+	// NameConflicts is a message about objects that the operator does not own but whose names the members
+	// need. It is empty if there are none.
 	NamesTaken string
-	// Leftover is the "Kind/name" of an object that Kubernetes still has to delete with an
-	// earlier cluster of the same name; empty if there is none.
+	// Leftover is the "Kind/name" of an object of a previous cluster with the same name that Kubernetes has
+	// not garbage collected yet, or empty if there is none.
 	Leftover string
-	// ContestedObjects names, in one sentence each, the objects that somebody else
-	// changes back each time. For now they do not count as different.
+	// ContestedObjects has one message for each object whose changes someone else keeps reverting. These
+	// objects are temporarily not treated as out of date.
 	ContestedObjects []string
-	// SettingsDiffer says that the written start-up settings differ from MemberConfigs.
+	// ConfigMapDiffers is true if the members' ConfigMap differs from MemberConfigs.
 	SettingsDiffer bool
-	// StatefulSet is nil if there is none.
+	// StatefulSet is nil if the StatefulSet does not exist.
 	StatefulSet *StatefulSet
 	// Pods and Volumes are keyed by ordinal. They include ordinals beyond
 	// StatefulSet.Replicas.
 	Pods    map[int]Pod
 	Volumes map[int]Volume
-	// Bootstrapped says that the cluster has served at some time. Any trace of that
-	// counts. Invariant: once true, it never turns false while a volume is left.
+	// Bootstrapped is true if there is any evidence that the cluster has ever served. Invariant: once true,
+	// it stays true as long as any volume exists.
 	Bootstrapped bool
-	// ListKnown says that Members comes from a linearizable read. Otherwise nothing is
-	// known of the membership, and Members is empty.
+	// MembershipKnown is true if Members comes from a linearizable read. Otherwise Members is empty.
 	ListKnown bool
 	Members   []Member
-	// ClusterID is the cluster of Members. KnownClusterID is the cluster in the status; 0:
-	// there is none.
+	// ClusterID is the ID of the cluster that Members belongs to. StatusClusterID is the ID recorded in the
+	// status, or 0 if there is none.
 	ClusterID, KnownClusterID uint64
-	// ForeignAnswers says that the answers come from members of another cluster. See
-	// DropForeignAnswers.
+	// ForeignResponses is true if the responses came from members of another cluster. See
+	// DropForeignResponses.
 	ForeignAnswers bool
-	// Alarms are known when ListKnown is true.
+	// Alarms is valid only if MembershipKnown is true.
 	Alarms []Alarm
-	// Survivors holds the answering members whose identity matches the one recorded at their
-	// claim. They are only asked while there is no quorum.
+	// Survivors holds, by ordinal, the responding members whose identity matches the one recorded on their
+	// PVC. It is consulted only while there is no quorum.
 	Survivors map[int]Survivor
-	// RecoveryAllowed says that the user allows the operator to start this cluster anew
-	// from a survivor.
+	// RecoveryApproved is true if the user has approved forcing a new cluster from a surviving member.
 	RecoveryAllowed bool
-	// NextPermission is the value of the annotation that would allow this. PermissionUsed says
-	// that the annotation has an old value, which was already used.
+	// NextApproval is the annotation value that would approve a recovery. ApprovalUsed is true if the
+	// annotation's current value was already used.
 	NextPermission string
 	PermissionUsed bool
-	// Recovery is the recovery from a lost quorum that is under way; nil if there is
-	// none.
+	// Recovery is the quorum recovery in progress, or nil.
 	Recovery *Recovery
-	// Restore is the restore that is under way; nil if there is none.
+	// Restore is the restore in progress, or nil.
 	Restore *Restore
-	// RestoreFailed says why the restore that fills the new cluster has failed; empty if
-	// it has not.
+	// RestoreFailure is the failure message of the restore in spec.bootstrap, or empty if it has not failed.
 	RestoreFailed string
-	// HasOldData says that the cluster is to begin with a restore, but its volumes hold
-	// the data of an earlier cluster of the same name.
+	// HasOldData is true if the cluster should bootstrap from a restore, but its volumes hold the data of a
+	// previous cluster with the same name.
 	HasOldData bool
-	// Restored says that the cluster's data come from a restore. Volumes with another token
+	// Restored is true if the cluster's data comes from a restore. Volumes with a different cluster token
 	// then hold the data from before the restore.
 	Restored bool
-	// ClassMissing says in one sentence that the spec's storage class does not exist, and
-	// what to do; empty if it exists. It is looked up when a volume has another class.
+	// StorageClassError explains that the storage class in the spec does not exist and how to fix that, or is
+	// empty if it exists. It is looked up only when a volume has a different class.
 	ClassMissing string
-	// Revision is the newest revision of the keys that an answering member has reported.
+	// Revision is the highest key-value revision that a responding member has reported.
 	Revision int64
-	// SettingsRecovery is the word of the recovery that the written settings ask of a member;
-	// empty if they ask for none.
+	// ConfiguredRecoveryID is the recovery ID in the members' ConfigMap, or empty if the ConfigMap requests
+	// no recovery.
 	SettingsRecovery string
-	// HasFinalizer says that the cluster object has the operator's finalizer, so its deletion
-	// waits for the operator.
+	// HasFinalizer is true if the MetaStoreCluster has the operator's finalizer.
 	HasFinalizer bool
-	// LastBackup has to be complete before the cluster is deleted, UpdateBackup before
-	// its members get another image. Each is nil if none is wanted.
+	// FinalBackup must complete before the cluster is deleted, and UpdateBackup before the members get a new
+	// image. Each is nil if no such backup is required.
 	LastBackup, UpdateBackup *Backup
-	// KeyspaceBackups are the keyspaces that need the cluster for a final backup.
+	// KeyspaceBackups lists the keyspaces that need the cluster for a final backup.
 	KeyspaceBackups KeyspaceBackups
-	// Operation is the running operation, as last reported in the status. If it is lost, only
-	// the start of a wait is lost with it.
+	// Operation is the current operation as last reported in the status. Losing it only resets the start time
+	// of a wait.
 	Operation Operation
 }
 
 // Spec is the part of the cluster's spec that the planner needs.
 type Spec struct {
-	// Replicas is the wanted number of voters; at least 1.
+	// Replicas is the desired number of voters, at least 1.
 	Replicas int
-	// VolumeBytes is the wanted size of each data volume; 0 when there are none.
+	// VolumeBytes is the desired size of each data volume, or 0 if there are no volumes.
 	VolumeBytes int64
-	// AutoGrowBytes is the size up to which volumes grow by themselves; 0 if they do
-	// not.
+	// AutoGrowBytes is the maximum size for automatic volume expansion, or 0 if that is disabled.
 	AutoGrowBytes int64
-	// QuotaFollowsVolume says that the quota grows with the volume, since the spec sets
-	// none.
+	// QuotaFollowsVolume is true if the spec sets no quota, so that the quota grows with the volume.
 	QuotaFollowsVolume bool
 	Repair             Repair
-	// Paused: nothing is changed. Hibernated: all pods stop, and the volumes stay.
+	// Paused stops all changes. Hibernated stops all pods and retains the volumes.
 	Paused, Hibernated bool
-	// OnDelete: users restart the working members for a change, the operator does not.
+	// OnDelete is true if the user, not the operator, restarts working members to apply a change.
 	OnDelete bool
 	// MinReady is how long a restarted member must have been ready before the next one
 	// is restarted.
 	MinReady time.Duration
-	// DeleteVolumes says that the volumes are deleted with the cluster.
+	// DeleteVolumes is true if the volumes are deleted with the cluster.
 	DeleteVolumes bool
-	// BootstrapRestore is the restore that fills the new cluster; empty for none.
+	// BootstrapRestore is the name of the restore that initializes the new cluster, or empty.
 	BootstrapRestore string
-	// BackupThenDelete says that the volumes are deleted with the cluster once a last
-	// backup is complete.
+	// BackupThenDelete is true if the volumes are deleted with the cluster after a final backup.
 	BackupThenDelete bool
 }
 
-// Repair limits which data the planner may give up by itself.
+// Repair limits which data the planner may discard automatically.
 type Repair struct {
-	// Manual: the planner gives up no member's data.
+	// Manual prevents the planner from discarding any member's data.
 	Manual bool
-	// Grace replaces the limits RepairGrace and LostGrace; 0 keeps them.
+	// Grace overrides Limits.RepairGrace and Limits.LostGrace if it is not 0.
 	Grace time.Duration
-	// ReplaceLost: a member whose node does not respond is replaced.
+	// ReplaceOnLostNode allows replacing a member whose node is unreachable.
 	ReplaceLost bool
-	// RecoverQuorum: once a quorum is lost for certain, the recovery needs no
-	// permission.
+	// RecoverQuorum allows a recovery without the user's approval once quorum is permanently lost.
 	RecoverQuorum bool
 }
 
-// Limits are the planner's timeouts and thresholds.
+// Limits holds the planner's timeouts and thresholds.
 type Limits struct {
-	// StartTimeout is how long a pod may take until its member serves.
+	// StartTimeout is how long a new pod may take until its member serves.
 	StartTimeout time.Duration
-	// SilentGrace is how long the member of a running pod must have been unready and
-	// silent before it counts as broken.
+	// UnresponsiveGrace is how long a running pod must have been unready, with its member not responding,
+	// before it is considered broken.
 	SilentGrace time.Duration
-	// JoinTimeout is how long a learner may take until it can be promoted.
+	// JoinTimeout is how long a learner may take to become ready for promotion.
 	JoinTimeout time.Duration
-	// RepairGrace is how long a member must have been failing before its data are given
-	// up.
+	// RepairGrace is how long a member must have been failing before its data is discarded.
 	RepairGrace time.Duration
-	// LostGrace is the same for a node that does not respond and for a lost quorum.
+	// LostGrace takes the place of RepairGrace for an unreachable node and for lost quorum.
 	LostGrace time.Duration
-	// StaleSettings is how long a new pod may see settings from before it was made.
+	// ConfigMapSyncDelay is how long a new pod may see a stale version of the members' ConfigMap.
 	StaleSettings time.Duration
-	// ClaimGrace is how long after its creation a pod may be seen without its claim:
-	// claims come from another cache, which may be behind.
+	// PVCGrace is how long a new pod may be observed without its PVC. PVCs come from a different cache, which
+	// may lag.
 	ClaimGrace time.Duration
-	// RepairInterval is the least age at which a volume is given up, so that a member
-	// that fails again and again is not replaced in a tight loop.
+	// RepairInterval is the minimum age of a volume before it is discarded, so that a member that keeps
+	// failing is not replaced in a tight loop.
 	RepairInterval time.Duration
-	// ObjectTimeout is how long Kubernetes' controllers may take to make or delete an
-	// object.
+	// ObjectTimeout is how long Kubernetes controllers may take to create or delete an object.
 	ObjectTimeout time.Duration
-	// GrowTimeout is how long a file system may take to grow while its pod runs. A kubelet
-	// may notice after two minutes that the volume has grown.
+	// OnlineExpansionTimeout is how long a file system may take to be resized while its pod runs. The kubelet
+	// may need two minutes to notice that the volume was expanded.
 	GrowTimeout time.Duration
-	// GrowUnusedTimeout is how long a member may be away for its volume to grow. Kubernetes
-	// may need five minutes to ask the driver again, and some more to detach the volume.
+	// OfflineExpansionTimeout is how long a member may be stopped for offline volume expansion. Kubernetes
+	// may need five minutes to retry the driver, plus the time to detach the volume.
 	GrowUnusedTimeout time.Duration
-	// PeerURLPause is the time between two changes of a peer URL. It is enough for a
-	// member to notice that it has lost its leader.
+	// PeerURLPause is the delay between two peer URL changes. It is long enough for a member to notice that
+	// it has lost its leader.
 	PeerURLPause time.Duration
-	// DefragmentInterval is the least time between two defragmentations of a member.
+	// DefragmentInterval is the minimum time between two defragmentations of a member.
 	DefragmentInterval time.Duration
-	// DefragmentTurn is how long an announced defragmentation may fail, or wait for an
-	// operator that is away. Then it is the turn of the next member. So a member that cannot
-	// be defragmented does not block the others.
+	// DefragmentTimeout is how long a pending defragmentation is retried, including operator downtime, before
+	// the next member is tried. It keeps a member that cannot be defragmented from blocking the others.
 	DefragmentTurn time.Duration
-	// RestoreTimeout is how long a restore may work on the first member's volume before
-	// the wait is reported as stalled.
+	// RestoreTimeout is how long a restore may work on the first member's volume before the cluster is
+	// reported as stalled.
 	RestoreTimeout time.Duration
-	// BackupTimeout is how long a backup may take before the wait for it is reported
-	// as stalled; its own deadline ends it.
+	// BackupTimeout is how long a backup may take before the cluster is reported as stalled. The backup
+	// itself is only stopped by its own deadline.
 	BackupTimeout time.Duration
-	// MaxLag is how many log entries a member may be behind and still count as caught
+	// MaxLag is the maximum number of log entries that a member may be behind and still be considered caught
 	// up.
 	MaxLag uint64
 }
 
-// DefaultLimits are the limits used in production.
+// DefaultLimits returns the limits used in production.
 func DefaultLimits() Limits {
 	return Limits{
 		StartTimeout:       5 * time.Minute,
@@ -234,148 +220,144 @@ func DefaultLimits() Limits {
 // StatefulSet is the observed StatefulSet.
 type StatefulSet struct {
 	Replicas int
-	// Differs says that the StatefulSet is not what the spec asks for. Its replicas and
-	// its claim template do not count.
+	// Differs is true if the StatefulSet does not match the spec, ignoring its replicas and its volume claim
+	// template.
 	Differs bool
-	// ClaimsDiffer says that the claim template has the wrong size or storage class.
+	// ClaimTemplateDiffers is true if the volume claim template has the wrong size or storage class.
 	ClaimsDiffer bool
-	// Observed says that the StatefulSet controller has seen the newest generation, so
-	// that Revision can be trusted.
+	// Observed is true if the StatefulSet controller has observed the latest generation, so that Revision is
+	// current.
 	Observed bool
-	// Refused says why Kubernetes does not create one of its pods, and what to do about
-	// it, in one sentence; empty if no pod is refused.
+	// PodCreateError explains why the API server rejects one of the pods and how to fix that. It is empty if
+	// no pod is rejected.
 	Refused string
-	// Revision is the revision of the newest pod template.
+	// Revision is the controller revision of the current pod template.
 	Revision    string
 	Terminating bool
-	// Modes are the TLS modes of its pod template.
+	// Modes holds the TLS modes of the pod template.
 	Modes v1alpha1.TLSModes
 }
 
-// Pod is one observed pod.
+// Pod is the observed state of a member's pod.
 type Pod struct {
 	Revision  string
 	CreatedAt time.Time
 	Ready     bool
-	// ReadyChangedAt is when Ready last changed. WasReady says that the pod has been ready at
-	// some time.
+	// ReadyChangedAt is when Ready last changed. WasReady is true if the pod has ever been ready.
 	ReadyChangedAt time.Time
 	WasReady       bool
-	// Running says that the server's container is running, and StartedAt since when; zero if it
-	// is not.
+	// Running is true if the server container is running. StartedAt is when it started, or zero if it is not
+	// running.
 	Running   bool
 	StartedAt time.Time
-	// ExitCode is the server's last exit code while it is not running; 0 otherwise.
+	// ExitCode is the server's last exit code if it is not running, and 0 otherwise.
 	ExitCode int
-	// Waiting is why the server does not run, in the words of the kubelet or the
-	// scheduler; empty if it does.
+	// WaitingReason is the kubelet's or scheduler's reason why the server is not running, or empty if it is
+	// running.
 	Waiting string
-	// Unscheduled says that no node takes the pod.
+	// Unschedulable is true if the scheduler found no node for the pod.
 	Unscheduled bool
-	// ViolatesSpread says that a topology spread constraint is among the reasons for that.
+	// ViolatesSpread is true if a topology spread constraint is one reason why the pod is unschedulable.
 	ViolatesSpread bool
 	Terminating    bool
 	TerminatingAt  time.Time
-	// NodeGone says that the pod's Node object does not exist any more, NodeDown that it
-	// exists but the node has not responded for a while.
+	// NodeGone is true if the pod's Node object no longer exists. NodeDown is true if it exists but the node
+	// has been unreachable for a while.
 	NodeGone, NodeDown bool
-	// Refused says why the kubelet cannot start the server until a person helps, and
-	// how, in one sentence; empty if it can, or if the reason is not known.
+	// StartError explains why the kubelet cannot start the server without manual intervention, and how to fix
+	// that. It is empty if the server can start or the cause is unknown.
 	Refused string
-	// Modes are the TLS modes that its server was started with.
+	// Modes holds the TLS modes that the server was started with.
 	Modes v1alpha1.TLSModes
-	// Kept says that the pod has the finalizer that keeps it until ReleasePod.
+	// Held is true if the pod has the offline expansion finalizer, which ReleasePod removes.
 	Kept bool
-	// NeedsRestart says why the pod needs a restart although its template is the newest;
-	// empty if it does not.
+	// NeedsRestart is the reason why the pod needs a restart although its template is current, or empty.
 	NeedsRestart Restart
 }
 
-// Restart is the purpose of restarting a pod.
+// RestartReason is the purpose of a pod restart, phrased for use in messages.
 type Restart string
 
 const (
-	// ToRaiseQuota: the quota that the member started with has stopped the cluster, and
-	// there is a larger one now.
-	ToRaiseQuota Restart = "to get a larger quota"
-	// ToGrow: the file system does not grow while a pod uses it.
-	ToGrow Restart = "to have its volume grow"
-	// ToGrowUnused: the volume does not grow while a pod uses it.
-	ToGrowUnused Restart = "to have its volume grow while no pod uses it"
+	// RestartForQuota means that the quota the member started with has caused a NOSPACE alarm, and a larger
+	// quota is now configured.
+	ToRaiseQuota Restart = "to pick up a larger quota"
+	// RestartForFileSystemResize means that the file system is resized only when a new pod mounts it.
+	ToGrow Restart = "to resize its file system"
+	// RestartForOfflineExpansion means that the volume cannot be expanded while a pod uses it.
+	ToGrowUnused Restart = "for offline volume expansion"
 )
 
-// Volume is the claim of one ordinal with its volume.
+// Volume is the observed state of one ordinal's PVC and its PersistentVolume.
 type Volume struct {
 	CreatedAt time.Time
-	// RequestBytes is the size that the claim requests.
+	// RequestBytes is the size that the PVC requests.
 	RequestBytes int64
-	// CapacityBytes is the volume's real size, which follows RequestBytes.
+	// CapacityBytes is the volume's actual size, which lags RequestBytes during an expansion.
 	CapacityBytes int64
-	// Stuck says that the volume does not grow although its claim asks for more.
+	// ExpansionStuck is true if the volume is not being expanded although its PVC requests more.
 	Stuck bool
-	// Unbound says that the claim never got a volume. If it never will, ClassMissing
-	// says in one sentence why, and what to do.
+	// Unbound is true if the PVC was never bound to a volume. If it never will be, StorageClassError explains
+	// why and how to fix it.
 	Unbound      bool
 	ClassMissing string
-	// OtherClass says that the claim has another storage class than the spec.
+	// StorageClassDiffers is true if the PVC's storage class differs from the spec.
 	OtherClass bool
-	// Expandable says that the storage class lets the claim grow.
+	// Expandable is true if the storage class allows volume expansion.
 	Expandable  bool
 	Terminating bool
-	// Lost says that the claim's volume does not exist any more.
+	// Lost is true if the PVC's PersistentVolume no longer exists.
 	Lost bool
-	// NodeGone says that the volume is bound to nodes that do not exist any more.
+	// NodeGone is true if the volume is bound to nodes that no longer exist.
 	NodeGone bool
-	// Unmarked says that the claim lacks the operator's labels, or the annotations that keep
-	// Argo CD from deleting it.
+	// MissingMetadata is true if the PVC lacks the operator's labels or the annotations that stop Argo CD
+	// from pruning it.
 	Unmarked bool
-	// Owned says that the cluster owns the claim, which is then deleted with it.
+	// Owned is true if the cluster is an owner of the PVC, which is then garbage collected with it.
 	Owned bool
-	// HasFinalizer says that the claim has the finalizer that keeps it until
-	// ReleaseVolume.
+	// HasFinalizer is true if the PVC has the finalizer that ReleaseVolume removes.
 	HasFinalizer bool
-	// Member is the member whose data are on the volume, as recorded at the claim; 0 if
-	// none is recorded yet.
+	// Member is the member ID recorded on the PVC, or 0 if none is recorded yet.
 	Member MemberID
-	// Cluster is the cluster of that member, as recorded at the claim; 0 if none is.
+	// Cluster is the cluster ID recorded on the PVC, or 0 if none is recorded.
 	Cluster uint64
-	// PeerTLS says that the member's peer URL has TLS, as recorded at the claim.
+	// PeerTLS is true if the PVC records that the member's peer URL uses https.
 	PeerTLS bool
-	// OtherToken says that the cluster token recorded at the claim belongs to another cluster.
+	// TokenDiffers is true if the cluster token recorded on the PVC is not the cluster's current token.
 	OtherToken bool
-	// LacksRequests says that the claim's list of carried-out requests is shorter than the
-	// list at other claims.
+	// MissingRequests is true if the PVC's list of completed restore and recovery requests lacks entries that
+	// other PVCs have.
 	LacksRequests bool
 }
 
-// Member is one row of the membership list, with what the member itself reports.
+// Member combines an entry of the member list with the status that the member itself reports.
 type Member struct {
 	ID MemberID
-	// Ordinal comes from the claim that records the member, or else from the pod in its peer
-	// URL; -1 for a member that the operator did not make.
+	// Ordinal comes from the PVC that records the member, or else from the pod name in its peer URL. It is -1
+	// for a member that the operator does not manage.
 	Ordinal int
-	// OtherURL says that its peer URL does not lead to its pod.
+	// PeerURLMismatch is true if the member's peer URL does not point to its pod.
 	OtherURL bool
 	Learner  bool
-	// Started says that it has served at least once.
+	// Started is true if the member has served at least once.
 	Started bool
-	// Answers says that it answered this time, and with this ID.
+	// Responsive is true if the member responded during this observation, with the expected ID.
 	Answers bool
 	Leader  bool
-	// Leaderless says that it answered and knows no leader.
+	// Leaderless is true if the member responded and has no leader.
 	Leaderless bool
-	// PeerTLS says that its peer URL has TLS.
+	// PeerTLS is true if the member's peer URL uses https.
 	PeerTLS bool
-	// Lag is how many log entries it is behind the newest known commit.
+	// Lag is the number of log entries that the member is behind the highest known commit index.
 	Lag uint64
-	// DBBytes is the size of its data, UsedBytes the part that is in use, and QuotaBytes
-	// the limit for it; 0 for no limit.
+	// DBBytes is the database size, UsedBytes is the part of it in use, and QuotaBytes is the member's quota
+	// (0 for unlimited).
 	DBBytes, UsedBytes, QuotaBytes int64
-	// Compacted says that it has no history older than the newest revision.
+	// Compacted is true if the member has no history older than the current revision.
 	Compacted bool
 }
 
-// Operation is the step or the wait that the status last reported.
+// Operation is the step or wait that the status last reported.
 type Operation struct {
 	Type      v1alpha1.OperationType
 	Ordinal   int

@@ -9,36 +9,36 @@ import (
 )
 
 const (
-	// pause is the time after each change in which members settle.
+	// settleTime is how long to wait after each change before making the next one.
 	pause = 10 * time.Second
-	// groupProcessors is about how many processors one group can use, since it applies its writes one after the
-	// other. A leader with more of them is busy when it uses most of these.
+	// maxCPUsPerGroup is roughly how many CPUs one Raft group can use, because it applies writes
+	// sequentially. A leader with more CPUs is busy when it uses most of this number.
 	groupProcessors = 2
-	// busyLeader is the part of its processors that a leader uses before its cluster gets another group.
-	// With less than movingLeader, nobody begins to move keyspaces.
+	// addGroupUtilization is the CPU utilization of a leader at which the cluster gets another group. Below
+	// rebalanceUtilization, no keyspace moves are started.
 	busyLeader   = 0.75
 	movingLeader = 0.4
-	// idleMember is how much less another member has to use. Otherwise all have much to do, and
-	// another leader would not help.
+	// minUtilizationGap is how much lower another member's CPU utilization must be than the leader's.
+	// Otherwise all members are busy, and another leader would not help.
 	idleMember = 0.2
-	// A group counts as busy only if its writes explain a good part of what its leader does. A leader that is busy
-	// with reads gains nothing from another group. A small write takes up to 60 µs of processor time, so
-	// writesPerProcessor fill up to a quarter of each processor in use. leastWrites is for members that have
-	// hardly any processor. Both are writes a second.
+	// A group is considered busy only if writes account for a significant share of its leader's CPU usage,
+	// because a leader that is busy with reads gains nothing from another group. A small write takes up to 60
+	// µs of CPU time, so writesPerCPU accounts for up to a quarter of each CPU in use. minWrites is the
+	// floor for members with very little CPU. Both are in writes per second.
 	writesPerProcessor = 4000
 	leastWrites        = 500
-	// leastVoters is how many members vote at least in a cluster that gets another group.
+	// minVoters is the minimum number of voters for adding a group.
 	leastVoters = 3
-	// The loads of two groups may differ by beginUneven of the average. Once keyspaces move, they do so
-	// until the difference is endUneven. The gap between the two keeps a load that varies from moving
-	// keyspaces to and fro.
+	// Rebalancing starts when the write rates of two groups differ by more than startImbalance of the
+	// average, and continues until they differ by at most stopImbalance. This hysteresis keeps a fluctuating
+	// load from moving keyspaces back and forth.
 	beginUneven, endUneven = 0.4, 0.1
-	// mostOfGap is the largest part of the difference between two groups that one keyspace may have. A
-	// larger one would only make the other group the busier one.
+	// maxGapFraction limits the write rate of a moved keyspace, as a fraction of the difference between the
+	// two groups. Moving a busier keyspace would only make the target group the busier one.
 	mostOfGap = 0.75
 )
 
-// The reasons of decisions that callers branch on.
+// Decision reasons that callers branch on.
 const (
 	ReasonMeasuring = "Measuring"
 	ReasonSettling  = "Settling"
@@ -50,27 +50,27 @@ const (
 	reasonBusy      = "LeaderBusy"
 )
 
-// IsResult says that a reason tells what a measurement has found.
+// IsResult reports whether reason is the outcome of a load measurement.
 func IsResult(reason string) bool {
 	return slices.Contains([]string{reasonEven, reasonEnough, reasonStuck, reasonUpgrade}, reason)
 }
 
-// IsStep says that a reason stands for a step, or for the pause after it.
+// IsStep reports whether reason belongs to a step or to the settle time after it.
 func IsStep(reason string) bool {
 	return slices.Contains([]string{reasonUneven, reasonBusy, ReasonSettling}, reason)
 }
 
-// Next decides on one step, or says why there is none.
+// Next returns the next step, or the reason why there is none.
 func Next(w World) Decision {
 	switch {
 	case w.MembersMissing:
-		return Decision{Reason: "MembersMissing", Message: "the Raft groups stay as they are until all members are ready"}
+		return Decision{Reason: "MembersMissing", Message: "waiting for all members to be ready before changing the Raft groups"}
 	case w.Changing:
-		return Decision{Reason: "ClusterChanging", Message: "the Raft groups stay as they are until nothing else is to be done in the cluster"}
+		return Decision{Reason: "ClusterChanging", Message: "waiting for other cluster operations to finish before changing the Raft groups"}
 	case w.Load == nil:
-		return Decision{Reason: ReasonMeasuring, Message: "the operator measures how much the leaders have to do"}
+		return Decision{Reason: ReasonMeasuring, Message: "measuring the load on the Raft group leaders"}
 	case w.Now.Before(w.ChangedAt.Add(pause)):
-		return Decision{Reason: ReasonSettling, Message: "the members settle after the last change"}
+		return Decision{Reason: ReasonSettling, Message: "waiting for the load to settle after the last change"}
 	}
 	all := w.byWrites()
 	if d, ok := w.move(all); ok {
@@ -80,23 +80,23 @@ func Next(w World) Decision {
 		return d
 	}
 	if len(all) == 1 {
-		return Decision{Reason: reasonEnough, Message: "one Raft group is enough, or more would not help"}
+		return Decision{Reason: reasonEnough, Message: "one Raft group is sufficient, or more would not help"}
 	}
-	return Decision{Reason: reasonEven, Message: "the Raft groups share the load as evenly as their keyspaces allow"}
+	return Decision{Reason: reasonEven, Message: "the load is balanced across the Raft groups as evenly as their keyspaces allow"}
 }
 
-// work is a group with the writes of all its keyspaces.
+// groupLoad is a Raft group with the total write rate of its keyspaces.
 type work struct {
 	Group
 	writes float64
 }
 
-// hasWrites says that the writes are a good part of what the leader does.
+// isWriteHeavy reports whether writes account for a significant share of the leader's CPU usage.
 func (g *work) hasWrites() bool {
 	return g.writes >= max(leastWrites, writesPerProcessor*g.LeaderProcessors)
 }
 
-// byWrites returns the groups, the one with the fewest writes first.
+// groupsByWrites returns the groups in ascending order of write rate.
 func (w *World) byWrites() []work {
 	writes := map[uint32]float64{}
 	for _, k := range w.Load.Keyspaces {
@@ -110,11 +110,11 @@ func (w *World) byWrites() []work {
 	return all
 }
 
-// moving says that keyspaces have moved because of the present measurement, or that a group was added.
-// What it says of the leaders is then too old.
+// rebalancing reports whether a keyspace was moved or a group was added since the current measurement. The
+// measured CPU usage of the leaders is then stale.
 func (w *World) moving() bool { return !w.ChangedAt.Before(w.Load.At) }
 
-// move finds a keyspace that moves from the group with the most writes to the one with the fewest.
+// planMove picks a keyspace to move from the group with the highest write rate to the one with the lowest.
 func (w *World) move(all []work) (d Decision, ok bool) {
 	least, most := all[0], all[len(all)-1]
 	gap, average := most.writes-least.writes, 0.0
@@ -136,12 +136,12 @@ func (w *World) move(all []work) (d Decision, ok bool) {
 	}
 	return Decision{
 		Action: MoveKeyspace, Keyspace: k.Name, From: most.ID, To: least.ID, Reason: reasonUneven,
-		Message: fmt.Sprintf("keyspace %s moves from Raft group %d to group %d, which has less to do", k.Name, most.ID, least.ID),
+		Message: fmt.Sprintf("moving keyspace %s from Raft group %d to the less loaded group %d", k.Name, most.ID, least.ID),
 	}, true
 }
 
-// choose returns the keyspace of a group that leaves the least of a difference in writes when it moves;
-// nil: none can move, or moving would not help.
+// pickKeyspace returns the keyspace of a group whose move would best close a gap in write rates. It returns
+// nil if no keyspace can be moved or no move would help.
 func (w *World) choose(group uint32, gap float64) (best *Keyspace) {
 	left := func(k *Keyspace) float64 { return math.Abs(gap - 2*k.Writes) }
 	for i := range w.Load.Keyspaces {
@@ -156,7 +156,7 @@ func (w *World) choose(group uint32, gap float64) (best *Keyspace) {
 	return best
 }
 
-// add adds a group if a leader has too much to do, and another member has time for a part of it.
+// planAddGroup adds a group if a leader is overloaded and another member has spare CPU.
 func (w *World) add(all []work) (d Decision, ok bool) {
 	most := all[len(all)-1]
 	switch {
@@ -165,12 +165,14 @@ func (w *World) add(all []work) (d Decision, ok bool) {
 	case most.LeaderUse < busyLeader, w.Load.LeastUse > most.LeaderUse-idleMember, !most.hasWrites():
 		return d, false
 	case w.choose(most.ID, most.writes) == nil:
-		return Decision{Reason: reasonStuck, Message: fmt.Sprintf("the leader of Raft group %d has much to do, but no keyspace of the group can move", most.ID)}, true
+		return Decision{Reason: reasonStuck, Message: fmt.Sprintf("the leader of Raft group %d is overloaded, but none of the "+
+			"group's keyspaces can be moved", most.ID)}, true
 	case !w.Load.Upgraded:
-		return Decision{Reason: reasonUpgrade, Message: "another Raft group would help, and can be added once the upgrade is finished: set spec.update.finishUpgrade"}, true
+		return Decision{Reason: reasonUpgrade, Message: "another Raft group would help, but cannot be added until the upgrade is " +
+			"finished; set spec.update.finishUpgrade"}, true
 	}
 	return Decision{
 		Action: AddGroup, From: most.ID, Reason: reasonBusy,
-		Message: fmt.Sprintf("the leader of Raft group %d has too much to do; the cluster gets another group", most.ID),
+		Message: fmt.Sprintf("adding a Raft group because the leader of group %d is overloaded", most.ID),
 	}, true
 }

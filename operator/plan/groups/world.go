@@ -1,10 +1,11 @@
-// Package groups decides how many Raft groups a cluster has, and which keyspace moves to another group.
+// Package groups decides when a cluster gets another Raft group, and which keyspaces move between groups.
 //
-// Every group has a leader of its own, and a leader does most of the work for the writes of its group.
-// So with several groups, the writes of many keyspaces use more than one member.
+// Each group has its own leader, which does most of the work for the group's writes. Multiple groups
+// therefore spread the write load of many keyspaces over several members.
 //
-// Measure turns two looks at the members into a load, and Next decides on one step from it. Both are
-// pure. The controller of clusters looks, takes the step, and reports.
+// Measure computes the load from two samples of the members' counters, and Next decides on one step from that
+// load. Both are pure functions. The cluster controller takes the samples, executes the step, and updates the
+// status.
 package groups
 
 import (
@@ -13,53 +14,54 @@ import (
 	"metastore.io/metastore/operator/member"
 )
 
-// World holds all facts for a decision.
+// World is the observed state that a decision depends on.
 type World struct {
 	Now time.Time
-	// Most is how many groups the cluster may have, and Voters how many members vote.
+	// MaxGroups is the maximum number of Raft groups. Voters is the number of voting members.
 	Most, Voters int
-	// MembersMissing says that a member is missing or not ready. Changing says that the members are being
-	// upgraded, restored or changed otherwise, or that something is wrong with them.
+	// MembersMissing is true if a member is missing or not ready. Changing is true if an upgrade, restore or
+	// other operation is in progress, or the cluster has a problem.
 	MembersMissing, Changing bool
-	// RoomBytes is how much data every member can take beside its own.
+	// FreeBytes is how much additional data every member can store.
 	RoomBytes int64
-	// Load is what was measured last; nil: nothing since the cluster was last steady.
+	// Load is the latest measurement, or nil if there has been none since the cluster became steady.
 	Load *Load
-	// ChangedAt is when a group was last added, or a keyspace moved; zero: not since the operator's start.
+	// ChangedAt is when a group was last added or a keyspace moved, or zero if that has not happened since
+	// the operator started.
 	ChangedAt time.Time
 }
 
-// Load is how much the groups had to do while it was measured.
+// Load is the load on the Raft groups during one measurement window.
 type Load struct {
 	// At is when the measurement ended.
 	At time.Time
-	// Groups are sorted by their IDs.
+	// Groups is sorted by ID.
 	Groups    []Group
 	Keyspaces []Keyspace
-	// LeastUse is the part of all its processors that the member with the least to do used.
+	// MinUtilization is the CPU utilization of the least loaded member, from 0 to 1.
 	LeastUse float64
-	// Upgraded says that the upgrade of the cluster is finished.
+	// Upgraded is true if the cluster's upgrade is finished.
 	Upgraded bool
 }
 
-// Group is a Raft group.
+// Group is the measured load of one Raft group.
 type Group struct {
 	ID uint32
-	// LeaderProcessors is how many processors the leading member used. LeaderUse is the part of those that it has
-	// and that one group can use: from 0 to 1.
+	// LeaderCPUs is the number of CPUs that the leader used. LeaderUtilization, from 0 to 1, is that number
+	// divided by the CPUs that the leader has and one group can use.
 	LeaderProcessors, LeaderUse float64
-	// Fixed are the writes a second that cannot move: those to the keyspace default.
+	// PinnedWrites is the writes per second to the default keyspace, which cannot be moved.
 	Fixed float64
 }
 
-// Keyspace is a keyspace that can move.
+// Keyspace is the measured load of a keyspace other than the default one.
 type Keyspace struct {
 	Name string
-	// Group is where it is now.
+	// Group is the ID of the Raft group that currently holds the keyspace.
 	Group     uint32
-	Writes    float64 // a second
+	Writes    float64 // per second
 	SizeBytes int64
-	// Stays says that it could not be moved.
+	// MoveFailed is true if an earlier attempt to move the keyspace failed.
 	Stays bool
 }
 
@@ -67,32 +69,33 @@ type Keyspace struct {
 type Action string
 
 const (
-	// Nothing: the decision is a wait, or nothing is left to do.
+	// Nothing means that the decision is to wait, or that there is nothing to do.
 	Nothing      Action = ""
 	AddGroup     Action = "AddGroup"
 	MoveKeyspace Action = "MoveKeyspace"
 )
 
-// Decision is the outcome of Next.
+// Decision is the result of Next.
 type Decision struct {
 	Action Action
-	// Keyspace moves from one group to the other. From is also the group whose leader has too much to do.
+	// For MoveKeyspace, Keyspace is moved from group From to group To. For AddGroup, From is the group whose
+	// leader is overloaded.
 	Keyspace string
 	From, To uint32
-	// Reason is one word for programs, Message one sentence for people.
+	// Reason is a machine-readable CamelCase word, and Message is its human-readable explanation.
 	Reason, Message string
 }
 
-// Sample is what the members have done up to a time.
+// Sample holds the members' cumulative counters at one point in time.
 type Sample struct {
 	At time.Time
-	// Revision is the revision of the keyspace default.
+	// Revision is the revision of the default keyspace.
 	Revision int64
 	member.Work
 }
 
-// Measure compares two looks. It returns nil if these say nothing, because a group has changed its leader
-// or a member was restarted in between.
+// Measure computes the load between two samples. It returns nil if the samples are not comparable, because a
+// group changed its leader or a member restarted in between.
 func Measure(before, after Sample) *Load {
 	seconds := after.At.Sub(before.At).Seconds()
 	if seconds <= 0 || len(after.Groups) == 0 || len(after.Processors) == 0 {
@@ -129,7 +132,7 @@ func Measure(before, after Sample) *Load {
 	}
 	for _, k := range after.Keyspaces {
 		next := Keyspace{Name: k.Name, Group: k.Group, SizeBytes: k.SizeBytes}
-		if then, known := earlier[k.Name]; known && then.ID == k.ID { // a new or restored keyspace skips many revisions
+		if then, known := earlier[k.Name]; known && then.ID == k.ID { // a recreated or restored keyspace skips many revisions
 			next.Writes = max(0, float64(k.Revision-then.Revision)/seconds)
 		}
 		l.Keyspaces = append(l.Keyspaces, next)
