@@ -16,7 +16,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// act takes the decision's step, which is one call that changes something, and logs it.
+// act executes the decision's step and records the outcome in the log, the metrics and an event.
 func (r *Reconciler) act(ctx context.Context, o *observation, d plan.Decision) error {
 	if d.Step.Action == plan.Nothing {
 		return nil
@@ -29,7 +29,7 @@ func (r *Reconciler) act(ctx context.Context, o *observation, d plan.Decision) e
 		}
 		return fmt.Errorf("%s: %w", d.Step, err)
 	}
-	ctrl.LoggerFrom(ctx).Info("step taken", "step", d.Step.String(), "operation", d.Operation, "reason", d.Reason, "message", d.Message)
+	ctrl.LoggerFrom(ctx).Info("executed step", "step", d.Step.String(), "operation", d.Operation, "reason", d.Reason, "message", d.Message)
 	if deservesEvent(d) {
 		r.Events.Eventf(o.cluster, nil, corev1.EventTypeNormal, d.Reason, string(d.Step.Action), "%s", d.Message)
 	}
@@ -76,13 +76,13 @@ func (r *Reconciler) deletePod(ctx context.Context, o *observation, s plan.Step)
 	return kube.DeleteObserved(ctx, r.Client, pod)
 }
 
-// applySet applies the StatefulSet only if it is still as it was observed: a number of
-// replicas that follows from an old version must not overwrite a newer one.
+// applyStatefulSet applies the StatefulSet only if it is unchanged since it was observed, so that a replica
+// count derived from a stale version cannot overwrite a newer one.
 func (r *Reconciler) applySet(ctx context.Context, o *observation, replicas int) error {
 	switch {
 	case o.set == nil:
 		return kube.Apply(ctx, r.Client, r.Live, r.setWithReplicas(o, replicas), "")
-	case !o.world.StatefulSet.Differs: // the template stays as it is, even if the spec is invalid
+	case !o.world.StatefulSet.Differs: // leave the template unchanged, even if the spec is invalid
 		return kube.PatchObserved(ctx, r.Client, o.set, map[string]any{
 			"metadata": map[string]any{"resourceVersion": o.set.ResourceVersion}, "spec": map[string]any{"replicas": replicas},
 		})
@@ -90,8 +90,8 @@ func (r *Reconciler) applySet(ctx context.Context, o *observation, replicas int)
 	return r.applyDiffering(ctx, o, setObject(o), r.setWithReplicas(o, replicas), o.set.ResourceVersion)
 }
 
-// applyDiffering applies an object that differs. It remembers this, to notice if somebody else
-// undoes the change again and again.
+// applyAndTrack applies an out-of-date object and records the apply, to detect someone else repeatedly
+// reverting the change.
 func (r *Reconciler) applyDiffering(ctx context.Context, o *observation, name string, wanted client.Object, version string) error {
 	if err := kube.Apply(ctx, r.Client, r.Live, wanted, version); err != nil {
 		return err
@@ -132,7 +132,7 @@ func (r *Reconciler) changeMembers(ctx context.Context, o *observation, s plan.S
 		}
 		return kube.ErrOutdated
 	}
-	return fmt.Errorf("no such action: %q", s.Action)
+	return fmt.Errorf("unknown action %q", s.Action)
 }
 
 func (r *Reconciler) removeMember(ctx context.Context, o *observation, s plan.Step) error {
@@ -143,7 +143,7 @@ func (r *Reconciler) removeMember(ctx context.Context, o *observation, s plan.St
 	return err
 }
 
-// voterEndpoints are the answering voters, which can change the membership.
+// voterEndpoints returns the client URLs of the responding voters, which can serve membership changes.
 func (o *observation) voterEndpoints() []string {
 	var out []string
 	for _, m := range o.world.Members {

@@ -2,24 +2,24 @@ package cluster
 
 import "metastore.io/metastore/operator/resources"
 
-// A cluster with keyspaces that requires TLS of its clients has an authority for administrators. So a client's
-// certificate gives no right to manage keyspaces. The operator makes this authority itself, wherever the
-// other certificates come from, and signs one certificate with it: its own.
+// A cluster that has keyspaces and client TLS gets a separate admin CA, so that an ordinary client
+// certificate does not grant permission to manage keyspaces. The operator always generates this CA itself,
+// regardless of where the other certificates come from, and signs only its own certificate with it.
 
-// hasAdministrators says that members trust such an authority, or are to trust it. They go on with that
-// when spec.keyspaces is taken away, as with the domains.
+// needsAdminCA reports whether the members trust the admin CA or should trust it. Like the keyspace domains,
+// the CA is kept when spec.keyspaces is removed.
 func (o *observation) hasAdministrators() bool {
 	return o.uses(resources.EndClient) && (o.cluster.Spec.Keyspaces != nil || len(writtenDomains(o.settings)) > 0)
 }
 
-// administratorsMounted says that the Secret that members mount has the files of that authority, so that their
-// settings may name them. Once a pod template names them, it goes on with that: members must not restart only
-// because the Secret has to be written again.
+// adminCAMounted reports whether the Secret that members mount contains the admin CA's files, so that their
+// configuration may refer to them. It stays true once a pod template refers to them, because members must not
+// restart just because the Secret needs to be rewritten.
 func (o *observation) administratorsMounted() bool {
 	return !o.tls.ends[resources.EndAdmin].Empty() || o.set != nil && o.set.Spec.Template.Annotations[resources.AnnotationAdministrators] != ""
 }
 
-// onlyAdministrators says that all members let nobody but administrators manage keyspaces.
+// adminCAEnforced reports whether every member restricts keyspace management to administrators.
 func (o *observation) onlyAdministrators() bool {
 	for _, p := range o.pods {
 		if p.Annotations[resources.AnnotationAdministrators] == "" {

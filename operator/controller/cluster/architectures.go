@@ -6,8 +6,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// architectures returns the node architectures that the StatefulSet allows. If there is no
-// StatefulSet, it returns those that the last one allowed. None means any.
+// architectures returns the node architectures that the StatefulSet allows, or that the previous one allowed
+// if none exists. An empty result means any architecture.
 func (o *observation) architectures() []string {
 	if o.set != nil {
 		return resources.SetArchitectures(o.set.Annotations)
@@ -15,17 +15,17 @@ func (o *observation) architectures() []string {
 	return o.cluster.Status.Architectures
 }
 
-// nextArchitectures are the architectures for the next StatefulSet. They are part of the pod
-// template, so a cluster that has served changes them only with its image, when its pods
-// restart anyway. A cluster without this rule gets it only if the operator's flag lists
-// architectures. Otherwise, an older operator that takes over again would remove the rule,
-// and restart the pods once more.
+// nextArchitectures returns the architectures for the next version of the StatefulSet. They are part of the
+// pod template, so a bootstrapped cluster changes them only together with its image, when the pods restart
+// anyway. A cluster without an architecture constraint gets one only if the operator's flag lists
+// architectures. Otherwise, rolling back to an older operator would remove the constraint and restart the
+// pods again.
 func (r *Reconciler) nextArchitectures(o *observation) []string {
 	if !o.world.Bootstrapped {
 		return resources.Architectures(r.Architectures, o.architectures(), o.cluster.Spec.PodTemplate)
 	}
-	// Volumes of an earlier cluster may be bound to nodes of any architecture. The flag lists
-	// the architectures of the operator's default image for members.
+	// Volumes of a previous cluster may be bound to nodes of any architecture. The flag lists the
+	// architectures of the operator's default server image.
 	made := o.set == nil && o.image() == ""
 	if len(r.Architectures) > 0 && (made || o.cluster.Spec.Image == "" && o.getsImage(resources.Image(&o.cluster.Spec, r.defaultImage(o)))) {
 		return r.Architectures
@@ -33,9 +33,9 @@ func (r *Reconciler) nextArchitectures(o *observation) []string {
 	return o.architectures()
 }
 
-// reportedArchitectures returns the present architectures, or the next ones while there is no
-// StatefulSet. A restore may make the first member's volume before the StatefulSet, and the
-// member has to reach it.
+// reportedArchitectures returns the current architectures, or the next ones if no StatefulSet exists. A
+// restore may provision the first member's volume before the StatefulSet exists, and it must do so on a node
+// that the member can run on.
 func (r *Reconciler) reportedArchitectures(o *observation) []string {
 	if o.set == nil {
 		return r.nextArchitectures(o)
@@ -43,10 +43,10 @@ func (r *Reconciler) reportedArchitectures(o *observation) []string {
 	return o.architectures()
 }
 
-// getsImage says that the StatefulSet gets an image now, instead of another one.
+// switchesToImage reports whether the StatefulSet is about to change from a different image to image.
 func (o *observation) getsImage(image string) bool {
 	if o.set == nil || o.keepsImage() {
-		return false // the pods of the last StatefulSet may still run
+		return false // the pods of the previous StatefulSet may still be running
 	}
 	_, was, noted := strings.Cut(o.set.Annotations[annotationImage], " ")
 	return noted && was != image

@@ -17,32 +17,31 @@ import (
 )
 
 const (
-	// passwordKey has root's password, in the user's Secret and in the operator's own;
-	// nextKey has the password that root is about to get.
+	// passwordKey is the key of the root password in both the user's Secret and the operator's Secret.
+	// nextPasswordKey is the key of the password that root is about to get.
 	passwordKey = corev1.BasicAuthPasswordKey
 	nextKey     = "next"
 )
 
-// authFacts holds the observed facts about root's password.
+// authState is the observed state of the root password.
 //
-// The operator keeps a copy of the password that members know, because they still require it
-// after the user's Secret has changed. Before members get the next password, it is written
-// beside that copy. So the operator always has the password that they know, even if it is
-// stopped in between.
+// The operator keeps a copy of the password that the members currently accept, because it is still needed
+// after the user's Secret changes. A new password is stored next to that copy before it is set on the
+// members. The operator therefore always has a valid password, even if it restarts during a rotation.
 type authFacts struct {
 	complaints
-	// wanted is the password in the user's Secret; empty when there is none.
+	// desired is the password in the user's Secret, or empty if there is none.
 	wanted string
-	// kept is the operator's Secret; nil while there is none, or none is needed.
+	// operatorSecret holds the operator's copy. It is nil if the Secret does not exist or is not needed.
 	kept *corev1.Secret
-	// broken says that another Secret, not the operator's, has the name for its Secret.
+	// nameConflict is true if a Secret that the operator does not own has the name of operatorSecret.
 	broken bool
 }
 
 func (a *authFacts) known() string { return textOf(a.kept, passwordKey) }
 func (a *authFacts) next() string  { return textOf(a.kept, nextKey) }
 
-// observeAuth reads the Secrets. A cluster that never had users needs no call.
+// observeAuth reads the password Secrets. It makes no API calls for a cluster that never had authentication.
 func (r *Reconciler) observeAuth(ctx context.Context, o *observation) error {
 	c, a := o.cluster, &o.auth
 	if c.Spec.Auth == nil && c.Status.Auth == nil {
@@ -64,20 +63,21 @@ func (r *Reconciler) observeAuth(ctx context.Context, o *observation) error {
 	}
 	switch user := textOf(s, corev1.BasicAuthUsernameKey); {
 	case user != "" && user != "root":
-		a.complain("Secret %s of %s has the username %q; it is to be root, or left out", s.Name, field, user)
+		a.complain("Secret %s in %s has the username %q; the username must be root or omitted", s.Name, field, user)
 	case textOf(s, passwordKey) == "":
-		a.complain("Secret %s of %s has no password; add one under the key password", s.Name, field)
+		a.complain("Secret %s in %s has no password; add one under the key password", s.Name, field)
 	default:
 		a.wanted = textOf(s, passwordKey)
 	}
 	return nil
 }
 
-// credentials identify the operator to members.
+// credentials returns the TLS configuration and passwords with which the operator authenticates to the
+// members.
 func (o *observation) credentials() (member.Credentials, error) {
 	config, err := o.tls.clientConfig(o.now)
 	if err != nil {
-		return member.Credentials{}, fmt.Errorf("read the certificates for members: %w", err)
+		return member.Credentials{}, fmt.Errorf("load the certificates for connecting to members: %w", err)
 	}
 	out := member.Credentials{TLS: config, Cluster: fmt.Sprintf("%s/%s/%s", o.cluster.Namespace, o.cluster.Name, o.cluster.UID)}
 	for _, password := range []string{o.auth.wanted, o.auth.next(), o.auth.known()} {
@@ -88,8 +88,8 @@ func (o *observation) credentials() (member.Credentials, error) {
 	return out, nil
 }
 
-// keepPassword notes the operator's Secret if it has to change, after the members have
-// shown which password they accept.
+// syncStoredPassword queues an update of the operator's Secret if one is needed. It must be called after the
+// members have revealed which password they accept.
 func (r *Reconciler) keepPassword(o *observation) {
 	a, members := &o.auth, o.view.Auth
 	if a.broken {
@@ -119,7 +119,7 @@ func (r *Reconciler) keepPassword(o *observation) {
 	o.wantSecret(r.builder(o).Secret(resources.CredentialsName(o.cluster.Name), corev1.SecretTypeOpaque, data, versionOf(a.kept)))
 }
 
-// planAuth reduces all this to what the planner judges by.
+// planAuth converts the observed authentication state to the planner's input.
 func (o *observation) planAuth() plan.Auth {
 	a, members := &o.auth, o.view.Auth
 	out := plan.Auth{
@@ -134,19 +134,20 @@ func (o *observation) planAuth() plan.Auth {
 	return out
 }
 
-// refusal explains why members refuse the operator, and how to solve this.
+// authFailureMessage explains why the members reject the operator's credentials and how to fix that.
 func (o *observation) refusal() string {
 	if o.cluster.Spec.Auth == nil {
-		return "members check users, and the operator has no password of root; name a Secret with it in spec.auth.rootCredentialsSecretRef"
+		return "authentication is enabled, but the operator has no root password; set spec.auth.rootCredentialsSecretRef to a Secret that contains it"
 	}
 	name := o.cluster.Spec.Auth.RootCredentialsSecretRef.Name
 	if o.auth.wanted == "" {
-		return fmt.Sprintf("members accept no password that the operator knows: %s", strings.TrimSuffix(o.auth.trouble, "."))
+		return fmt.Sprintf("the members reject every password that the operator knows: %s", strings.TrimSuffix(o.auth.trouble, "."))
 	}
-	return fmt.Sprintf("members do not accept the password of Secret %s for root; write the one that root has into it, it can be changed from there when the operator is in", name)
+	return fmt.Sprintf("the members reject the root password in Secret %s; set the Secret to the current root password, which "+
+		"you can change there once the operator has logged in", name)
 }
 
-// authStatus is the part of the status about users; nil where nobody asks for them.
+// authStatus returns status.auth, or nil if authentication is neither enabled nor requested.
 func (o *observation) authStatus() *v1alpha1.AuthStatus {
 	members, old := o.view.Auth, o.cluster.Status.Auth
 	switch {
@@ -163,7 +164,7 @@ func (o *observation) authStatus() *v1alpha1.AuthStatus {
 	return nil
 }
 
-// authReady is the condition AuthReady; ok is false where nobody asks for users.
+// authReady returns the AuthReady condition. ok is false if authentication is neither enabled nor requested.
 func (o *observation) authReady() (c metav1.Condition, ok bool) {
 	a := o.world.Auth
 	switch {
@@ -172,13 +173,13 @@ func (o *observation) authReady() (c metav1.Condition, ok bool) {
 	case a.Trouble != "":
 		return kube.False(a.Reason, a.Trouble), true
 	case !a.Known:
-		return kube.Unknown(plan.ReasonUnreachable, "no quorum of the members says whether users are checked"), true
+		return kube.Unknown(plan.ReasonUnreachable, "cannot determine whether authentication is enabled without quorum"), true
 	case a.Wanted != a.Enabled:
-		return kube.False("AuthDiffers", fmt.Sprintf("members check users: %t", a.Enabled)), true
+		return kube.False("AuthDiffers", fmt.Sprintf("authentication does not match the spec yet (enabled: %t)", a.Enabled)), true
 	case a.Wanted && !a.Current:
-		return kube.False("PasswordDiffers", "root does not have the password of the Secret yet"), true
+		return kube.False("PasswordDiffers", "the root password does not match the Secret yet"), true
 	case !a.Wanted:
-		return kube.False("AuthDiffers", "what was kept of users is being cleared away"), true
+		return kube.False("AuthDiffers", "authentication is disabled; removing the stored root password"), true
 	}
-	return kube.True("UsersChecked", "members check users, and root has the password of the Secret"), true
+	return kube.True("UsersChecked", "authentication is enabled and the root password matches the Secret"), true
 }

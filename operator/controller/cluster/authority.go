@@ -16,13 +16,12 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// selfSigned returns the certificate for an end, signed by the operator's own authority;
-// nil while there is no authority. Each end has its own authority, so that a client's
-// certificate does not make it a peer.
+// selfSigned returns the certificate for a port, signed by the operator's own CA, or nil if the CA does not
+// exist yet. Each port has its own CA, so that a client certificate cannot be used to act as a peer.
 func (r *Reconciler) selfSigned(ctx context.Context, o *observation, e resources.End) (*pki.Pair, error) {
 	authority, err := r.ownAuthority(ctx, o, e)
 	if authority.Empty() || err != nil {
-		return nil, err // the authority is written first
+		return nil, err // the CA is stored first
 	}
 	now := o.tls.ends[e]
 	names := r.serverNames(o, e)
@@ -39,8 +38,8 @@ func (r *Reconciler) selfSigned(ctx context.Context, o *observation, e resources
 	return &made, nil
 }
 
-// ownAuthority is the authority of an end. It is empty until the authority is stored: an
-// authority that could still be lost must sign nothing. It is replaced before it expires.
+// ensureCA returns the operator's CA for a port, and queues a new CA if it is missing or about to expire. The
+// result is empty until the CA is stored, because a CA that could still be lost must not sign anything.
 func (r *Reconciler) ownAuthority(ctx context.Context, o *observation, e resources.End) (pki.Pair, error) {
 	t := &o.tls
 	if t.authority == nil {
@@ -60,7 +59,7 @@ func (r *Reconciler) ownAuthority(ctx context.Context, o *observation, e resourc
 	}
 	made, err := pki.NewAuthority(fmt.Sprintf("%s %s authority", o.cluster.Name, e), r.Certificates.Authority, o.now)
 	if err != nil {
-		return pki.Pair{}, fmt.Errorf("make the %s authority: %w", e, err)
+		return pki.Pair{}, fmt.Errorf("generate the %s CA: %w", e, err)
 	}
 	next := maps.Clone(data)
 	if next == nil {
@@ -71,12 +70,12 @@ func (r *Reconciler) ownAuthority(ctx context.Context, o *observation, e resourc
 	return pki.Pair{}, nil
 }
 
-// retainAuthority makes the cluster and each of its PVCs owners of the CA Secret. The garbage collector
-// deletes an object only after all its owners, so the CAs live as long as the data: a cluster that is
-// recreated on retained PVCs is still trusted by its clients.
+// retainCA makes the cluster and each of its PVCs owners of the CA Secret. The garbage collector deletes an
+// object only after all its owners, so the CAs live as long as the data: a cluster that is recreated on
+// retained PVCs is still trusted by its clients.
 //
-// This is not a planner step, because an operator with an older role may be forbidden to change the owners
-// of a Secret, and that must block nothing.
+// This is not a planner step, because an operator with an older RBAC role may be forbidden to change the
+// owners of a Secret, and that must not block anything.
 func (r *Reconciler) retainAuthority(ctx context.Context, o *observation) {
 	s := o.tls.authority
 	if s == nil || o.world.Deleting || o.world.Leftover != "" {
@@ -97,7 +96,7 @@ func (r *Reconciler) retainAuthority(ctx context.Context, o *observation) {
 	if len(owners) == len(s.OwnerReferences) {
 		return
 	}
-	// The list is replaced as a whole, so it must not have changed since.
+	// The patch replaces the whole list, so it must fail if the object has changed since it was read.
 	err := kube.PatchObserved(ctx, r.Client, s, map[string]any{"metadata": map[string]any{"ownerReferences": owners, "resourceVersion": s.ResourceVersion}})
 	if err != nil && !kube.IsOutdated(err) {
 		r.Events.Eventf(o.cluster, nil, corev1.EventTypeWarning, "CANotRetained", "RetainCA",
@@ -105,9 +104,9 @@ func (r *Reconciler) retainAuthority(ctx context.Context, o *observation) {
 	}
 }
 
-// clientPair is the certificate for clients, signed by the operator's own authority, with
-// the authorities that vouch for members; have is the previous one. It changes only after
-// the members' certificates, when all members trust its authority.
+// selfSignedClientPair returns the client certificate, signed by the operator's own CA, together with the CA
+// bundle that verifies the members. existing is the previous certificate. It is reissued only after the
+// members' certificates, when all members trust the new CA.
 func (r *Reconciler) clientPair(o *observation, have pki.Pair) (pki.Pair, error) {
 	members := o.tls.ends[resources.EndClient]
 	if members.Empty() || o.tls.authority == nil {
@@ -124,7 +123,7 @@ func (r *Reconciler) clientPair(o *observation, have pki.Pair) (pki.Pair, error)
 		CommonName: resources.ClientCommonName(o.cluster.Name), Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}, r.Certificates.Certificate, o.now)
 	if err != nil {
-		return have, fmt.Errorf("issue the certificate for clients: %w", err)
+		return have, fmt.Errorf("issue the client certificate: %w", err)
 	}
 	next.Cert, next.Key = made.Cert, made.Key
 	return next, nil

@@ -20,16 +20,16 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// The values of LabelPurpose.
+// Values of LabelPurpose.
 const (
 	purposeUpdate   = "pre-update"
 	purposeDeletion = "deletion"
 )
 
-// observeBackups lists the backups and the schedules of the cluster.
+// observeBackups lists the cluster's backups and backup schedules.
 func (r *Reconciler) observeBackups(ctx context.Context, o *observation) error {
 	backups, schedules := &v1alpha1.MetaStoreBackupList{}, &v1alpha1.MetaStoreBackupScheduleList{}
-	// The namespace may have thousands that belong to keyspaces, so only the cluster's own are copied.
+	// The namespace may hold thousands of keyspace backups, so only the cluster's own are deep-copied.
 	if err := o.reader.List(ctx, backups, client.InNamespace(o.cluster.Namespace), client.UnsafeDisableDeepCopy); err != nil {
 		return fmt.Errorf("list backups: %w", err)
 	}
@@ -49,7 +49,7 @@ func (r *Reconciler) observeBackups(ctx context.Context, o *observation) error {
 	return nil
 }
 
-// backupFacts observes the backups for the planner.
+// fillBackupState adds the deletion policy and the required backups to the planner's input.
 func (o *observation) backupFacts() {
 	c, w := o.cluster, &o.world
 	w.HasFinalizer = controllerutil.ContainsFinalizer(c, v1alpha1.FinalizerBackup)
@@ -65,18 +65,17 @@ func (o *observation) backupFacts() {
 	}
 }
 
-// The limits for backups that are made before the deletion of a cluster whose clients go on
-// writing.
+// Limits on the final backups of a cluster whose clients keep writing during its deletion.
 const (
 	maxFinalBackups = 12
-	// The first ones follow at once. The others follow after a pause, since leases may still be
-	// expiring.
+	// The first quickFinalBackups are taken back to back. The rest are taken after a pause, because leases
+	// may still be expiring.
 	quickFinalBackups = 3
 	finalBackupPause  = 10 * time.Minute
 )
 
-// finalBackup returns the newest backup for the deletion of the cluster. If clients have written
-// since then, it returns a new backup that is still to be made.
+// finalBackup returns the latest final backup of the cluster. If clients have written since that backup, it
+// returns the next backup, which does not exist yet.
 func (o *observation) finalBackup() *plan.Backup {
 	name := fmt.Sprintf("%s-final-%d", o.cluster.Name, o.cluster.DeletionTimestamp.Unix())
 	newest := o.findBackup(name, purposeDeletion)
@@ -90,7 +89,7 @@ func (o *observation) finalBackup() *plan.Backup {
 	return newest
 }
 
-// checkBackups counts complete backups as failed if their claim was deleted.
+// checkBackups treats a complete backup as failed if its destination PVC was deleted.
 func (r *Reconciler) checkBackups(ctx context.Context, o *observation) error {
 	for _, made := range []*plan.Backup{o.world.LastBackup, o.world.UpdateBackup} {
 		if made == nil || made.State != plan.BackupComplete {
@@ -108,8 +107,8 @@ func (r *Reconciler) checkBackups(ctx context.Context, o *observation) error {
 	return nil
 }
 
-// namespaceFacts finds out whether the namespace is being deleted, in case volumes or the
-// cluster wait for a backup.
+// fillNamespaceState checks whether the namespace is terminating, if the cluster or a PVC is waiting for a
+// backup.
 func (r *Reconciler) namespaceFacts(ctx context.Context, o *observation) (err error) {
 	w := &o.world
 	waits := w.LastBackup != nil || w.Deleting && len(w.KeyspaceBackups.Deleting)+len(w.KeyspaceBackups.Live) > 0
@@ -123,8 +122,7 @@ func (r *Reconciler) namespaceFacts(ctx context.Context, o *observation) (err er
 	return err
 }
 
-// findBackup returns the state of the backup that the operator has made for a purpose, by its
-// name.
+// findBackup returns the state of the named backup that the operator created for the given purpose.
 func (o *observation) findBackup(name, purpose string) *plan.Backup {
 	out := &plan.Backup{Name: name}
 	for i := range o.backups {
@@ -138,7 +136,7 @@ func (o *observation) findBackup(name, purpose string) *plan.Backup {
 		}
 		switch {
 		case b.DeletionTimestamp != nil:
-			out.State, out.Why = plan.BackupRunning, "it is being deleted, and made anew"
+			out.State, out.Why = plan.BackupRunning, "it is being deleted and will be recreated"
 		case meta.IsStatusConditionTrue(all, v1alpha1.ConditionComplete):
 			out.State = plan.BackupComplete
 			if m := b.Status.Manifest; m != nil {
@@ -157,11 +155,12 @@ func (o *observation) findBackup(name, purpose string) *plan.Backup {
 	return out
 }
 
-// annotationWritten, on a backup that the operator makes, records what the members reported about
-// their writes right before.
+// annotationWritten is set on backups that the operator creates. It records the members' write position just
+// before the backup.
 const annotationWritten = "metastore.io/written"
 
-// revision is the newest one that clients may have seen; the last known one while no quorum answers.
+// revision returns the highest revision that clients may have seen, or the last known one if there is no
+// quorum.
 func (o *observation) revision() int64 {
 	if o.world.ListKnown {
 		return o.world.Revision
@@ -169,7 +168,7 @@ func (o *observation) revision() int64 {
 	return max(o.world.Revision, o.cluster.Status.Revision)
 }
 
-// makeBackup makes the backup that the planner names. It has no owner, since it has to
+// createBackup creates the backup that the planner requested. The backup has no owner, because it must
 // outlive the cluster.
 func (r *Reconciler) makeBackup(ctx context.Context, o *observation, name string) error {
 	purpose, settings := purposeDeletion, o.cluster.Spec.DeletionBackup
@@ -184,12 +183,12 @@ func (r *Reconciler) makeBackup(ctx context.Context, o *observation, name string
 		Spec: v1alpha1.MetaStoreBackupSpec{ClusterRef: v1alpha1.ClusterRef{Name: o.cluster.Name}, BackupSettings: *settings.DeepCopy()},
 	}, client.FieldOwner(resources.FieldManager))
 	if apierrors.IsAlreadyExists(err) {
-		return fmt.Errorf("%w: %w", kube.ErrOutdated, err) // it is not in the cache yet, or belongs to somebody else
+		return fmt.Errorf("%w: %w", kube.ErrOutdated, err) // not in the cache yet, or created by someone else
 	}
 	return err
 }
 
-// holdDeletion makes the deletion of the cluster object wait for its last backup, or not.
+// setClusterFinalizer adds or removes the finalizer that makes cluster deletion wait for the operator.
 func (r *Reconciler) holdDeletion(ctx context.Context, o *observation, hold bool) error {
 	updated := o.cluster.DeepCopy()
 	if hold {
@@ -197,14 +196,13 @@ func (r *Reconciler) holdDeletion(ctx context.Context, o *observation, hold bool
 	} else {
 		controllerutil.RemoveFinalizer(updated, v1alpha1.FinalizerBackup)
 	}
-	// The list is replaced as a whole, so it must not have changed since.
+	// The patch replaces the whole list, so it must fail if the object has changed since it was read.
 	patch := client.MergeFromWithOptions(o.cluster, client.MergeFromWithOptimisticLock{})
 	return client.IgnoreNotFound(r.Client.Patch(ctx, updated, patch, client.FieldOwner(resources.FieldManager)))
 }
 
-// lastBackup returns the newest complete backup. If it was deleted, lastBackup still returns
-// what the status knows about it. A time in the future comes from a wrong clock. It does not
-// count, since it would hide all later backups.
+// lastBackup returns the latest complete backup, from the status if the object has been deleted. A completion
+// time in the future comes from a wrong clock and is ignored, because it would hide all later backups.
 func (o *observation) lastBackup() *v1alpha1.LastBackupStatus {
 	last := o.cluster.Status.LastBackup.DeepCopy()
 	if last != nil && last.CompletedAt.After(o.now) {
@@ -223,15 +221,14 @@ func (o *observation) lastBackup() *v1alpha1.LastBackupStatus {
 	return last
 }
 
-// backupCurrent is the condition BackupCurrent; ok is false where no schedule says anything
-// about it.
+// backupCurrent returns the BackupCurrent condition. ok is false if no schedule has a result for it.
 func (o *observation) backupCurrent() (c metav1.Condition, ok bool) {
 	for i := range o.schedules {
 		s := &o.schedules[i]
 		current, judged, err := schedule.BackupCurrent(s, o.backups, o.now)
 		switch {
 		case err != nil:
-			return kube.False("ScheduleInvalid", fmt.Sprintf("MetaStoreBackupSchedule %s makes no backups: %v", s.Name, err)), true
+			return kube.False("ScheduleInvalid", fmt.Sprintf("MetaStoreBackupSchedule %s is not creating backups: %v", s.Name, err)), true
 		case judged && current.Status != metav1.ConditionTrue:
 			return current, true
 		case judged:
@@ -241,7 +238,7 @@ func (o *observation) backupCurrent() (c metav1.Condition, ok bool) {
 	return c, ok
 }
 
-// setBackupMetrics sets the gauges of the newest backup, and begins to count backups.
+// setBackupMetrics sets the gauges for the latest backup and initializes the backup counters.
 func (o *observation) setBackupMetrics(s *v1alpha1.MetaStoreClusterStatus) {
 	backup.BeginCounting(o.cluster.Namespace, o.cluster.Name)
 	if last := s.LastBackup; last != nil {

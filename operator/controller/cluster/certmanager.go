@@ -16,19 +16,18 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// operatorCertificate is the name of the operator's certificate, beside those for clients and
-// peers.
+// operatorCertificate is the name of the operator's certificate, alongside the client and peer certificates.
 const operatorCertificate = "operator"
 
-// fromCertManager is the Secret that cert-manager has written for an end; nil while there is
-// none. It notes the Certificate when that has to be applied.
+// fromCertManager returns the Secret that cert-manager has issued for a port, or nil if there is none yet. It
+// queues the Certificate if that is missing or out of date.
 func (r *Reconciler) fromCertManager(ctx context.Context, o *observation, e resources.End, source *v1alpha1.CertManagerSource) (*corev1.Secret, error) {
 	commonName, usage := o.issuedFor(e)
 	return r.certificate(ctx, o, r.builder(o).Certificate(string(e), commonName, r.serverNames(o, e),
 		slices.Contains(usage, x509.ExtKeyUsageServerAuth), slices.Contains(usage, x509.ExtKeyUsageClientAuth), source.IssuerRef))
 }
 
-// operatorFromCertManager is the same for the certificate that the operator shows to members.
+// operatorFromCertManager is like fromCertManager, for the certificate that the operator presents to members.
 func (r *Reconciler) operatorFromCertManager(ctx context.Context, o *observation, source *v1alpha1.CertManagerSource) (*corev1.Secret, error) {
 	return r.certificate(ctx, o, r.builder(o).Certificate(operatorCertificate, resources.ClientCommonName(o.cluster.Name), nil, false, true, source.IssuerRef))
 }
@@ -39,7 +38,7 @@ func (r *Reconciler) certificate(ctx context.Context, o *observation, wanted *un
 	err := r.Live.Get(ctx, client.ObjectKeyFromObject(wanted), live)
 	switch {
 	case meta.IsNoMatchError(err):
-		o.tls.complain("spec.tls has certManager as a source, but there is no kind %s here; install cert-manager, or choose another source", resources.CertificateKind.GroupKind())
+		o.tls.complain("spec.tls uses certManager as a source, but the kind %s is not installed; install cert-manager, or choose another source", resources.CertificateKind.GroupKind())
 		return nil, nil
 	case client.IgnoreNotFound(err) != nil:
 		return nil, fmt.Errorf("get Certificate %s: %w", wanted.GetName(), err)
@@ -48,7 +47,8 @@ func (r *Reconciler) certificate(ctx context.Context, o *observation, wanted *un
 		return nil, nil
 	}
 	if !isOurs(live, o.cluster) {
-		o.tls.complain("Certificate %s exists and is not the operator's, which needs that name for this cluster; give one of them another name", wanted.GetName())
+		o.tls.complain("Certificate %s already exists and is not managed by the operator, which needs that name for this cluster; "+
+			"rename the Certificate or the cluster", wanted.GetName())
 		return nil, nil
 	}
 	r.want(o, "Certificate/", kube.Stamp(wanted), live.DeepCopy())
@@ -59,13 +59,14 @@ func (r *Reconciler) certificate(ctx context.Context, o *observation, wanted *un
 		if o.tls.trouble == "" && !failed {
 			o.tls.issuingUntil = live.GetCreationTimestamp().Add(r.Limits.ObjectTimeout)
 		}
-		o.tls.complain("cert-manager has not written Secret %s yet; Certificate %s says: %s", wanted.GetName(), wanted.GetName(), said)
+		o.tls.complain("cert-manager has not issued Secret %s yet; Certificate %s reports: %s", wanted.GetName(), wanted.GetName(), said)
 	}
 	return s, err
 }
 
-// readiness is what a Certificate says about itself. If its last request has failed, the condition
-// Issuing is False and has the reason. Ready only says that something is missing then.
+// certificateMessage returns the status message of a cert-manager Certificate. If the last request failed,
+// the cause is in the Issuing condition, which is then False; the Ready condition only says that something is
+// missing.
 func readiness(certificate *unstructured.Unstructured) (said string, failed bool) {
 	all, _, _ := unstructured.NestedSlice(certificate.Object, "status", "conditions")
 	said = "nothing"

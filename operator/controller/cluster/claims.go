@@ -22,27 +22,27 @@ import (
 )
 
 const (
-	// annotationCluster and annotationMember record at a claim whose data it holds: the IDs of
-	// the cluster and of the member.
+	// annotationCluster and annotationMember record on a PVC the IDs of the cluster and the member whose data
+	// it holds.
 	annotationCluster = plan.AnnotationCluster
 	annotationMember  = "metastore.io/member-id"
-	// annotationPeerTLS, on a claim, is "true" where the others reach that member with TLS.
+	// annotationPeerTLS is "true" on a PVC whose member has an https peer URL.
 	annotationPeerTLS = "metastore.io/peer-tls"
 )
 
-// MaxMembers is the largest spec.replicas.
+// MaxMembers is the maximum value of spec.replicas.
 const MaxMembers = 7
 
-// MemberClaims finds the claims of a cluster's members, by ordinal. Only their names are
-// certain, since a person may have made a claim before the cluster, with other labels. So of
-// the first count ordinals, those that the labels do not find are looked up by name.
+// MemberPVCs returns the PVCs of a cluster's members, by ordinal. A user may have pre-created a PVC without
+// the operator's labels, so each of the first count ordinals that the label selector misses is looked up by
+// name.
 //
-// A claim that is found in this way counts if a member's pod uses it, or has used it. Before
-// that, it may belong to another program with the cluster's name.
+// A PVC found by name is included only if a member's pod uses it or has used it. Until then, it may belong to
+// another application with the same name as the cluster.
 func MemberClaims(ctx context.Context, reader, live client.Reader, of client.ObjectKey, count int, pods map[int]*corev1.Pod) (map[int]*corev1.PersistentVolumeClaim, error) {
 	list := &corev1.PersistentVolumeClaimList{}
 	if err := reader.List(ctx, list, ofMembers(of)...); err != nil {
-		return nil, fmt.Errorf("list claims: %w", err)
+		return nil, fmt.Errorf("list PVCs: %w", err)
 	}
 	out := map[int]*corev1.PersistentVolumeClaim{}
 	for i := range list.Items {
@@ -58,17 +58,17 @@ func MemberClaims(ctx context.Context, reader, live client.Reader, of client.Obj
 		err := live.Get(ctx, client.ObjectKey{Namespace: of.Namespace, Name: resources.ClaimName(of.Name, ordinal)}, claim)
 		switch {
 		case client.IgnoreNotFound(err) != nil:
-			return nil, fmt.Errorf("get the claim of ordinal %d: %w", ordinal, err)
+			return nil, fmt.Errorf("get the PVC of ordinal %d: %w", ordinal, err)
 		case err == nil && (pods[ordinal] != nil || isNoted(claim)):
 			out[ordinal] = claim
-			count = MaxMembers // a user who makes one claim beforehand has to make all
+			count = MaxMembers // a user who pre-creates one PVC has to pre-create all of them
 		}
 	}
 	return out, nil
 }
 
-// isNoted tells whether a claim has an annotation that the operator adds only to members'
-// claims.
+// hasOperatorMetadata reports whether a PVC has an annotation or finalizer that the operator adds only to
+// members' PVCs.
 func isNoted(claim *corev1.PersistentVolumeClaim) bool {
 	for name := range claim.Annotations {
 		if strings.HasPrefix(name, v1alpha1.GroupVersion.Group+"/") {
@@ -78,45 +78,45 @@ func isNoted(claim *corev1.PersistentVolumeClaim) bool {
 	return isHeld(claim)
 }
 
-// ownedBy says that a claim is deleted together with the cluster object.
+// ownedBy reports whether the cluster is an owner of the PVC, so that both are deleted together.
 func ownedBy(claim *corev1.PersistentVolumeClaim, c *v1alpha1.MetaStoreCluster) bool {
 	return slices.ContainsFunc(claim.OwnerReferences, func(r metav1.OwnerReference) bool { return r.UID == c.UID })
 }
 
-// isOrphaned says that the cluster is deleted and its pods are to stay, as with kubectl delete
-// --cascade=orphan. Its volumes stay then, too. Kubernetes first removes the StatefulSet's
-// owner, and then the cluster's finalizer for this.
+// isOrphaned reports whether the cluster is being deleted with orphan propagation (kubectl delete
+// --cascade=orphan), which retains its pods and volumes. Kubernetes first removes the StatefulSet's owner
+// reference, and then the cluster's orphan finalizer.
 func (o *observation) isOrphaned() bool {
 	c := o.cluster
 	return c.DeletionTimestamp != nil &&
 		(slices.Contains(c.Finalizers, metav1.FinalizerOrphanDependents) || o.set != nil && metav1.GetControllerOf(o.set) == nil)
 }
 
-// missingLabels returns the labels that a member's claim should have and lacks. A claim that a person
-// has made may have none, and restores would not find it. Labels with another value stay.
+// missingLabels returns the selector labels that a member's PVC lacks. A pre-created PVC may have none, and
+// restores would not find it. Labels that have a different value are left unchanged.
 func missingLabels(c *v1alpha1.MetaStoreCluster, claim *corev1.PersistentVolumeClaim) map[string]string {
 	out := resources.SelectorLabels(c.Name)
 	maps.DeleteFunc(out, func(name, _ string) bool { _, ok := claim.Labels[name]; return ok })
 	return out
 }
 
-// isHeld says that a claim cannot be deleted before the cluster's last backup.
+// hasBackupFinalizer reports whether a PVC is protected from deletion until the cluster's final backup.
 func isHeld(claim *corev1.PersistentVolumeClaim) bool {
 	return slices.Contains(claim.Finalizers, v1alpha1.FinalizerBackup)
 }
 
-// finalizerPatch is the patch that gives an object a finalizer, or takes it away.
+// finalizerPatch returns a patch that adds a finalizer to an object or removes it.
 func finalizerPatch(o client.Object, finalizer string, on bool) map[string]any {
 	list := slices.DeleteFunc(slices.Clone(o.GetFinalizers()), func(f string) bool { return f == finalizer })
 	if on {
 		list = append(list, finalizer)
 	}
-	// The list is replaced as a whole, so it must not have changed since.
+	// The patch replaces the whole list, so it must fail if the object has changed since it was read.
 	return map[string]any{"metadata": map[string]any{"finalizers": list, "resourceVersion": o.GetResourceVersion()}}
 }
 
-// releaseClaims lets Kubernetes delete the claims of a cluster that does not exist any more.
-// They may still wait for its last backup if somebody has removed the cluster's finalizer.
+// releasePVCs removes the backup finalizer from the PVCs of a cluster that no longer exists. The PVCs still
+// have it if someone removed the cluster's finalizer manually.
 func (r *Reconciler) releaseClaims(ctx context.Context, cluster client.ObjectKey) error {
 	claims, err := MemberClaims(ctx, r.Client, r.Live, cluster, MaxMembers, nil)
 	if err != nil {
@@ -132,9 +132,8 @@ func (r *Reconciler) releaseClaims(ctx context.Context, cluster client.ObjectKey
 	return nil
 }
 
-// ownerPatch returns the patch that makes the cluster an owner of a claim, or that removes
-// this owner. Kubernetes deletes an owned claim together with the cluster. The cluster is one
-// owner among others: it does not control the claim.
+// ownerPatch returns a patch that adds the cluster to the owners of a PVC or removes it. Kubernetes garbage
+// collects an owned PVC with the cluster. The reference is not a controller reference.
 func ownerPatch(o *observation, claim *corev1.PersistentVolumeClaim, own bool) map[string]any {
 	refs := slices.DeleteFunc(slices.Clone(claim.OwnerReferences), func(r metav1.OwnerReference) bool { return r.UID == o.cluster.UID })
 	if own {
@@ -142,7 +141,7 @@ func ownerPatch(o *observation, claim *corev1.PersistentVolumeClaim, own bool) m
 			APIVersion: v1alpha1.GroupVersion.String(), Kind: v1alpha1.KindMetaStoreCluster, Name: o.cluster.Name, UID: o.cluster.UID,
 		})
 	}
-	// The list is replaced as a whole, so it must not have changed since.
+	// The patch replaces the whole list, so it must fail if the object has changed since it was read.
 	return map[string]any{"metadata": map[string]any{"ownerReferences": refs, "resourceVersion": claim.ResourceVersion}}
 }
 
@@ -177,14 +176,14 @@ func (r *Reconciler) changeClaim(ctx context.Context, o *observation, s plan.Ste
 	return kube.DeleteObserved(ctx, r.Client, claim)
 }
 
-// sizePatch returns the patch for the requested size of a claim.
+// sizePatch returns a patch that sets the storage request of a PVC.
 func sizePatch(bytes int64) map[string]any {
 	return map[string]any{"spec": map[string]any{"resources": map[string]any{"requests": map[string]any{
 		string(corev1.ResourceStorage): resource.NewQuantity(bytes, resource.BinarySI).String(),
 	}}}}
 }
 
-// identity returns the annotations that record whose data a claim holds.
+// identityAnnotations returns the annotations that record whose data a PVC holds.
 func identity(o *observation, s plan.Step, claim *corev1.PersistentVolumeClaim) map[string]any {
 	var secure, token any // nil removes the annotation
 	if t := o.token(); t != "" {
@@ -204,20 +203,20 @@ func identity(o *observation, s plan.Step, claim *corev1.PersistentVolumeClaim) 
 	return annotations
 }
 
-// RecordedCluster is the ID of the cluster whose data a claim holds, in hexadecimal; empty
-// if none is recorded.
+// RecordedCluster returns the hexadecimal ID of the cluster whose data a PVC holds, or "" if none is
+// recorded.
 func RecordedCluster(claim *corev1.PersistentVolumeClaim) string {
 	return claim.Annotations[annotationCluster]
 }
 
-// patchClaim changes the very claim that was observed.
+// patchPVC patches the observed PVC, and fails if it has since been deleted or recreated.
 func (r *Reconciler) patchClaim(ctx context.Context, claim *corev1.PersistentVolumeClaim, patch map[string]any) error {
 	err := kube.PatchObserved(ctx, r.Client, claim, patch)
 	switch {
 	case apierrors.IsNotFound(err):
-		return fmt.Errorf("patch claim %s: %w", claim.Name, kube.ErrOutdated)
+		return fmt.Errorf("patch PVC %s: %w", claim.Name, kube.ErrOutdated)
 	case err != nil:
-		return fmt.Errorf("patch claim %s: %w", claim.Name, err)
+		return fmt.Errorf("patch PVC %s: %w", claim.Name, err)
 	}
 	return nil
 }

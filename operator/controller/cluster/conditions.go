@@ -12,11 +12,11 @@ import (
 	"metastore.io/metastore/operator/tuning"
 )
 
-// reasonQuotaLowered is the reason of ConfigValid when the quota is lower than in the spec.
+// reasonQuotaLowered is the reason of ConfigValid when the effective quota is lower than the spec requests.
 const reasonQuotaLowered = "QuotaLowered"
 
-// conditions are all conditions of the cluster as it was observed. Reconciling and Stalled
-// follow kstatus: they are absent when they do not hold.
+// conditions returns all conditions of the observed cluster. Reconciling and Stalled follow the kstatus
+// convention and are absent unless they are True.
 func (r *Reconciler) conditions(o *observation, d plan.Decision, actErr error) []metav1.Condition {
 	all := append([]metav1.Condition(nil), o.cluster.Status.Conditions...)
 	set := func(conditionType string, c metav1.Condition) {
@@ -61,7 +61,7 @@ func (r *Reconciler) conditions(o *observation, d plan.Decision, actErr error) [
 	}
 	ready := o.ready(d, actErr, available, members, upToDate)
 	if stalled && ready.Status == metav1.ConditionFalse {
-		ready = kube.False(reason, message) // a task for the user is more useful than what the operator waits for
+		ready = kube.False(reason, message) // what the user has to do is more useful than what the operator is waiting for
 	}
 	set(v1alpha1.ConditionReady, ready)
 	if stalled {
@@ -70,10 +70,10 @@ func (r *Reconciler) conditions(o *observation, d plan.Decision, actErr error) [
 		meta.RemoveStatusCondition(&all, v1alpha1.ConditionStalled)
 	}
 	switch {
-	case stalled: // to kstatus, an object with both conditions is in progress
+	case stalled: // kstatus treats an object with both conditions as in progress
 		meta.RemoveStatusCondition(&all, v1alpha1.ConditionReconciling)
 	case actErr != nil:
-		set(v1alpha1.ConditionReconciling, kube.True("ActionFailed", fmt.Sprintf("%s, but: %v", d.Message, actErr)))
+		set(v1alpha1.ConditionReconciling, kube.True("ActionFailed", fmt.Sprintf("%s; this step failed: %v", d.Message, actErr)))
 	case d.Operation != "":
 		set(v1alpha1.ConditionReconciling, kube.True(d.Reason, d.Message))
 	default:
@@ -82,12 +82,12 @@ func (r *Reconciler) conditions(o *observation, d plan.Decision, actErr error) [
 	return all
 }
 
-// ready is True when the cluster serves and nothing is left to do; otherwise it has the
-// most important reason.
+// ready returns the Ready condition, which is True if the cluster is serving and fully reconciled. Otherwise
+// it carries the most important reason.
 func (o *observation) ready(d plan.Decision, actErr error, available, members, upToDate metav1.Condition) metav1.Condition {
 	switch {
 	case actErr != nil:
-		return kube.False("ActionFailed", fmt.Sprintf("%s, but: %v", d.Message, actErr))
+		return kube.False("ActionFailed", fmt.Sprintf("%s; this step failed: %v", d.Message, actErr))
 	case available.Status == metav1.ConditionUnknown:
 		return available
 	case d.Operation != "" || d.Reason == plan.ReasonDeleting:
@@ -114,18 +114,18 @@ func (o *observation) ready(d plan.Decision, actErr error, available, members, u
 	return kube.True("AllMembersReady", members.Message)
 }
 
-// available says whether a quorum serves. It is Unknown when pods are ready but do not
-// answer the operator.
+// available returns the Available condition, which is True if the cluster has quorum. It is Unknown if the
+// pods are ready but the operator cannot reach them.
 func (o *observation) available() metav1.Condition {
 	switch {
 	case o.world.ListKnown:
-		return kube.True("QuorumServes", "a majority of the voters answers")
+		return kube.True("QuorumServes", "a majority of the voters is responding")
 	case o.world.Spec.Hibernated && len(o.world.Pods) == 0:
-		return kube.False(plan.ReasonHibernated, "the cluster sleeps")
+		return kube.False(plan.ReasonHibernated, "the cluster is hibernated")
 	case !o.world.Bootstrapped, o.world.Leftover != "":
-		return kube.False("NotBootstrapped", "the first member has not served yet")
+		return kube.False("NotBootstrapped", "the first member has not started serving yet")
 	case o.world.DataLost():
-		return kube.False(plan.ReasonDataLost, "so many members have lost their data that no quorum can come back")
+		return kube.False(plan.ReasonDataLost, "quorum is permanently lost because too many members have lost their data")
 	}
 	ready := 0
 	for _, p := range o.world.Pods {
@@ -134,9 +134,9 @@ func (o *observation) available() metav1.Condition {
 		}
 	}
 	if ready > 0 && ready > len(o.world.Pods)/2 {
-		return kube.Unknown(plan.ReasonUnreachable, fmt.Sprintf("%d pods are ready, but no quorum answers the operator", ready))
+		return kube.Unknown(plan.ReasonUnreachable, fmt.Sprintf("%d pods are ready, but the operator cannot reach a quorum", ready))
 	}
-	return kube.False(plan.ReasonQuorumLost, fmt.Sprintf("no majority of the members answers; %d pods are ready", ready))
+	return kube.False(plan.ReasonQuorumLost, fmt.Sprintf("quorum is lost: %d pods are ready", ready))
 }
 
 func (o *observation) allMembersReady() metav1.Condition {
@@ -149,11 +149,11 @@ func (o *observation) allMembersReady() metav1.Condition {
 	message := fmt.Sprintf("%d of %d members are ready voters", ready, o.world.Spec.Replicas)
 	switch {
 	case !o.world.ListKnown:
-		return kube.Unknown("MembersUnknown", "the membership is not known")
+		return kube.Unknown("MembersUnknown", "the membership is unknown")
 	case ready == o.world.Spec.Replicas && len(o.world.Members) == ready:
 		return kube.True("AllMembersReady", message)
 	case ready == o.world.Spec.Replicas:
-		return kube.False("MoreMembers", fmt.Sprintf("%s, and there are %d members", message, len(o.world.Members)))
+		return kube.False("MoreMembers", fmt.Sprintf("%s, but the cluster has %d members", message, len(o.world.Members)))
 	}
 	return kube.False("MembersMissing", message)
 }
@@ -162,9 +162,9 @@ func (o *observation) upToDate() metav1.Condition {
 	set := o.world.StatefulSet
 	switch {
 	case set == nil:
-		return kube.False("NoPods", "there is no StatefulSet yet")
+		return kube.False("NoPods", "the StatefulSet does not exist yet")
 	case set.Differs || !set.Observed:
-		return kube.False("SpecChanged", "the newest spec has not reached the StatefulSet")
+		return kube.False("SpecChanged", "the StatefulSet does not reflect the latest spec yet")
 	}
 	stale := 0
 	for _, p := range o.world.Pods {
@@ -173,12 +173,12 @@ func (o *observation) upToDate() metav1.Condition {
 		}
 	}
 	if stale > 0 {
-		return kube.False("PodsOutdated", fmt.Sprintf("%d of %d pods are of an older revision", stale, len(o.world.Pods)))
+		return kube.False("PodsOutdated", fmt.Sprintf("%d of %d pods have an outdated revision", stale, len(o.world.Pods)))
 	}
 	if _, difference := o.confirmedTuning(); difference != "" {
-		return kube.False("SettingsDiffer", difference+"; delete its pod to have it start with what is wanted")
+		return kube.False("SettingsDiffer", difference+"; delete its pod to restart it with the desired settings")
 	}
-	return kube.True("UpToDate", "every pod is of the newest revision")
+	return kube.True("UpToDate", "all pods have the latest revision")
 }
 
 func (o *observation) configValid() metav1.Condition {
@@ -188,5 +188,5 @@ func (o *observation) configValid() metav1.Condition {
 	if lowered := tuning.Lowered(&o.grown.Spec); lowered != "" {
 		return kube.True(reasonQuotaLowered, lowered)
 	}
-	return kube.True("Valid", "the spec can be carried out")
+	return kube.True("Valid", "the spec is valid")
 }

@@ -12,23 +12,22 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// Connection is how another controller reaches the members of a cluster, and what all of them have
-// in common.
+// Connection tells other controllers how to connect to the members of a cluster.
 type Connection struct {
-	// Endpoints lead to the voters that were ready at the operator's last look, since learners refuse
-	// most calls. If no voter was ready, they lead to all members.
+	// Endpoints holds the client URLs of the voters that were ready at the last reconcile, or of all voters
+	// if none was. Learners are excluded, because they reject most RPCs.
 	Endpoints   []string
 	Credentials member.Credentials
-	// ClientTLS is Permissive or Required only if every member has TLS for clients, and Required
-	// only if every member requires it.
+	// ClientTLS is the weakest client TLS mode among the members: Disabled if any member has no TLS, and
+	// Required only if every member requires it.
 	ClientTLS v1alpha1.TLSMode
-	// Authorities vouch for the certificates that members show to clients. They are PEM, and empty
-	// without TLS.
+	// CABundle holds the PEM-encoded CAs that verify the members' server certificates. It is empty without
+	// TLS.
 	Authorities []byte
 }
 
-// Connect finds out how to reach the members of a cluster. It asks none of them, and changes
-// nothing.
+// Connect returns the information needed to connect to the members of a cluster. It contacts no member and
+// changes nothing.
 func (r *Reconciler) Connect(ctx context.Context, c *v1alpha1.MetaStoreCluster) (*Connection, error) {
 	o := r.newObservation(r.Client, c)
 	o.grown = c
@@ -51,8 +50,9 @@ func (r *Reconciler) Connect(ctx context.Context, c *v1alpha1.MetaStoreCluster) 
 	return out, nil
 }
 
-// lastVoters are the endpoints of the voters that were ready when the status was written, or of all
-// voters if none was. A member without its peers still answers, but it cannot serve these calls.
+// lastKnownVoterURLs returns the client URLs of the voters that were ready when the status was written, or of
+// all voters if none was. Ready voters are preferred because an isolated member still responds but cannot
+// serve requests.
 func (o *observation) lastVoters() []string {
 	var ready, all []string
 	for _, m := range o.cluster.Status.Members {
@@ -70,7 +70,7 @@ func (o *observation) lastVoters() []string {
 	return all
 }
 
-// commonClientTLS is the mode of the port for clients that all members fulfill.
+// commonClientTLS returns the weakest client TLS mode among the members.
 func (o *observation) commonClientTLS() v1alpha1.TLSMode {
 	modes := o.modesInUse()
 	has := func(mode v1alpha1.TLSMode) bool {

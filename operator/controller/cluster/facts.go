@@ -21,19 +21,19 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// nodeDownAfter is how long a node has to be unready to count as down.
+// nodeDownAfter is how long a node must be NotReady to be considered down.
 const nodeDownAfter = 30 * time.Second
 
-// kubeletNotices is how long a kubelet may take to see a pod that is scheduled to its node.
+// kubeletSyncDelay is how long a kubelet may take to notice a pod that was scheduled to its node.
 const kubeletNotices = 10 * time.Second
 
-// volumePatience is how long a claim without a class may wait for a volume that somebody
-// has made for it.
+// staticBindTimeout is how long a PVC without a storage class may wait to be bound to a pre-provisioned
+// volume.
 const volumePatience = 10 * time.Second
 
 func ordinals[V any](m map[int]V) []int { return slices.Sorted(maps.Keys(m)) }
 
-// podFacts reduces a pod to what the planner judges by.
+// podState converts a pod to the planner's input.
 func podFacts(p *corev1.Pod) plan.Pod {
 	f := plan.Pod{
 		Revision:       p.Labels["controller-revision-hash"],
@@ -67,25 +67,25 @@ func podFacts(p *corev1.Pod) plan.Pod {
 	return f
 }
 
-// wasReady tells whether a pod that is not ready has been so before. The kubelet says that a pod is
-// not ready as soon as it has been scheduled, and once more if it is no longer ready.
+// wasReady reports whether an unready pod was ready earlier. The kubelet sets Ready to False right after the
+// pod is scheduled, so a later transition time means that the pod has been ready in between.
 func wasReady(p *corev1.Pod, ready *corev1.PodCondition) bool {
 	scheduled := kube.PodCondition(p, corev1.PodScheduled)
 	return scheduled != nil && ready.LastTransitionTime.Sub(scheduled.LastTransitionTime.Time) > kubeletNotices
 }
 
-// startProblem explains what a person has to change before the kubelet can start the server;
-// empty: nothing.
+// startProblem explains what the user must fix before the kubelet can start the server, or returns "".
 func startProblem(p *corev1.Pod, s *corev1.ContainerStatus) string {
 	if s.State.Waiting == nil {
 		return ""
 	}
 	switch s.State.Waiting.Reason {
 	case "ErrImagePull", "ImagePullBackOff", "InvalidImageName", "ErrImageNeverPull":
-		return fmt.Sprintf("pod %s cannot get its image %s; name one that exists in spec.version or spec.image, or give access to it (spec.podTemplate.spec.imagePullSecrets)",
+		return fmt.Sprintf("pod %s cannot pull its image %s; set spec.version or spec.image to an existing image, or provide "+
+			"registry credentials (spec.podTemplate.spec.imagePullSecrets)",
 			p.Name, p.Spec.Containers[0].Image)
 	case "CreateContainerConfigError", "CreateContainerError":
-		return fmt.Sprintf("the container of pod %s cannot be made: %s", p.Name, s.State.Waiting.Message)
+		return fmt.Sprintf("the container of pod %s cannot be created: %s", p.Name, s.State.Waiting.Message)
 	}
 	return ""
 }
@@ -114,7 +114,7 @@ func exitCode(s *corev1.ContainerStatus) int {
 	return 0
 }
 
-// waiting is why the server does not run, as the kubelet or the scheduler gives it.
+// waitingReason returns the kubelet's or scheduler's reason why the server is not running.
 func waiting(p *corev1.Pod) string {
 	if s := serverStatus(p); s != nil {
 		switch {
@@ -126,11 +126,11 @@ func waiting(p *corev1.Pod) string {
 		return ""
 	}
 	if c := kube.PodCondition(p, corev1.PodScheduled); c != nil && c.Status == corev1.ConditionFalse {
-		next := "make room, or change spec.resources or spec.podTemplate"
+		next := "add capacity, or change spec.resources or spec.podTemplate"
 		if violatesSpread(c) {
 			next = "add a node or zone, delete the pod's PVC if its volume cannot move there, or change spec.requiredSpread or spec.podTemplate"
 		}
-		return fmt.Sprintf("no node takes it (%s); %s", strings.TrimSuffix(c.Message, "."), next)
+		return fmt.Sprintf("the pod is unschedulable (%s); %s", strings.TrimSuffix(c.Message, "."), next)
 	}
 	return ""
 }
@@ -141,8 +141,8 @@ func violatesSpread(scheduled *corev1.PodCondition) bool {
 	return strings.Contains(scheduled.Message, "topology spread constraints")
 }
 
-// nodeFacts looks at the node of a pod that is not ready or is being deleted. If nodes may not
-// be read (the operator may access only its namespace), the node counts as up.
+// fillNodeState checks the node of a pod that is unready or terminating. If the operator may not read Nodes
+// because it is namespace-scoped, the node is assumed to be up.
 func (r *Reconciler) nodeFacts(ctx context.Context, now time.Time, name string, f *plan.Pod) error {
 	if name == "" || f.Ready && !f.Terminating {
 		return nil
@@ -166,8 +166,8 @@ func (r *Reconciler) nodeFacts(ctx context.Context, now time.Time, name string, 
 	return nil
 }
 
-// volumeFacts reduces a claim to what the planner judges by. The storage class is read
-// only when the claim is too small, or may have to grow.
+// volumeState converts a PVC to the planner's input. The storage class of a bound PVC is read only if the PVC
+// is too small or may need automatic expansion.
 func (r *Reconciler) volumeFacts(ctx context.Context, c *corev1.PersistentVolumeClaim, wantBytes int64, mayGrow bool) (plan.Volume, error) {
 	f := plan.Volume{
 		CreatedAt:    c.CreationTimestamp.Time,
@@ -182,7 +182,7 @@ func (r *Reconciler) volumeFacts(ctx context.Context, c *corev1.PersistentVolume
 	var err error
 	switch {
 	case c.Status.Phase != corev1.ClaimBound:
-		// A claim cannot change before it is bound, so it counts as large enough.
+		// An unbound PVC cannot be resized, so it is treated as large enough.
 		f.RequestBytes = max(f.RequestBytes, wantBytes)
 		f.CapacityBytes = f.RequestBytes
 		f.Unbound = c.Status.Phase == corev1.ClaimPending && c.Spec.VolumeName == ""
@@ -195,18 +195,19 @@ func (r *Reconciler) volumeFacts(ctx context.Context, c *corev1.PersistentVolume
 	return f, err
 }
 
-// classMissing explains what to do if the storage class of a claim does not exist, or if the
-// claim names no class and there is no default class; empty otherwise.
+// unboundPVCProblem returns a message if the storage class of a PVC does not exist, or if the PVC has no
+// class and there is no default class. Otherwise it returns "".
 func (r *Reconciler) classMissing(ctx context.Context, c *corev1.PersistentVolumeClaim) (string, error) {
 	class := c.Spec.StorageClassName
 	if class == nil && r.Now().Sub(c.CreationTimestamp.Time) > volumePatience {
-		return "there is no volume for claim " + c.Name + ": no storage class is named and Kubernetes has no default one; name one in spec.storage.storageClassName, or make one the default", nil
+		return "no volume can be provisioned for PVC " + c.Name + ": it has no storage class and there is no default StorageClass; set " +
+			"spec.storage.storageClassName, or mark a StorageClass as the default", nil
 	}
 	return r.unknownClass(ctx, class)
 }
 
-// unknownClass explains what to do if a storage class does not exist; empty if it exists, or
-// if no class is named.
+// checkStorageClass returns a message if the storage class does not exist. It returns "" if the class exists
+// or none is specified.
 func (r *Reconciler) unknownClass(ctx context.Context, class *string) (string, error) {
 	if class == nil || *class == "" {
 		return "", nil
@@ -214,15 +215,15 @@ func (r *Reconciler) unknownClass(ctx context.Context, class *string) (string, e
 	err := r.Live.Get(ctx, client.ObjectKey{Name: *class}, &storagev1.StorageClass{})
 	switch {
 	case apierrors.IsNotFound(err):
-		return fmt.Sprintf("the storage class %s does not exist; name another one in spec.storage.storageClassName, or create it", *class), nil
-	case apierrors.IsForbidden(err): // an operator of one namespace
+		return fmt.Sprintf("the storage class %s does not exist; create it, or change spec.storage.storageClassName", *class), nil
+	case apierrors.IsForbidden(err): // the operator is namespace-scoped
 		return "", nil
 	}
 	return "", err
 }
 
-// expandable says whether claims of a storage class can grow. If classes may not be read,
-// the answer is yes: the API server decides when the claim is patched.
+// expandable reports whether a storage class allows volume expansion. If the operator may not read
+// StorageClasses, it returns true and lets the API server decide when the PVC is patched.
 func (r *Reconciler) expandable(ctx context.Context, class *string) (bool, error) {
 	if class == nil || *class == "" {
 		return false, nil
@@ -240,8 +241,8 @@ func (r *Reconciler) expandable(ctx context.Context, class *string) (bool, error
 	return sc.AllowVolumeExpansion != nil && *sc.AllowVolumeExpansion, nil
 }
 
-// memberFacts joins the membership list with claims and pods. The position in the list
-// means nothing, and a member's name is empty until it has started.
+// memberStates joins the member list with the PVCs and pods. Members cannot be matched by list position,
+// which is arbitrary, or by name, which is empty until a member has started.
 func (o *observation) memberFacts() []plan.Member {
 	leader := o.leader()
 	committed := o.committed()
@@ -264,8 +265,8 @@ func (o *observation) memberFacts() []plan.Member {
 	return out
 }
 
-// ordinalByClaim returns the ordinal whose claim records a member; -1: there is none. Peer
-// URLs can change: by hand, or when the volumes are moved to another namespace.
+// ordinalByPVC returns the ordinal whose PVC records m, or -1. The PVC is more reliable than the peer URL,
+// which can be edited manually or become stale when the volumes move to another namespace.
 func (o *observation) ordinalByClaim(m member.Member) int {
 	for _, ordinal := range ordinals(o.claims) {
 		a := o.claims[ordinal].Annotations
@@ -276,8 +277,8 @@ func (o *observation) ordinalByClaim(m member.Member) int {
 	return -1
 }
 
-// ordinalByURL finds a member's ordinal by its peer URL, and says whether that URL has TLS;
-// -1 when the URL belongs to no pod of this cluster.
+// ordinalByURL returns the ordinal in the peer URL of m, and whether that URL uses https. The ordinal is -1
+// if the URL does not belong to a pod of this cluster.
 func (o *observation) ordinalByURL(m member.Member) (ordinal int, secure bool) {
 	for _, raw := range m.PeerURLs {
 		u, err := url.Parse(raw)
@@ -293,8 +294,8 @@ func (o *observation) ordinalByURL(m member.Member) (ordinal int, secure bool) {
 	return -1, secure
 }
 
-// leader is the leader according to the answering member with the highest term; 0 when
-// it knows none.
+// leader returns the leader as reported by the responding member with the highest term, or 0 if that member
+// has none.
 func (o *observation) leader() member.ID {
 	var best member.Status
 	for _, s := range o.view.Status {
@@ -305,7 +306,7 @@ func (o *observation) leader() member.ID {
 	return best.Leader
 }
 
-// committed is the highest committed index that any member reports.
+// commitIndex returns the highest commit index that any member reports.
 func (o *observation) committed() uint64 {
 	var index uint64
 	for _, s := range o.view.Status {
@@ -316,7 +317,7 @@ func (o *observation) committed() uint64 {
 
 func formatID(id uint64) string { return strconv.FormatUint(id, 16) }
 
-// parseID is the inverse of formatID; 0 for anything else.
+// parseID is the inverse of formatID. It returns 0 for invalid input.
 func parseID(s string) uint64 {
 	id, err := strconv.ParseUint(s, 16, 64)
 	if err != nil {

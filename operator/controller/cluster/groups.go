@@ -21,36 +21,38 @@ import (
 )
 
 const (
-	// loadWindow is how long the load of the groups is measured before each decision.
+	// loadWindow is how long the load on the Raft groups is measured before each decision.
 	loadWindow = 5 * time.Minute
-	// loadLife is how long keyspaces may go on moving because of one measurement.
+	// loadMaxAge is how long one measurement may be used for further keyspace moves.
 	loadLife = 30 * time.Minute
-	// movePatience is how long a keyspace may take to move. After that, others have their turn.
+	// moveTimeout is how long the operator waits for a keyspace move before it tries other keyspaces.
 	movePatience = 30 * time.Minute
 
 	reasonLoadUnknown = "LoadUnknown"
 )
 
-// groupWork is what the operator remembers about the load of a cluster's Raft groups. An operator that has
-// just started measures anew.
+// balancer is the in-memory state for balancing the load across one cluster's Raft groups. A restarted
+// operator starts a new measurement.
 type groupWork struct {
 	cluster types.UID
-	// began is the first look of the present measurement; nil: there was none.
+	// firstSample starts the current measurement window. It is nil if no measurement is running.
 	began *groups.Sample
-	// load is what the last measurement found, with the groups in which keyspaces are now; nil: nothing is to
-	// be decided.
+	// load is the latest measurement, updated with the keyspace moves since then. It is nil if there is
+	// nothing to decide.
 	load      *groups.Load
 	changedAt time.Time
-	// stays has the keyspaces that could not be moved. They are not tried again before the cluster has changed.
+	// failedMoves holds the keyspaces that could not be moved. They are not retried until the cluster
+	// changes.
 	stays map[string]bool
-	// move is the move under way since moveBegan; nil: there is none. moves says that the members have begun it.
+	// move is the keyspace move in progress since moveStartedAt, or nil. moveAccepted is true once the
+	// members have started it.
 	move      *groups.Decision
 	moveBegan time.Time
 	moves     bool
 }
 
-// groupWorks has the groupWork of each cluster whose groups the operator looks after. Each cluster is
-// reconciled by one goroutine at a time, which owns its groupWork meanwhile.
+// balancers holds the balancer of each cluster whose Raft groups the operator manages. Each cluster is
+// reconciled by one goroutine at a time, which owns its balancer during the reconcile.
 type groupWorks struct {
 	mu  sync.Mutex
 	all map[types.NamespacedName]*groupWork
@@ -76,7 +78,8 @@ func (s *groupWorks) forget(cluster types.NamespacedName) {
 	delete(s.all, cluster)
 }
 
-// mostGroups is how many Raft groups the cluster may have. With one, the operator never asks about them.
+// maxGroups returns the maximum number of Raft groups for the cluster. If it is 1, the operator never queries
+// the groups.
 func mostGroups(c *v1alpha1.MetaStoreCluster) int {
 	if c.Spec.Keyspaces == nil {
 		return 1
@@ -84,8 +87,8 @@ func mostGroups(c *v1alpha1.MetaStoreCluster) int {
 	return int(ptr.Deref(c.Spec.Keyspaces.MaxGroups, 1))
 }
 
-// changeGroups adds a Raft group or moves a keyspace if that spreads the load. These are no steps of the
-// planner: it comes after all of them, when nothing else is left to do.
+// reconcileGroups adds a Raft group or moves a keyspace if that balances the load. These are not planner
+// steps: they are taken only when the planner has nothing left to do.
 func (r *Reconciler) changeGroups(ctx context.Context, o *observation, d plan.Decision) {
 	if mostGroups(o.cluster) <= 1 || o.world.Deleting {
 		r.groups.forget(client.ObjectKeyFromObject(o.cluster))
@@ -102,9 +105,9 @@ func (r *Reconciler) changeGroups(ctx context.Context, o *observation, d plan.De
 		Changing:       d.Reason != plan.ReasonSteady || len(d.Blocked) > 0 || o.upToDate().Status != metav1.ConditionTrue,
 	}
 	if w.MembersMissing || w.Changing {
-		*g = groupWork{cluster: g.cluster, changedAt: g.changedAt} // later, the members may have another load
+		*g = groupWork{cluster: g.cluster, changedAt: g.changedAt} // the load may be different afterwards
 	} else if err := r.measureGroups(ctx, o, g); err != nil {
-		o.sayOfGroups(reasonLoadUnknown, fmt.Sprintf("the load of the members is not known: %v", err))
+		o.sayOfGroups(reasonLoadUnknown, fmt.Sprintf("cannot measure the load on the members: %v", err))
 		return
 	}
 	if g.move != nil {
@@ -127,7 +130,7 @@ func (r *Reconciler) changeGroups(ctx context.Context, o *observation, d plan.De
 	}
 }
 
-// measureGroups begins a measurement of the load, or ends it after its time.
+// measureGroups starts a load measurement, or completes it once loadWindow has elapsed.
 func (r *Reconciler) measureGroups(ctx context.Context, o *observation, g *groupWork) error {
 	if g.load != nil && o.now.Before(g.load.At.Add(loadLife)) || g.move != nil {
 		return nil
@@ -158,8 +161,8 @@ func (r *Reconciler) measureGroups(ctx context.Context, o *observation, g *group
 	return nil
 }
 
-// limitProcessors lowers the number of processors to the limit of the members' containers. Go's runtime never
-// counts less than two.
+// capCPUs caps each member's CPU count at the CPU limit of its container, because the Go runtime never
+// reports fewer than two CPUs.
 func (o *observation) limitProcessors(all map[member.ID]member.Processors) {
 	if o.cluster.Spec.Resources == nil {
 		return
@@ -172,8 +175,8 @@ func (o *observation) limitProcessors(all map[member.ID]member.Processors) {
 	}
 }
 
-// addGroup adds a group. If that fails, there may be another group all the same. So nothing is decided before
-// the next measurement, which counts the groups.
+// addGroup adds a Raft group. The group may exist even if the RPC fails, so after a failure nothing is
+// decided until the next measurement has counted the groups.
 func (r *Reconciler) addGroup(ctx context.Context, o *observation, g *groupWork, d groups.Decision) {
 	id, err := o.access.AddGroup(ctx, o.voterEndpoints())
 	g.began = nil
@@ -184,10 +187,10 @@ func (r *Reconciler) addGroup(ctx context.Context, o *observation, g *groupWork,
 	}
 	g.load.Groups = append(g.load.Groups, groups.Group{ID: id})
 	o.groups.Count = int32(len(g.load.Groups))
-	r.changedGroups(ctx, o, g, d, fmt.Sprintf("the cluster got Raft group %d, since the leader of group %d had too much to do", id, d.From))
+	r.changedGroups(ctx, o, g, d, fmt.Sprintf("added Raft group %d because the leader of group %d was overloaded", id, d.From))
 }
 
-// moveKeyspace begins the move of a keyspace, or finds out how far it is.
+// moveKeyspace starts a keyspace move or polls its progress.
 func (r *Reconciler) moveKeyspace(ctx context.Context, o *observation, g *groupWork) {
 	d := *g.move
 	err := o.access.MoveKeyspace(ctx, o.voterEndpoints(), d.Keyspace, d.To)
@@ -197,10 +200,10 @@ func (r *Reconciler) moveKeyspace(ctx context.Context, o *observation, g *groupW
 		return
 	}
 	if begun && g.moves {
-		err = errors.New("the members gave that up; the log of the leader of Raft group 1 says why")
+		err = errors.New("the members aborted the move; see the log of the leader of Raft group 1 for the cause")
 	}
 	g.began, g.move, g.moves = nil, nil, false
-	if err != nil { // another keyspace has its turn after the next measurement
+	if err != nil { // try another keyspace after the next measurement
 		if g.stays == nil {
 			g.stays = map[string]bool{}
 		}
@@ -213,23 +216,24 @@ func (r *Reconciler) moveKeyspace(ctx context.Context, o *observation, g *groupW
 			k.Group = d.To
 		}
 	}
-	r.changedGroups(ctx, o, g, d, fmt.Sprintf("keyspace %s moved from Raft group %d to group %d, which had less to do", d.Keyspace, d.From, d.To))
+	r.changedGroups(ctx, o, g, d, fmt.Sprintf("moved keyspace %s from Raft group %d to the less loaded group %d", d.Keyspace, d.From, d.To))
 }
 
 func (r *Reconciler) changedGroups(ctx context.Context, o *observation, g *groupWork, d groups.Decision, message string) {
 	g.changedAt = o.now
 	o.groups.LastChange, o.groups.LastChangeTime = message, ptr.To(metav1.NewTime(o.now.Truncate(time.Second)))
-	ctrl.LoggerFrom(ctx).Info("step taken", "step", string(d.Action), "reason", d.Reason, "message", message)
+	ctrl.LoggerFrom(ctx).Info("executed step", "step", string(d.Action), "reason", d.Reason, "message", message)
 	r.Events.Eventf(o.cluster, nil, corev1.EventTypeNormal, d.Reason, string(d.Action), "%s", message)
 }
 
 func (r *Reconciler) failedGroups(ctx context.Context, o *observation, d groups.Decision, err error) {
 	ctrl.LoggerFrom(ctx).Info("step failed", "step", string(d.Action), "reason", d.Reason, "error", err.Error())
-	r.Events.Eventf(o.cluster, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s, but: %v", d.Message, err)
+	r.Events.Eventf(o.cluster, nil, corev1.EventTypeWarning, "ActionFailed", string(d.Action), "%s; this step failed: %v", d.Message, err)
 }
 
-// sayOfGroups reports the present state. The last result stays while the next measurement runs, and the first
-// error while the load is not known: the text of the next ones may differ each time.
+// setGroupsStatus sets the reason and message in status.groups. The previous result is kept while the next
+// measurement runs. While the load is unknown, the first error is kept, because the text of later errors may
+// differ each time.
 func (o *observation) sayOfGroups(reason, message string) {
 	if reason == groups.ReasonMeasuring && groups.IsResult(o.groups.Reason) || reason == reasonLoadUnknown && o.groups.Reason == reason {
 		return
@@ -237,8 +241,8 @@ func (o *observation) sayOfGroups(reason, message string) {
 	o.groups.Reason, o.groups.Message = reason, message
 }
 
-// roomForKeyspaces is how large a keyspace may be that moves: meanwhile, the members hold it twice. A fifth of
-// each quota stays free.
+// freeBytesForMove returns the maximum size of a keyspace that can be moved. Members store the keyspace twice
+// during the move, and 20% of each member's quota must remain free.
 func (o *observation) roomForKeyspaces() int64 {
 	var room int64
 	for i, m := range o.world.Members {
@@ -250,7 +254,7 @@ func (o *observation) roomForKeyspaces() int64 {
 	return room
 }
 
-// groupsMove says that the next change of the groups is due soon.
+// groupChangePending reports whether another change to the Raft groups is expected soon.
 func (o *observation) groupsMove() bool {
 	return o.groups != nil && groups.IsStep(o.groups.Reason)
 }

@@ -16,23 +16,23 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
-// A volume grows in two steps: its driver enlarges the volume, and then the kubelet enlarges
-// the file system. Most drivers do both while a pod uses the volume. The others answer with
-// the code FailedPrecondition. For the file system, a new pod is enough. For the volume, the
-// operator keeps the pod's object until the volume has grown.
+// Volume expansion has two steps: the CSI driver expands the volume, and then the kubelet resizes the file
+// system. Most drivers support both while a pod uses the volume. The others return FailedPrecondition. If the
+// file system resize is refused, restarting the pod is enough. If the volume expansion is refused, the
+// operator holds the terminated pod with a finalizer until the volume has been expanded.
 
 const (
-	// growthPatience is how long a driver may say nothing about a volume that is to grow.
+	// expansionSilenceTimeout is how long a requested expansion may go without any report from the driver.
 	growthPatience = 10 * time.Minute
-	// finalizerGrowth keeps the object of a pod that has ended.
+	// finalizerExpansion holds a terminated pod during offline expansion.
 	finalizerGrowth = "metastore.io/volume-grows"
-	// annotationGaveUp at a claim is the size to which it did not grow, although no pod used it.
+	// annotationExpansionFailed records on a PVC the requested size for which offline expansion timed out.
 	annotationGaveUp = "metastore.io/gave-up-growth"
 )
 
-// growthFacts finds the pods that have to end so that their volumes can grow. Growing a volume
-// without a pod may take minutes. So a member is stopped for this only if there are at least
-// three voters, or if it cannot start because its volume is full.
+// fillExpansionState finds the pods that must be restarted for their volumes to be expanded. Offline
+// expansion may take minutes, so a member is stopped for it only if there are at least three voters, or if
+// the member cannot start anyway because its volume is full.
 func (o *observation) growthFacts(patience time.Duration) {
 	w := &o.world
 	gaveUp := false
@@ -44,7 +44,7 @@ func (o *observation) growthFacts(patience time.Duration) {
 		p, ok := w.Pods[ordinal]
 		v := w.Volumes[ordinal]
 		willBeReplaced := v.OtherClass && w.ClassMissing == ""
-		standsStill := p.Kept && p.Terminating && !p.NodeGone && !p.NodeDown // or else it may still use the volume
+		standsStill := p.Kept && p.Terminating && !p.NodeGone && !p.NodeDown // a pod on a lost node may still be using the volume
 		switch {
 		case ok && growsAtRestart(claim, p.CreatedAt, o.now, patience):
 			p.NeedsRestart = plan.ToGrow
@@ -60,16 +60,16 @@ func (o *observation) growthFacts(patience time.Duration) {
 	}
 }
 
-// growsAtRestart says that a file system waits for a new pod before it grows. This only holds
-// for a pod that is older than the volume's growth, so no pod is restarted twice.
+// needsRestartToResize reports whether a file system resize is waiting for a new pod. It is true only for a
+// pod created before the volume was expanded, so that no pod is restarted twice.
 func growsAtRestart(c *corev1.PersistentVolumeClaim, podCreated, now time.Time, patience time.Duration) bool {
 	pending, failed := claimCondition(c, corev1.PersistentVolumeClaimFileSystemResizePending), claimCondition(c, corev1.PersistentVolumeClaimNodeResizeError)
 	return pending != nil && podCreated.Before(pending.LastTransitionTime.Time) && now.Sub(pending.LastTransitionTime.Time) >= patience &&
-		(failed == nil || refusedInUse(failed)) // the kubelet tries again after other errors
+		(failed == nil || refusedInUse(failed)) // the kubelet retries after other errors
 }
 
-// growsUnused says that a volume waits until no pod uses it. While a member stands still for
-// that, the driver's answer may be missing, since Kubernetes asks it again.
+// needsOfflineExpansion reports whether a volume can be expanded only while no pod uses it. While the member
+// is stopped for that, the driver's error may be missing from the PVC, because Kubernetes is retrying.
 func growsUnused(c *corev1.PersistentVolumeClaim, standsStill bool) bool {
 	failed := claimCondition(c, corev1.PersistentVolumeClaimControllerResizeError)
 	return claimCondition(c, corev1.PersistentVolumeClaimFileSystemResizePending) == nil &&
@@ -81,16 +81,16 @@ func isTooSmall(c *corev1.PersistentVolumeClaim) bool {
 	return c.Status.Phase == corev1.ClaimBound && c.Status.Capacity.Storage().Cmp(*c.Spec.Resources.Requests.Storage()) < 0
 }
 
-// gaveUpGrowth says that a volume did not grow to its present request, although no pod used it.
+// offlineExpansionFailed reports whether offline expansion to the PVC's current request has timed out.
 func gaveUpGrowth(c *corev1.PersistentVolumeClaim) bool {
 	return isTooSmall(c) && c.Annotations[annotationGaveUp] == c.Spec.Resources.Requests.Storage().String()
 }
 
-// growthProblem says why a volume does not grow; empty while nothing is wrong. Resizers before
-// v1.13 do not note at the claim what the driver said.
+// expansionProblem explains why a volume is not being expanded, or returns "" if nothing is wrong. Versions
+// of external-resizer before v1.13 do not record the driver's error on the PVC.
 func (o *observation) growthProblem(c *corev1.PersistentVolumeClaim, p plan.Pod) string {
-	const advice = "; if its driver grows no volume in use, set spec.hibernated until this message is gone, " +
-		"or move to another storage class (spec.storage.storageClassName)"
+	const advice = "; if its driver does not support online expansion, set spec.hibernated until this message disappears, or " +
+		"migrate to another storage class (spec.storage.storageClassName)"
 	pending := claimCondition(c, corev1.PersistentVolumeClaimFileSystemResizePending)
 	if pending == nil && isTooSmall(c) {
 		failed := claimCondition(c, corev1.PersistentVolumeClaimControllerResizeError)
@@ -100,7 +100,7 @@ func (o *observation) growthProblem(c *corev1.PersistentVolumeClaim, p plan.Pod)
 		case failed == nil && o.now.Before(writtenAt(c, o.now).Add(growthPatience)):
 			return ""
 		case failed == nil:
-			return fmt.Sprintf("it has %s and not yet %s", c.Status.Capacity.Storage(), c.Spec.Resources.Requests.Storage()) + advice
+			return fmt.Sprintf("its capacity is still %s instead of %s", c.Status.Capacity.Storage(), c.Spec.Resources.Requests.Storage()) + advice
 		case refusedInUse(failed):
 			return failed.Message + advice
 		}
@@ -108,12 +108,12 @@ func (o *observation) growthProblem(c *corev1.PersistentVolumeClaim, p plan.Pod)
 	}
 	failed := claimCondition(c, corev1.PersistentVolumeClaimNodeResizeError)
 	if failed == nil || pending != nil && refusedInUse(failed) && p.CreatedAt.Before(pending.LastTransitionTime.Time) {
-		return "" // a new pod comes, see growsAtRestart
+		return "" // the pod will be restarted; see needsRestartToResize
 	}
 	return failed.Message
 }
 
-// keepPod gives a pod the finalizer that keeps its object, or takes it away.
+// setPodFinalizer adds or removes the finalizer that holds a pod during offline expansion.
 func (r *Reconciler) keepPod(ctx context.Context, pod *corev1.Pod, on bool) error {
 	if pod == nil {
 		return kube.ErrOutdated
@@ -125,7 +125,7 @@ func (r *Reconciler) keepPod(ctx context.Context, pod *corev1.Pod, on bool) erro
 	return err
 }
 
-// releasePods releases the pods of a cluster that was deleted while a volume grew.
+// releasePods removes the finalizer from the pods of a cluster that was deleted during offline expansion.
 func (r *Reconciler) releasePods(ctx context.Context, cluster client.ObjectKey) error {
 	list := &corev1.PodList{}
 	if err := r.Client.List(ctx, list, ofMembers(cluster)...); err != nil {
@@ -151,7 +151,7 @@ func claimCondition(c *corev1.PersistentVolumeClaim, t corev1.PersistentVolumeCl
 	return &c.Status.Conditions[i]
 }
 
-// refusedInUse tells whether a driver has refused to grow a volume because it is in use.
+// rejectedAsInUse reports whether the driver refused to expand a volume because it is in use.
 func refusedInUse(failed *corev1.PersistentVolumeClaimCondition) bool {
 	return strings.Contains(failed.Message, codes.FailedPrecondition.String())
 }

@@ -13,12 +13,12 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// annotationImage, on the StatefulSet, records its image, and the generation of the cluster
-// object that required this image. A webhook may change the image in the template.
+// annotationImage records on the StatefulSet the image that the operator applied, and the cluster generation
+// that introduced it. The template is not reliable for this, because a webhook may rewrite its image.
 const annotationImage = "metastore.io/image"
 
-// image is the image of new pods. It comes from the StatefulSet, or from the last one that
-// existed; empty before the first.
+// image returns the image of new pods, from the StatefulSet or else from the status. It is empty until the
+// first StatefulSet is created.
 func (o *observation) image() string {
 	if o.set != nil {
 		for _, c := range o.set.Spec.Template.Spec.Containers {
@@ -30,8 +30,8 @@ func (o *observation) image() string {
 	return o.cluster.Status.Image
 }
 
-// appliedImage is the image that the operator has given the StatefulSet. A webhook or a
-// person may have changed it since.
+// appliedImage returns the image that the operator set on the StatefulSet, even if a webhook or a user has
+// changed it since.
 func (o *observation) appliedImage() string {
 	if o.set != nil {
 		if _, image, ok := strings.Cut(o.set.Annotations[annotationImage], " "); ok {
@@ -41,15 +41,14 @@ func (o *observation) appliedImage() string {
 	return o.image()
 }
 
-// Image is the image that a cluster's members run, and Jobs with them. serverImage is the
-// operator's default.
+// Image returns the image for a cluster's members and for its Jobs. serverImage is the operator's default.
 func Image(c *v1alpha1.MetaStoreCluster, serverImage string) string {
 	return resources.Image(&c.Spec, baseImage(c, c.Status.Image, serverImage))
 }
 
-// baseImage is the image that completes what the spec leaves out. If the spec names neither image
-// nor version, the cluster keeps its own default, so that an operator with another default
-// restarts no member.
+// baseImage returns the image that supplies whatever the spec omits. If the spec sets neither image nor
+// version, the cluster keeps its own default, so that upgrading to an operator with a different default does
+// not restart members.
 func baseImage(c *v1alpha1.MetaStoreCluster, running, serverImage string) string {
 	switch {
 	case c.Spec.Version != "":
@@ -60,8 +59,8 @@ func baseImage(c *v1alpha1.MetaStoreCluster, running, serverImage string) string
 	return cmp.Or(c.Status.DefaultImage, running, serverImage)
 }
 
-// defaultImage is the baseImage of an observed cluster. When the spec no longer names an
-// image, members go back to the default, but to no older version than they run.
+// defaultImage returns the baseImage of an observed cluster. When the image is removed from the spec, members
+// return to the default image, but never to an older version than they are running.
 func (r *Reconciler) defaultImage(o *observation) string {
 	c := o.cluster
 	image := baseImage(c, o.appliedImage(), r.ServerImage)
@@ -71,9 +70,9 @@ func (r *Reconciler) defaultImage(o *observation) string {
 	return image
 }
 
-// nextDefaultImage returns the image for the time when the spec names neither image nor
-// version. It is the last image that all members ran while the spec named none, or else the
-// cluster's first image.
+// nextDefaultImage returns status.defaultImage, the image to use when the spec sets neither image nor
+// version. It is the last image that all members ran while spec.image was unset, or else the cluster's
+// initial image.
 func (r *Reconciler) nextDefaultImage(o *observation) string {
 	spec := &o.cluster.Spec
 	switch {
@@ -87,12 +86,12 @@ func (r *Reconciler) nextDefaultImage(o *observation) string {
 
 func namesNoImage(s *v1alpha1.MetaStoreClusterSpec) bool { return s.Image == "" && s.Version == "" }
 
-// allRun says that every member is ready with an image.
+// allRunImage reports whether every member is ready and runs image.
 func (o *observation) allRun(image string) bool {
 	return o.appliedImage() == image && o.upToDate().Status == metav1.ConditionTrue && o.allMembersReady().Status == metav1.ConditionTrue
 }
 
-// imageChanges says that a pod is about to get another image.
+// imageChanging reports whether a pod is about to be restarted with a different image.
 func (o *observation) imageChanges() bool {
 	if o.set == nil || imageGeneration(o.set.Annotations) == "" {
 		return false
@@ -106,15 +105,15 @@ func (o *observation) imageChanges() bool {
 	return false
 }
 
-// keepsImage says that new pods still get the previous image: the spec asks for a backup before an
-// update, and some members have to start first, for example after hibernation. An image with which
-// pods do not start is not kept.
+// keepsImage reports whether new pods must still use the previous image. That is the case if the spec
+// requires a pre-update backup and some members have to start first, for example after hibernation. An image
+// whose pods fail to start is not kept.
 func (o *observation) keepsImage() bool {
 	w, u := &o.world, o.cluster.Spec.Update
 	switch {
 	case u == nil || u.PreUpdateBackup == nil:
 		return false
-	case o.set == nil: // the StatefulSet is made again when volumes grow
+	case o.set == nil: // the StatefulSet is recreated for volume expansion
 		return o.appliedImage() != ""
 	case w.StatefulSet.Refused != "":
 		return false
@@ -150,8 +149,8 @@ func containerImage(s *corev1.PodSpec) string {
 	return ""
 }
 
-// withImageNote adds annotationImage to the annotations of the StatefulSet. A StatefulSet that is
-// older than this annotation gets it when its image changes.
+// withImageAnnotation adds annotationImage to the annotations of the StatefulSet. A StatefulSet that predates
+// the annotation gets it on its next image change.
 func (o *observation) withImageNote(annotations map[string]string, image string) map[string]string {
 	note := fmt.Sprintf("%d %s", o.cluster.Generation, image)
 	if o.set == nil {
@@ -184,8 +183,7 @@ func imageGeneration(annotations map[string]string) string {
 	return generation
 }
 
-// compareVersions orders versions such as 3.7.3 by their numbers; a part that is
-// no number counts as 0.
+// compareVersions compares versions such as 3.7.3 numerically. A non-numeric component is treated as 0.
 func compareVersions(a, b string) int {
 	as, bs := strings.Split(a, "."), strings.Split(b, ".")
 	for i := range max(len(as), len(bs)) {

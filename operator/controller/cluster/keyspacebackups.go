@@ -30,14 +30,14 @@ func (r *Reconciler) keyspaceBackups(ctx context.Context, o *observation) (out p
 	}
 	for _, k := range all {
 		switch name := client.ObjectKeyFromObject(k).String(); {
-		case k.Status.Keyspace == "" && !admits(k.Namespace): // anybody can name the cluster
+		case k.Status.Keyspace == "" && !admits(k.Namespace): // any namespace can reference the cluster
 		case k.DeletionTimestamp == nil:
 			out.Live = append(out.Live, name)
 		case awaitsLastBackup(k):
 			out.Deleting = append(out.Deleting, name)
 		}
 	}
-	// The cache has no order, and the status must not change with every pass.
+	// The cache is unordered, and the status must not change on every reconcile.
 	slices.Sort(out.Live)
 	slices.Sort(out.Deleting)
 	if at := o.cluster.DeletionTimestamp; at != nil {

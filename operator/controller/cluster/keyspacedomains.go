@@ -10,10 +10,10 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// keyspaceDomains are the domains of keyspaces that members are to know. They keep them when
-// spec.keyspaces is taken away. Otherwise clients that still call a keyspace would get to the
-// keyspace default. For the same reason, they keep them if spec.version goes back to a version
-// without keyspaces while there are some. No member can follow to that version then.
+// keyspaceDomains returns the keyspace DNS domains to configure on the members. The domains are kept when
+// spec.keyspaces is removed, because clients that still connect to a keyspace would otherwise be routed to
+// the default keyspace. For the same reason they are kept if spec.version is rolled back to a version without
+// keyspace support while keyspaces exist. Members cannot start with that version in this case.
 func (r *Reconciler) keyspaceDomains(ctx context.Context, o *observation) []string {
 	if r.versionWithoutKeyspaces(o) != "" {
 		written := writtenDomains(o.settings)
@@ -31,8 +31,8 @@ func (r *Reconciler) keyspaceDomains(ctx context.Context, o *observation) []stri
 	return resources.KeyspaceDomains(o.cluster, r.Domain)
 }
 
-// serverNames are the names in the members' certificate for an end. Those of keyspaces stay in it
-// while members know the domains, also when spec.keyspaces was taken away.
+// serverNames returns the DNS names for the members' certificate on a port. The keyspace wildcards are
+// included as long as the members are configured with the domains, even after spec.keyspaces is removed.
 func (r *Reconciler) serverNames(o *observation, e resources.End) []string {
 	names := resources.ServerNames(o.cluster, e, r.Domain)
 	if e == resources.EndClient && o.cluster.Spec.Keyspaces == nil {
@@ -43,9 +43,9 @@ func (r *Reconciler) serverNames(o *observation, e resources.End) []string {
 	return names
 }
 
-// versionWithoutKeyspaces is a version that members run, or are to run, and that has no keyspaces;
-// empty if there is none. Such a member would not start with the domains in its settings, and it
-// may start again at any time.
+// versionWithoutKeyspaces returns a current or desired member version that does not support keyspaces, or ""
+// if there is none. Such a member could restart at any time, and would fail to start with the domains in its
+// configuration.
 func (r *Reconciler) versionWithoutKeyspaces(o *observation) string {
 	versions := []string{
 		o.oldestVersion(o.cluster.Status.Version), resources.Tag(resources.Image(&o.cluster.Spec, r.defaultImage(o))), resources.Tag(o.appliedImage()),
@@ -61,7 +61,7 @@ func (r *Reconciler) versionWithoutKeyspaces(o *observation) string {
 	return ""
 }
 
-// writtenDomains reads the domains back from the members' ConfigMap.
+// configuredDomains reads the keyspace domains from the members' ConfigMap.
 func writtenDomains(settings *corev1.ConfigMap) []string {
 	if settings == nil {
 		return nil
@@ -70,7 +70,7 @@ func writtenDomains(settings *corev1.ConfigMap) []string {
 		var file struct {
 			Domains string `json:"keyspace-domain"`
 		}
-		if yaml.Unmarshal([]byte(text), &file) == nil { // all have the same
+		if yaml.Unmarshal([]byte(text), &file) == nil { // the value is the same in every file
 			return strings.FieldsFunc(file.Domains, func(c rune) bool { return c == ',' })
 		}
 	}

@@ -21,19 +21,20 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// mostNameChanges is how many objects with the names of keyspaces a pass changes. The next passes
-// change the others.
+// maxDNSChangesPerReconcile limits how many keyspace DNS objects one reconcile applies or deletes. Later
+// reconciles handle the rest.
 const mostNameChanges = 20
 
-// keyspaceFacts holds the observed facts about the names of keyspaces: a headless Service and its
-// EndpointSlices. Members do not need them, so problems with them stop nothing else.
+// keyspaceDNSState is the observed state of the objects that provide the keyspaces' DNS names: a headless
+// Service and its EndpointSlices. Members do not depend on them, so their problems block nothing else.
 type keyspaceFacts struct {
-	// missing are the objects to apply, since they are missing or differ; unwanted those to delete.
+	// toApply holds the objects that are missing or out of date, and toDelete those that are no longer
+	// needed.
 	missing, unwanted []client.Object
-	// addresses belong to the Service for clients. The names lead there.
+	// addresses holds the cluster IPs of the client Service, which the keyspace names resolve to.
 	addresses []string
-	// versions are the resource versions of the observed slices, by name. A slice is only replaced
-	// if it is still as it was observed, since it decides about the next one.
+	// versions holds the resource versions of the observed EndpointSlices, by name. A slice is replaced only
+	// if it is unchanged, because its new content is derived from the observed one.
 	versions map[string]string
 	complaints
 }
@@ -47,13 +48,13 @@ func clusterOfKeyspace(_ context.Context, o client.Object) []reconcile.Request {
 	return []reconcile.Request{{NamespacedName: KeyOf(k)}}
 }
 
-// KeyOf names the cluster of a MetaStoreKeyspace.
+// KeyOf returns the namespace and name of the cluster that a MetaStoreKeyspace references.
 func KeyOf(k *v1alpha1.MetaStoreKeyspace) types.NamespacedName {
 	return types.NamespacedName{Namespace: cmp.Or(k.Spec.ClusterRef.Namespace, k.Namespace), Name: k.Spec.ClusterRef.Name}
 }
 
-// compareKeyspaces notes the objects with the names of keyspaces that have to be applied or deleted.
-// clients is the Service for clients; nil while there is none.
+// diffKeyspaceDNS determines which keyspace DNS objects must be applied or deleted. clients is the client
+// Service, or nil if it does not exist yet.
 func (r *Reconciler) compareKeyspaces(ctx context.Context, o *observation, clients *corev1.Service) {
 	if clients != nil && !OfEarlier(clients, o.cluster) {
 		o.keyspaces.addresses = slices.DeleteFunc(slices.Clone(clients.Spec.ClusterIPs), func(a string) bool { return a == corev1.ClusterIPNone })
@@ -61,9 +62,9 @@ func (r *Reconciler) compareKeyspaces(ctx context.Context, o *observation, clien
 	err := r.compareNames(ctx, o)
 	switch {
 	case apierrors.IsForbidden(err), meta.IsNoMatchError(err):
-		o.keyspaces.complain("the operator may not read what the names of keyspaces depend on; upgrade its role and the definitions, too: %v", err)
-	case err != nil: // the next pass tries again
-		o.keyspaces.complain("the names of keyspaces cannot be read: %v", err)
+		o.keyspaces.complain("the operator is not permitted to read the objects needed for keyspace DNS names; upgrade its RBAC role and the CRDs: %v", err)
+	case err != nil: // the next reconcile retries
+		o.keyspaces.complain("cannot read the objects for keyspace DNS names: %v", err)
 	}
 }
 
@@ -71,16 +72,17 @@ func (r *Reconciler) compareNames(ctx context.Context, o *observation) error {
 	k, name := &o.keyspaces, resources.KeyspacesServiceName(o.cluster.Name)
 	wanted := o.cluster.Spec.Keyspaces != nil
 	service, err := kube.Fetch(ctx, r.Client, o.cluster, name, &corev1.Service{})
-	if service == nil && err == nil && wanted { // the cache only has Services with the operator's labels
+	if service == nil && err == nil && wanted { // the cache holds only Services with the operator's labels
 		service, err = kube.Fetch(ctx, r.Live, o.cluster, name, &corev1.Service{})
 	}
 	switch {
 	case err != nil:
 		return err
 	case !wanted && (service == nil || !metav1.IsControlledBy(service, o.cluster)):
-		return nil // the Service is made first and deleted last, so there are no slices either
+		return nil // the Service is created first and deleted last, so no slices exist either
 	case wanted && service != nil && !isOurs(service, o.cluster):
-		k.complain("Service %s exists and is not the operator's, which needs that name for the keyspaces of this cluster; give one of them another name", name)
+		k.complain("Service %s already exists and is not managed by the operator, which needs that name for this cluster's "+
+			"keyspaces; rename the Service or the cluster", name)
 		return nil
 	}
 	existing, err := r.keyspaceSlices(ctx, o)
@@ -94,8 +96,9 @@ func (r *Reconciler) compareNames(ctx context.Context, o *observation) error {
 			return err
 		}
 		r.wantName(o, "Service/", kube.Stamp(r.builder(o).KeyspacesService()), service)
-		// A member that does not know the names yet would lead clients to the keyspace default. Once
-		// all know them, later members do, too. So the names stay, whatever happens to pods.
+		// A member that is not configured with the keyspace domains yet would route clients to the default
+		// keyspace. Once all members are configured, later ones are too, so existing names are kept
+		// regardless of the state of the pods.
 		if o.allKnowKeyspaces() || len(existing) > 0 {
 			slicesWanted = r.builder(o).KeyspaceSlices(existing, names, k.addresses)
 		}
@@ -120,7 +123,7 @@ func (r *Reconciler) compareNames(ctx context.Context, o *observation) error {
 	return nil
 }
 
-// wantName notes an object that is missing or differs.
+// queueDNSObject queues a keyspace DNS object for applying if it is missing or out of date.
 func (r *Reconciler) wantName(o *observation, kind string, wanted, live client.Object) {
 	contested := len(o.contested)
 	if r.differsNow(o, kind+wanted.GetName(), wanted, live) {
@@ -131,7 +134,7 @@ func (r *Reconciler) wantName(o *observation, kind string, wanted, live client.O
 	}
 }
 
-// keyspaceSlices are the EndpointSlices that the operator has made for the names of keyspaces.
+// keyspaceSlices returns the EndpointSlices that the operator has created for keyspace DNS names.
 func (r *Reconciler) keyspaceSlices(ctx context.Context, o *observation) ([]discoveryv1.EndpointSlice, error) {
 	list := &discoveryv1.EndpointSliceList{}
 	err := r.late.Reader(ctx, &discoveryv1.EndpointSlice{}, r.Live).List(ctx, list,
@@ -142,10 +145,11 @@ func (r *Reconciler) keyspaceSlices(ctx context.Context, o *observation) ([]disc
 	return slices.DeleteFunc(list.Items, func(s discoveryv1.EndpointSlice) bool { return !isOurs(&s, o.cluster) }), nil
 }
 
-// keyspacesOf are the MetaStoreKeyspaces that name the cluster. The caches own them.
+// listKeyspaces returns the MetaStoreKeyspaces that reference the cluster. They belong to the cache and must
+// not be modified.
 func (r *Reconciler) keyspacesOf(ctx context.Context, o *observation) ([]*v1alpha1.MetaStoreKeyspace, error) {
 	list := &v1alpha1.MetaStoreKeyspaceList{}
-	// There may be thousands, so they are not copied.
+	// There may be thousands, so they are not deep-copied.
 	if err := r.late.Reader(ctx, &v1alpha1.MetaStoreKeyspace{}, r.Live).List(ctx, list, client.InNamespace(r.Namespace), client.UnsafeDisableDeepCopy); err != nil {
 		return nil, fmt.Errorf("list MetaStoreKeyspaces: %w", err)
 	}
@@ -158,7 +162,7 @@ func (r *Reconciler) keyspacesOf(ctx context.Context, o *observation) ([]*v1alph
 	return out, nil
 }
 
-// servedKeyspaces are the names of the keyspaces that the cluster serves.
+// servedKeyspaces returns the names of the keyspaces that the cluster serves.
 func (r *Reconciler) servedKeyspaces(ctx context.Context, o *observation) ([]string, error) {
 	all, err := r.keyspacesOf(ctx, o)
 	if err != nil {
@@ -177,13 +181,13 @@ func (r *Reconciler) servedKeyspaces(ctx context.Context, o *observation) ([]str
 	return out, nil
 }
 
-// awaitsLastBackup tells whether a keyspace is backed up before its deletion. The backup needs the name,
-// also if the cluster does not admit the namespace any more.
+// awaitsFinalBackup reports whether a deleted keyspace is waiting for its final backup. The backup needs the
+// DNS name, even if the cluster no longer allows the keyspace's namespace.
 func awaitsLastBackup(k *v1alpha1.MetaStoreKeyspace) bool {
 	return k.DeletionTimestamp != nil && k.Spec.DeletionPolicy == v1alpha1.KeyspaceBackup && controllerutil.ContainsFinalizer(k, v1alpha1.FinalizerKeyspace)
 }
 
-// admission returns a function that says whether the cluster admits a namespace.
+// namespaceFilter returns a function that reports whether the cluster allows keyspaces from a namespace.
 func (r *Reconciler) admission(ctx context.Context, o *observation) (func(namespace string) bool, error) {
 	known := map[string]*corev1.Namespace{}
 	switch {
@@ -191,7 +195,7 @@ func (r *Reconciler) admission(ctx context.Context, o *observation) (func(namesp
 		return func(name string) bool {
 			return resources.Admits(o.cluster, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}})
 		}, nil
-	case r.Namespace != "": // such an operator may not list namespaces, and sees only the keyspaces of this one
+	case r.Namespace != "": // a namespace-scoped operator may not list namespaces, and sees only its own keyspaces
 		n := &corev1.Namespace{}
 		if err := r.Live.Get(ctx, client.ObjectKey{Name: r.Namespace}, n); err != nil {
 			return nil, fmt.Errorf("get namespace %s: %w", r.Namespace, err)
@@ -209,7 +213,7 @@ func (r *Reconciler) admission(ctx context.Context, o *observation) (func(namesp
 	return func(name string) bool { return known[name] != nil && resources.Admits(o.cluster, known[name]) }, nil
 }
 
-// knowingKeyspaces is how many members know the names of keyspaces.
+// keyspaceAwarePods returns the number of pods that are configured with the keyspace domains.
 func (o *observation) knowingKeyspaces() (n int) {
 	for _, p := range o.pods {
 		if p.Annotations[resources.AnnotationKeyspaces] != "" {
@@ -223,9 +227,8 @@ func (o *observation) allKnowKeyspaces() bool {
 	return len(o.pods) > 0 && o.knowingKeyspaces() == len(o.pods)
 }
 
-// changeKeyspaces applies and deletes the objects with the names of keyspaces. Like the
-// NetworkPolicy, these are no steps of the planner. New keyspaces get their names also while the
-// cluster is paused.
+// reconcileKeyspaceDNS applies and deletes the keyspace DNS objects. As with the NetworkPolicy, these are not
+// planner steps. New keyspaces get their DNS names even while the cluster is paused.
 func (r *Reconciler) changeKeyspaces(ctx context.Context, o *observation) {
 	k := &o.keyspaces
 	if o.world.Deleting {
@@ -237,9 +240,9 @@ func (r *Reconciler) changeKeyspaces(ctx context.Context, o *observation) {
 		kind := next.GetObjectKind().GroupVersionKind().Kind
 		switch err := r.applyDiffering(ctx, o, kind+"/"+next.GetName(), next, k.versions[next.GetName()]); {
 		case kube.IsOutdated(err):
-			return // the next pass tries again
+			return // the next reconcile retries
 		case err != nil:
-			k.complain("the operator cannot give the keyspaces their names: %v", err)
+			k.complain("cannot publish keyspace DNS names: %v", err)
 			return
 		}
 		k.missing = k.missing[1:]
@@ -247,7 +250,7 @@ func (r *Reconciler) changeKeyspaces(ctx context.Context, o *observation) {
 	for ; len(k.unwanted) > 0 && changes < mostNameChanges; changes++ {
 		if err := kube.DeleteObserved(ctx, r.Client, k.unwanted[0]); err != nil {
 			if !kube.IsOutdated(err) {
-				k.complain("the operator cannot take away names of keyspaces: %v", err)
+				k.complain("cannot remove keyspace DNS names: %v", err)
 			}
 			return
 		}

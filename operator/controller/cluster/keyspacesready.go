@@ -14,7 +14,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// keyspacesReady is the condition KeyspacesReady; ok is false without spec.keyspaces.
+// keyspacesReady returns the KeyspacesReady condition. ok is false if spec.keyspaces is not set.
 func (r *Reconciler) keyspacesReady(o *observation) (c metav1.Condition, ok bool) {
 	if o.cluster.Spec.Keyspaces == nil {
 		return c, false
@@ -24,29 +24,29 @@ func (r *Reconciler) keyspacesReady(o *observation) (c metav1.Condition, ok bool
 	case o.keyspaces.trouble != "":
 		return kube.False("NamesMissing", o.keyspaces.trouble), true
 	case old != "":
-		return kube.False("VersionTooOld", fmt.Sprintf("there are no keyspaces in version %s; set spec.version to 0.2.0 or a newer one", old)), true
+		return kube.False("VersionTooOld", fmt.Sprintf("version %s does not support keyspaces; set spec.version to 0.2.0 or later", old)), true
 	case len(unusable) > 0:
 		return kube.False("DomainsUnusable", fmt.Sprintf(
-			"spec.keyspaces.domains has %s, which the names of the members are in, too; choose a domain for keyspaces only", strings.Join(unusable, " and "))), true
+			"spec.keyspaces.domains contains %s, which also contains the members' DNS names; use a domain dedicated to keyspaces", strings.Join(unusable, " and "))), true
 	case len(o.pods) == 0:
-		return kube.False("NoMembers", "no member runs"), true
+		return kube.False("NoMembers", "no member is running"), true
 	case !o.allKnowKeyspaces():
 		return kube.False("MembersOutdated", fmt.Sprintf(
-			"%d of %d members know the names of keyspaces; the others will after a restart", o.knowingKeyspaces(), len(o.pods))), true
+			"%d of %d members are configured for keyspaces; the others will be after a restart", o.knowingKeyspaces(), len(o.pods))), true
 	case len(o.keyspaces.addresses) == 0:
 		return kube.False("NoAddress", fmt.Sprintf(
-			"the names of keyspaces lead to the address of Service %s, which is missing or not the operator's", resources.ClientServiceName(o.cluster.Name))), true
+			"keyspace DNS names resolve to the address of Service %s, which is missing or not managed by the operator", resources.ClientServiceName(o.cluster.Name))), true
 	case len(unnamed) > 0:
 		return kube.False("CertificateLacksNames", fmt.Sprintf(
-			"the members' certificate for clients does not name %s, so clients of keyspaces refuse it; %s", strings.Join(unnamed, " and "), o.howToName())), true
+			"the members' server certificate does not cover %s, so keyspace clients reject it; %s", strings.Join(unnamed, " and "), o.howToName())), true
 	case len(o.keyspaces.missing)+len(o.keyspaces.unwanted) > 0:
-		return kube.False("NamesDiffer", "some names of keyspaces are missing or differ from what they should be"), true
+		return kube.False("NamesDiffer", "some keyspace DNS names are missing or out of date"), true
 	}
-	return kube.True("NamesLeadToMembers", "the names of keyspaces lead to the ready members"), true
+	return kube.True("NamesLeadToMembers", "keyspace DNS names route to the ready members"), true
 }
 
-// unnamedKeyspaces are the names that the members' certificate for clients lacks, of those that the
-// status of a MetaStoreKeyspace tells clients.
+// missingKeyspaceSANs returns the wildcard names that the members' server certificate lacks, among those that
+// cover the endpoints in a MetaStoreKeyspace's status.
 func (r *Reconciler) unnamedKeyspaces(o *observation) []string {
 	members := o.tls.ends[resources.EndClient]
 	if members.Empty() {
@@ -59,16 +59,16 @@ func (r *Reconciler) unnamedKeyspaces(o *observation) []string {
 	return pki.Lacks(members.Cert, names...)
 }
 
-// howToName says how the members' certificate for clients gets the names that it lacks.
+// missingSANAdvice explains how the members' server certificate gets its missing names.
 func (o *observation) howToName() string {
 	name := resources.CertificateName(o.cluster.Name, string(resources.EndClient))
 	if said := o.tls.said[name]; said != "" {
-		return fmt.Sprintf("cert-manager was asked for them, and Certificate %s says: %s", name, said)
+		return fmt.Sprintf("the names were requested from cert-manager, and Certificate %s reports: %s", name, said)
 	}
-	return "renew it with these DNS names"
+	return "reissue it with these DNS names"
 }
 
-// warnOfKeyspaces sends an event when a person has to help with the names of keyspaces.
+// emitKeyspaceWarnings emits a warning event when the keyspace DNS names need manual intervention.
 func (r *Reconciler) warnOfKeyspaces(o *observation, updated *v1alpha1.MetaStoreCluster) {
 	was := meta.FindStatusCondition(o.cluster.Status.Conditions, v1alpha1.ConditionKeyspacesReady)
 	is := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionKeyspacesReady)

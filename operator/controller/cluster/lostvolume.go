@@ -11,9 +11,9 @@ import (
 	"metastore.io/metastore/operator/controller/kube"
 )
 
-// boundToLostNode tells whether a claim's volume is lost together with its nodes, for example
-// because it is the local disk of a machine. If volumes or nodes may not be read (an operator
-// of one namespace), the answer is no.
+// boundToLostNode reports whether a PVC's volume was lost with the nodes it is bound to, as happens with a
+// local disk. It returns false if the operator may not read PersistentVolumes or Nodes because it is
+// namespace-scoped.
 func (r *Reconciler) boundToLostNode(ctx context.Context, c *corev1.PersistentVolumeClaim) (bool, error) {
 	pv, err := kube.VolumeOf(ctx, r.Live, c)
 	if pv == nil || err != nil {
@@ -31,8 +31,8 @@ func (r *Reconciler) boundToLostNode(ctx context.Context, c *corev1.PersistentVo
 	return known && len(nodes) == 0, err
 }
 
-// hostsOf are the host names of the nodes from which a volume can be reached; none when a
-// term of its node affinity does not name hosts.
+// affinityHostnames returns the hostnames of the nodes that can access a volume, or nil if any term of its
+// node affinity does not select by hostname.
 func hostsOf(pv *corev1.PersistentVolume) []string {
 	if pv.Spec.NodeAffinity == nil || pv.Spec.NodeAffinity.Required == nil {
 		return nil

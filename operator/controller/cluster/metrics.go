@@ -13,47 +13,47 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
-// The metrics of clusters. Each has the labels namespace and cluster; all other labels have
-// few values. In PromQL, time() minus a timestamp is how long a state has lasted.
+// Per-cluster metrics. Each has the labels namespace and cluster; all other labels have low cardinality. In
+// PromQL, time() minus a timestamp gives the duration of a state.
 var (
 	steps = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "metastore_operator_steps_total",
-		Help: "Steps taken, by the operation that they belong to, their action, and whether they failed.",
+		Help: "Total number of reconcile steps executed, by operation, action, and whether the step failed.",
 	}, []string{"namespace", "cluster", "operation", "action", "failed"})
 	repairs = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "metastore_operator_repairs_total",
-		Help: "Members that were given up to be replaced, by reason.",
+		Help: "Total number of members removed for replacement, by reason.",
 	}, []string{"namespace", "cluster", "reason"})
 	rolledPods = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "metastore_operator_rolled_pods_total",
-		Help: "Pods that were restarted for another template.",
+		Help: "Total number of pods restarted by rolling updates.",
 	}, []string{"namespace", "cluster"})
 	conditionSince = prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "metastore_operator_condition_since_timestamp_seconds",
-		Help: "When a condition of a cluster took its status, in seconds since 1970.",
+		Help: "Unix time of the last status transition of a cluster condition.",
 	}, []string{"namespace", "cluster", "condition", "status"})
 	operationSince = prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "metastore_operator_operation_since_timestamp_seconds",
-		Help: "When the present step of the running operation began, in seconds since 1970; absent while there is none.",
+		Help: "Unix time at which the current step of the running operation started. Absent if no operation is running.",
 	}, []string{"namespace", "cluster", "operation"})
-	// The members' own metrics cannot tell these two states apart: in both, Prometheus may have no
-	// targets at all.
+	// The members' own metrics cannot distinguish these two states, because Prometheus may have no targets in
+	// either.
 	quorumLost = prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "metastore_operator_quorum_lost",
-		Help: "1 while a cluster that has served has no quorum, unless it is hibernated, being restored or being deleted; 0 otherwise.",
+		Help: "1 if a bootstrapped cluster has no quorum and is not hibernated, being restored or being deleted; 0 otherwise.",
 	}, []string{"namespace", "cluster"})
 	hibernated = prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "metastore_operator_hibernated",
-		Help: "1 while a cluster is hibernated; 0 otherwise.",
+		Help: "1 if the cluster is hibernated; 0 otherwise.",
 	}, []string{"namespace", "cluster"})
-	// These two follow the cluster's status, so that they outlive the operator.
+	// These two gauges are derived from the cluster's status, so they survive operator restarts.
 	lastBackupTime = prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "metastore_operator_last_backup_timestamp_seconds",
-		Help: "When the newest complete backup of a cluster became so, in seconds since 1970; absent while there is none.",
+		Help: "Unix time at which the cluster's latest successful backup completed. Absent if there is none.",
 	}, []string{"namespace", "cluster"})
 	lastBackupBytes = prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "metastore_operator_last_backup_size_bytes",
-		Help: "Size of what the newest complete backup of a cluster has stored; absent while there is none.",
+		Help: "Stored size in bytes of the cluster's latest successful backup. Absent if there is none.",
 	}, []string{"namespace", "cluster"})
 )
 
@@ -72,7 +72,7 @@ func init() {
 	}
 }
 
-// forgetMetrics deletes the series of a cluster that is gone.
+// forgetMetrics deletes the series of a deleted cluster.
 func forgetMetrics(namespace, name string) {
 	for _, m := range perClusterMetrics {
 		m.DeletePartialMatch(prometheus.Labels{"namespace": namespace, "cluster": name})
@@ -80,7 +80,7 @@ func forgetMetrics(namespace, name string) {
 	backup.ForgetMetrics(namespace, name)
 }
 
-// countStep counts a step that was taken or has failed; a transient failure does not count.
+// countStep counts an executed or failed step. Transient failures are not counted.
 func (o *observation) countStep(d plan.Decision, err error) {
 	if transient(err) {
 		return
@@ -99,8 +99,8 @@ func (o *observation) countStep(d plan.Decision, err error) {
 	}
 }
 
-// setMetrics sets the gauges that follow from the cluster's status. Only series that no
-// longer hold are deleted, since somebody may read the metrics at the same time.
+// setMetrics sets the gauges that are derived from the cluster's status. It deletes only stale series instead
+// of resetting all of them, because a scrape may run concurrently.
 func (o *observation) setMetrics(s *v1alpha1.MetaStoreClusterStatus) {
 	o.setBackupMetrics(s)
 	o.setAvailabilityMetrics()

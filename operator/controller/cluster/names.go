@@ -15,9 +15,9 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// isOurs says that the operator made an object for this cluster, or for an earlier one of the
-// same name. If it took over somebody else's object, that would be changed, and deleted
-// together with the cluster.
+// isManaged reports whether the operator created an object for this cluster or for a previous cluster with
+// the same name. The operator must not adopt other objects, which it would modify and then delete with the
+// cluster.
 func isOurs(o client.Object, c *v1alpha1.MetaStoreCluster) bool {
 	if owner := metav1.GetControllerOf(o); owner != nil {
 		return owner.UID == c.UID || owner.Kind == v1alpha1.KindMetaStoreCluster && owner.Name == c.Name
@@ -25,9 +25,9 @@ func isOurs(o client.Object, c *v1alpha1.MetaStoreCluster) bool {
 	return o.GetLabels()[kube.LabelManagedBy] == resources.FieldManager || kube.WasApplied(o)
 }
 
-// fetchOwn gets one of the operator's objects; nil when there is none. If the name belongs to
-// somebody else's object, that is noted as taken, by "Kind/name". The caches only have objects
-// with the operator's labels, so the API server is asked when they have none.
+// fetchManaged gets an object that the operator manages, or nil if it does not exist. If an unmanaged object
+// has the name, its "Kind/name" is added to o.conflicts. A cache miss falls back to the API server, because
+// the caches hold only objects with the operator's labels.
 func fetchOwn[T client.Object](ctx context.Context, r *Reconciler, o *observation, kind, name string, into T) (T, error) {
 	var nothing T
 	for _, reader := range []client.Reader{o.reader, r.Live} {
@@ -50,8 +50,8 @@ func fetchOwn[T client.Object](ctx context.Context, r *Reconciler, o *observatio
 	return nothing, nil
 }
 
-// leftover is the "Kind/name" of an object that is deleted with an earlier cluster of the same
-// name. Once a cluster has served, no such object is left.
+// leftover returns the "Kind/name" of an object that is about to be garbage collected with a previous cluster
+// of the same name, or "". No such object remains once this cluster has served.
 func (o *observation) leftover() string {
 	if o.cluster.Status.ClusterID != "" {
 		return ""
@@ -70,24 +70,25 @@ func (o *observation) leftover() string {
 	return ""
 }
 
-// OfEarlier says that an earlier cluster of the same name owns an object.
+// OwnedByPreviousCluster reports whether an object is owned by a previous cluster with the same name as c.
 func OfEarlier(object client.Object, c *v1alpha1.MetaStoreCluster) bool {
 	return slices.ContainsFunc(object.GetOwnerReferences(), func(r metav1.OwnerReference) bool {
 		return r.Kind == v1alpha1.KindMetaStoreCluster && r.Name == c.Name && r.UID != c.UID
 	})
 }
 
-// misled says that clients of this cluster get to another one.
+// misroutedCondition returns the Ready condition for a cluster whose clients are routed to another cluster.
 func (o *observation) misled() metav1.Condition {
 	return kube.False(plan.ReasonNameTaken, fmt.Sprintf(
-		"Service %s belongs to MetaStoreCluster %s, so clients of this cluster get there; move the data to a cluster of another name", resources.ClientServiceName(o.cluster.Name), o.misleading))
+		"Service %s belongs to MetaStoreCluster %s, so this cluster's clients are routed there; move the data to a cluster with a different name", resources.ClientServiceName(o.cluster.Name), o.misleading))
 }
 
-// takenNames describes, in one sentence, foreign objects with names that the operator needs;
-// empty: there are none.
+// nameConflictMessage describes the unmanaged objects whose names the operator needs, or returns "" if there
+// are none.
 func (o *observation) takenNames() string {
 	if len(o.taken) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%s exists and is not the operator's, which needs that name for this cluster; give the cluster another name, or the object, if it is yours", strings.Join(o.taken, " and "))
+	return fmt.Sprintf("%s already exists and is not managed by the operator, which needs that name for this cluster; rename the "+
+		"cluster, or the object if it is yours", strings.Join(o.taken, " and "))
 }

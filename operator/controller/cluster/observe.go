@@ -19,30 +19,30 @@ import (
 	"metastore.io/metastore/operator/tuning"
 )
 
-// observation is a cluster as it is at one time: its objects, what its members answer,
-// and what follows from both. observe makes it, and then it is only read, except that
-// changePolicy, changeKeyspaces and changeGroups note their results.
+// observation is a snapshot of a cluster: its Kubernetes objects, the responses of its members, and the state
+// derived from both. It is read-only after observe returns, except that reconcilePolicy, reconcileKeyspaceDNS
+// and reconcileGroups record their results in it.
 type observation struct {
 	now time.Time
-	// reader reads objects from the caches, or from the API server.
+	// reader reads either from the caches or directly from the API server.
 	reader  client.Reader
 	cluster *v1alpha1.MetaStoreCluster
-	// set and settings are nil when they do not exist.
+	// statefulSet and configMap are nil if they do not exist.
 	set      *appsv1.StatefulSet
 	settings *corev1.ConfigMap
 	pods     map[int]*corev1.Pod
 	claims   map[int]*corev1.PersistentVolumeClaim
-	// filledBy is the request of the restore that the members' data come from; empty if that is not
-	// known. Older operators did not list it at the claims.
+	// bootstrapRequest identifies the restore request that the members' data came from, or is empty if that
+	// is unknown. Older operators did not record it on the PVCs.
 	filledBy string
 	access   member.Access
 	view     member.View
-	// grown is a copy of cluster whose spec has the size that the volumes have grown to.
+	// expanded is a copy of cluster whose spec.storage.size is the size that the volumes were expanded to.
 	grown  *v1alpha1.MetaStoreCluster
 	tuning v1alpha1.EffectiveTuning
-	// invalid is the reason why the spec cannot be carried out; nil: it can.
+	// specErr is the reason why the spec is invalid, or nil.
 	invalid error
-	// backups and schedules belong to this cluster.
+	// backups and schedules hold only the objects that reference this cluster.
 	backups   []v1alpha1.MetaStoreBackup
 	schedules []v1alpha1.MetaStoreBackupSchedule
 	tls       tlsFacts
@@ -50,25 +50,25 @@ type observation struct {
 	policy    policyFacts
 	keyspaces keyspaceFacts
 	upgrade   upgradeFacts
-	// groups is what the status says of the Raft groups; nil where the operator does not look after them.
+	// groups is the new status.groups, or nil if the operator does not manage the Raft groups.
 	groups *v1alpha1.GroupsStatus
-	// modes are the TLS modes that the pod template is to have now.
+	// modes holds the TLS modes that the pod template should have now.
 	modes v1alpha1.TLSModes
-	// domains are the domains of keyspaces that members are to know.
+	// domains holds the keyspace domains to configure on the members.
 	domains []string
-	// wanted are the objects to apply since they are missing or differ, by "Kind/name";
-	// order is the order in which to apply them.
+	// toApply holds the missing or out-of-date objects by "Kind/name", and applyOrder is the order to apply
+	// them in.
 	wanted map[string]client.Object
 	order  []string
-	// owners are the owners of the operator's Secrets that exist, by the Secret's name.
+	// secretOwners holds the owner references of the operator's existing Secrets, by Secret name.
 	owners map[string][]metav1.OwnerReference
-	// taken are somebody else's objects with names that the operator needs, by "Kind/name".
+	// conflicts lists, as "Kind/name", the unmanaged objects whose names the operator needs.
 	taken []string
-	// misleading is another MetaStoreCluster that has the Service with the name for clients of this
-	// one; empty if there is none.
+	// clientServiceOwner is the name of another MetaStoreCluster that owns the Service with this cluster's
+	// client Service name, or empty.
 	misleading string
-	// contested has a sentence for each object that the operator does not apply now, because
-	// somebody else undoes its changes each time.
+	// contested has one message for each object that the operator is temporarily not applying, because
+	// someone else keeps reverting its changes.
 	contested []string
 	world     plan.World
 }
@@ -139,8 +139,9 @@ func (r *Reconciler) observeClaims(ctx context.Context, o *observation) (err err
 	return err
 }
 
-// mostMembers is how many members the cluster may have had lately. A cluster that sleeps has neither
-// pods nor replicas, but its settings still list all members. Without these, it may be any number.
+// maxRecentMembers returns an upper bound on the number of members that the cluster had recently. A
+// hibernated cluster has no pods or replicas, but its ConfigMap still lists all members. Without pods and
+// ConfigMap, the bound is MaxMembers.
 func (o *observation) mostMembers() int {
 	if len(o.pods) == 0 && o.settings == nil {
 		return MaxMembers
@@ -163,14 +164,14 @@ func (o *observation) mostMembers() int {
 	return n
 }
 
-// ofMembers selects the pods and claims of a cluster's members.
+// memberListOptions selects the pods and PVCs of a cluster's members.
 func ofMembers(cluster client.ObjectKey) []client.ListOption {
 	return []client.ListOption{client.InNamespace(cluster.Namespace), client.MatchingLabels(resources.SelectorLabels(cluster.Name))}
 }
 
-// endpoints are the endpoints of members whose servers run. Asking any other would only cost the
-// timeout of a Look. Members of an earlier cluster of the same name are left out, since they are
-// about to be deleted.
+// endpoints returns the client URLs of the members whose server is running, because querying any other would
+// only time out. Members of a previous cluster with the same name are excluded, because they are about to be
+// deleted.
 func (o *observation) endpoints() []string {
 	var out []string
 	if o.set != nil {
@@ -190,7 +191,7 @@ func (o *observation) endpoints() []string {
 	return out
 }
 
-// status returns the status that the member of an ordinal has answered with.
+// status returns the status that the member at ordinal reported.
 func (o *observation) status(ordinal int) (member.Status, bool) {
 	s, ok := o.view.Status[o.clientURL(ordinal)]
 	return s, ok

@@ -10,9 +10,9 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// observeOperatorPair finds the certificate that the operator shows to members. It is kept
-// in a Secret of the operator's own, even if it comes from the user. Members ask for it
-// until the last of them runs without TLS, and by then the spec may not name it any more.
+// observeOperatorCert determines the client certificate that the operator presents to members. The
+// certificate is copied to a Secret that the operator owns, even if the user provides it: members require it
+// until the last one runs without TLS, and by then the spec may no longer reference it.
 func (r *Reconciler) observeOperatorPair(ctx context.Context, o *observation) error {
 	if !o.uses(resources.EndClient) {
 		return nil
@@ -48,36 +48,36 @@ func (r *Reconciler) observeOperatorPair(ctx context.Context, o *observation) er
 	if err := pki.Judge(have, nil, []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, o.now); err != nil {
 		source := sourceOf(o.cluster, resources.EndClient)
 		if source != nil && source.SecretRef != nil && o.cluster.Spec.TLS.Client.OperatorSecretRef == nil {
-			return nil // it is left from another source, and members do not ask for one
+			return nil // left over from another source, and members do not require a client certificate
 		}
-		o.tls.complain("Secret %s, which the operator shows to members, %v", name, err)
+		o.tls.complain("Secret %s, which the operator presents to members, %v", name, err)
 		return nil
 	}
 	o.tls.operator = have
 	return nil
 }
 
-// givenToOperator returns the certificate that the user provides for the operator. While this
-// certificate is not usable, it returns the previous one.
+// userProvidedOperatorCert returns the operator certificate that the user provides, or existing if that
+// certificate is unusable.
 func (r *Reconciler) givenToOperator(ctx context.Context, o *observation, have pki.Pair) (pki.Pair, error) {
 	const field = "spec.tls.client.operatorSecretRef"
 	s, err := r.userSecret(ctx, o, o.cluster.Spec.TLS.Client.OperatorSecretRef, field, &o.tls.complaints)
 	return o.forOperator(s, field, have), err
 }
 
-// issuedToOperator is the same for a certificate that cert-manager issues.
+// certManagerOperatorCert is like userProvidedOperatorCert, for a certificate issued by cert-manager.
 func (r *Reconciler) issuedToOperator(ctx context.Context, o *observation, have pki.Pair) (pki.Pair, error) {
 	s, err := r.operatorFromCertManager(ctx, o, sourceOf(o.cluster, resources.EndClient).CertManager)
 	return o.forOperator(s, "Certificate "+resources.CertificateName(o.cluster.Name, operatorCertificate), have), err
 }
 
-// forOperator is the certificate in a Secret if the operator can show it to members, and
-// have otherwise.
+// validOperatorCert returns the certificate in s if the operator can present it to members, and existing
+// otherwise.
 func (o *observation) forOperator(s *corev1.Secret, of string, have pki.Pair) pki.Pair {
 	p := pairOf(s)
 	p.CA = pki.Bundle(o.tls.trusted, o.tls.ends[resources.EndClient].CA)
 	if s == nil || len(p.CA) == 0 {
-		return have // members need their certificates first
+		return have // the members' certificates must exist first
 	}
 	if err := pki.Judge(p, nil, []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, o.now); err != nil {
 		o.tls.complain("Secret %s of %s %v", s.Name, of, err)

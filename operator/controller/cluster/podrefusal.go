@@ -8,8 +8,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// podRefusal says why the API server refuses the next pod of the StatefulSet, or its
-// claim, and what to do about it; empty when no pod is missing or none was refused.
+// podCreateError explains why the API server rejects the StatefulSet's next pod or its PVC, and how to fix
+// that. It returns "" if no pod is missing or none was rejected.
 func (r *Reconciler) podRefusal(ctx context.Context, o *observation) (string, error) {
 	if o.set == nil || o.set.DeletionTimestamp != nil {
 		return "", nil

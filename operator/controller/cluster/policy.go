@@ -14,29 +14,30 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// reasonPolicyMissing is the reason of NetworkPolicyReady when a person has to help.
+// reasonPolicyMissing is the reason of NetworkPolicyReady when manual intervention is needed.
 const reasonPolicyMissing = "NetworkPolicyMissing"
 
-// policyFacts holds the observed facts about the NetworkPolicy that protects the peer port of
-// the members. A cluster also works without this policy, so its problems stop nothing else.
+// policyState is the observed state of the NetworkPolicy that protects the members' peer port. The cluster
+// works without the policy, so its problems block nothing else.
 type policyFacts struct {
-	// missing is the policy to apply, since it is missing or differs.
+	// toApply is set if the policy is missing or out of date.
 	missing *networkingv1.NetworkPolicy
-	// unwanted is the policy to delete, since the spec no longer asks for one.
+	// toDelete is set if the policy exists but the spec no longer requests one.
 	unwanted *networkingv1.NetworkPolicy
 	complaints
 }
 
-// comparePolicy notes the NetworkPolicy when it has to be applied or deleted.
+// diffPolicy determines whether the NetworkPolicy must be applied or deleted.
 func (r *Reconciler) comparePolicy(ctx context.Context, o *observation) {
 	name := resources.PeerPolicyName(o.cluster.Name)
 	live, err := r.findPolicy(ctx, o.cluster, name)
 	switch {
 	case apierrors.IsForbidden(err):
-		o.policy.complain("the operator may not read NetworkPolicies, and so cannot keep others from the members' port %d; upgrade the operator's role, too", resources.PeerPort)
+		o.policy.complain("the operator is not permitted to read NetworkPolicies, so it cannot restrict access to peer port %d; "+
+			"upgrade the operator's RBAC role", resources.PeerPort)
 		return
-	case err != nil: // the next pass tries again
-		o.policy.complain("NetworkPolicy %s cannot be read: %v", name, err)
+	case err != nil: // the next reconcile retries
+		o.policy.complain("cannot read NetworkPolicy %s: %v", name, err)
 		return
 	case o.cluster.Spec.NetworkPolicy == nil:
 		if live != nil && metav1.IsControlledBy(live, o.cluster) {
@@ -44,7 +45,8 @@ func (r *Reconciler) comparePolicy(ctx context.Context, o *observation) {
 		}
 		return
 	case live != nil && !isOurs(live, o.cluster):
-		o.policy.complain("NetworkPolicy %s exists and is not the operator's, which needs that name to keep others from the members' port %d; keep yours under another name, and delete it", name, resources.PeerPort)
+		o.policy.complain("NetworkPolicy %s already exists and is not managed by the operator, which needs that name to restrict "+
+			"access to peer port %d; recreate your policy under another name and delete this one", name, resources.PeerPort)
 		return
 	}
 	wanted, contested := kube.Stamp(r.builder(o).PeerPolicy()), len(o.contested)
@@ -60,9 +62,9 @@ func policyObject(o *observation) string {
 	return "NetworkPolicy/" + resources.PeerPolicyName(o.cluster.Name)
 }
 
-// changePolicy applies or deletes the NetworkPolicy. This is not one of the planner's steps, since
-// the planner repeats a failed step before it goes on, and a broken admission webhook for
-// NetworkPolicies must not hold up the cluster. So a failure is only noted for the condition.
+// reconcilePolicy applies or deletes the NetworkPolicy. This is not a planner step, because the planner
+// retries a failed step before it continues, and a broken admission webhook for NetworkPolicies must not
+// block the cluster. A failure is only recorded for the NetworkPolicyReady condition.
 func (r *Reconciler) changePolicy(ctx context.Context, o *observation) {
 	p := &o.policy
 	if o.world.Deleting || o.world.Spec.Paused {
@@ -70,7 +72,8 @@ func (r *Reconciler) changePolicy(ctx context.Context, o *observation) {
 	}
 	if p.unwanted != nil {
 		if err := kube.DeleteObserved(ctx, r.Client, p.unwanted); err != nil && !kube.IsOutdated(err) {
-			r.Events.Eventf(o.cluster, nil, corev1.EventTypeWarning, "ActionFailed", "DeleteObject", "the spec no longer asks for a NetworkPolicy, but: %v", err)
+			r.Events.Eventf(o.cluster, nil, corev1.EventTypeWarning, "ActionFailed", "DeleteObject", "cannot delete the NetworkPolicy, which the spec "+
+				"no longer requests: %v", err)
 		}
 		return
 	}
@@ -80,14 +83,13 @@ func (r *Reconciler) changePolicy(ctx context.Context, o *observation) {
 	switch err := r.applyDiffering(ctx, o, policyObject(o), p.missing, ""); {
 	case err == nil:
 		p.missing = nil
-	case !kube.IsOutdated(err): // otherwise the next pass tries again
-		p.complain("the operator cannot keep others from the members' port %d: %v", resources.PeerPort, err)
+	case !kube.IsOutdated(err): // after a conflict, the next reconcile retries
+		p.complain("cannot restrict access to peer port %d: %v", resources.PeerPort, err)
 	}
 }
 
-// findPolicy finds a NetworkPolicy by its name; nil when there is none. The cache only has
-// policies with the operator's label. The API server is asked for other people's policies if the
-// operator needs the name.
+// findPolicy returns the named NetworkPolicy, or nil if it does not exist. The cache holds only policies with
+// the operator's label, so if the spec requests a policy, a cache miss falls back to the API server.
 func (r *Reconciler) findPolicy(ctx context.Context, c *v1alpha1.MetaStoreCluster, name string) (*networkingv1.NetworkPolicy, error) {
 	policies := r.late.Reader(ctx, &networkingv1.NetworkPolicy{}, r.Live)
 	p, err := kube.Fetch(ctx, policies, c, name, &networkingv1.NetworkPolicy{})
@@ -97,8 +99,8 @@ func (r *Reconciler) findPolicy(ctx context.Context, c *v1alpha1.MetaStoreCluste
 	return kube.Fetch(ctx, r.Live, c, name, &networkingv1.NetworkPolicy{})
 }
 
-// policyReady is the condition NetworkPolicyReady; ok is false where nobody asks for a policy. It
-// claims no more than that the policy exists: the network may not enforce it.
+// policyReady returns the NetworkPolicyReady condition. ok is false if the spec requests no policy. True
+// means only that the policy exists: the network plugin may not enforce it.
 func (o *observation) policyReady() (c metav1.Condition, ok bool) {
 	switch {
 	case o.cluster.Spec.NetworkPolicy == nil:
@@ -106,7 +108,7 @@ func (o *observation) policyReady() (c metav1.Condition, ok bool) {
 	case o.policy.trouble != "":
 		return kube.False(reasonPolicyMissing, o.policy.trouble), true
 	case o.policy.missing != nil:
-		return kube.False("NetworkPolicyDiffers", "the NetworkPolicy is missing or differs from what it should be"), true
+		return kube.False("NetworkPolicyDiffers", "the NetworkPolicy is missing or out of date"), true
 	}
-	return kube.True("NetworkPolicyExists", fmt.Sprintf("there is a NetworkPolicy for port %d", resources.PeerPort)), true
+	return kube.True("NetworkPolicyExists", fmt.Sprintf("a NetworkPolicy exists for port %d", resources.PeerPort)), true
 }

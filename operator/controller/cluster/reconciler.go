@@ -1,15 +1,15 @@
-// Package cluster reconciles a MetaStoreCluster. Each pass has four phases: observe
-// reads the objects and asks the members, plan.Next decides on one step, act takes it,
-// and report writes the status from the same observation.
+// Package cluster is the controller for MetaStoreClusters. Each reconcile has four phases: observe reads the
+// Kubernetes objects and queries the members, plan.Next decides on one step, act executes it, and
+// updateStatus writes the status from the same observation.
 //
-// A pass changes at most one thing, never sleeps, and reports even if its step has failed. Only
-// the NetworkPolicy, the names of keyspaces and the owners of the CA Secret are changed beside the
-// step, since no member depends on them. Finishing an upgrade and Raft groups come after the last step.
-// A pass writes nothing while nothing changes. An operator that is stopped between
-// any two calls goes on from what it finds.
+// A reconcile executes at most one step, never sleeps, and updates the status even if the step failed. The
+// NetworkPolicy, the keyspace DNS names and the owners of the CA Secret are reconciled in addition to the
+// step, because no member depends on them. Upgrades are finished and Raft groups are balanced only when no
+// step is left. A reconcile writes nothing if nothing has changed, and the operator can be restarted between
+// any two API calls.
 //
-// Package controller hands the Reconciler to the operator's main. Package restore uses the marks
-// by which a cluster and its restore take turns, and the image that the members run.
+// Package controller registers the Reconciler with the manager. Package restore uses this package for the PVC
+// annotation through which a cluster and its restore coordinate, and for the members' image.
 package cluster
 
 import (
@@ -51,7 +51,7 @@ import (
 // +kubebuilder:rbac:groups=metastore.io,resources=metastorekeyspaces,verbs=get;list;watch
 // +kubebuilder:rbac:groups="",resources=namespaces,verbs=get;list;watch
 // +kubebuilder:rbac:groups=discovery.k8s.io,resources=endpointslices,verbs=get;list;watch;create;patch;delete
-// OpenShift asks for this right where an EndpointSlice has addresses of pods or Services:
+// OpenShift requires this permission for EndpointSlices that contain pod or Service addresses:
 // +kubebuilder:rbac:groups=discovery.k8s.io,resources=endpointslices/restricted,verbs=create
 // +kubebuilder:rbac:groups="",resources=pods,verbs=get;list;watch;patch;delete
 // +kubebuilder:rbac:groups="",resources=persistentvolumeclaims,verbs=get;list;watch;patch;delete
@@ -65,41 +65,42 @@ import (
 type Reconciler struct {
 	// Client reads from caches and writes to the API server.
 	Client client.Client
-	// Live reads from the API server. It is for objects that are rarely needed, or are
-	// about to be deleted.
+	// Live reads directly from the API server. It is used for objects that are rarely needed or are about to
+	// be deleted.
 	Live client.Reader
-	// Members gives the access to the members of a cluster.
+	// Members returns a client for the members of a cluster.
 	Members func(*v1alpha1.MetaStoreCluster, member.Credentials) member.Access
-	// Certificates are the lifetimes of the certificates that the operator makes.
+	// Certificates holds the lifetimes of the certificates that the operator issues.
 	Certificates pki.Lifetimes
-	// Domain is the DNS domain of the Kubernetes cluster, with which the names in certificates end.
+	// Domain is the Kubernetes cluster domain, the suffix of the DNS names in certificates.
 	Domain string
-	// Namespace is the only namespace that the operator watches; empty for all.
+	// Namespace is the only namespace that the operator watches, or empty for all namespaces.
 	Namespace string
-	// Events receives the state changes that a person cares about, and failures.
+	// Events records failures and the state changes that users care about.
 	Events events.EventRecorder
-	// ServerImage is the image of the members if the spec names none.
+	// ServerImage is the members' image if the spec sets none.
 	ServerImage string
 	// Architectures are the node architectures that ServerImage supports; see
 	// resources.Architectures.
 	Architectures []string
-	// Users says who chooses the user and the groups of pods.
+	// Users determines who assigns the user and group IDs of pods.
 	Users  resources.Users
 	Limits plan.Limits
 	Pace   kube.Pace
-	// Now is the clock.
+	// Now returns the current time.
 	Now func() time.Time
-	// Concurrency is how many clusters are reconciled at a time. If members do not answer, a pass
-	// takes as long as the timeout of a Look.
+	// Concurrency is the maximum number of concurrent reconciles. If members do not respond, a reconcile
+	// blocks until the status request times out.
 	Concurrency int
 
 	contests kube.Contests
 	groups   groupWorks
-	// late has NetworkPolicies and what the names of keyspaces depend on; nil without a manager.
+	// lateCache caches NetworkPolicies and the objects that keyspace DNS names depend on. It is nil without a
+	// manager.
 	late *kube.LateCache
 }
 
-// SetupWithManager registers the reconciler and what wakes it.
+// SetupWithManager registers the reconciler and its watches with mgr.
 func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
 	r.Events = kube.ShortenNotes(r.Events)
 	policies, endpoints := &networkingv1.NetworkPolicy{}, &discoveryv1.EndpointSlice{}
@@ -109,7 +110,7 @@ func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
 	}
 	return ctrl.NewControllerManagedBy(mgr).
 		Named("metastorecluster").
-		// The status does not count: the operator's own reports would wake it for ever.
+		// Ignore status changes, or the operator's own updates would trigger reconciles forever.
 		For(&v1alpha1.MetaStoreCluster{}, builder.WithPredicates(predicate.GenerationChangedPredicate{})).
 		Owns(&appsv1.StatefulSet{}).
 		Owns(&corev1.ConfigMap{}).
@@ -117,7 +118,7 @@ func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
 		Owns(&policyv1.PodDisruptionBudget{}).
 		Watches(&corev1.Pod{}, handler.EnqueueRequestsFromMapFunc(clusterOf)).
 		Watches(&corev1.PersistentVolumeClaim{}, handler.EnqueueRequestsFromMapFunc(clusterOf)).
-		// Only their metadata is cached, never their content.
+		// Only the metadata of Secrets is cached, never their data.
 		WatchesMetadata(&corev1.Secret{}, handler.EnqueueRequestsFromMapFunc(r.clustersReading)).
 		WatchesRawSource(r.late.Source(policies, clusterOf)).
 		WatchesRawSource(r.late.Source(endpoints, clusterOf)).
@@ -126,7 +127,7 @@ func (r *Reconciler) SetupWithManager(mgr ctrl.Manager) error {
 		Complete(r)
 }
 
-// Reconcile makes one pass.
+// Reconcile observes one cluster, executes at most one step, and updates the status.
 func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Result, error) {
 	cluster := &v1alpha1.MetaStoreCluster{}
 	if err := r.Client.Get(ctx, req.NamespacedName, cluster); err != nil {
@@ -146,7 +147,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 		return ctrl.Result{}, fmt.Errorf("observe: %w", err)
 	}
 	d := plan.Next(o.world)
-	if d.Step.EndsPodOrData() { // the caches may be behind, so decide again from the API server's objects
+	if d.Step.EndsPodOrData() { // the caches may be stale, so plan again from uncached reads
 		if err := r.Live.Get(ctx, req.NamespacedName, cluster); err != nil {
 			return ctrl.Result{}, client.IgnoreNotFound(err)
 		}
@@ -165,12 +166,12 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	o.upgrade = r.finishUpgrade(ctx, o, d)
 	r.changeGroups(ctx, o, d)
 	if err := r.report(ctx, o, d, actErr); err != nil {
-		return ctrl.Result{}, fmt.Errorf("report: %w", err)
+		return ctrl.Result{}, fmt.Errorf("update status: %w", err)
 	}
 	return r.again(o, d, actErr)
 }
 
-// again says when the next pass is due.
+// requeue returns the result that schedules the next reconcile.
 func (r *Reconciler) again(o *observation, d plan.Decision, actErr error) (ctrl.Result, error) {
 	switch {
 	case transient(actErr):
@@ -189,9 +190,8 @@ func (r *Reconciler) again(o *observation, d plan.Decision, actErr error) (ctrl.
 	return ctrl.Result{RequeueAfter: r.Pace.Steady}, nil
 }
 
-// transient says that an action failed only because an object has changed since it was
-// observed, or the members need more time. The next pass tries again, and nobody has to
-// hear of the failure.
+// isTransient reports whether an action failed only because an object changed after it was observed, or
+// because the members are not ready yet. The next reconcile retries, and the failure is not reported.
 func transient(err error) bool {
 	return kube.IsOutdated(err) || errors.Is(err, member.ErrNotReady)
 }

@@ -16,16 +16,16 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// annotationRecovery, on the claim of a survivor, is the recovery that has begun from its
-// data, as in status.recovery. Unlike the status, it is not lost with the cluster object.
+// annotationRecovery records on the survivor's PVC the quorum recovery that has started from its data, in the
+// format of status.recovery. Unlike the status, it survives deletion of the MetaStoreCluster.
 const annotationRecovery = "metastore.io/recovery"
 
-// IsRecovering says that a recovery from a claim's data has begun and not ended.
+// IsRecovering reports whether a quorum recovery from the data on a PVC is in progress.
 func IsRecovering(claim *corev1.PersistentVolumeClaim) bool {
 	return claim.Annotations[annotationRecovery] != ""
 }
 
-// recoveryFacts observes the facts that the planner needs to recover from a lost quorum.
+// fillRecoveryState adds the state needed for a quorum recovery to the planner's input.
 func (o *observation) recoveryFacts() {
 	w := &o.world
 	requests := o.requests()
@@ -59,8 +59,7 @@ func (o *observation) recoveryFacts() {
 	}
 }
 
-// begunRecovery reads the recovery back from the claim of its survivor; nil when none has
-// begun.
+// activeRecovery reads the recovery in progress from the survivor's PVC. r is nil if there is none.
 func (o *observation) begunRecovery() (ordinal int, r *v1alpha1.RecoveryStatus) {
 	for _, ordinal := range ordinals(o.claims) {
 		text, ok := o.claims[ordinal].Annotations[annotationRecovery]
@@ -69,14 +68,15 @@ func (o *observation) begunRecovery() (ordinal int, r *v1alpha1.RecoveryStatus) 
 		}
 		r := &v1alpha1.RecoveryStatus{}
 		if err := json.Unmarshal([]byte(text), r); err != nil || r.Word == "" {
-			continue // the operator did not write it
+			continue // not written by the operator
 		}
 		return ordinal, r
 	}
 	return 0, nil
 }
 
-// lostQuorumStatus is nil unless a cluster that should serve has no quorum.
+// lostQuorumStatus returns status.lostQuorum, which is nil unless a cluster that should be serving has no
+// quorum.
 func (o *observation) lostQuorumStatus() *v1alpha1.LostQuorumStatus {
 	if reason := o.available().Reason; reason != plan.ReasonQuorumLost && reason != plan.ReasonDataLost {
 		return nil
@@ -89,7 +89,7 @@ func (o *observation) lostQuorumStatus() *v1alpha1.LostQuorumStatus {
 	return s
 }
 
-// recoveryStatus is the running recovery, or else the last one.
+// recoveryStatus returns the recovery in progress, or else the previous one.
 func (o *observation) recoveryStatus() *v1alpha1.RecoveryStatus {
 	if _, r := o.begunRecovery(); r != nil {
 		return r
@@ -97,8 +97,8 @@ func (o *observation) recoveryStatus() *v1alpha1.RecoveryStatus {
 	return o.cluster.Status.Recovery.DeepCopy()
 }
 
-// survivorPatch is the patch that begins a recovery: it notes at the survivor's claim why
-// that member was chosen.
+// survivorPatch returns the patch that starts a recovery by recording on the survivor's PVC why that member
+// was chosen.
 func (o *observation) survivorPatch(s plan.Step) (map[string]any, error) {
 	survivor := o.world.Survivors[s.Ordinal]
 	r := v1alpha1.RecoveryStatus{
@@ -116,15 +116,15 @@ func (o *observation) survivorPatch(s plan.Step) (map[string]any, error) {
 	}
 	text, err := json.Marshal(r)
 	if err != nil {
-		return nil, fmt.Errorf("mark the survivor: %w", err)
+		return nil, fmt.Errorf("encode the recovery annotation: %w", err)
 	}
 	return kube.AnnotationPatch(annotationRecovery, string(text)), nil
 }
 
-// dropConfirmation ends the user's permission to recover the quorum, which is valid only once.
-// GitOps may put the annotation back, so the claim of an answering member first records that
-// this value was used. The other claims follow. Besides finalizers, the annotation is all that
-// the operator writes to a cluster outside its status.
+// dropApproval removes the annotation that approves a quorum recovery, which is valid only once. A GitOps
+// tool may restore the annotation, so its value is first recorded as used on the PVC of a responding member,
+// and later copied to the other PVCs. Apart from finalizers and the status, this annotation is the only part
+// of a MetaStoreCluster that the operator modifies.
 func (r *Reconciler) dropConfirmation(ctx context.Context, o *observation) error {
 	i := slices.IndexFunc(o.world.Members, func(m plan.Member) bool {
 		return m.Answers && o.claims[m.Ordinal] != nil && !o.world.Volumes[m.Ordinal].Terminating

@@ -20,8 +20,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// report writes the status that follows from the observation, the decision and the result of
-// the step, if it has changed.
+// updateStatus computes the status from the observation, the decision and the result of the step, and writes
+// it if it has changed.
 func (r *Reconciler) report(ctx context.Context, o *observation, d plan.Decision, actErr error) error {
 	updated := o.cluster.DeepCopy()
 	updated.Status = r.newStatus(o, d, actErr)
@@ -40,8 +40,8 @@ func (r *Reconciler) report(ctx context.Context, o *observation, d plan.Decision
 	return client.IgnoreNotFound(err)
 }
 
-// warn sends an event when a cluster begins to be stalled, when it gets a lower quota than its
-// spec asks for, and when a person has to help with its NetworkPolicy.
+// emitWarnings emits a warning event when a cluster becomes stalled, when its quota is lowered below the
+// spec's, and when its NetworkPolicy needs manual intervention.
 func (r *Reconciler) warn(o *observation, updated *v1alpha1.MetaStoreCluster) {
 	was := meta.FindStatusCondition(o.cluster.Status.Conditions, v1alpha1.ConditionStalled)
 	is := meta.FindStatusCondition(updated.Status.Conditions, v1alpha1.ConditionStalled)
@@ -84,7 +84,7 @@ func (r *Reconciler) newStatus(o *observation, d plan.Decision, actErr error) v1
 		s.EffectiveTuning = o.tuning.DeepCopy()
 		s.EffectiveTuning.ConfirmedBy, _ = o.confirmedTuning()
 	}
-	if o.world.ListKnown { // no client has seen a revision of a member that does not serve
+	if o.world.ListKnown { // without quorum, no client has seen the revision that a member reports
 		s.Revision = max(s.Revision, o.world.Revision)
 	}
 	if o.world.ListKnown {
@@ -102,14 +102,13 @@ func (r *Reconciler) newStatus(o *observation, d plan.Decision, actErr error) v1
 		s.ObservedGeneration = o.cluster.Generation
 	}
 	if transient(actErr) {
-		actErr = nil // the next pass tries again
+		actErr = nil // the next reconcile retries
 	}
 	s.Conditions = r.conditions(o, d, actErr)
 	return s
 }
 
-// oldestVersion is the lowest version that a member runs; the last known one
-// while nobody answers.
+// oldestVersion returns the lowest version that a member runs, or last if no member responds.
 func (o *observation) oldestVersion(last string) string {
 	if versions := o.versions(); len(versions) > 0 {
 		return versions[0]
@@ -117,7 +116,7 @@ func (o *observation) oldestVersion(last string) string {
 	return last
 }
 
-// newestVersion is the highest version that a member runs; empty while nobody answers.
+// newestVersion returns the highest version that a member runs, or "" if no member responds.
 func (o *observation) newestVersion() string {
 	if versions := o.versions(); len(versions) > 0 {
 		return versions[len(versions)-1]
@@ -125,7 +124,7 @@ func (o *observation) newestVersion() string {
 	return ""
 }
 
-// versions are the versions that the answering members run, the lowest first.
+// versions returns the versions of the responding members in ascending order.
 func (o *observation) versions() []string {
 	var out []string
 	for _, s := range o.view.Status {
@@ -137,7 +136,7 @@ func (o *observation) versions() []string {
 	return out
 }
 
-// memberStatuses has a row for each member and each pod, by ordinal.
+// memberStatuses returns status.members, with one entry per ordinal that has a member or a pod.
 func (o *observation) memberStatuses() []v1alpha1.MemberStatus {
 	rows := map[int]v1alpha1.MemberStatus{}
 	for ordinal, p := range o.pods {
@@ -151,7 +150,7 @@ func (o *observation) memberStatuses() []v1alpha1.MemberStatus {
 		row.ID, row.Role, row.Health = formatID(uint64(m.ID)), role(m), o.health(m)
 		row.Name = resources.PodName(o.cluster.Name, m.Ordinal)
 		if m.Ordinal < 0 {
-			continue // there is no pod to name it after; a condition reports it
+			continue // an unmanaged member has no pod name; a condition reports it instead
 		}
 		rows[m.Ordinal] = row
 	}
@@ -187,13 +186,13 @@ func (o *observation) health(m plan.Member) v1alpha1.Health {
 	case m.Answers && p.Ready:
 		return v1alpha1.HealthTrue
 	case ok && p.Ready:
-		return v1alpha1.HealthUnknown // the kubelet reaches it, the operator does not
+		return v1alpha1.HealthUnknown // the kubelet can reach the member, but the operator cannot
 	}
 	return v1alpha1.HealthFalse
 }
 
-// operationStatus is the running operation. It keeps the time at which its step began. A
-// member without room for a defragmentation has used its turn.
+// operationStatus returns status.operation, preserving the start time while the step is unchanged. A
+// defragmentation that fails for lack of disk space is reported as done, so that it is not retried.
 func (o *observation) operationStatus(d plan.Decision, actErr error) *v1alpha1.OperationStatus {
 	if d.Operation == "" {
 		return nil
@@ -218,14 +217,14 @@ func (o *observation) operationStatus(d plan.Decision, actErr error) *v1alpha1.O
 	return s
 }
 
-// stalledBy says why the cluster needs a person: the operator has waited too long, cannot
-// do what the spec asks for, or takes a step that the API server refuses.
+// stalledReason reports whether and why the cluster needs manual intervention: a wait is overdue, part of the
+// spec cannot be applied, or the API server rejects a step.
 func (o *observation) stalledBy(d plan.Decision, actErr error) (reason, message string, ok bool) {
 	var status apierrors.APIStatus
 	d.Blocked = slices.DeleteFunc(slices.Clone(d.Blocked), func(b plan.Blocked) bool { return o.now.Before(b.ExpectedUntil) })
 	switch {
 	case actErr != nil && (apierrors.IsInvalid(actErr) || apierrors.IsForbidden(actErr)) && errors.As(actErr, &status):
-		return "ActionRefused", fmt.Sprintf("%s, but the API server refuses it: %s", d.Message, status.Status().Message), true
+		return "ActionRefused", fmt.Sprintf("%s; the API server rejected this step: %s", d.Message, status.Status().Message), true
 	case len(d.Blocked) > 0 && d.Blocked[0].Hinders:
 		return d.Blocked[0].Reason, d.Blocked[0].Message, true
 	case d.Overdue(o.now):

@@ -13,18 +13,19 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// annotationRequests, on claims, lists the requests to give up data that the operator has already
-// carried out. GitOps tools and backups of Kubernetes objects can bring back an old request
-// without the status that marks it as done. Volumes outlive both, so this list ensures that each
-// request counts only once. Every claim has the whole list, because each volume may be replaced.
+// annotationRequests is the PVC annotation that lists the destructive requests (restores and quorum
+// recoveries) that the operator has already completed. GitOps tools and backups of Kubernetes objects can
+// recreate an old request without the status that marks it as done. Volumes outlive both, so this list
+// ensures that each request is executed only once. Every PVC has the whole list, because any volume may be
+// replaced.
 const annotationRequests = "metastore.io/carried-out"
 
-// maxRequests is how many of them a claim lists; the oldest are dropped first.
+// maxRequests is the maximum number of requests recorded on a PVC. The oldest are dropped first.
 const maxRequests = 100
 
-// Requests are the requests that were carried out, according to the claims of a cluster, the oldest
-// first. A claim may have dropped old ones that another still lists. A MetaStoreKeyspace, which has no
-// claims, lists its own.
+// CompletedRequests merges the completed requests recorded on the PVCs of a cluster, oldest first. One PVC
+// may have dropped old entries that another still lists. A MetaStoreKeyspace has no PVCs and carries the
+// annotation itself.
 func Requests[T metav1.Object](claims ...T) []string { return listed(annotationRequests, claims...) }
 
 func listed[T metav1.Object](annotation string, claims ...T) []string {
@@ -43,7 +44,7 @@ func listed[T metav1.Object](annotation string, claims ...T) []string {
 	return out
 }
 
-// NoteRequests writes requests that were carried out into the annotations of a patch.
+// RecordRequests adds the list of completed requests to the annotations of a patch.
 func NoteRequests(annotations map[string]any, words []string) {
 	if len(words) > 0 {
 		annotations[annotationRequests] = strings.Join(newest(words), " ")
@@ -52,40 +53,42 @@ func NoteRequests(annotations map[string]any, words []string) {
 
 func newest(words []string) []string { return words[max(0, len(words)-maxRequests):] }
 
-// lacksRequests tells whether the list of a claim is incomplete.
+// isMissingRequests reports whether a PVC's list of completed requests is incomplete.
 func lacksRequests(claim *corev1.PersistentVolumeClaim, words []string) bool {
 	listed := Requests(claim)
 	return slices.ContainsFunc(newest(words), func(word string) bool { return !slices.Contains(listed, word) })
 }
 
-// RestoreRequest identifies what a MetaStoreRestore asks for, even after it was made again. Another
-// name, another source or another moment is another request.
+// RestoreRequest returns an ID for what a MetaStoreRestore requests, which stays the same if the object is
+// recreated. A different name, source or restore target gives a different ID.
 func RestoreRequest(r *v1alpha1.MetaStoreRestore) string {
-	var asked any = r.Spec.Source // without a moment, it has to stay what claims have noted
+	var asked any = r.Spec.Source // without until, the hash must match the IDs already recorded on PVCs
 	if r.Spec.Until != nil {
 		asked = []any{r.Spec.Source, r.Spec.Until}
 	}
 	source, err := json.Marshal(asked)
 	if err != nil {
-		source = nil // never: it came as JSON
+		source = nil // unreachable: the spec was decoded from JSON
 	}
 	return fmt.Sprintf("restore/%s/%.4x", r.Name, sha256.Sum256(source))
 }
 
-// annotationKeyspaceRestores, on claims, lists the restores of keyspaces that were carried out, since the data
-// outlive the MetaStoreKeyspace. Tenants make these restores, and must not crowd out the requests of the cluster.
+// annotationKeyspaceRestores is the PVC annotation that lists completed keyspace restores, because the data
+// outlives the MetaStoreKeyspace. It is separate from annotationRequests so that restores by tenants cannot
+// evict the cluster's own requests.
 const annotationKeyspaceRestores = "metastore.io/keyspaces-restored"
 
-// maxKeyspaceRestores is how many of them a claim lists; the oldest are dropped first.
+// maxKeyspaceRestores is the maximum number of keyspace restores recorded on a PVC. The oldest are dropped
+// first.
 const maxKeyspaceRestores = 1000
 
-// KeyspaceRestored says that a restore has replaced the data of a keyspace already, according to the claims of
-// its cluster.
+// KeyspaceRestored reports whether the cluster's PVCs record that r has already replaced the data of its
+// keyspace.
 func KeyspaceRestored(r *v1alpha1.MetaStoreRestore, claims []*corev1.PersistentVolumeClaim) bool {
 	return slices.Contains(listed(annotationKeyspaceRestores, claims...), keyspaceRestore(r))
 }
 
-// NoteKeyspaceRestored writes that into the annotations of a patch for a claim.
+// RecordKeyspaceRestored adds r to the completed keyspace restores in the annotations of a PVC patch.
 func NoteKeyspaceRestored(annotations map[string]any, r *v1alpha1.MetaStoreRestore, claims []*corev1.PersistentVolumeClaim) {
 	words := listed(annotationKeyspaceRestores, claims...)
 	if word := keyspaceRestore(r); !slices.Contains(words, word) {
@@ -94,8 +97,8 @@ func NoteKeyspaceRestored(annotations map[string]any, r *v1alpha1.MetaStoreResto
 	annotations[annotationKeyspaceRestores] = joinKeyspaceRestores(words)
 }
 
-// copyKeyspaceRestores gives a claim the list of the others, in the annotations of a patch. A restore notes itself
-// at all claims that exist, so only a new claim needs this.
+// copyKeyspaceRestores adds the keyspace restores that the other PVCs record to the annotations of a PVC
+// patch. Only a new PVC needs this, because a restore records itself on all existing PVCs.
 func (o *observation) copyKeyspaceRestores(annotations map[string]any, to *corev1.PersistentVolumeClaim) {
 	if all := joinKeyspaceRestores(listed(annotationKeyspaceRestores, o.sortedClaims()...)); all != to.Annotations[annotationKeyspaceRestores] {
 		annotations[annotationKeyspaceRestores] = all
@@ -106,23 +109,24 @@ func joinKeyspaceRestores(words []string) string {
 	return strings.Join(words[max(0, len(words)-maxKeyspaceRestores):], " ")
 }
 
-// keyspaceRestore identifies a keyspace's restore within its cluster.
+// keyspaceRestoreID returns an ID for a keyspace restore that is unique within its cluster.
 func keyspaceRestore(r *v1alpha1.MetaStoreRestore) string {
 	sum := sha256.Sum256([]byte(r.Namespace + "/" + r.Spec.KeyspaceName + "/" + RestoreRequest(r)))
 	return fmt.Sprintf("%.8x", sum)
 }
 
-// annotationBegun, on a MetaStoreKeyspace, says that it has had the restore that it begins with, or needs
-// none. Its value is the object's UID, since annotations may be copied to another object.
+// annotationBootstrapped marks a MetaStoreKeyspace whose bootstrap restore is complete or not needed. Its
+// value is the object's UID, because annotations may be copied to another object.
 const annotationBegun = "metastore.io/begun"
 
-// HasBegun says that a keyspace does not wait for the restore that it begins with. If somebody has replaced the
-// object without its annotations, its status still has the Secret, which clients only get afterwards.
+// IsBootstrapped reports whether a keyspace is no longer waiting for its bootstrap restore. If the object was
+// replaced without its annotations, its status still names the Secret, which is created only after the
+// restore.
 func HasBegun(k *v1alpha1.MetaStoreKeyspace) bool {
 	return k.Spec.Bootstrap == nil || k.Status.SecretName != "" || k.UID != "" && k.Annotations[annotationBegun] == string(k.UID)
 }
 
-// NoteBegun writes into the annotations of a patch that a keyspace has begun.
+// MarkBootstrapped adds annotationBootstrapped to the annotations of a patch for k.
 func NoteBegun(annotations map[string]any, k *v1alpha1.MetaStoreKeyspace) {
 	annotations[annotationBegun] = string(k.UID)
 }
@@ -134,7 +138,7 @@ func (o *observation) sortedClaims() (claims []*corev1.PersistentVolumeClaim) {
 	return claims
 }
 
-// requests are the requests that were carried out for this cluster.
+// completedRequests returns the destructive requests that were completed for this cluster.
 func (o *observation) requests() []string {
 	out := Requests(o.sortedClaims()...)
 	if o.filledBy != "" && !slices.Contains(out, o.filledBy) {
@@ -143,25 +147,24 @@ func (o *observation) requests() []string {
 	return out
 }
 
-// PermissionOf is the value of the annotation that lets a MetaStoreRestore begin a cluster
-// anew.
+// ApprovalForRestore returns the value of AnnotationRecoverQuorum with which a MetaStoreRestore forces a new
+// cluster.
 func PermissionOf(r *v1alpha1.MetaStoreRestore) string {
 	return r.Spec.ClusterName + "/restore/" + r.Name
 }
 
-// PermissionRequest identifies the request that a value of AnnotationRecoverQuorum makes.
+// ApprovalRequest returns the request ID for a value of AnnotationRecoverQuorum.
 func PermissionRequest(value string) string { return "recover-quorum=" + value }
 
-// RecoveryAllowed says that a cluster's annotation allows it to begin anew, and was not used
-// before. Its value starts with the cluster's name, so that nobody annotates another one by
-// mistake.
+// RecoveryApproved reports whether the cluster's annotation approves forcing a new cluster and has not been
+// used before. The value must start with the cluster's name, to guard against annotating the wrong cluster.
 func RecoveryAllowed(c *v1alpha1.MetaStoreCluster, requests []string) bool {
 	value := c.Annotations[v1alpha1.AnnotationRecoverQuorum]
 	return (value == c.Name || strings.HasPrefix(value, c.Name+"/")) && !strings.ContainsAny(value, " \t\r\n") &&
 		!slices.Contains(requests, PermissionRequest(value))
 }
 
-// NextPermission is the next value that nobody has used.
+// NextApproval returns the next unused value for AnnotationRecoverQuorum.
 func NextPermission(c *v1alpha1.MetaStoreCluster, requests []string) string {
 	value := c.Name
 	for n := 2; slices.Contains(requests, PermissionRequest(value)); n++ {

@@ -19,11 +19,11 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// Seed is the ordinal of the member that a restore fills. The cluster and the restore take
-// turns to note their progress at its claim.
+// SeedOrdinal is the ordinal of the member whose volume a restore writes. The cluster controller and the
+// restore controller alternately record their progress on its PVC.
 const Seed = 0
 
-// RestoreMark reads the mark of a restore from the seed's claim; nil when there is none.
+// RestoreMark reads the restore annotation from the seed member's PVC. It returns nil if there is none.
 func RestoreMark(claim *corev1.PersistentVolumeClaim) *restore.Mark {
 	text, ok := "", false
 	if claim != nil {
@@ -31,25 +31,25 @@ func RestoreMark(claim *corev1.PersistentVolumeClaim) *restore.Mark {
 	}
 	m := &restore.Mark{}
 	if !ok || json.Unmarshal([]byte(text), m) != nil || m.UID == "" {
-		return nil // the operator did not write it
+		return nil // not written by the operator
 	}
 	return m
 }
 
-// RestoreMarkPatch is the patch that writes a mark to the seed's claim. It fails when the
-// claim has changed since it was observed, since two controllers write the mark.
+// RestoreMarkPatch returns a patch that writes the restore annotation to the seed member's PVC. The patch
+// fails if the PVC has changed since it was observed, because two controllers write the annotation.
 func RestoreMarkPatch(claim *corev1.PersistentVolumeClaim, m restore.Mark) (map[string]any, error) {
 	text, err := json.Marshal(m)
 	if err != nil {
-		return nil, fmt.Errorf("mark claim %s: %w", claim.Name, err)
+		return nil, fmt.Errorf("encode the restore annotation for PVC %s: %w", claim.Name, err)
 	}
 	patch := kube.AnnotationPatch(plan.AnnotationRestore, string(text))
 	patch["metadata"].(map[string]any)["resourceVersion"] = claim.ResourceVersion
 	return patch, nil
 }
 
-// restoreFacts observes a restore for the planner, and the cluster token, which a restore
-// changes.
+// fillRestoreState adds the restore in progress to the planner's input, along with the state derived from the
+// cluster token, which a restore changes.
 func (r *Reconciler) restoreFacts(ctx context.Context, o *observation) error {
 	w := &o.world
 	w.Revision = o.view.Revision()
@@ -82,7 +82,7 @@ func (r *Reconciler) restoreFacts(ctx context.Context, o *observation) error {
 	return nil
 }
 
-// bootstrapFacts are about the restore that the cluster begins with, or has begun with.
+// fillBootstrapState adds the state of the restore in spec.bootstrap to the planner's input.
 func (r *Reconciler) bootstrapFacts(ctx context.Context, o *observation, token string) error {
 	w := &o.world
 	at, err := kube.Fetch(ctx, o.reader, o.cluster, w.Spec.BootstrapRestore, &v1alpha1.MetaStoreRestore{})
@@ -103,15 +103,15 @@ func (r *Reconciler) bootstrapFacts(ctx context.Context, o *observation, token s
 	return nil
 }
 
-// RestoredToken is the cluster token of the data that a restore gives a cluster. Neither
-// earlier data nor another restore's data have it.
+// RestoredToken returns the cluster token for the data that r restores into c. It differs from the token of
+// any earlier data and of any other restore.
 func RestoredToken(c *v1alpha1.MetaStoreCluster, r *v1alpha1.MetaStoreRestore) string {
 	return string(c.UID) + "-" + string(r.UID)
 }
 
-// restoredBy says that the data with a token come from restore r. If r is gone, any restore
-// counts. The token's length shows that: RestoredToken has two UIDs, and the token of a
-// cluster that began empty has one.
+// restoredBy reports whether the data with the given cluster token comes from restore r, or from any restore
+// if r is nil. The latter shows in the token's length: RestoredToken contains two UIDs, and the token of a
+// cluster that started empty contains one.
 func restoredBy(r *v1alpha1.MetaStoreRestore, token string) bool {
 	if r == nil {
 		return len(token) > len("00000000-0000-0000-0000-000000000000")
@@ -119,16 +119,15 @@ func restoredBy(r *v1alpha1.MetaStoreRestore, token string) bool {
 	return strings.HasSuffix(token, "-"+string(r.UID))
 }
 
-// holdsRestored says that the seed's volume holds the restored data.
+// holdsRestoredData reports whether the seed member's volume holds the restored data.
 func holdsRestored(m *restore.Mark) bool {
 	return m != nil && (m.Phase == plan.RestoreStarting || m.Phase == plan.RestoreServing)
 }
 
-// token returns the cluster token of the members' data. It looks for a token in this order:
-// the restored data, once they exist; the lowest ordinal whose member has served; the first
-// member's original volume; the settings. The result is empty if the volumes come from a
-// version that did not record tokens, and their cluster object is gone. Members then do not
-// compare tokens.
+// clusterToken returns the cluster token of the members' data. It takes the first token it finds in: the
+// restored data, the lowest ordinal whose member has served, the first member's original volume, and the
+// ConfigMap. The result is empty if the volumes come from a version that did not record tokens and their
+// MetaStoreCluster is gone. Members then skip the token check.
 func (o *observation) token() string {
 	first := o.claims[Seed]
 	if m := RestoreMark(first); holdsRestored(m) {
@@ -145,7 +144,7 @@ func (o *observation) token() string {
 	}
 	switch {
 	case first != nil && first.DeletionTimestamp == nil && first.CreationTimestamp.Before(&o.cluster.CreationTimestamp):
-		return "" // made for an earlier cluster of this name
+		return "" // created for a previous cluster with the same name
 	case o.settings != nil:
 		return SettingsToken(o.settings)
 	case o.world.Bootstrapped:
@@ -154,7 +153,7 @@ func (o *observation) token() string {
 	return string(o.cluster.UID)
 }
 
-// firstToken returns the token with which the first member's volume was made, or will be made.
+// seedVolumeToken returns the cluster token that the first member's PVC was or will be created with.
 func (o *observation) firstToken() string {
 	if c := o.claims[Seed]; c != nil && c.DeletionTimestamp == nil {
 		return c.Annotations[resources.AnnotationToken]
@@ -169,20 +168,20 @@ func (o *observation) firstToken() string {
 	return ""
 }
 
-// SettingsToken reads the cluster token from the ConfigMap with the members' settings.
+// ConfigMapToken reads the cluster token from the members' ConfigMap.
 func SettingsToken(settings *corev1.ConfigMap) string {
 	for _, text := range settings.Data {
 		var file struct {
 			Token string `json:"initial-cluster-token"`
 		}
 		if yaml.Unmarshal([]byte(text), &file) == nil {
-			return file.Token // all have the same
+			return file.Token // the value is the same in every file
 		}
 	}
 	return ""
 }
 
-// answerMark reports the progress of the cluster to a restore.
+// acknowledgeRestorePhase reports the cluster's progress to the restore controller.
 func (r *Reconciler) answerMark(ctx context.Context, o *observation, s plan.Step) error {
 	claim := o.claims[Seed]
 	m := RestoreMark(claim)
@@ -199,8 +198,8 @@ func (r *Reconciler) answerMark(ctx context.Context, o *observation, s plan.Step
 		return err
 	}
 	if s.Member != 0 {
-		// Once the mark is gone, this claim has to tell the token of the restored data. The other
-		// claims may still have the old one, and a claim without a member does not count.
+		// Once the restore annotation is removed, this PVC must provide the token of the restored data. The
+		// other PVCs may still have the old token, and a PVC that records no member is ignored.
 		maps.Copy(patch["metadata"].(map[string]any)["annotations"].(map[string]any), identity(o, s, claim))
 	}
 	return r.patchClaim(ctx, claim, patch)

@@ -13,7 +13,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// complaints keeps the first problem, as a sentence; empty: there is none.
+// firstProblem keeps the message of the first problem that is reported to it. problem is empty if there is
+// none.
 type complaints struct{ trouble string }
 
 func (c *complaints) complain(format string, args ...any) {
@@ -22,33 +23,33 @@ func (c *complaints) complain(format string, args ...any) {
 	}
 }
 
-// secret reads a Secret from the API server, since no cache holds keys; nil when there is
-// none.
+// getSecret reads a Secret directly from the API server, because Secret data is never cached. It returns nil
+// if the Secret does not exist.
 func (r *Reconciler) secret(ctx context.Context, o *observation, name string) (*corev1.Secret, error) {
 	return kube.Fetch(ctx, r.Live, o.cluster, name, &corev1.Secret{})
 }
 
-// userSecret is a Secret that the user names in a field of the spec; nil, with a complaint,
-// when it cannot be used.
+// userSecret returns the Secret that a field of the spec references. If the Secret cannot be used, it reports
+// a problem and returns nil.
 func (r *Reconciler) userSecret(ctx context.Context, o *observation, ref *v1alpha1.SecretRef, field string, to *complaints) (*corev1.Secret, error) {
 	s, err := r.secret(ctx, o, ref.Name)
 	switch {
 	case err != nil:
 		return nil, err
 	case s == nil:
-		to.complain("%s names Secret %s, which does not exist; make it, or name another", field, ref.Name)
+		to.complain("%s references Secret %s, which does not exist; create it, or reference another Secret", field, ref.Name)
 		return nil, nil
 	case slices.Contains(ownSecrets(o.cluster), ref.Name):
-		to.complain("%s names Secret %s, which the operator writes itself; name another", field, ref.Name)
+		to.complain("%s references Secret %s, which is managed by the operator; reference another Secret", field, ref.Name)
 		return nil, nil
 	}
 	return s, nil
 }
 
-// ownSecret returns a Secret that the operator writes; nil if there is none yet. used is its
-// present or future name. If a foreign Secret has this name, used is empty, and there is a
-// complaint. The operator must not take over the foreign Secret, because it would then be
-// deleted together with the cluster.
+// managedSecret returns a Secret that the operator manages, or nil if it does not exist yet. actualName is
+// the name that the Secret has or will have. If an unmanaged Secret has that name, actualName is empty and a
+// problem is reported. The operator must not adopt that Secret, because it would then be deleted with the
+// cluster.
 func (r *Reconciler) ownSecret(ctx context.Context, o *observation, name string, to *complaints) (s *corev1.Secret, used string, err error) {
 	s, used, err = kube.ClusterSecret(ctx, r.Live, o.cluster, name)
 	if s == nil || err != nil {
@@ -59,25 +60,25 @@ func (r *Reconciler) ownSecret(ctx context.Context, o *observation, name string,
 		r.restoreLabels(o, s)
 		return s, used, nil
 	}
-	to.complain("Secret %s exists and is not the operator's, which needs that name for this cluster; keep what is in it under another name, and delete it", used)
+	to.complain("Secret %s already exists and is not managed by the operator, which needs that name for this cluster; copy its "+
+		"contents to another Secret and delete it", used)
 	return nil, "", nil
 }
 
-// restoreLabels applies one of the operator's Secrets again if somebody has changed its labels. Its
-// data are checked where they are used. If they have to change, too, that version of the Secret
-// replaces this one.
+// restoreLabels queues a managed Secret for applying if someone has changed its labels. The Secret's data is
+// checked where it is used; if the data must change too, that update supersedes this one.
 func (r *Reconciler) restoreLabels(o *observation, s *corev1.Secret) {
 	data, annotations := kube.OwnedSecret(s)
 	wanted := r.builder(o).Secret(s.Name, s.Type, data, s.ResourceVersion)
-	wanted.Annotations, wanted.OwnerReferences = annotations, nil // whoever has set the owners, wantSecret keeps them
+	wanted.Annotations, wanted.OwnerReferences = annotations, nil // queueSecret preserves the existing owners
 	o.owners[s.Name] = s.OwnerReferences
 	if kube.LostField(wanted, s) != "" {
 		o.wantSecret(wanted)
 	}
 }
 
-// wantSecret notes a Secret that has to be applied. An existing one keeps its owners: in some
-// Kubernetes clusters, only those who may delete a Secret may change them.
+// queueSecret queues a Secret for applying. An existing Secret keeps its owner references, because some
+// Kubernetes clusters require delete permission to change them.
 func (o *observation) wantSecret(s *corev1.Secret) {
 	if owners, exists := o.owners[s.Name]; exists {
 		s.OwnerReferences = owners
@@ -85,7 +86,7 @@ func (o *observation) wantSecret(s *corev1.Secret) {
 	o.wantObject("Secret/"+s.Name, s)
 }
 
-// textOf is the value of a key as text; empty without the key or the Secret.
+// secretValue returns the value of a key as a string, or "" if the Secret is nil or lacks the key.
 func textOf(s *corev1.Secret, key string) string {
 	if s == nil {
 		return ""
@@ -93,7 +94,7 @@ func textOf(s *corev1.Secret, key string) string {
 	return string(s.Data[key])
 }
 
-// versionOf is the resource version of a Secret; empty without one.
+// secretVersion returns the resource version of a Secret, or "" if it is nil.
 func versionOf(s *corev1.Secret) string {
 	if s == nil {
 		return ""

@@ -16,10 +16,9 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// withGrownVolumes is a copy of the cluster whose spec has the size that the volumes have
-// grown to automatically. The operator never writes the spec, so that size is read from the
-// claims and their template. A claim beyond the limit of growth does not count: somebody
-// else has patched it.
+// withExpandedSize returns a copy of the cluster whose spec has the size that the volumes were automatically
+// expanded to. The operator never writes the spec, so that size is read from the PVCs and the volume claim
+// template. A PVC larger than autoGrow.maxSize was resized by someone else and is ignored.
 func (o *observation) withGrownVolumes() *v1alpha1.MetaStoreCluster {
 	out := o.cluster.DeepCopy()
 	storage := &out.Spec.Storage
@@ -46,14 +45,15 @@ func (o *observation) withGrownVolumes() *v1alpha1.MetaStoreCluster {
 	return out
 }
 
-// otherClass says that a claim or its template has another storage class than the spec. A
-// spec without a class accepts any.
+// storageClassDiffers reports whether class differs from the storage class in the spec. A spec without a
+// class accepts any.
 func (o *observation) otherClass(class *string) bool {
 	want := o.cluster.Spec.Storage.StorageClassName
 	return want != nil && (class == nil || *class != *want)
 }
 
-// claimsDiffer says that the StatefulSet's claim template is not as the spec wants it.
+// claimTemplateDiffers reports whether the StatefulSet's volume claim template is too small or has the wrong
+// storage class.
 func (o *observation) claimsDiffer() bool {
 	for _, t := range o.set.Spec.VolumeClaimTemplates {
 		if t.Name == resources.DataVolume {
@@ -63,8 +63,8 @@ func (o *observation) claimsDiffer() bool {
 	return false
 }
 
-// storageFacts are the alarms, and the pods that have to restart: after a NOSPACE alarm,
-// members take up a larger quota only when they start.
+// fillStorageState adds the alarms to the planner's input. During a NOSPACE alarm, it also marks the pods
+// that need a restart, because members pick up a larger quota only at startup.
 func (o *observation) storageFacts() {
 	w := &o.world
 	if grow := o.cluster.Spec.Storage.AutoGrow; grow != nil {
@@ -89,14 +89,14 @@ func (o *observation) storageFacts() {
 			continue
 		}
 		if o.settingsAt().Before(p.CreatedAt) {
-			continue // it has read the new settings, and chose a lower quota since its file system has less room
+			continue // it read the new configuration, but lowered its quota to fit its file system
 		}
 		p.NeedsRestart = plan.ToRaiseQuota
 		w.Pods[m.Ordinal] = p
 	}
 }
 
-// settingsAt is when the members' settings were last written.
+// configMapUpdatedAt returns when the operator last wrote the members' ConfigMap.
 func (o *observation) settingsAt() time.Time {
 	if o.settings == nil {
 		return o.now
@@ -104,7 +104,7 @@ func (o *observation) settingsAt() time.Time {
 	return writtenAt(o.settings, o.now)
 }
 
-// writtenAt is when the operator last changed an object, or now if that is not known.
+// lastAppliedAt returns when the operator last changed an object, or now if that is unknown.
 func writtenAt(object client.Object, now time.Time) time.Time {
 	for _, entry := range object.GetManagedFields() {
 		if entry.Manager == resources.FieldManager && entry.Time != nil {
@@ -114,10 +114,10 @@ func writtenAt(object client.Object, now time.Time) time.Time {
 	return now
 }
 
-// alarmStatuses are the alarms for the status, with the pods of the members that they name.
+// alarmStatuses returns status.alarms, with the pod name of each affected member.
 func (o *observation) alarmStatuses() []v1alpha1.AlarmStatus {
 	if !o.world.ListKnown {
-		return o.cluster.Status.DeepCopy().Alarms // nobody can have cleared them
+		return o.cluster.Status.DeepCopy().Alarms // alarms cannot be cleared without quorum
 	}
 	var out []v1alpha1.AlarmStatus
 	for _, a := range o.world.Alarms {
@@ -137,7 +137,7 @@ func (o *observation) storageHealthy() metav1.Condition {
 	reason := ""
 	for _, a := range o.world.Alarms {
 		reason = string(a.Type)
-		wrong = append(wrong, fmt.Sprintf("%s of member %x", a.Type, uint64(a.Member)))
+		wrong = append(wrong, fmt.Sprintf("%s alarm for member %x", a.Type, uint64(a.Member)))
 	}
 	for _, ordinal := range ordinals(o.world.Pods) {
 		if p := o.world.Pods[ordinal]; p.ExitCode == plan.ExitVolumeFull && !p.Ready {
@@ -148,22 +148,22 @@ func (o *observation) storageHealthy() metav1.Condition {
 	for _, ordinal := range ordinals(o.claims) {
 		if problem := o.growthProblem(o.claims[ordinal], o.world.Pods[ordinal]); problem != "" {
 			reason = "VolumeResizeFailed"
-			wrong = append(wrong, fmt.Sprintf("the volume of member %d does not grow: %s", ordinal, problem))
+			wrong = append(wrong, fmt.Sprintf("the volume of member %d cannot be expanded: %s", ordinal, problem))
 		}
 	}
 	switch {
 	case len(wrong) > 0:
 		return kube.False(reason, strings.Join(wrong, "; "))
 	case !o.world.ListKnown:
-		return kube.Unknown("MembersUnknown", "the alarms are not known")
+		return kube.Unknown("MembersUnknown", "the alarm status is unknown")
 	}
 	for _, ordinal := range ordinals(o.world.Pods) {
 		switch o.world.Pods[ordinal].NeedsRestart {
 		case plan.ToGrow:
-			return kube.True("VolumeGrowsAtRestart", fmt.Sprintf("the file system of member %d grows when its pod restarts", ordinal))
+			return kube.True("VolumeGrowsAtRestart", fmt.Sprintf("the file system of member %d will be resized when its pod restarts", ordinal))
 		case plan.ToGrowUnused:
-			return kube.True("VolumeGrowsUnused", fmt.Sprintf("the volume of member %d grows while no pod uses it; one member after the other stands still for that", ordinal))
+			return kube.True("VolumeGrowsUnused", fmt.Sprintf("the volume of member %d requires offline expansion; members are stopped one at a time for it", ordinal))
 		}
 	}
-	return kube.True("NoAlarms", "no alarm stands and no volume is full")
+	return kube.True("NoAlarms", "no alarm is active and no volume is full")
 }

@@ -18,40 +18,38 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// annotationChanged, followed by the name of an end, is an annotation of the Secret that
-// members mount. Its value is the time at which the certificates of this end were last
-// written.
+// annotationChanged is the prefix of an annotation on the Secret that members mount, followed by the name of
+// a port. Its value is when that port's certificates were last written.
 const annotationChanged = "metastore.io/changed-"
 
-// tlsFacts holds the observed facts about TLS, and the resulting Secrets.
+// tlsState is the observed state of TLS and its Secrets.
 //
-// Members always mount a single Secret that the operator writes, whatever the source of the
-// certificates. So the operator can check certificates from users first, and change authorities
-// step by step (pki.Publish).
+// Members always mount a single Secret that the operator writes, regardless of the certificate source. This
+// lets the operator validate user-provided certificates first, and rotate CAs in stages (see pki.Publish).
 type tlsFacts struct {
-	// published is the Secret that members mount; nil while there is none. mounted is its name, and
-	// shown the name of the Secret for clients; empty where they are not known.
+	// published is the Secret that members mount, or nil if it does not exist. mountedName is its name, and
+	// clientSecretName is the name of the Secret for clients. Each name is empty if it is unknown.
 	published      *corev1.Secret
 	mounted, shown string
-	// authority is the Secret with the operator's own authorities; nil while there is none.
+	// caSecret is the Secret with the operator's own CAs, or nil if it does not exist.
 	authority *corev1.Secret
-	// ends are the certificates that members have for each end.
+	// certs holds the certificates that are published to the members, by port.
 	ends map[resources.End]pki.Published
-	// trusted are authorities that the operator trusts besides those in ends.
+	// extraCAs holds the CAs that the operator trusts in addition to those in certs.
 	trusted []byte
-	// operator is the certificate that the operator shows to members; empty when it has none.
+	// operator is the client certificate that the operator presents to members. It is empty if there is none.
 	operator pki.Pair
-	// said is what cert-manager's Certificates say about themselves, by name.
+	// certMessages holds the status messages of the cert-manager Certificates, by name.
 	said map[string]string
-	// issuingUntil is plan.TLS.IssuingUntil.
+	// issuingUntil is passed to the planner as plan.TLS.IssuingUntil.
 	issuingUntil time.Time
-	// differ says that the mounted Secret has to be written.
+	// needsUpdate is true if the mounted Secret must be rewritten.
 	differ bool
 	complaints
 }
 
-// wantsTLS says that the cluster has TLS, or is to have it. For other clusters, no call is
-// needed.
+// needsTLS reports whether the cluster uses TLS or the spec requests it. Otherwise no Secrets need to be
+// read.
 func (o *observation) wantsTLS() bool {
 	if o.cluster.Spec.TLS != nil || o.cluster.Status.TLS != nil {
 		return true
@@ -59,7 +57,7 @@ func (o *observation) wantsTLS() bool {
 	return o.set != nil && resources.Modes(o.set.Spec.Template.Annotations) != resources.Modes(nil)
 }
 
-// wantedModes are the TLS modes of the spec; empty where it sets none.
+// desiredModes returns the TLS modes from the spec. A mode that the spec does not set is empty.
 func wantedModes(c *v1alpha1.MetaStoreCluster) v1alpha1.TLSModes {
 	var m v1alpha1.TLSModes
 	if t := c.Spec.TLS; t != nil && t.Client != nil {
@@ -71,8 +69,8 @@ func wantedModes(c *v1alpha1.MetaStoreCluster) v1alpha1.TLSModes {
 	return m
 }
 
-// sourceOf returns the source of the certificates of an end; nil while its TLS is off. After
-// TLS is turned off, members keep their certificates until none of them needs them any more.
+// certSource returns the certificate source for a port, or nil if TLS is disabled on it. After TLS is
+// disabled, the certificates stay published until no member needs them.
 func sourceOf(c *v1alpha1.MetaStoreCluster, e resources.End) *v1alpha1.TLSSource {
 	t := c.Spec.TLS
 	switch {
@@ -88,11 +86,11 @@ func sourceOf(c *v1alpha1.MetaStoreCluster, e resources.End) *v1alpha1.TLSSource
 
 var (
 	bothEnds = []resources.End{resources.EndClient, resources.EndPeer}
-	// mountedEnds are those with certificates in the Secret that members mount.
+	// mountedCertKinds lists the certificates in the Secret that members mount.
 	mountedEnds = []resources.End{resources.EndClient, resources.EndPeer, resources.EndAdmin}
 )
 
-// observeTLS reads the Secrets and notes those that have to be written.
+// observeTLS reads the TLS Secrets and queues those that must be written.
 func (r *Reconciler) observeTLS(ctx context.Context, o *observation) error {
 	o.tls.ends, o.tls.said = map[resources.End]pki.Published{}, map[string]string{}
 	if !o.wantsTLS() {
@@ -105,7 +103,7 @@ func (r *Reconciler) observeTLS(ctx context.Context, o *observation) error {
 	}
 	for _, e := range mountedEnds {
 		p := publishedOf(t.published, e)
-		if !p.Empty() && p.Changed.IsZero() { // somebody has changed the annotation; the present time is safe
+		if !p.Empty() && p.Changed.IsZero() { // someone modified the annotation; assuming the current time is safe
 			p.Changed, t.differ = o.now, true
 		}
 		t.ends[e] = p
@@ -118,7 +116,7 @@ func (r *Reconciler) observeTLS(ctx context.Context, o *observation) error {
 		}
 		if source == nil {
 			if !o.uses(e) && !t.ends[e].Empty() {
-				// No pod needs it, and nobody renews it.
+				// No pod needs the certificate, and nothing renews it.
 				t.ends[e], next[e], t.differ = pki.Published{}, pki.Published{}, true
 			}
 			continue
@@ -165,7 +163,7 @@ func (r *Reconciler) publishedSecret(o *observation, ends map[resources.End]pki.
 	return s
 }
 
-// uses says that an end has TLS in the spec, in the pod template, or in a pod.
+// usesTLS reports whether a port has TLS in the spec, in the pod template, or in any pod.
 func (o *observation) uses(e resources.End) bool {
 	of := func(m v1alpha1.TLSModes) bool {
 		mode := m.Client
@@ -177,8 +175,8 @@ func (o *observation) uses(e resources.End) bool {
 	return of(wantedModes(o.cluster)) || slices.ContainsFunc(o.modesInUse(), of)
 }
 
-// observeSource gets the certificate for an end from its source; nil while the source has
-// none that members can use.
+// observeSource gets the certificate for a port from its source. It returns nil if the source has no usable
+// certificate yet.
 func (r *Reconciler) observeSource(ctx context.Context, o *observation, e resources.End) (*pki.Pair, error) {
 	source := sourceOf(o.cluster, e)
 	switch {
@@ -205,8 +203,8 @@ func (r *Reconciler) observeSource(ctx context.Context, o *observation, e resour
 	return nil, nil
 }
 
-// usablePair is the certificate in a Secret; nil, with a complaint, when the members cannot
-// use it at an end.
+// usablePair returns the certificate in a Secret. If members cannot use it on the given port, it reports a
+// problem and returns nil.
 func (o *observation) usablePair(s *corev1.Secret, e resources.End, field string) *pki.Pair {
 	p := pairOf(s)
 	var hosts []string
@@ -223,10 +221,10 @@ func (o *observation) usablePair(s *corev1.Secret, e resources.End, field string
 	return &p
 }
 
-// issuedFor returns the common name and the usages for the members' certificate of an end, if
-// the operator requests this certificate. If clients need a certificate, `metastore ctl` in a
-// member's container uses the certificate of the member. It then has the common name of clients,
-// so that ctl acts as the same user as they do.
+// subjectAndUsages returns the common name and key usages with which the operator requests the members'
+// certificate for a port. If client certificates are required, `metastore ctl` in a member's container
+// presents the member's certificate. That certificate then has the clients' common name, so that ctl
+// authenticates as the same user as they do.
 func (o *observation) issuedFor(e resources.End) (commonName string, usage []x509.ExtKeyUsage) {
 	if e == resources.EndAdmin {
 		return resources.ClientCommonName(o.cluster.Name), []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
@@ -237,7 +235,7 @@ func (o *observation) issuedFor(e resources.End) (commonName string, usage []x50
 	return resources.MemberCommonName(o.cluster.Name, e), usages(e)
 }
 
-// usages returns the required usages for the members' certificate of an end.
+// requiredUsages returns the key usages that the members' certificate for a port must have.
 func usages(e resources.End) []x509.ExtKeyUsage {
 	if e == resources.EndPeer {
 		return []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
@@ -245,7 +243,7 @@ func usages(e resources.End) []x509.ExtKeyUsage {
 	return []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
 }
 
-// pairOf is the certificate in a Secret of the type kubernetes.io/tls.
+// pairFromSecret returns the certificate in a Secret of type kubernetes.io/tls.
 func pairOf(s *corev1.Secret) pki.Pair {
 	if s == nil {
 		return pki.Pair{}
@@ -253,13 +251,12 @@ func pairOf(s *corev1.Secret) pki.Pair {
 	return pki.Pair{CA: s.Data["ca.crt"], Cert: s.Data[corev1.TLSCertKey], Key: s.Data[corev1.TLSPrivateKeyKey]}
 }
 
-// secretData is the inverse of pairOf.
+// secretData is the inverse of pairFromSecret.
 func secretData(p pki.Pair) map[string][]byte {
 	return map[string][]byte{"ca.crt": p.CA, corev1.TLSCertKey: p.Cert, corev1.TLSPrivateKeyKey: p.Key}
 }
 
-// clientConfig is the TLS configuration with which the operator calls members; nil without
-// TLS.
+// clientConfig returns the TLS configuration for connecting to members, or nil without TLS.
 func (t *tlsFacts) clientConfig(now time.Time) (*tls.Config, error) {
 	bundle := pki.Bundle(t.trusted, t.ends[resources.EndClient].CA)
 	if len(bundle) == 0 {
@@ -267,24 +264,24 @@ func (t *tlsFacts) clientConfig(now time.Time) (*tls.Config, error) {
 	}
 	c := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: x509.NewCertPool()}
 	if !c.RootCAs.AppendCertsFromPEM(bundle) {
-		return nil, errors.New("the members' certificates come without an authority")
+		return nil, errors.New("the members' CA bundle contains no valid certificate")
 	}
-	// Members say which authorities they accept, and get the first certificate that fits. So members that do
-	// not know administrators yet get the second one.
+	// Members advertise the CAs that they accept, and are sent the first matching certificate. Members that
+	// do not trust the admin CA yet therefore get the second one.
 	for _, shown := range []pki.Pair{t.ends[resources.EndAdmin].Pair, t.operator} {
 		if pki.Judge(shown, nil, []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, now) != nil {
-			continue // there is none, or it is about to be replaced
+			continue // missing, or about to be replaced
 		}
 		pair, err := tls.X509KeyPair(shown.Cert, shown.Key)
 		if err != nil {
-			return nil, fmt.Errorf("read the certificate that the operator shows to members: %w", err)
+			return nil, fmt.Errorf("load the operator's client certificate: %w", err)
 		}
 		c.Certificates = append(c.Certificates, pair)
 	}
 	return c, nil
 }
 
-// planTLS reduces all this to what the planner judges by.
+// planTLS converts the observed TLS state to the planner's input.
 func (o *observation) planTLS() plan.TLS {
 	return plan.TLS{
 		Wanted: wantedModes(o.cluster), Trouble: o.tls.trouble, IssuingUntil: o.tls.issuingUntil,
@@ -293,7 +290,7 @@ func (o *observation) planTLS() plan.TLS {
 	}
 }
 
-// modesOf returns the TLS modes of the pod at an ordinal, or of the next pod if there is none.
+// podTLSModes returns the TLS modes of the pod at ordinal, or of the pod template if the pod does not exist.
 func (o *observation) modesOf(ordinal int) v1alpha1.TLSModes {
 	switch p, ok := o.pods[ordinal]; {
 	case ok:
@@ -304,9 +301,9 @@ func (o *observation) modesOf(ordinal int) v1alpha1.TLSModes {
 	return resources.Modes(nil)
 }
 
-// clientURL returns the URL at which the operator reaches a member, with TLS if possible. A
-// client calls several members, and uses TLS for all of them or for none. So if a member does
-// not have TLS, members that accept both are called without it, too.
+// clientURL returns the URL at which the operator reaches a member, preferring TLS. A client connects to
+// several members, and uses TLS for either all or none of them. So if any member has TLS disabled, Permissive
+// members are also reached without TLS.
 func (o *observation) clientURL(ordinal int) string {
 	mode := o.modesOf(ordinal).Client
 	secure := mode == v1alpha1.TLSRequired

@@ -23,10 +23,11 @@ const reasonExpired = "CertificateExpired"
 
 var certificateEnds = prometheus.NewGaugeVec(prometheus.GaugeOpts{
 	Name: "metastore_operator_certificate_not_after_timestamp_seconds",
-	Help: "When a certificate of a cluster ends, in seconds since 1970. The certificate is client or peer (what members show), operator, client-ca or peer-ca.",
+	Help: "Unix time at which a cluster's certificate expires. The certificate label is client or peer (presented by members), " +
+		"operator, client-ca or peer-ca.",
 }, []string{"namespace", "cluster", "certificate"})
 
-// tlsStatus is the TLS part of the status; nil without TLS.
+// tlsStatus returns status.tls, or nil without TLS.
 func (o *observation) tlsStatus() *v1alpha1.TLSStatus {
 	if o.cluster.Spec.TLS == nil && !o.anyTLS() {
 		return nil
@@ -38,12 +39,12 @@ func (o *observation) tlsStatus() *v1alpha1.TLSStatus {
 	return s
 }
 
-// anyTLS says that a pod or the template has TLS.
+// anyTLS reports whether any pod or the pod template uses TLS.
 func (o *observation) anyTLS() bool {
 	return slices.ContainsFunc(o.modesInUse(), func(m v1alpha1.TLSModes) bool { return m != resources.Modes(nil) })
 }
 
-// pems are the certificates in use as PEM, by name.
+// pems returns the PEM-encoded certificates in use, by name.
 func (t *tlsFacts) pems() map[string][]byte {
 	pems := map[string][]byte{"operator": t.operator.Cert}
 	for _, e := range bothEnds {
@@ -56,7 +57,7 @@ func (t *tlsFacts) pems() map[string][]byte {
 	return pems
 }
 
-// certificates are the certificates in use for the status, sorted by name.
+// certificates returns the status of the certificates in use, sorted by name.
 func (t *tlsFacts) certificates() []v1alpha1.CertificateStatus {
 	var out []v1alpha1.CertificateStatus
 	for name, text := range t.pems() {
@@ -66,8 +67,8 @@ func (t *tlsFacts) certificates() []v1alpha1.CertificateStatus {
 	return out
 }
 
-// soonest returns the first certificate to expire, among those that have expired or should
-// have been renewed by now. Its name is empty if there is none.
+// firstExpiring returns the certificate that expires first, among those that have expired or are overdue for
+// renewal. The name is empty if there is none.
 func (t *tlsFacts) soonest(now time.Time) v1alpha1.CertificateStatus {
 	var out v1alpha1.CertificateStatus
 	pems := t.pems()
@@ -79,8 +80,8 @@ func (t *tlsFacts) soonest(now time.Time) v1alpha1.CertificateStatus {
 	return out
 }
 
-// reportCertificates sets the metrics. It sends a warning for each certificate that TLSReady names
-// as about to end, or as ended.
+// reportCertificates sets the certificate expiry metrics. It emits a warning event once for each certificate
+// that TLSReady reports as expiring or expired.
 func (r *Reconciler) reportCertificates(o *observation, updated *v1alpha1.MetaStoreCluster) {
 	gone := map[string]bool{"operator": true}
 	for _, e := range bothEnds {
@@ -102,8 +103,8 @@ func (r *Reconciler) reportCertificates(o *observation, updated *v1alpha1.MetaSt
 	}
 }
 
-// tlsReady is the condition TLSReady; ok is false without TLS. The state of certificates
-// comes before the question whether all members have the wanted modes.
+// tlsReady returns the TLSReady condition. ok is false without TLS. Certificate problems take precedence over
+// a pending change of TLS modes.
 func (o *observation) tlsReady() (c metav1.Condition, ok bool) {
 	if o.tlsStatus() == nil {
 		return metav1.Condition{}, false
@@ -118,17 +119,17 @@ func (o *observation) tlsReady() (c metav1.Condition, ok bool) {
 	end := soonest.NotAfter.UTC().Format(time.RFC3339)
 	switch {
 	case soonest.Name != "" && !o.now.Before(soonest.NotAfter.Time):
-		return kube.False(reasonExpired, fmt.Sprintf("the certificate %q ended at %s%s", soonest.Name, end, o.because())), true
+		return kube.False(reasonExpired, fmt.Sprintf("the certificate %q expired at %s%s", soonest.Name, end, o.because())), true
 	case o.tls.trouble != "":
 		return kube.False(plan.ReasonCertificates, o.tls.trouble), true
 	case o.set == nil || slices.ContainsFunc(o.modesInUse(), func(m v1alpha1.TLSModes) bool { return m != wanted }):
-		return kube.False("ModesDiffer", fmt.Sprintf("members are on their way to client %s and peer %s", wanted.Client, wanted.Peer)), true
+		return kube.False("ModesDiffer", fmt.Sprintf("switching the members to client TLS mode %s and peer TLS mode %s", wanted.Client, wanted.Peer)), true
 	case soonest.Name != "":
-		return kube.True(plan.ReasonExpiring, fmt.Sprintf("the certificate %q ends at %s and has not been renewed", soonest.Name, end)), true
+		return kube.True(plan.ReasonExpiring, fmt.Sprintf("the certificate %q expires at %s and has not been renewed", soonest.Name, end)), true
 	}
-	message := "members accept client " + string(wanted.Client) + " and peer " + string(wanted.Peer)
+	message := "members use client TLS mode " + string(wanted.Client) + " and peer TLS mode " + string(wanted.Peer)
 	if name := resources.ClientSecretName(o.cluster.Name); o.tls.shown != "" && o.tls.shown != name {
-		message += fmt.Sprintf("; clients find what they need in Secret %s, since %s belongs to another cluster", o.tls.shown, name)
+		message += fmt.Sprintf("; the client credentials are in Secret %s, because %s belongs to another cluster", o.tls.shown, name)
 	}
 	return kube.True("CertificatesHold", message), true
 }
@@ -140,7 +141,7 @@ func (o *observation) because() string {
 	return ": " + o.tls.trouble
 }
 
-// withoutCause cuts off the cause at the end of a message. The cause may change in each pass.
+// withoutCause strips the trailing cause from a message, because the cause may change on every reconcile.
 func withoutCause(message string) string {
 	message, _, _ = strings.Cut(message, ": ")
 	return message

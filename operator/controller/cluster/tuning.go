@@ -11,9 +11,9 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// confirmedTuning counts the members that report exactly the settings derived from the
-// spec, and describes the first difference. It looks at pods of the newest revision only,
-// and skips members that do not report their settings.
+// confirmedTuning counts the members that report exactly the settings derived from the spec, and describes
+// the first mismatch. It considers only pods with the latest revision, and skips members that do not report
+// their settings.
 func (o *observation) confirmedTuning() (agree int32, difference string) {
 	for _, ordinal := range ordinals(o.pods) {
 		s, ok := o.status(ordinal)
@@ -30,12 +30,12 @@ func (o *observation) confirmedTuning() (agree int32, difference string) {
 	return agree, difference
 }
 
-// settingsDifference names the first setting with a wrong value; empty: all are right. If the
-// spec sets no limit for the Go heap, the server may choose one.
+// settingsDifference describes the first setting with an unexpected value, or returns "" if all match. If the
+// spec sets no Go memory limit, the server may choose its own.
 func settingsDifference(wanted v1alpha1.EffectiveTuning, reported string) string {
 	var is v1alpha1.EffectiveTuning
 	if err := json.Unmarshal([]byte(reported), &is); err != nil {
-		return fmt.Sprintf("settings that cannot be read: %v", err)
+		return fmt.Sprintf("settings that cannot be parsed: %v", err)
 	}
 	is.QuotaBackendBytes, wanted.QuotaBackendBytes = 0, 0 // members report the quota in their status
 	if wanted.GoMemLimitBytes == 0 {
@@ -44,13 +44,13 @@ func settingsDifference(wanted v1alpha1.EffectiveTuning, reported string) string
 	want, have := flatten(wanted), flatten(is)
 	for _, name := range slices.Sorted(maps.Keys(want)) {
 		if !strings.EqualFold(want[name], have[name]) {
-			return fmt.Sprintf("%s %s, wanted is %s", name, have[name], want[name])
+			return fmt.Sprintf("%s %s instead of %s", name, have[name], want[name])
 		}
 	}
 	return ""
 }
 
-// flatten gives each setting's value as text, by its name.
+// flatten returns the value of each setting as a string, by name.
 func flatten(t v1alpha1.EffectiveTuning) map[string]string {
 	out := map[string]string{"goMemLimitBytes": fmt.Sprint(t.GoMemLimitBytes)}
 	if t.RocksDB == nil {
@@ -58,7 +58,7 @@ func flatten(t v1alpha1.EffectiveTuning) map[string]string {
 	}
 	text, err := json.Marshal(t.RocksDB)
 	if err != nil {
-		panic("settings: " + err.Error()) // numbers and words only
+		panic("settings: " + err.Error()) // unreachable: the struct holds only numbers and strings
 	}
 	fields := map[string]json.RawMessage{}
 	if err := json.Unmarshal(text, &fields); err != nil {

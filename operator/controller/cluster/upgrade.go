@@ -24,8 +24,8 @@ const (
 	reasonLevelUnknown     = "FeatureLevelUnknown"
 )
 
-// upgradeFacts is what a reconcile found out about the feature level. A field that is zero leaves
-// the status as it is.
+// upgradeState is what a reconcile observed about the feature level. A zero field leaves the status
+// unchanged.
 type upgradeFacts struct {
 	level     uint32
 	condition metav1.Condition
@@ -36,7 +36,7 @@ type upgradeFacts struct {
 // left to do: a rollback that was just requested takes precedence.
 func (r *Reconciler) finishUpgrade(ctx context.Context, o *observation, d plan.Decision) upgradeFacts {
 	if versions := slices.Compact(o.versions()); len(versions) > 1 {
-		return upgradeFacts{condition: kube.False(reasonMixedVersions, "the members run the versions "+strings.Join(versions, ", "))}
+		return upgradeFacts{condition: kube.False(reasonMixedVersions, "the members run different versions: "+strings.Join(versions, ", "))}
 	}
 	if d.Step.Action != plan.Nothing || o.allMembersReady().Status != metav1.ConditionTrue {
 		return upgradeFacts{}
@@ -56,7 +56,8 @@ func (r *Reconciler) finishUpgrade(ctx context.Context, o *observation, d plan.D
 	case !approvesUpgrade(o.cluster.Spec.Update, version):
 		return rollbackPossible(levels, "to finish the upgrade, set spec.update.finishUpgrade to "+version)
 	case !steady || len(d.Blocked) > 0:
-		return rollbackPossible(levels, "the upgrade is approved, and waits until the cluster is up to date and neither paused, reconciling nor stalled")
+		return rollbackPossible(levels, "the upgrade is approved, and will be finished once the cluster is up to date and not "+
+			"paused, reconciling or stalled")
 	}
 	level, err := o.access.FinishUpgrade(ctx, o.voterEndpoints())
 	if err != nil { // the request may have taken effect; the next reconcile finds out

@@ -14,7 +14,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// clusterOf maps a pod or a claim to its cluster, by the label that both carry.
+// clusterOf maps a pod or PVC to its cluster by the instance label.
 func clusterOf(_ context.Context, o client.Object) []reconcile.Request {
 	name := o.GetLabels()[kube.LabelInstance]
 	if name == "" || o.GetLabels()[kube.LabelComponent] != resources.ComponentMember {
@@ -23,13 +23,13 @@ func clusterOf(_ context.Context, o client.Object) []reconcile.Request {
 	return []reconcile.Request{{NamespacedName: types.NamespacedName{Namespace: o.GetNamespace(), Name: name}}}
 }
 
-// clustersReading maps a Secret to the clusters that read it, so that a correction takes
-// effect at once.
+// clustersForSecret maps a Secret to the clusters that read it, so that a change to the Secret takes effect
+// immediately.
 func (r *Reconciler) clustersReading(ctx context.Context, o client.Object) []reconcile.Request {
 	list := &v1alpha1.MetaStoreClusterList{}
 	if err := r.Client.List(ctx, list, client.InNamespace(o.GetNamespace())); err != nil {
-		ctrl.LoggerFrom(ctx).Error(err, "list the clusters that name a Secret", "secret", o.GetName())
-		return nil // they are reconciled from time to time anyway
+		ctrl.LoggerFrom(ctx).Error(err, "failed to list the clusters that reference a Secret", "secret", o.GetName())
+		return nil // they are reconciled periodically anyway
 	}
 	var out []reconcile.Request
 	for i := range list.Items {
@@ -41,7 +41,7 @@ func (r *Reconciler) clustersReading(ctx context.Context, o client.Object) []rec
 	return out
 }
 
-// secretsOf are the names of the Secrets that a cluster reads.
+// referencedSecrets returns the names of the Secrets that the operator reads for a cluster.
 func secretsOf(c *v1alpha1.MetaStoreCluster) []string {
 	var out []string
 	if t := c.Spec.TLS; t != nil {
@@ -64,7 +64,7 @@ func secretsOf(c *v1alpha1.MetaStoreCluster) []string {
 	return out
 }
 
-// ownSecrets are the names of the Secrets that the operator writes.
+// managedSecretNames returns the names of the Secrets that the operator writes for a cluster.
 func ownSecrets(c *v1alpha1.MetaStoreCluster) []string {
 	members, clients := resources.CertificatesName(c.Name), resources.ClientSecretName(c.Name)
 	return []string{

@@ -21,7 +21,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// makeWorld reduces the observation to the planner's input.
+// buildWorld converts the observation to the planner's input.
 func (r *Reconciler) makeWorld(ctx context.Context, o *observation) error {
 	c := o.cluster
 	o.world = plan.World{
@@ -54,7 +54,7 @@ func (r *Reconciler) makeWorld(ctx context.Context, o *observation) error {
 		}
 		if f.OtherClass = o.otherClass(claim.Spec.StorageClassName); f.OtherClass && w.ClassMissing == "" {
 			if w.ClassMissing, err = r.unknownClass(ctx, c.Spec.Storage.StorageClassName); err != nil {
-				return fmt.Errorf("get the storage class of the spec: %w", err)
+				return fmt.Errorf("get the storage class in the spec: %w", err)
 			}
 		}
 		if !w.Pods[ordinal].Ready {
@@ -97,7 +97,7 @@ func repairSpec(s *v1alpha1.RepairSpec) plan.Repair {
 	return r
 }
 
-// specFacts reduces the spec to what the planner judges by.
+// planSpec converts the spec to the planner's input.
 func specFacts(s *v1alpha1.MetaStoreClusterSpec) plan.Spec {
 	f := plan.Spec{
 		Replicas: int(s.Replicas), VolumeBytes: s.Storage.Size.Value(),
@@ -111,14 +111,14 @@ func specFacts(s *v1alpha1.MetaStoreClusterSpec) plan.Spec {
 	return f
 }
 
-// bootstrapped says that the cluster has served before. The evidence is a member that
-// answers, a member's ID at a claim, settings with the state "existing", or the status.
+// bootstrapped reports whether the cluster has ever served. The evidence is a responding quorum, a member ID
+// on a PVC, a ConfigMap with the cluster state "existing", or the status.
 func (o *observation) bootstrapped() bool {
 	if o.world.ListKnown || o.cluster.Status.ClusterID != "" || holdsRestored(RestoreMark(o.claims[Seed])) {
 		return true
 	}
 	if first := o.claims[Seed]; first != nil && RestoreMark(first) == nil && restoredBy(nil, first.Annotations[resources.AnnotationToken]) {
-		return true // a restore has ended there, perhaps before any member was recorded
+		return true // a restore has finished on this PVC, possibly before any member was recorded
 	}
 	for _, v := range o.world.Volumes {
 		if v.Member != 0 {
@@ -126,7 +126,7 @@ func (o *observation) bootstrapped() bool {
 		}
 	}
 	if o.cluster.Spec.Bootstrap != nil {
-		return false // its settings say "existing" from the beginning, and the restore may still fail
+		return false // its ConfigMap says "existing" from the start, and the restore may still fail
 	}
 	for _, e := range o.writtenEntries() {
 		if !e.NewCluster {
@@ -136,7 +136,7 @@ func (o *observation) bootstrapped() bool {
 	return false
 }
 
-// compare finds the objects that have to be applied.
+// diff finds the objects that must be applied.
 func (r *Reconciler) compare(ctx context.Context, o *observation) error {
 	if o.set != nil {
 		o.world.StatefulSet = &plan.StatefulSet{
@@ -187,14 +187,15 @@ func (r *Reconciler) compareObjects(ctx context.Context, o *observation) error {
 	return nil
 }
 
-// The "Kind/name" of the two objects that have steps of their own.
+// statefulSetKey and configMapKey return the "Kind/name" of the two objects that have their own planner
+// steps.
 func setObject(o *observation) string { return "StatefulSet/" + resources.SetName(o.cluster.Name) }
 func settingsObject(o *observation) string {
 	return "ConfigMap/" + resources.MembersName(o.cluster.Name)
 }
 
-// differsNow says that an object has to be applied now. An object that somebody else
-// changes back each time is noted as contested in the pauses between two tries.
+// needsApply reports whether an object must be applied now. An object that someone else keeps reverting is
+// recorded as contested during the backoff between attempts.
 func (r *Reconciler) differsNow(o *observation, name string, wanted, live client.Object) bool {
 	apply, contest := r.contests.Differs(client.ObjectKeyFromObject(o.cluster), name, wanted, live, o.now)
 	if contest != "" {
@@ -203,7 +204,8 @@ func (r *Reconciler) differsNow(o *observation, name string, wanted, live client
 	return apply
 }
 
-// want notes an object that is missing or differs, unless its name is taken.
+// queueIfChanged queues an object for applying if it is missing or out of date, unless an unmanaged object
+// has its name.
 func (r *Reconciler) want(o *observation, kind string, wanted, live client.Object) {
 	if name := kind + wanted.GetName(); !slices.Contains(o.taken, name) && r.differsNow(o, name, wanted, live) {
 		o.wantObject(name, wanted)
@@ -217,7 +219,7 @@ func (o *observation) wantObject(name string, wanted client.Object) {
 	o.wanted[name] = wanted
 }
 
-// voters is the number of voters, or how many the spec wants while that is not known.
+// voters returns the number of voters, or the desired number if the membership is unknown.
 func (o *observation) voters() int {
 	if !o.world.ListKnown {
 		return o.world.Spec.Replicas
@@ -236,8 +238,8 @@ func (r *Reconciler) builder(o *observation) resources.Builder {
 		WithKeyspaceDomains(o.domains).WithAdministrators(o.administratorsMounted()).WithUsers(r.Users, slices.Collect(maps.Values(o.pods))...)
 }
 
-// wantedSettings are the start-up settings of the members, from the planner's entries.
-// While the membership is not known, the entries that were last written are kept.
+// desiredConfigMap returns the ConfigMap with the members' startup configuration, built from
+// plan.MemberConfigs. While the membership is unknown, the existing entries are kept.
 func (r *Reconciler) wantedSettings(o *observation) *corev1.ConfigMap {
 	entries, ok := plan.MemberConfigs(o.world)
 	if written := o.writtenEntries(); !ok && len(written) > 0 && o.world.SettingsRecovery == "" && SettingsToken(o.settings) == o.token() {
@@ -250,8 +252,8 @@ func (r *Reconciler) wantedSettings(o *observation) *corev1.ConfigMap {
 	return kube.Stamp(r.builder(o).WithToken(o.token()).Members(members, o.modesInUse()...))
 }
 
-// modesInUse are the TLS modes of all pods and of the pod template. Settings are written
-// for each of them, since a restarted container needs the settings for its pod's modes.
+// modesInUse returns the TLS modes of all pods and of the pod template. The ConfigMap has a configuration for
+// each of them, because a restarted container needs the one that matches its pod's modes.
 func (o *observation) modesInUse() []v1alpha1.TLSModes {
 	var out []v1alpha1.TLSModes
 	for _, ordinal := range ordinals(o.pods) {
@@ -263,13 +265,13 @@ func (o *observation) modesInUse() []v1alpha1.TLSModes {
 	return out
 }
 
-// writtenEntries reads the entries back from the members' ConfigMap.
+// existingMemberConfigs parses the member configurations in the members' ConfigMap.
 func (o *observation) writtenEntries() []plan.MemberConfig {
 	if o.settings == nil {
 		return nil
 	}
 	var out []plan.MemberConfig
-	known := map[int]bool{} // a pod has a file for each mode in use
+	known := map[int]bool{} // a pod has one file per TLS mode in use
 	for _, key := range slices.Sorted(maps.Keys(o.settings.Data)) {
 		pod, _, _ := strings.Cut(key, ".")
 		ordinal, ok := resources.Ordinal(o.cluster.Name, pod)
@@ -299,8 +301,8 @@ func (o *observation) writtenEntries() []plan.MemberConfig {
 	return out
 }
 
-// setWithReplicas returns the wanted StatefulSet. It keeps the claim templates of the live
-// StatefulSet, because they cannot be changed in place.
+// desiredStatefulSet returns the desired StatefulSet. It keeps the volume claim templates of the live
+// StatefulSet, because they are immutable.
 func (r *Reconciler) setWithReplicas(o *observation, replicas int) *appsv1.StatefulSet {
 	set := r.builder(o).WithToken(o.token()).WithArchitectures(r.nextArchitectures(o)).StatefulSet(replicas)
 	if o.keepsImage() {
@@ -321,8 +323,8 @@ func replicasOf(set *appsv1.StatefulSet) int32 {
 	return *set.Spec.Replicas
 }
 
-// lastOperation is the running operation, from the status. The planner measures its time
-// limits from the operation's start.
+// lastOperation returns the current operation from the status. The planner measures its timeouts from the
+// operation's start time.
 func (o *observation) lastOperation() plan.Operation {
 	s := o.cluster.Status.Operation
 	if s == nil {
