@@ -68,19 +68,19 @@ var _ = Describe("With the plugin alone, a person on call", Ordered, longest, fu
 			_, err := c.serviceClient(ctx).MemberAddAsLearner(ctx, []string{"http://127.0.0.1:1"})
 			return err
 		}).WithContext(ctx).WithTimeout(progressTimeout).Should(Succeed())
-		t.cure(ctx, "ctl .* member remove", "a member that belongs to none of its pods")
+		t.cure(ctx, "ctl .* member remove", "a member that does not belong to any of its pods")
 		expectWhole(ctx)
 	}, NodeTimeout(2*readyTimeout))
 
 	It("replaces a member whose data are damaged", func(ctx context.Context) {
 		lose(ctx, 1)
-		t.cure(ctx, "ctl .* member remove", "member 1 found its data corrupt")
+		t.cure(ctx, "ctl .* member remove", "member 1 found its data to be corrupt")
 		expectWhole(ctx)
 	}, NodeTimeout(2*readyTimeout))
 
 	It("makes room in a full cluster", func(ctx context.Context) {
 		fill(ctx, c.serviceClient(ctx), smallQuota)
-		t.cure(ctx, "grow", "no space can be freed")
+		t.cure(ctx, "grow", "no space can be reclaimed")
 		expectWhole(ctx)
 	}, NodeTimeout(2*readyTimeout))
 
@@ -89,7 +89,7 @@ var _ = Describe("With the plugin alone, a person on call", Ordered, longest, fu
 			c.harm(ctx, ordinal, wipe)
 			Expect(env.client.Delete(ctx, new(c.pod(ctx, ordinal)), client.GracePeriodSeconds(0))).To(Succeed())
 		}
-		t.cure(ctx, "recover", "the data of 2 of 3 members are gone")
+		t.cure(ctx, "recover", "2 of 3 members have lost their data")
 		expectWhole(ctx)
 	}, NodeTimeout(2*readyTimeout))
 

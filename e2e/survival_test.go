@@ -108,7 +108,7 @@ var _ = Describe("a cluster that loses", Ordered, func() {
 			g.Expect(err).NotTo(HaveOccurred())
 			stalled := meta.FindStatusCondition(object.Status.Conditions, v1alpha1.ConditionStalled)
 			g.Expect(stalled).NotTo(BeNil())
-			g.Expect(stalled.Message).To(ContainSubstring("member 1 is the best"))
+			g.Expect(stalled.Message).To(ContainSubstring("member 1 is the most up-to-date"))
 		}).WithContext(ctx).WithTimeout(readyTimeout).Should(Succeed())
 		w.end() // no writes while the cluster begins anew
 		_, err := env.kube(ctx, "", "-n", namespace, "annotate", "metastorecluster/"+c.key.Name, v1alpha1.AnnotationRecoverQuorum+"="+c.key.Name)

@@ -1,14 +1,14 @@
 package v1alpha1_test
 
-// createCase is a new cluster: the smallest valid one with lines laid over it.
+// createCase creates a cluster: the minimal valid one, overlaid with lines.
 type createCase struct {
 	name  string
 	lines []string
-	// refusal are fragments of the expected message; none means accepted.
+	// wantErr lists fragments of the expected error message. If it is empty, the object must be accepted.
 	refusal []string
 }
 
-// updateCase creates the cluster before, which is accepted, and then changes it.
+// updateCase creates a valid cluster from before, and then applies change.
 type updateCase struct {
 	name           string
 	before, change []string
@@ -184,11 +184,11 @@ var creations = []createCase{
 	{"no grace", lines("podTemplate: {spec: {terminationGracePeriodSeconds: 0}}"), lines("terminationGracePeriodSeconds is 0; must be between 5 and 3600")},
 }
 
-// custom lays single settings under profile Custom.
+// custom returns an overlay with the given RocksDB settings under profile Custom.
 func custom(settings string) []string { return lines("rocksdb: {profile: Custom, " + settings + "}") }
 
 func init() {
-	// Each setting by itself needs profile Custom, so that none is forgotten in the rule.
+	// Each setting is tested on its own, to check that the profile rule covers all of them.
 	for _, setting := range lines("blockCacheSize: 64Mi", "writeBufferSize: 16Mi", "maxWriteBufferNumber: 4", "maxBackgroundJobs: 2",
 		"bloomBitsPerKey: 10", "compression: LZ4", "maxOpenFiles: 100", "level0FileNumCompactionTrigger: 5",
 		"level0SlowdownWritesTrigger: 21", "level0StopWritesTrigger: 37", "bytesPerSync: 1Mi") {

@@ -7,8 +7,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// kindCase makes an object of another kind, and may change it. The refusal is expected
-// at the last of these steps.
+// kindCase creates an object of a kind other than MetaStoreCluster, and optionally updates it. wantErr
+// applies to the last of these steps.
 type kindCase struct {
 	kind, name     string
 	before, change []string

@@ -11,7 +11,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// oldNames changes a cluster whose name was allowed when it was made.
+// oldNames checks that a cluster can still be updated if its name was valid when it was created.
 func oldNames(t *testing.T, c client.Client) {
 	ctx := context.Background()
 	forbidden := manifest(t, "metadata.name: old-keyspaces")
@@ -35,8 +35,8 @@ func oldNames(t *testing.T, c client.Client) {
 	}
 }
 
-// await repeats a call until it succeeds, or until it fails. The API server needs a moment for a
-// changed definition.
+// await retries call until it succeeds, or until it fails if succeeds is false. The API server needs a moment
+// to pick up a changed CRD.
 func await(t *testing.T, what string, call func() error, succeeds bool) {
 	t.Helper()
 	var err error
@@ -48,7 +48,7 @@ func await(t *testing.T, what string, call func() error, succeeds bool) {
 	t.Fatalf("waited a minute until %s; the last answer is %v", what, err)
 }
 
-// changeNameRule changes the rules for whole clusters.
+// changeNameRule modifies the top-level validation rules of the MetaStoreCluster CRD.
 func changeNameRule(t *testing.T, c client.Client, change func([]any) []any) {
 	t.Helper()
 	crd := &unstructured.Unstructured{}

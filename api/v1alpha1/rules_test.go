@@ -46,19 +46,19 @@ func startAPI(t *testing.T) client.Client {
 	return c
 }
 
-// manifest is the smallest valid cluster with the given lines laid over it. A
-// line is "path: value"; the value is YAML, and "-" removes the field.
+// manifest returns the minimal valid cluster, overlaid with lines. A line is "path: value", where the value
+// is YAML and "-" removes the field.
 func manifest(t *testing.T, lines ...string) *unstructured.Unstructured {
 	t.Helper()
 	return manifestOf(t, "MetaStoreCluster", lines...)
 }
 
-// smallest are the specs of the smallest valid objects.
+// minimalSpecs holds the minimal valid spec of each kind.
 var smallest = map[string]string{
 	"MetaStoreCluster": "{replicas: 3, storage: {size: 1Gi}}",
 }
 
-// manifestOf is the same for any kind.
+// manifestOf is like manifest, for any kind.
 func manifestOf(t *testing.T, kind string, lines ...string) *unstructured.Unstructured {
 	t.Helper()
 	o := &unstructured.Unstructured{}
@@ -96,12 +96,12 @@ func overlay(t *testing.T, o *unstructured.Unstructured, lines []string) {
 	}
 }
 
-// judges compares answers of the API server with what is expected, and keeps
-// every refusal, so that no rule stays untried.
+// ruleChecker compares the API server's responses with the expected ones. It records every rejection, to
+// verify that each rule is exercised.
 type judges struct{ refusals []string }
 
-// judge expects no error if there are no fragments. Otherwise it expects that the API
-// server refuses the object as invalid, with every fragment in its message.
+// expect requires no error if fragments is empty. Otherwise it requires an Invalid error whose message
+// contains every fragment.
 func (j *judges) judge(t *testing.T, err error, fragments []string) {
 	t.Helper()
 	if err != nil {
@@ -153,7 +153,7 @@ func TestRules(t *testing.T) {
 	t.Run("every rule was broken once", func(t *testing.T) { j.complete(t) })
 }
 
-// complete checks that each rule of the CRDs has refused something above.
+// checkCoverage checks that every rule in the CRDs has rejected at least one object.
 func (j *judges) complete(t *testing.T) {
 	var rules []string
 	for _, file := range manifests(t, "crd") {
@@ -173,7 +173,7 @@ func (j *judges) complete(t *testing.T) {
 	}
 }
 
-// messages finds the message expressions of all rules below a node.
+// messages returns the message expressions of all rules below a schema node.
 func messages(node any) []string {
 	var out []string
 	switch n := node.(type) {
@@ -203,7 +203,7 @@ func (j *judges) update(t *testing.T, c client.Client, name string, tc updateCas
 	j.judge(t, c.Update(ctx, o, client.DryRunAll), tc.refusal)
 }
 
-// scale goes through the scale subresource, which kubectl scale and autoscalers use.
+// scale tests the scale subresource, which kubectl scale and autoscalers use.
 func (j *judges) scale(t *testing.T, c client.Client) {
 	ctx := context.Background()
 	o := manifest(t)
@@ -231,7 +231,7 @@ func (j *judges) scale(t *testing.T, c client.Client) {
 	}
 }
 
-// versions changes the version of a cluster whose members run 1.4.2.
+// versions tests version changes of a cluster whose members run 1.4.2.
 func (j *judges) versions(t *testing.T, c client.Client) {
 	ctx := context.Background()
 	for i, tc := range []struct{ from, to, refusal string }{
@@ -270,7 +270,7 @@ func (j *judges) versions(t *testing.T, c client.Client) {
 	}
 }
 
-// defaults pins that nothing drifts under GitOps: what was applied is what is there.
+// defaults checks that defaulting adds nothing to the spec but the engine, so that GitOps tools see no drift.
 func defaults(t *testing.T, c client.Client) {
 	ctx := context.Background()
 	lines := []string{"server: {}", "rocksdb: {}", "podTemplate: {spec: {securityContext: {}}, metadata: {}}", "resources: {}", "networkPolicy: {}"}
@@ -301,7 +301,7 @@ func samples(t *testing.T, c client.Client) {
 	}
 }
 
-// install creates what config/default consists of.
+// install creates the objects of config/default.
 func install(t *testing.T, c client.Client) {
 	for _, file := range append(manifests(t, "manager"), manifests(t, "rbac")...) {
 		for _, o := range read(t, file) {
@@ -312,7 +312,7 @@ func install(t *testing.T, c client.Client) {
 	}
 }
 
-// manifests lists the files that a folder of config names in its kustomization.
+// manifests returns the files listed in the kustomization of a directory under config.
 func manifests(t *testing.T, folder string) []string {
 	t.Helper()
 	dir := filepath.Join("..", "..", "config", folder)
@@ -333,7 +333,7 @@ func manifests(t *testing.T, folder string) []string {
 	return list.Resources
 }
 
-// read gives the objects of a file.
+// read returns the objects in a YAML file.
 func read(t *testing.T, file string) []*unstructured.Unstructured {
 	t.Helper()
 	text, err := os.ReadFile(file)

@@ -9,8 +9,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// The operator calls members with the certificates that are good. One that is not must not stop it, since it
-// is the one to replace it.
+// The operator presents only valid certificates to members. An invalid one must not block the operator, which
+// is responsible for replacing it.
 func TestCertificatesShownToMembers(t *testing.T) {
 	now := time.Now()
 	authority, err := pki.NewAuthority("test", 1000*time.Hour, now)

@@ -26,7 +26,7 @@ func TestArchitecturesOfMembers(t *testing.T) {
 		set    *appsv1.StatefulSet
 		status v1alpha1.MetaStoreClusterStatus
 		served bool
-		own    bool // the spec names the image
+		own    bool // the spec sets the image
 		told   []string
 		want   []string
 	}{
@@ -44,7 +44,7 @@ func TestArchitecturesOfMembers(t *testing.T) {
 			served: true, told: both, want: []string{"arm64"},
 		},
 		{name: "the StatefulSet from before is made again", status: v1alpha1.MetaStoreClusterStatus{Image: image}, served: true},
-		// They restart for the image.
+		// The members restart for the new image anyway.
 		{name: "another image", set: set("registry.test/metastore:0", "arm64"), served: true, want: []string{"arm64"}},
 		{name: "another image, told", set: set("registry.test/metastore:0"), served: true, told: both, want: both},
 		{name: "another image of the user's, told", set: set("registry.test/metastore:0"), served: true, told: both, own: true},

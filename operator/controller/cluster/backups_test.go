@@ -12,8 +12,8 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
-// Clients may write while the last backup is taken. Then another one is needed before the volumes
-// go, but not for ever.
+// Clients may write while the final backup is taken. Another backup is then needed before the volumes are
+// deleted, up to a limit.
 func TestFinalBackupHasAllWrites(t *testing.T) {
 	ends := metav1.NewTime(time.Unix(1000, 0))
 	made := func(suffix string, revision int64) v1alpha1.MetaStoreBackup {
@@ -51,7 +51,7 @@ func TestFinalBackupHasAllWrites(t *testing.T) {
 		if got != c.want {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 		}
-		// The same with writes to another keyspace: then no backup is the last.
+		// The same with writes to another keyspace, where no backup ever has all writes.
 		o.view = member.View{Status: map[string]member.Status{"a": {Written: "a"}, "b": {Written: "b"}}}
 		if b := o.finalBackup(); c.known && b.State == plan.BackupComplete && b.HasAll() {
 			t.Errorf("%s: %s has all writes, but other keyspaces have changed", c.name, b.Name)

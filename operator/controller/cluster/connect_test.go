@@ -10,7 +10,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// A member that is cut off from its peers is not asked, unless no other is left.
+// A member that is isolated from its peers is used only if no other member is left.
 func TestOnlyReadyVotersAreAsked(t *testing.T) {
 	c := testCluster()
 	o := &observation{cluster: c, pods: map[int]*corev1.Pod{0: {}, 1: {}, 2: {}}}

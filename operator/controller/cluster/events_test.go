@@ -8,7 +8,7 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
-// Each pass learns only from the status how long the members have been refusing a step.
+// Each reconcile learns only from the status how long the members have been rejecting a step.
 func TestRefusalThatLastsStalls(t *testing.T) {
 	limits, began := plan.DefaultLimits(), time.Unix(1000, 0)
 	for action, limit := range map[plan.Action]time.Duration{plan.AddLearner: limits.StartTimeout, plan.Promote: limits.JoinTimeout} {

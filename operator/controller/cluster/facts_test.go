@@ -48,7 +48,7 @@ func TestPodFactsOfACrashLoop(t *testing.T) {
 	}
 }
 
-// A pod that is not ready has been so if that changed long after it was scheduled.
+// An unready pod was ready earlier if its Ready condition changed long after it was scheduled.
 func TestPodThatWasReady(t *testing.T) {
 	scheduled := metav1.Now()
 	for after, want := range map[time.Duration]bool{time.Second: false, time.Minute: true} {
@@ -67,7 +67,7 @@ func TestTheSchedulerSaysWhyAPodWaits(t *testing.T) {
 		Type: corev1.PodScheduled, Status: corev1.ConditionFalse, Reason: corev1.PodReasonUnschedulable,
 		Message: "0/3 nodes are available: 3 Insufficient memory.",
 	}}}}
-	if got := podFacts(pod).Waiting; !strings.HasPrefix(got, "no node takes it (0/3 nodes are available: 3 Insufficient memory); ") {
+	if got := podFacts(pod).Waiting; !strings.HasPrefix(got, "the pod is unschedulable (0/3 nodes are available: 3 Insufficient memory); ") {
 		t.Error(got)
 	}
 	pod.Status.Conditions[0].Message = "0/3 nodes are available: 1 node(s) didn't match pod topology spread constraints, 2 node(s) had volume node affinity conflict."
@@ -97,7 +97,7 @@ func TestMembersAreJoinedByPeerURL(t *testing.T) {
 	}
 }
 
-// A claim tells whose data it has, also when the member has another peer URL.
+// The PVC identifies a member even if the member has a different peer URL.
 func TestMembersAreJoinedByClaim(t *testing.T) {
 	o := &observation{cluster: testCluster(), view: member.View{ClusterID: 0xc1}, claims: map[int]*corev1.PersistentVolumeClaim{}}
 	for ordinal, annotations := range []map[string]string{
@@ -135,7 +135,7 @@ func TestVersionsCompareByNumbers(t *testing.T) {
 func TestAClaimWithoutAClassSaysWhatToDo(t *testing.T) {
 	now := time.Now()
 	r := &Reconciler{Now: func() time.Time { return now }}
-	for age, want := range map[time.Duration]string{time.Second: "", time.Minute: "name one in spec.storage.storageClassName"} {
+	for age, want := range map[time.Duration]string{time.Second: "", time.Minute: "set spec.storage.storageClassName"} {
 		claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: "data-x-0", CreationTimestamp: metav1.NewTime(now.Add(-age))}}
 		claim.Status.Phase = corev1.ClaimPending
 		f, err := r.volumeFacts(t.Context(), claim, 1, false)

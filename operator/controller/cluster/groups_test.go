@@ -12,7 +12,7 @@ import (
 	"metastore.io/metastore/operator/plan/groups"
 )
 
-// movers answer one call after the other.
+// fakeMover returns scripted results for successive MoveKeyspace calls.
 type movers struct {
 	member.Access
 	answers []error
@@ -24,7 +24,7 @@ func (m *movers) MoveKeyspace(context.Context, []string, string, uint32) error {
 	return m.answers[min(m.calls, len(m.answers))-1]
 }
 
-// A move that fails is not begun again and again: other keyspaces have their turn.
+// A failed move must not be retried endlessly, so that other keyspaces can be moved.
 func TestMoveKeyspace(t *testing.T) {
 	for name, c := range map[string]struct {
 		answers []error

@@ -18,7 +18,7 @@ const (
 	nodeFailed   = corev1.PersistentVolumeClaimNodeResizeError
 	driverFailed = corev1.PersistentVolumeClaimControllerResizeError
 
-	// These are the messages of Kubernetes' resizer and kubelet.
+	// These are the messages of external-resizer and the kubelet.
 	inUse   = "failed to expand pvc with rpc error: code = FailedPrecondition desc = volume is published"
 	badDisk = "failed to expand pvc with rpc error: code = Internal desc = resize2fs: bad magic number"
 )
@@ -44,7 +44,7 @@ func TestHowAVolumeGrows(t *testing.T) {
 		{"the driver needs the volume for itself", conditions{driverFailed: inUse}, time.Hour, 2 * time.Hour, false, "set spec.hibernated"},
 		{"which it had, and the file system comes next", conditions{driverFailed: inUse, filePending: ""}, time.Minute, time.Hour, false, ""},
 		{"the driver has not answered yet", conditions{}, time.Minute, time.Hour, false, ""},
-		{"nobody says why it does not grow", conditions{}, time.Hour, 2 * time.Hour, false, "it has 1Gi and not yet 2Gi"},
+		{"nobody says why it does not grow", conditions{}, time.Hour, 2 * time.Hour, false, "its capacity is still 1Gi instead of 2Gi"},
 		{"the driver has failed", conditions{driverFailed: badDisk}, time.Hour, 2 * time.Hour, false, badDisk},
 	} {
 		claim := &corev1.PersistentVolumeClaim{}
@@ -68,8 +68,8 @@ func TestHowAVolumeGrows(t *testing.T) {
 	}
 }
 
-// Some volumes grow only while no pod uses them. A working member is stopped for this only
-// while others serve, and not again if it did not help.
+// Some volumes support only offline expansion. A working member is stopped for it only while others serve,
+// and not again after a failed attempt.
 func TestWhichPodsEndForTheirVolumes(t *testing.T) {
 	for _, c := range []struct {
 		what   string

@@ -13,7 +13,7 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
-// The next pass learns only from the status whether a member was defragmented.
+// The next reconcile learns only from the status whether a member was defragmented.
 func TestOperationOfAFailedStep(t *testing.T) {
 	announced := metav1.NewTime(time.Unix(1000, 0))
 	d := plan.Decision{Operation: v1alpha1.OperationFreeSpace, Ordinal: 0, Reason: "Done", ReasonIfFailed: "Announced"}

@@ -12,7 +12,7 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
-// The newest request stays when the oldest one is dropped, whichever claims list them.
+// The newest request must be kept when the oldest is dropped, regardless of which PVCs list them.
 func TestOldestRequestsGoFirst(t *testing.T) {
 	listing := func(words []string) *corev1.PersistentVolumeClaim {
 		return &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{annotationRequests: strings.Join(words, " ")}}}
@@ -39,7 +39,7 @@ func TestOldestRequestsGoFirst(t *testing.T) {
 	}
 }
 
-// The restore of a keyspace counts once, also after all volumes were replaced.
+// A keyspace restore is executed only once, even after all volumes were replaced.
 func TestNewClaimsLearnOfRestoredKeyspaces(t *testing.T) {
 	r := &v1alpha1.MetaStoreRestore{ObjectMeta: metav1.ObjectMeta{Name: "back"}}
 	claimWith := func(patch map[string]any) *corev1.PersistentVolumeClaim {
@@ -58,7 +58,7 @@ func TestNewClaimsLearnOfRestoredKeyspaces(t *testing.T) {
 	}
 }
 
-// That a keyspace has begun belongs to the very object, and stays if somebody replaces it without annotations.
+// Being bootstrapped is tied to the object's UID, and survives replacing the object without its annotations.
 func TestHasBegun(t *testing.T) {
 	k := &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{UID: "one"}}
 	if !HasBegun(k) {

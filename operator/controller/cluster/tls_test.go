@@ -42,7 +42,7 @@ func (f *tlsFixture) setSource(source v1alpha1.TLSSource) {
 	}
 }
 
-// settle applies the Secrets that observeTLS asks for, one per pass, until it asks for none.
+// settle applies the Secrets that observeTLS queues, one per reconcile, until it queues none.
 func (f *tlsFixture) settle() *observation {
 	f.t.Helper()
 	r := &Reconciler{
@@ -151,7 +151,7 @@ func TestForeignCASecretIsNotAdopted(t *testing.T) {
 	f := newTLSFixture(t)
 	foreign := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "x-ca"}, Data: map[string][]byte{"a": []byte("b")}}
 	f.create(foreign)
-	if got := f.settle().planTLS().Trouble; !strings.HasPrefix(got, "Secret x-ca exists and is not the operator's") {
+	if got := f.settle().planTLS().Trouble; !strings.HasPrefix(got, "Secret x-ca already exists and is not managed by the operator") {
 		t.Errorf("got the problem %q", got)
 	}
 	if err := f.client.Delete(t.Context(), foreign, client.Preconditions{ResourceVersion: &foreign.ResourceVersion}); err != nil {
@@ -162,7 +162,7 @@ func TestForeignCASecretIsNotAdopted(t *testing.T) {
 	}
 }
 
-// The client Secret of cluster x and the members' Secret of cluster x-client both want the name
+// The client Secret of cluster x and the members' Secret of cluster x-client both default to the name
 // x-client-tls.
 func TestClustersThatWantTheSameSecretName(t *testing.T) {
 	f := newTLSFixture(t)
@@ -191,7 +191,7 @@ func TestClustersThatWantTheSameSecretName(t *testing.T) {
 		o.set = (&Reconciler{}).builder(o).StatefulSet(1)
 		return o
 	}
-	const hint = "in Secret x.client-tls, since x-client-tls belongs to another cluster"
+	const hint = "in Secret x.client-tls, because x-client-tls belongs to another cluster"
 	if ready, _ := withSet("x").tlsReady(); !strings.Contains(ready.Message, hint) {
 		t.Errorf("TLSReady says %q, want %q", ready.Message, hint)
 	}

@@ -45,7 +45,7 @@ var _ = Describe("A client of a cluster with keyspaces", func() {
 
 		f.edit(withKeyspaces)
 		Eventually(knows(resources.AnnotationKeyspaces)).WithTimeout(patience).Should(Succeed())
-		Expect(f.condition(v1alpha1.ConditionTLSReady)).To(ContainSubstring("Secret x-ca exists and is not the operator's"))
+		Expect(f.condition(v1alpha1.ConditionTLSReady)).To(ContainSubstring("Secret x-ca already exists and is not managed by the operator"))
 		Expect(f.pods()["x-0"].Annotations).NotTo(HaveKey(resources.AnnotationAdministrators))
 
 		Expect(kube.Delete(ctx, theirs)).To(Succeed())

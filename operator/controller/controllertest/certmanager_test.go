@@ -69,15 +69,15 @@ var _ = Describe("cert-manager", func() {
 			c.Spec.TLS.Client.ClientCertificates = v1alpha1.ClientCertificatesRequired
 		})
 		stalled := func() string { return f.condition(v1alpha1.ConditionStalled) }
-		Eventually(stalled).WithTimeout(patience).Should(ContainSubstring("there is no kind Certificate.cert-manager.io here; install cert-manager, or choose another source"))
+		Eventually(stalled).WithTimeout(patience).Should(ContainSubstring("the kind Certificate.cert-manager.io is not installed; install cert-manager, or choose another source"))
 
 		crd := &unstructured.Unstructured{}
 		Expect(yaml.Unmarshal([]byte(certificateCRD), &crd.Object)).To(Succeed())
 		Expect(kube.Create(ctx, crd)).To(Succeed())
 		DeferCleanup(func(ctx SpecContext) { Expect(kube.Delete(ctx, crd)).To(Succeed()) })
-		const notIssued = "True CertificatesMissing: cert-manager has not written Secret x-client-cert yet"
+		const notIssued = "True CertificatesMissing: cert-manager has not issued Secret x-client-cert yet"
 		Eventually(f.condition).WithArguments(v1alpha1.ConditionReconciling).WithTimeout(patience).Should(HavePrefix(notIssued))
-		Expect(f.events.actions()).NotTo(ContainElement(ContainSubstring("has not written")))
+		Expect(f.events.actions()).NotTo(ContainElement(ContainSubstring("has not issued")))
 
 		By("failing to issue a certificate")
 		certificate := &unstructured.Unstructured{}
@@ -112,7 +112,7 @@ var _ = Describe("cert-manager", func() {
 		}}
 		Expect(kube.Status().Update(ctx, certificate)).To(Succeed())
 		Eventually(f.keyspacesReady).WithTimeout(patience).Should(And(HavePrefix("False CertificateLacksNames"),
-			HaveSuffix("cert-manager was asked for them, and Certificate x-client-cert says: the issuer allows no such name")))
+			HaveSuffix("the names were requested from cert-manager, and Certificate x-client-cert reports: the issuer allows no such name")))
 
 		By("taking spec.keyspaces away while members know the names")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Keyspaces = nil })

@@ -255,8 +255,8 @@ var _ = Describe("The keyspaces of a cluster", func() {
 		f.awaitReady()
 		name := "*.x-keyspaces." + f.namespace + ".svc"
 		Eventually(f.keyspacesReady).WithTimeout(patience).Should(
-			Equal("False CertificateLacksNames: the members' certificate for clients does not name " + name +
-				", so clients of keyspaces refuse it; renew it with these DNS names"))
+			Equal("False CertificateLacksNames: the members' server certificate does not cover " + name +
+				", so keyspace clients reject it; reissue it with these DNS names"))
 		By("naming them")
 		f.writeSecret("mine", ca, append(f.memberNames(), name)...)
 		Eventually(f.keyspacesReady).WithTimeout(patience).Should(HavePrefix("True"))
@@ -273,7 +273,7 @@ var _ = Describe("The keyspaces of a cluster", func() {
 		f.create(1, withKeyspaces, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/metastore:0.1.0" })
 		f.awaitReady()
 		Eventually(f.keyspacesReady).WithTimeout(patience).Should(
-			Equal("False VersionTooOld: there are no keyspaces in version 0.1.0; set spec.version to 0.2.0 or a newer one"))
+			Equal("False VersionTooOld: version 0.1.0 does not support keyspaces; set spec.version to 0.2.0 or later"))
 		Expect(f.settingOfKeyspaces()).To(BeEmpty(), "a member of that version does not start with it")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/metastore:0.2.0" })
 		Eventually(f.keyspacesReady).WithTimeout(patience).Should(HavePrefix("True"))
@@ -299,7 +299,7 @@ var _ = Describe("The keyspaces of a cluster", func() {
 		f.startOperator()
 		f.create(1, withKeyspaces)
 		f.awaitReady()
-		Eventually(f.keyspacesReady).WithTimeout(patience).Should(HavePrefix("False NamesMissing: Service x-keyspaces exists and is not the operator's"))
+		Eventually(f.keyspacesReady).WithTimeout(patience).Should(HavePrefix("False NamesMissing: Service x-keyspaces already exists and is not managed by the operator"))
 		Expect(kube.Delete(ctx, foreign)).To(Succeed())
 		Eventually(f.keyspacesReady).WithTimeout(patience).Should(HavePrefix("True"))
 	})
@@ -310,7 +310,7 @@ var _ = Describe("The keyspaces of a cluster", func() {
 		f.startOperatorAs(config)
 		f.create(1, withKeyspaces)
 		f.awaitReady()
-		Eventually(f.keyspacesReady).WithTimeout(patience).Should(HavePrefix("False NamesMissing: the operator may not read"))
+		Eventually(f.keyspacesReady).WithTimeout(patience).Should(HavePrefix("False NamesMissing: the operator is not permitted to read"))
 		upgrade()
 		Eventually(f.keyspacesReady).WithTimeout(patience).Should(HavePrefix("True"))
 	})

@@ -77,7 +77,7 @@ var _ = Describe("The Raft groups of a cluster", func() {
 		By("adding a group")
 		status := after(4 * time.Minute)
 		Expect(status.Count).To(BeEquivalentTo(2))
-		Expect(status.LastChange).To(Equal("the cluster got Raft group 2, since the leader of group 1 had too much to do"))
+		Expect(status.LastChange).To(Equal("added Raft group 2 because the leader of group 1 was overloaded"))
 		Expect(f.events.actions()).To(ContainElement("Normal AddGroup LeaderBusy: " + status.LastChange))
 		Expect(f.fake.Placed()).To(Equal(everywhere(1, 1, 1, 1)))
 
@@ -87,7 +87,7 @@ var _ = Describe("The Raft groups of a cluster", func() {
 		Expect(f.fake.Placed()).To(Equal(everywhere(1, 1, 1, 1)), "it takes a while")
 		status = after(time.Second)
 		Expect(f.fake.Placed()).To(Equal(everywhere(2, 1, 1, 1)))
-		Expect(status.LastChange).To(Equal("keyspace a moved from Raft group 1 to group 2, which had less to do"))
+		Expect(status.LastChange).To(Equal("moved keyspace a from Raft group 1 to the less loaded group 2"))
 		Expect(after(time.Second).Reason).To(Equal("Settling"))
 		after(10 * time.Second)
 		Expect(f.fake.Placed()).To(Equal(everywhere(2, 2, 1, 1)))
@@ -109,7 +109,7 @@ var _ = Describe("The Raft groups of a cluster", func() {
 		for range 6 {
 			status = after(time.Minute)
 		}
-		Expect(status.Reason + ": " + status.Message).To(Equal("LoadUnknown: the load of the members is not known: no metrics"))
+		Expect(status.Reason + ": " + status.Message).To(Equal("LoadUnknown: cannot measure the load on the members: no metrics"))
 
 		By("leaving the groups alone again")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Keyspaces.MaxGroups = nil })

@@ -30,7 +30,7 @@ var _ = Describe("The only copy of the data", func() {
 		f.awaitReady()
 		claim, pods := f.claims()["data-x-0"], podUIDs(f)
 		Expect(kube.Delete(ctx, &claim)).To(Succeed())
-		f.awaitStalled(plan.ReasonDataAtRisk, "somebody has deleted the claim of member 0")
+		f.awaitStalled(plan.ReasonDataAtRisk, "the PVC of member 0 was deleted")
 		Expect(meta.IsStatusConditionTrue(f.cluster().Status.Conditions, v1alpha1.ConditionReady)).To(BeFalse())
 		budget := &policyv1.PodDisruptionBudget{}
 		Eventually(func(g Gomega) {

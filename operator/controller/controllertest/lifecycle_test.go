@@ -2,6 +2,7 @@ package controllertest
 
 import (
 	"errors"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -306,13 +307,15 @@ func conditionTypes(all []metav1.Condition) []string {
 	return out
 }
 
-// restarts reduces events to the restarts and handovers in them.
+// restarts reduces events to pod restarts and leadership transfers, each with the first pod or member that
+// its message names.
 func restarts(events []string) []string {
+	subject := regexp.MustCompile(`(pod|member) \d+`)
 	var out []string
 	for _, e := range events {
-		fields := strings.Fields(e) // type, action, reason, then a sentence that begins with "pod N" or "member N"
+		fields := strings.Fields(e) // type, action, reason, message
 		if fields[1] == "DeletePod" || fields[1] == "MoveLeader" {
-			out = append(out, strings.Join([]string{fields[1], fields[3], fields[4]}, " "))
+			out = append(out, fields[1]+" "+subject.FindString(e))
 		}
 	}
 	return out

@@ -66,7 +66,7 @@ var _ = Describe("After a loss, the operator", func() {
 			stalled := meta.FindStatusCondition(f.cluster().Status.Conditions, v1alpha1.ConditionStalled)
 			g.Expect(stalled).NotTo(BeNil())
 			g.Expect(stalled.Reason).To(Equal("QuorumLost"))
-			g.Expect(stalled.Message).To(And(ContainSubstring("member 3 is the best"), ContainSubstring(v1alpha1.AnnotationRecoverQuorum)))
+			g.Expect(stalled.Message).To(And(ContainSubstring("member 3 is the most up-to-date"), ContainSubstring(v1alpha1.AnnotationRecoverQuorum)))
 		}).WithTimeout(patience).Should(Succeed())
 		Expect(f.fake.Changes()[before:]).To(BeEmpty())
 

@@ -41,7 +41,7 @@ var _ = Describe("Events and metrics", func() {
 			Eventually(f.eventsOf).WithArguments(ctx).WithTimeout(patience).Should(ContainElement(HavePrefix("Normal "+action+" ")), action)
 		}
 		Eventually(f.eventsOf).WithArguments(ctx).WithTimeout(patience).Should(ContainElement(
-			"Normal Remove DataGone: member 1 found its data directory empty although it had started before; it is replaced at the same ordinal"))
+			"Normal Remove DataGone: member 1 found its data directory empty although it had started before; replacing the member"))
 
 		By("metrics")
 		Eventually(f.scrape).WithArguments(url).WithTimeout(patience).Should(SatisfyAll(

@@ -52,7 +52,7 @@ var _ = Describe("Somebody else's object with the name of a cluster", func() {
 		f.create(1)
 		Eventually(func() string { return f.condition(v1alpha1.ConditionAllMembersReady) }).WithTimeout(patience).Should(HavePrefix("True"))
 		Eventually(func() string { return f.condition(v1alpha1.ConditionReady) }).WithTimeout(patience).Should(
-			HavePrefix("False NameTaken: Service x belongs to MetaStoreCluster other, so clients of this cluster get there"))
+			HavePrefix("False NameTaken: Service x belongs to MetaStoreCluster other, so this cluster's clients are routed there"))
 	})
 
 	It("stays as it is if it is a StatefulSet, and the cluster says why it does not begin", func(ctx SpecContext) {
@@ -70,7 +70,7 @@ var _ = Describe("Somebody else's object with the name of a cluster", func() {
 		Expect(kube.Create(ctx, set)).To(Succeed())
 		f.startOperator()
 		f.create(1)
-		f.awaitStalled(plan.ReasonNameTaken, "StatefulSet/x exists and is not the operator's")
+		f.awaitStalled(plan.ReasonNameTaken, "StatefulSet/x already exists and is not managed by the operator")
 		Expect(f.set().Generation).To(Equal(set.Generation))
 		Expect(f.set().OwnerReferences).To(BeEmpty())
 	})

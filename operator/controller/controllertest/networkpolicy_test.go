@@ -131,7 +131,7 @@ var _ = Describe("The members' port", func() {
 		f.create(1, withPolicy)
 		f.awaitReady()
 		Expect(ready(f)()).To(HavePrefix("False NetworkPolicyMissing"))
-		Expect(ready(f)()).To(ContainSubstring("NetworkPolicy x-peers exists and is not the operator's"))
+		Expect(ready(f)()).To(ContainSubstring("NetworkPolicy x-peers already exists and is not managed by the operator"))
 		Expect(f.policy().ResourceVersion).To(Equal(foreign.ResourceVersion))
 		Expect(kube.Delete(ctx, foreign)).To(Succeed())
 		Eventually(ready(f)).WithTimeout(patience).Should(HavePrefix("True NetworkPolicyExists"))
@@ -168,7 +168,7 @@ var _ = Describe("The members' port", func() {
 			change(ctx, role, func(r *rbacv1.ClusterRole) { r.Rules = whole })
 			Eventually(ready(f)).WithTimeout(patience).Should(HavePrefix("True NetworkPolicyExists"))
 		},
-		Entry("and has no right to them", "the operator may not read NetworkPolicies"),
+		Entry("and has no right to them", "the operator is not permitted to read NetworkPolicies"),
 		Entry("and may only read them", `cannot patch resource "networkpolicies"`, "get", "list", "watch"),
 	)
 })

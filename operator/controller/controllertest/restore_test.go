@@ -153,7 +153,7 @@ var _ = Describe("A restore", func() {
 		Eventually(f.left).WithTimeout(patience).Should(BeEmpty())
 		f.restore(v1alpha1.RestoreNewCluster)
 		f.create(1, beginsWith("r"))
-		f.awaitStalled("ClusterHasData", "the cluster is to begin with restore r, but there are volumes of an earlier cluster of this name")
+		f.awaitStalled("ClusterHasData", "cannot bootstrap from restore r because volumes of a previous cluster with the same name exist")
 		Expect(f.awaitRestore(v1alpha1.ConditionFailed).Reason).To(Equal("ClusterHasData"))
 		Expect(f.pods()).To(BeEmpty())
 		Expect(f.claims()).To(HaveLen(1))

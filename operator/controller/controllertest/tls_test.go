@@ -138,7 +138,7 @@ var _ = Describe("TLS", func() {
 		f.create(1, withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, mine))
 		stalled := func() string { return f.condition(v1alpha1.ConditionStalled) }
 		Eventually(stalled).WithTimeout(patience).Should(
-			Equal("True CertificatesMissing: spec.tls.client.source.secretRef names Secret mine, which does not exist; make it, or name another"))
+			Equal("True CertificatesMissing: spec.tls.client.source.secretRef references Secret mine, which does not exist; create it, or reference another Secret"))
 		ca := authority()
 		f.writeSecret("mine", ca, "elsewhere")
 		Eventually(stalled).WithTimeout(patience).Should(

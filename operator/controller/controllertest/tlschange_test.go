@@ -82,7 +82,7 @@ var _ = Describe("A cluster that has TLS", func() {
 		Eventually(tlsReady).WithTimeout(patience).Should(HavePrefix("True CertificatesHold"))
 		f.writeSecretOf("mine", ca, time.Hour, time.Now().Add(-50*time.Minute), f.memberNames()...)
 		Eventually(tlsReady).WithTimeout(patience).Should(HavePrefix("True CertificateExpiring"))
-		Eventually(f.events.actions).WithTimeout(patience).Should(ContainElement(HavePrefix("Warning Certificates CertificateExpiring: the certificate \"client\" ends at")))
+		Eventually(f.events.actions).WithTimeout(patience).Should(ContainElement(HavePrefix("Warning Certificates CertificateExpiring: the certificate \"client\" expires at")))
 		end := pki.NotAfter(f.secret("mine").Data["tls.crt"])
 		Eventually(f.certificateEnds).WithTimeout(patience).Should(Equal(map[string]float64{"client": float64(end.Unix()), "peer": float64(end.Unix())}))
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.TLS = nil })

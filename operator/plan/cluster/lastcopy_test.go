@@ -12,21 +12,21 @@ import (
 
 var lastCopySeeds = flag.Int("lastcopy.seeds", 300, "how many random clusters to try")
 
-// disk is the real state of a volume, which may differ from the operator's view.
+// simVolume is the actual state of a volume, which may differ from the operator's view.
 type disk struct {
 	Volume
-	// uid tells a volume from a later one of the same name.
+	// uid distinguishes a volume from a later one with the same name.
 	uid int
-	// data is the member whose data are on it, up to the write of this index.
+	// data is the member whose data is on the volume, up to the write at index.
 	data  MemberID
 	index int
-	// recovery is the word of the recovery that was begun from this disk, and forced the word of the
-	// recovery that its member has carried out.
+	// recovery is the ID of the recovery that was started from this volume, and forced is the ID of the
+	// recovery that its member has performed.
 	recovery, forced string
 }
 
-// realm is a small Kubernetes with a cluster in it. Clients write all the time, members
-// fall silent, and people change whatever they like.
+// simulator models a small Kubernetes that runs one cluster. Clients write continuously, members become
+// unresponsive, and users make arbitrary changes.
 type realm struct {
 	random  *rand.Rand
 	now     time.Time
@@ -37,19 +37,19 @@ type realm struct {
 	members []Member
 	silent  map[int]bool
 	class   int
-	classes map[int]int // the storage class of each disk, by uid
+	classes map[int]int // the storage class of each volume, by uid
 	next    int
-	// written is the newest acknowledged write.
+	// written is the index of the latest acknowledged write.
 	written int
-	// allowed is the user's permission to begin anew from what is left.
+	// approved is true if the user has approved forcing a new cluster.
 	allowed bool
-	// settings are the word and the ordinal of the recovery that the settings tell a member to carry
-	// out. Pods that start meanwhile at other ordinals have no settings.
+	// settings is the ID and ordinal of the recovery that the ConfigMap requests. Pods that start at other
+	// ordinals in the meantime have no configuration.
 	settings    string
 	settingsFor int
 	unset       map[int]bool
 	recoveries  int
-	// calm says that nobody meddles any more, and no other cluster answers.
+	// faultsStopped is true once no more faults are injected and no foreign cluster responds.
 	calm bool
 	last Operation
 	log  []string
@@ -66,7 +66,7 @@ func newRealm(seed uint64) *realm {
 	return r
 }
 
-// live lets the controllers of Kubernetes, the members and their clients work for a while.
+// tick advances the Kubernetes controllers, the members and their clients.
 func (r *realm) live(t *testing.T) {
 	r.now = r.now.Add(6 * time.Minute)
 	for ordinal, p := range r.pods {
@@ -112,15 +112,15 @@ func (r *realm) live(t *testing.T) {
 
 func (r *realm) hasPod(ordinal int) bool { _, ok := r.pods[ordinal]; return ok }
 
-// serves says that the member of an ordinal runs with its data and reaches others.
+// serves reports whether the member at ordinal is running with its data and can reach its peers.
 func (r *realm) serves(ordinal int) bool {
 	d := r.disks[ordinal]
 	return r.hasPod(ordinal) && d != nil && !r.silent[ordinal] && !r.unset[ordinal] &&
 		slices.ContainsFunc(r.members, func(m Member) bool { return m.ID == d.data && m.Started })
 }
 
-// force starts a member with the settings of a recovery: it forgets all other members. Data that only
-// the others have is lost, as the user has allowed.
+// forceNewCluster starts a member with a recovery configuration, which removes all other members. Data that
+// only the others have is lost, as the user has approved.
 func (r *realm) force(t *testing.T) {
 	if r.settings == "" {
 		clear(r.unset)
@@ -132,7 +132,7 @@ func (r *realm) force(t *testing.T) {
 	}
 	survivor := slices.IndexFunc(r.members, func(m Member) bool { return m.ID == d.data })
 	if survivor < 0 {
-		return // it ends, since its data are foreign
+		return // it exits because its data is foreign
 	}
 	for other := range r.pods {
 		if other != r.settingsFor && !r.unset[other] {
@@ -148,7 +148,7 @@ func (r *realm) force(t *testing.T) {
 	r.recoveries++
 }
 
-// write has a random majority acknowledge a write, and no other voter.
+// write commits a write on a random majority of the voters, and on no other voter.
 func (r *realm) write() {
 	var alive, voters []Member
 	for _, m := range r.members {
@@ -173,7 +173,7 @@ func (r *realm) write() {
 	}
 }
 
-// copies counts the voters that have every acknowledged write.
+// copies returns the number of voters that have every acknowledged write.
 func (r *realm) copies() int {
 	n := 0
 	for _, m := range r.members {
@@ -185,7 +185,7 @@ func (r *realm) copies() int {
 	return n
 }
 
-// endPod begins to end a pod. If its claim only waits for this, the claim ends, too.
+// terminatePod starts terminating a pod. A deleted PVC that the pod protects disappears with it.
 func (r *realm) endPod(ordinal int) {
 	if p, ok := r.pods[ordinal]; ok && !p.Terminating {
 		p.Terminating, p.TerminatingAt = true, r.now
@@ -202,8 +202,8 @@ func (r *realm) deleteClaim(ordinal int) {
 	}
 }
 
-// meddle imitates people and failures. They also delete claims, but only claims that a pod
-// still uses, because nobody could save the others.
+// injectFault simulates user actions and failures. It also deletes PVCs, but only those that a pod still
+// uses, because nothing could save the others.
 func (r *realm) meddle() {
 	ordinal := r.random.IntN(5)
 	switch r.random.IntN(16) {
@@ -234,7 +234,7 @@ func (r *realm) meddle() {
 	case 11:
 		r.allowed = true
 	case 12:
-		// People believe that the quorum is lost for good, and give up the other members.
+		// The user believes that quorum is permanently lost, and approves a recovery.
 		r.allowed = true
 		for other := range 5 {
 			if r.silent[other] = other != ordinal; r.silent[other] && r.hasPod(other) && !r.pods[other].Terminating && r.random.IntN(2) == 0 {
@@ -244,8 +244,8 @@ func (r *realm) meddle() {
 	}
 }
 
-// ordinal returns the ordinal at which the operator looks for a member; -1 if neither its URL
-// nor a claim names one.
+// ordinal returns the ordinal that the operator associates with m, or -1 if neither its peer URL nor a PVC
+// identifies one.
 func (r *realm) ordinal(m Member) int {
 	if d := r.disks[m.Ordinal]; m.OtherURL && (d == nil || d.Member != m.ID) {
 		return -1
@@ -253,7 +253,7 @@ func (r *realm) ordinal(m Member) int {
 	return m.Ordinal
 }
 
-// look is the world as the operator sees it.
+// observe returns the operator's view of the simulated cluster.
 func (r *realm) look() World {
 	set := r.set
 	w := World{
@@ -303,7 +303,7 @@ func (r *realm) lookAtRecovery(w *World) {
 	w.SettingsDiffer = known && word != r.settings
 }
 
-// recoveryIn returns the recovery in the wanted settings of the members.
+// recoveryIn returns the recovery that the desired member configuration requests.
 func recoveryIn(w World) (word string, ordinal int, known bool) {
 	configs, known := MemberConfigs(w)
 	for _, c := range configs {
@@ -314,7 +314,7 @@ func recoveryIn(w World) (word string, ordinal int, known bool) {
 	return word, ordinal, known
 }
 
-// mistake has members of another cluster answer in place of these.
+// injectForeignResponses makes the members of another cluster respond instead of the real ones.
 func (r *realm) mistake(w *World) {
 	w.ClusterID, w.ListKnown, w.Members = ourCluster+1, true, nil
 	for i := range 1 + r.random.IntN(3) {
@@ -326,7 +326,7 @@ func (r *realm) mistake(w *World) {
 	}
 }
 
-// take carries out a step, like the controller.
+// execute performs a step, as the controller would.
 func (r *realm) take(t *testing.T, w World, s Step) {
 	member := slices.IndexFunc(r.members, func(m Member) bool { return m.ID == s.Member })
 	switch s.Action {
@@ -381,9 +381,9 @@ func (r *realm) take(t *testing.T, w World, s Step) {
 	}
 }
 
-// No step of the operator destroys the last copy of an acknowledged write. This holds whatever
-// people do, whichever members answer, and even if the operator's view is old. The cluster
-// recovers once it has enough members and people no longer interfere.
+// No step may destroy the last copy of an acknowledged write, regardless of what users do, which members
+// respond, and how stale the operator's view is. The cluster must converge once it has enough members and
+// faults stop.
 func TestNeverLosesTheLastCopy(t *testing.T) {
 	recoveries := 0
 	for seed := range uint64(*lastCopySeeds) {
@@ -402,7 +402,7 @@ func TestNeverLosesTheLastCopy(t *testing.T) {
 		for range 300 {
 			r.live(t)
 			if slices.ContainsFunc(d.Blocked, func(b Blocked) bool { return b.Reason == ReasonForeignMember }) {
-				r.members = slices.DeleteFunc(r.members, func(m Member) bool { return r.ordinal(m) < 0 }) // as the message says
+				r.members = slices.DeleteFunc(r.members, func(m Member) bool { return r.ordinal(m) < 0 }) // as the condition message advises
 			}
 			if d = r.pass(t, seed, &old); d.Reason == ReasonSteady && len(d.Blocked) == 0 {
 				break
@@ -429,8 +429,7 @@ func (r *realm) tell(t *testing.T) {
 	}
 }
 
-// pass runs a pass of the operator. Its caches may show an old state of the Kubernetes
-// objects.
+// reconcile runs one reconcile, whose caches may hold a stale state of the Kubernetes objects.
 func (r *realm) pass(t *testing.T, seed uint64, old *World) Decision {
 	w := r.look()
 	fresh := w
@@ -453,7 +452,7 @@ func (r *realm) pass(t *testing.T, seed uint64, old *World) Decision {
 	r.log = append(r.log, fmt.Sprintf("%s (%s), %d copies", d.Step, d.Message, before))
 	r.take(t, w, d.Step)
 	if w.Recovery != nil {
-		return d // the user gives up what the survivor does not have
+		return d // the user accepts losing the writes that the survivor lacks
 	}
 	if before > 0 && r.copies() == 0 {
 		r.tell(t)

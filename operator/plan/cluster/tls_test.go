@@ -10,9 +10,9 @@ import (
 
 var tlsModes = []v1alpha1.TLSMode{v1alpha1.TLSDisabled, v1alpha1.TLSPermissive, v1alpha1.TLSRequired}
 
-// livingWorld is a cluster of three that does what the planner says, and has no trouble
-// except with TLS. A template's revision is its modes: going back to old modes makes
-// their revision the newest again, as with a real StatefulSet.
+// tlsSimulator is a three-member cluster that executes the planner's steps and has no faults. A template's
+// revision is derived from its TLS modes, so returning to earlier modes makes their revision current again,
+// as with a real StatefulSet.
 type livingWorld struct{ World }
 
 func newLivingWorld(modes v1alpha1.TLSModes) *livingWorld {
@@ -35,7 +35,7 @@ func (w *livingWorld) newPod() Pod {
 	return Pod{Revision: w.StatefulSet.Revision, Modes: w.StatefulSet.Modes, Ready: true, Running: true}
 }
 
-// live takes the planner's next step; false when there is none.
+// advance executes the planner's next step. It returns false if there is none.
 func (w *livingWorld) live(t *testing.T) bool {
 	w.Now = w.Now.Add(w.Limits.PeerURLPause)
 	w.StatefulSet.Differs = NextTLSModes(&w.World) != w.StatefulSet.Modes
@@ -62,8 +62,8 @@ func (w *livingWorld) live(t *testing.T) bool {
 	return true
 }
 
-// check looks whether every member reaches every other, and whether there is one
-// way for clients to reach them all.
+// check verifies that every member can reach every other, and that clients can reach all members with one
+// scheme.
 func (w *livingWorld) check(t *testing.T) {
 	t.Helper()
 	plain, secure := true, true
@@ -89,8 +89,8 @@ func (w *livingWorld) check(t *testing.T) {
 	}
 }
 
-// Every change of modes gets there, and so does every change of mind on the way,
-// without a moment in which one member cannot reach another.
+// Every change of TLS modes must converge, even if it is changed again midway, and members must be able to
+// reach each other throughout.
 func TestModesChangeInSafeSteps(t *testing.T) {
 	for seed := range uint64(300) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -124,8 +124,8 @@ func TestModesChangeInSafeSteps(t *testing.T) {
 	}
 }
 
-// If a StatefulSet is lost during a change of its TLS mode, its successor starts in a mode in
-// which all old pods can reach the new ones.
+// If the StatefulSet is deleted during a TLS mode change, it must be recreated in a mode in which all old
+// pods can reach the new ones.
 func TestModesOfALostSet(t *testing.T) {
 	for _, c := range []struct {
 		pods   []v1alpha1.TLSMode

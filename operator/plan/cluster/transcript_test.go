@@ -12,9 +12,9 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// TestTranscripts runs every case of testdata: comments say what it shows, the
-// lines below next are the world in the notation of parseWorld, and after ----
-// stands the decision. With -rewrite the present decisions are written there.
+// TestTranscripts runs the data-driven cases in testdata. Each case has a comment, the command next, a World
+// in the notation of parseWorld, and after ---- the expected decision. Run with -rewrite to update the
+// expectations.
 func TestTranscripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, file string) {
 		datadriven.RunTest(t, file, func(t *testing.T, d *datadriven.TestData) string {
@@ -106,7 +106,7 @@ func parseWorld(text string) (World, error) {
 	return w, nil
 }
 
-// ourCluster is the ID of the cluster.
+// ourCluster is the ID of the cluster under test.
 const ourCluster = 1
 
 type fields struct {

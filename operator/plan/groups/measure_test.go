@@ -8,7 +8,7 @@ import (
 	"metastore.io/metastore/operator/member"
 )
 
-// sample is what two members with two processors each have done after some seconds.
+// sample returns the counters of two members with two CPUs each, after the given number of seconds.
 func sample(seconds float64, change ...func(*Sample)) Sample {
 	s := Sample{At: noon.Add(time.Duration(seconds) * time.Second), Revision: int64(1 + 5*seconds), Work: member.Work{
 		Upgraded:  true,

@@ -9,7 +9,7 @@ import (
 
 var noon = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 
-// busy is a cluster of three members whose only leader has too much to do.
+// busy returns a three-member cluster whose only leader is overloaded.
 func busy(change ...func(*World)) World {
 	w := World{Now: noon, Most: 3, Voters: 3, RoomBytes: 1000, Load: &Load{
 		At: noon, Upgraded: true, LeastUse: 0.2, Groups: []Group{{ID: 1, LeaderProcessors: 0.15, LeaderUse: 0.9, Fixed: 10}},
@@ -23,7 +23,7 @@ func busy(change ...func(*World)) World {
 
 func second(w *World) { w.Load.Groups = append(w.Load.Groups, Group{ID: 2, LeaderUse: 0.2}) }
 
-// reads makes the leader use more processors than its writes need.
+// readHeavy makes the leader use more CPU than its writes account for.
 func reads(w *World) { w.Load.Groups[0].LeaderProcessors = 1.8 }
 
 func TestNext(t *testing.T) {
@@ -89,8 +89,8 @@ func render(d Decision) string {
 	return fmt.Sprintf("%s %s %d>%d %s", d.Action, d.Keyspace, d.From, d.To, d.Reason)
 }
 
-// Whatever the load is, the groups share it soon. Then every keyspace stays where it is, although the load
-// varies a bit from one measurement to the next.
+// Any load must be balanced quickly. After that no keyspace may move, even though the load varies slightly
+// between measurements.
 func TestTheGroupsComeToRest(t *testing.T) {
 	for seed := range uint64(200) {
 		r := rand.New(rand.NewPCG(seed, 0))
