@@ -16,25 +16,28 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Administrators manage keyspaces, groups and upgrades. Usually, whoever may administer the default
-// keyspace is one. If administrators have authorities of their own, a caller needs a certificate from
-// one of these, or has to be a user of the default keyspace with the role root.
+// Cluster administrators manage keyspaces, Raft groups and upgrades. By default, anyone with admin permission
+// in the default keyspace is a cluster administrator. If an admin CA is configured (--admin-trusted-ca-file),
+// the caller must present a certificate from that CA, or authenticate as a user of the default keyspace with
+// the root role.
 //
-// The authorities may change at any time, so each call and each step of a long one checks the caller
+// CAs can be reloaded at any time, so every RPC, and every step of a long-running RPC, checks the caller
 // again.
 
 var (
 	errNotAdministrator = status.Error(codes.PermissionDenied,
-		"only administrators of the cluster may do this: show a certificate from the members' --admin-trusted-ca-file, or log in to the default keyspace as a user with the role root")
+		"only cluster administrators may call this RPC: present a client certificate signed by a CA in --admin-trusted-ca-file, or "+
+			"authenticate to the default keyspace as a user with the root role")
 	errOldCertificate = status.Error(codes.Unavailable,
-		"the members no longer take the client certificate of this connection: connect again")
+		"the client certificate of this connection is no longer trusted; reconnect")
 )
 
-// servicesOfAdministrators is how the names of the methods begin that only administrators may call.
+// adminMethodPrefix is the common prefix of the methods that only cluster administrators may call.
 const servicesOfAdministrators = "/metastore.v1."
 
-// isForAdministrators tells whether only administrators may make a call. It is false if administrators
-// have no authorities of their own. Switching users on is for administrators, too: root becomes one.
+// requiresAdminCA reports whether the RPC is restricted by the admin CA. It returns false if no admin CA is
+// configured. AuthEnable is restricted too, because enabling authentication makes the root user a cluster
+// administrator.
 func (s *Server) isForAdministrators(ctx context.Context) bool {
 	if s.o.IsAdministrator == nil || s.keyspace != nil {
 		return false
@@ -43,8 +46,9 @@ func (s *Server) isForAdministrators(ctx context.Context) bool {
 	return strings.HasPrefix(method, servicesOfAdministrators) || method == pb.Auth_AuthEnable_FullMethodName
 }
 
-// identifyAdministrator returns the user as whom an administrator makes a call. With a certificate, that
-// is root: while users are checked, there is always a user root with the role root.
+// identifyClusterAdmin returns the identity under which a cluster administrator's RPC runs. A caller with an
+// admin certificate acts as root, a user that always exists with the root role while authentication is
+// enabled.
 func (s *Server) identifyAdministrator(ctx context.Context, users *auth.State) (auth.Identity, error) {
 	client := callerTLS(ctx)
 	if client != nil && s.o.IsAdministrator(client) {
@@ -64,13 +68,13 @@ func (s *Server) identifyAdministrator(ctx context.Context, users *auth.State) (
 		return auth.Identity{}, errOldCertificate
 	}
 	if client != nil && len(client.PeerCertificates) > 0 && len(client.VerifiedChains) == 0 {
-		grpcserver.Dismiss(ctx, true) // the handshake verified nothing, so the client may have a newer certificate
+		grpcserver.Dismiss(ctx, true) // the handshake did not verify the certificate, and the client may have a newer one by now
 	}
 	return auth.Identity{}, errNotAdministrator
 }
 
-// isOutdated tells whether the members have dropped the authorities of a certificate since its TLS
-// handshake. The client may have a newer certificate.
+// isClientCARemoved reports whether the CAs of the client's certificate have been removed from the trusted
+// bundle since the TLS handshake. If so, the client may have a newer certificate.
 func (s *Server) isOutdated(client *tls.ConnectionState) bool {
 	for _, chain := range client.VerifiedChains {
 		if s.o.TrustsClientsOf == nil || s.o.TrustsClientsOf(chain[len(chain)-1]) {
@@ -80,7 +84,7 @@ func (s *Server) isOutdated(client *tls.ConnectionState) bool {
 	return len(client.VerifiedChains) > 0
 }
 
-// callerTLS returns the caller's connection; nil: it has no TLS.
+// callerTLS returns the TLS state of the caller's connection, or nil for a plaintext connection.
 func callerTLS(ctx context.Context) *tls.ConnectionState {
 	if p, ok := peer.FromContext(ctx); ok {
 		if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {

@@ -18,25 +18,26 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// authServer is etcdserverpb.Auth. The permission for a change is checked when the change is
-// applied. Passwords are hashed before they are proposed.
+// authServer implements etcd's Auth service. Permissions for a change are checked when the change is applied.
+// Passwords are hashed before they are proposed.
 type authServer struct {
 	*Server
 	pb.UnsafeAuthServer
 }
 
-// checkRights refuses a change for which there is no room.
+// checkAuthStoreSize rejects a change that would grow a tenant's users and roles beyond
+// access.MaxAuthStoreBytes.
 func (s *authServer) checkRights(kind state.Kind, r proto.Message) error {
 	if p, ok := r.(*pb.AuthUserChangePasswordRequest); ok && len(p.HashedPassword) < 200 {
-		return nil // a password that others know has to go, also at the limit
+		return nil // a leaked password must remain replaceable at the limit
 	}
 	if s.keyspace == nil || !kind.AddsRights() || s.b.Keyspace().Auth().SizeBytes()+proto.Size(r) <= access.MaxAuthStoreBytes {
 		return nil
 	}
-	return status.Errorf(codes.ResourceExhausted, "etcdserver: the users and roles of a keyspace may take %d bytes", access.MaxAuthStoreBytes)
+	return status.Errorf(codes.ResourceExhausted, "etcdserver: the users and roles of a keyspace must not exceed %d bytes", access.MaxAuthStoreBytes)
 }
 
-// change proposes a request, and returns its response.
+// proposeAuthChange proposes a change to the auth store and returns its typed response.
 func change[R proto.Message](ctx context.Context, s *authServer, kind state.Kind, r proto.Message) (R, error) {
 	if err := s.checkRights(kind, r); err != nil {
 		var none R
@@ -55,8 +56,8 @@ func (s *authServer) AuthDisable(ctx context.Context, r *pb.AuthDisableRequest) 
 	return change[*pb.AuthDisableResponse](ctx, s, state.KindAuthDisable, r)
 }
 
-// Authenticate checks a password and returns a token. If the users have changed by the time the
-// token exists, it checks the password again.
+// Authenticate verifies a password and returns a token. If the auth store changed while the token was being
+// issued, the password is verified again.
 func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
 	if err := s.b.ReadBarrier(ctx); err != nil {
 		return nil, rpcerr.ToGRPC(err)
@@ -83,8 +84,8 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 	}
 }
 
-// token returns a new token for a user. A simple token goes through the log, so that every member
-// knows it. A signed token needs no log: members check its signature.
+// issueToken returns a new token for a user. A simple token is replicated through Raft so that every member
+// knows it. A JWT needs no proposal, because members verify its signature.
 func (s *authServer) token(ctx context.Context, user string, rev uint64) (*pb.AuthenticateResponse, error) {
 	scheme := s.o.Auth.Scheme
 	if scheme.None {
@@ -125,14 +126,14 @@ func (s *authServer) UserAdd(ctx context.Context, r *pb.AuthUserAddRequest) (*pb
 	return change[*pb.AuthUserAddResponse](ctx, s, state.KindUserAdd, r)
 }
 
-// UserChangePassword also accepts a hash from the client, as etcd does.
+// UserChangePassword accepts either a password or, as etcd does, a hash computed by the client.
 func (s *authServer) UserChangePassword(ctx context.Context, r *pb.AuthUserChangePasswordRequest) (*pb.AuthUserChangePasswordResponse, error) {
 	if r.Password != "" {
 		var err error
 		if r.HashedPassword, err = s.hash(ctx, r.Password); err != nil {
 			return nil, rpcerr.ToGRPC(err)
 		}
-	} else if hash, err := base64.StdEncoding.DecodeString(r.HashedPassword); err == nil { // an invalid one is refused later
+	} else if hash, err := base64.StdEncoding.DecodeString(r.HashedPassword); err == nil { // invalid base64 is rejected later
 		if err := s.checkHash(r.Name, hash); err != nil {
 			return nil, err
 		}
@@ -164,8 +165,9 @@ func (s *authServer) RoleDelete(ctx context.Context, r *pb.AuthRoleDeleteRequest
 	return change[*pb.AuthRoleDeleteResponse](ctx, s, state.KindRoleDelete, r)
 }
 
-// RoleGrantPermission makes sure that the newest permission for a range counts. While the cluster
-// may have members of the first release, that can take two steps.
+// RoleGrantPermission grants a permission so that it overrides earlier grants for the same range. Below
+// state.ReplacingGrantLevel, where members of the first release may be present, this can take two proposals:
+// a revoke and then a grant.
 func (s *authServer) RoleGrantPermission(ctx context.Context, r *pb.AuthRoleGrantPermissionRequest) (*pb.AuthRoleGrantPermissionResponse, error) {
 	m, err := s.readable(ctx, false)
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// query returns the users, with every acknowledged change, and a response header. It fails if check
-// does not allow the caller to see them.
+// readAuthState performs a linearizable read of the auth store and returns it with a response header. It
+// fails if check denies the caller access.
 func (s *authServer) query(ctx context.Context, check permission) (*auth.State, *pb.ResponseHeader, error) {
 	m, err := s.readable(ctx, false)
 	if err != nil {
@@ -37,7 +37,7 @@ func (s *authServer) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (*
 	return &pb.AuthStatusResponse{Header: header, Enabled: users.Enabled(), AuthRevision: users.Revision()}, nil
 }
 
-// UserGet is for admins and for the user itself.
+// UserGet is allowed for admins and for the requested user.
 func (s *authServer) UserGet(ctx context.Context, r *pb.AuthUserGetRequest) (*pb.AuthUserGetResponse, error) {
 	users, header, err := s.query(ctx, func(users *auth.State, by auth.Identity) error {
 		if by.User == r.Name {
@@ -63,7 +63,7 @@ func (s *authServer) UserList(ctx context.Context, _ *pb.AuthUserListRequest) (*
 	return &pb.AuthUserListResponse{Header: header, Users: users.UserNames()}, nil
 }
 
-// RoleGet is for admins and for the users who have the role.
+// RoleGet is allowed for admins and for users who have the requested role.
 func (s *authServer) RoleGet(ctx context.Context, r *pb.AuthRoleGetRequest) (*pb.AuthRoleGetResponse, error) {
 	users, header, err := s.query(ctx, func(users *auth.State, by auth.Identity) error {
 		if users.HasRole(by.User, r.Role) {

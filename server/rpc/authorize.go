@@ -15,20 +15,20 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// AuthOptions are how callers prove who they are. The zero value is etcd's
-// default.
+// AuthOptions configures client authentication. The zero value matches etcd's defaults.
 type AuthOptions struct {
 	Scheme auth.Scheme
-	// BcryptCost is the cost of hashing passwords. An invalid one means bcrypt's default.
+	// BcryptCost is the bcrypt cost for new password hashes. An invalid value selects bcrypt's default.
 	BcryptCost int
-	// CertUsers makes the common name of a verified client certificate the user's name,
-	// for callers without a token.
+	// ClientCertAuth uses the common name of a verified client certificate as the user name if the request
+	// has no token.
 	CertUsers bool
 }
 
-// identify returns the user who makes a call. It is nobody while authentication is off, and
-// for callers without token and certificate. A long call keeps its user after the token
-// has expired, see rememberCaller. A call for administrators fails if the caller is none.
+// identify returns the caller's identity. The identity is empty if authentication is disabled, or if the
+// caller has neither a token nor a certificate. A long-running RPC keeps its identity after the token expires
+// (see withCallerCache). For an RPC that requires the admin CA, identify fails unless the caller is a cluster
+// administrator.
 func (s *Server) identify(ctx context.Context) (auth.Identity, error) {
 	users := s.b.Keyspace().Auth()
 	if s.isForAdministrators(ctx) {
@@ -48,13 +48,13 @@ func (s *Server) identifyUser(ctx context.Context, users *auth.State) (auth.Iden
 	return by, err
 }
 
-// identifyNow reads the token or the certificate of a call. users were loaded before, so that a change
-// in between is noticed.
+// identifyFromCredentials identifies the caller by its token or client certificate. users must have been
+// loaded before this call, so that a concurrent auth change is detected as a stale revision.
 func (s *Server) identifyNow(ctx context.Context, users *auth.State) (auth.Identity, error) {
 	if token, ok := tokenOf(ctx); ok {
 		return s.fromToken(ctx, token)
 	}
-	// A gateway calls for other clients, so its certificate does not name the caller.
+	// A gateway forwards requests for other clients, so its certificate does not identify the caller.
 	if s.o.Auth.CertUsers && len(metadata.ValueFromIncomingContext(ctx, "grpcgateway-accept")) == 0 {
 		return fromCertificate(ctx, users.Revision()), nil
 	}
@@ -72,7 +72,8 @@ func tokenOf(ctx context.Context) (token string, ok bool) {
 	return strings.TrimPrefix(tokens[0], "Bearer "), true
 }
 
-// tokenScope is the ID by which a signed token names the keyspace: the first ID that the keyspace had.
+// tokenScope returns the ID that binds a JWT to this keyspace: the keyspace's original ID, which survives
+// moves.
 func (s *Server) tokenScope() uint32 {
 	i := s.b.Info()
 	if i.Origin != 0 {
@@ -81,8 +82,9 @@ func (s *Server) tokenScope() uint32 {
 	return uint32(i.ID)
 }
 
-// knowsToken tells whether this member has applied the entry that issued a token. If the keyspace
-// has moved, its index says little, but its tokens have moved with it.
+// knowsToken reports whether this member has applied the entry that issued a simple token. After a keyspace
+// move, the token's index refers to another Raft log, so the token is also looked up directly; tokens move
+// with the keyspace.
 func (s *Server) knowsToken(token string, index uint64) bool {
 	k := s.b.Keyspace()
 	if applied, _ := k.Applied(); applied >= index {
@@ -94,7 +96,7 @@ func (s *Server) knowsToken(token string, index uint64) bool {
 
 func (s *Server) fromToken(ctx context.Context, token string) (auth.Identity, error) {
 	if s.o.Auth.Scheme.JWT != nil {
-		if err := mustStop(ctx); err != nil { // to verify a signature takes long
+		if err := mustStop(ctx); err != nil { // signature verification is too slow to run inline
 			return auth.Identity{}, err
 		}
 		return s.o.Auth.Scheme.JWT.Identify(token, s.tokenScope(), s.now())
@@ -104,7 +106,7 @@ func (s *Server) fromToken(ctx context.Context, token string) (auth.Identity, er
 		return auth.Identity{}, auth.ErrInvalidToken
 	}
 	if !s.knowsToken(token, index) {
-		// Another member issued it. Catch up first.
+		// Another member issued the token. Catch up before looking it up.
 		if err := mustStop(ctx); err != nil {
 			return auth.Identity{}, err
 		}
@@ -138,18 +140,18 @@ func fromCertificate(ctx context.Context, rev uint64) auth.Identity {
 	return auth.Identity{}
 }
 
-// permission checks whether a user may make a request.
+// permissionCheck returns an error if the identity may not make a request.
 type permission func(users *auth.State, by auth.Identity) error
 
-// allow identifies the caller and checks its permission. The permission may change while data is read.
-// So recheck has to be called before the data is sent. All errors are ready for the client.
+// authorize identifies the caller and checks its permission. Permissions can change while data is being read,
+// so the caller must call recheck on the result before sending the data. All errors are gRPC status errors.
 func (s *Server) allow(ctx context.Context, check permission) (allowance, error) {
 	by, err := s.identify(ctx)
 	if err != nil {
 		return allowance{}, rpcerr.ToGRPC(err)
 	}
-	// Load the users again. If they have changed since the caller was identified, the
-	// check fails because of the old revision.
+	// Reload the auth state. If it has changed since the caller was identified, the check fails because the
+	// identity's revision is stale.
 	users := s.b.Keyspace().Auth()
 	if err := check(users, by); err != nil {
 		return allowance{}, rpcerr.ToGRPC(err)
@@ -157,15 +159,15 @@ func (s *Server) allow(ctx context.Context, check permission) (allowance, error)
 	return allowance{s: s, by: by, identified: users.Enabled()}, nil
 }
 
-// allowance is a permission that a caller had.
+// authorization records a successful permission check so that it can be revalidated.
 type allowance struct {
 	s  *Server
 	by auth.Identity
-	// identified is false if users were off.
+	// authWasEnabled reports whether authentication was enabled at the time of the check.
 	identified bool
 }
 
-// recheck fails if users or roles have changed since.
+// recheck returns an error if users or roles have changed since the permission check.
 func (a allowance) recheck() error {
 	now := a.s.b.Keyspace().Auth()
 	if now.Enabled() && !a.identified {
@@ -177,19 +179,20 @@ func (a allowance) recheck() error {
 	return nil
 }
 
-// allowAdmin is like allow, for requests that only administrators may make.
+// authorizeAdmin is like authorize, for requests that need admin permission.
 func (s *Server) allowAdmin(ctx context.Context) error {
 	_, err := s.allow(ctx, (*auth.State).CheckAdmin)
 	return err
 }
 
-// allowRange is like allow, for reads of a range.
+// authorizeRange is like authorize, for reading a key range.
 func (s *Server) allowRange(ctx context.Context, key, end []byte) (allowance, error) {
 	return s.allow(ctx, func(users *auth.State, by auth.Identity) error { return users.CheckRead(by, key, end) })
 }
 
-// allowCall checks requests that only administrators may make, and requests that all users may make.
-// All other requests are checked later, when they are answered or applied.
+// authorizeRequest checks the requests whose permission does not depend on keys: those that need admin
+// permission, and those open to any authenticated user. All other requests are checked by their handler or
+// when they are applied.
 func (s *Server) allowCall(ctx context.Context, req any) error {
 	var check permission
 	switch r := req.(type) {

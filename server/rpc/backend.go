@@ -11,47 +11,46 @@ import (
 	"metastore.io/metastore/server/store/watch"
 )
 
-// Backend is this member as the clients of one keyspace see it. All methods may run concurrently, and
-// limit their own time. They return errors of state, lease, mvcc and replica, or the context's error.
+// Backend is this member's replica of one keyspace. All methods are safe for concurrent use and enforce their
+// own timeouts. They return errors from state, lease, mvcc and replica, or the context's error.
 type Backend interface {
-	// Propose returns the result of a command after it was committed and applied. An error means that
-	// the outcome is unknown.
+	// Propose returns the result of a command once it is committed and applied. After an error, it is unknown
+	// whether the command takes effect.
 	Propose(ctx context.Context, c state.Command) (r state.Result, term uint64, err error)
-	// ProposeThen is like Propose, but does not wait. The receiver gets the outcome exactly once. The
-	// caller provides w, and may give the proposal up with w.End.
+	// ProposeThen is the asynchronous form of Propose. receiver gets the outcome exactly once. The caller
+	// allocates w and can abandon the proposal with w.End.
 	ProposeThen(w *replica.Waiter, c state.Command, receiver replica.Receiver) error
-	// ReadBarrier returns when Keyspace has every write that any member has acknowledged before the
-	// call.
+	// ReadBarrier blocks until Keyspace contains every write that any member acknowledged before the call.
 	ReadBarrier(ctx context.Context) error
-	// CanReadNow says whether ReadBarrier would return at once.
+	// CanReadNow reports whether ReadBarrier would return immediately.
 	CanReadNow() bool
-	// Keyspace returns the current state. A snapshot from another member replaces it. So get it once
-	// for each request, after the ReadBarrier.
+	// Keyspace returns the current state. Installing a Raft snapshot replaces the state, so call Keyspace
+	// once per request, after ReadBarrier.
 	Keyspace() *state.Keyspace
-	// Current tells whether Keyspace has everything that this member has ever acknowledged. After a
-	// start, this takes a moment and needs a leader.
+	// Current reports whether Keyspace contains every write that this member has ever acknowledged. After a
+	// restart, that takes a moment and requires a leader.
 	Current() bool
 	// BecomesCurrent returns a channel that is closed when Current becomes true.
 	BecomesCurrent() <-chan struct{}
 	Hub() *watch.Hub
-	// Info returns what the catalogue says about the keyspace.
+	// Info returns the keyspace's catalog entry.
 	Info() *state.KeyspaceInfo
-	// Defragment gives unused space back to the operating system.
+	// Defragment releases unused space to the operating system.
 	Defragment() error
 	Status() replica.Status
-	// LogEnd returns the last entry of this member's own log, committed or not.
+	// LogEnd returns the index and term of the last entry in this member's Raft log, committed or not.
 	LogEnd() (index, term uint64)
-	// ChangeMembers returns the members when the change is applied here.
+	// ChangeMembers proposes a membership change and returns the member list once this member has applied it.
 	ChangeMembers(ctx context.Context, c state.MemberChange) ([]state.Member, error)
 	MoveLeader(ctx context.Context, target uint64) error
-	// MemberLevels asks all members which level they know, and FinishUpgrade brings the
-	// cluster to the newest one.
+	// MemberLevels asks every member for the highest feature level it supports. FinishUpgrade raises the
+	// cluster to the newest feature level.
 	MemberLevels(ctx context.Context) []state.MemberLevel
 	FinishUpgrade(ctx context.Context) (state.Level, error)
-	// RenewLease and LeaseRemaining ask the leader. Leases expire by the leader's clock.
+	// RenewLease and LeaseRemaining are forwarded to the leader, whose clock decides when leases expire.
 	RenewLease(ctx context.Context, id lease.ID) (ttlSeconds int64, err error)
 	LeaseRemaining(ctx context.Context, id lease.ID) (time.Duration, error)
-	// RenewLeaseAtOnce is like RenewLease, but never waits. ok is false if it would have to.
+	// RenewLeaseAtOnce is the non-blocking form of RenewLease. ok is false if the renewal would block.
 	RenewLeaseAtOnce(id lease.ID) (ttlSeconds int64, ok bool)
 	// LeaderChanged returns a channel that is closed when the leader changes.
 	LeaderChanged() <-chan struct{}
@@ -63,6 +62,6 @@ type Keyspaces interface {
 	admin.Catalog
 	// In returns the backend for a keyspace that is Ready.
 	In(k *state.Keyspace) Backend
-	// LastDeletion changes with each deletion of a keyspace. 0: there was none.
+	// LastDeletion returns a value that changes whenever a keyspace is deleted, or 0 if none ever was.
 	LastDeletion() uint64
 }

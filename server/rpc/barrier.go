@@ -9,29 +9,29 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// barrier makes reads wait together until this member's state has all acknowledged writes. A goroutine
-// for each read would cost more than the read itself.
+// readBatcher lets inline linearizable reads share one ReadBarrier. Starting a goroutine per read would cost
+// more than the read itself.
 type barrier struct {
 	s *Server
 
 	mu sync.Mutex
-	// next has the reads that came after the last ReadBarrier began; nil: there are none.
+	// next collects the reads that arrived after the last ReadBarrier started. It is nil if there are none.
 	next    *barredReads
 	running bool
 }
 
-// barredReads are reads that wait for the same ReadBarrier.
+// readBatch is a set of reads that wait for the same ReadBarrier.
 type barredReads struct {
 	reads []*unaryCall
-	// waiting counts the reads whose clients have not given up.
+	// waiting counts the reads that their clients have not canceled.
 	waiting int
-	// cancel ends the ReadBarrier when nobody waits for it any more. It is nil until the
-	// ReadBarrier begins: other clients may still join, whatever the first ones do.
+	// cancel aborts the ReadBarrier once all reads are canceled. It is nil until the ReadBarrier starts,
+	// because until then new reads can join the batch.
 	cancel context.CancelFunc
 }
 
-// wait returns when the state has all writes that were acknowledged before the call. Its error is ready for
-// the client.
+// wait blocks until the state contains every write that was acknowledged before the call. An inline call is
+// suspended instead of blocked. The error can be returned to the client.
 func (b *barrier) wait(ctx context.Context) (err error) {
 	switch c := callOf(ctx); {
 	case c != nil && c.barred:
@@ -47,7 +47,7 @@ func (b *barrier) wait(ctx context.Context) (err error) {
 	return nil
 }
 
-// add queues an inline call.
+// add queues a suspended inline call for the next ReadBarrier.
 func (b *barrier) add(c *unaryCall) {
 	d := c.deferred
 	b.mu.Lock()
@@ -63,18 +63,18 @@ func (b *barrier) add(c *unaryCall) {
 	if first {
 		d.Go(b.run)
 	}
-	d.Forget(&forgottenRead{b, all, d}) // afterwards, d may serve another call
+	d.Forget(&forgottenRead{b, all, d}) // after this, d may be reused for another RPC
 }
 
-// forgottenRead is a read whose client may give up.
+// readCancelListener handles the cancellation of one read in a batch.
 type forgottenRead struct {
 	*barrier
 	all  *barredReads
 	call *grpcserver.Deferred
 }
 
-// Forgotten implements grpcserver.Forgetter. The call ends at once, because a connection may have only
-// a few calls that were given up.
+// OnCancel implements grpcserver.CancelListener. It ends the RPC immediately, because a connection may have
+// only a limited number of canceled RPCs outstanding.
 func (r *forgottenRead) Forgotten() {
 	r.call.Answer(nil, context.Canceled)
 	r.mu.Lock()
@@ -84,7 +84,7 @@ func (r *forgottenRead) Forgotten() {
 	}
 }
 
-// run answers reads while there are any.
+// run serves batches until no reads are queued.
 func (b *barrier) run() {
 	for {
 		ctx, all := b.begin()
@@ -96,8 +96,7 @@ func (b *barrier) run() {
 	}
 }
 
-// begin returns the reads that came, and no others can join them from now on. It returns nil if there
-// are none.
+// takeBatch closes the pending batch to new reads and returns it. It returns nil if no reads are queued.
 func (b *barrier) begin() (context.Context, *barredReads) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -113,7 +112,7 @@ func (b *barrier) begin() (context.Context, *barredReads) {
 	return ctx, all
 }
 
-// answer waits for the ReadBarrier, and serves the reads.
+// serveBatch waits for one ReadBarrier and then reruns the handler of each read in the batch.
 func (b *barrier) answer(ctx context.Context, all *barredReads) {
 	barrierErr := b.s.b.ReadBarrier(ctx)
 	memory := spareMemory.Get().(*state.RangeMemory)

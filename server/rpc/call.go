@@ -18,37 +18,39 @@ import (
 	"metastore.io/metastore/server/store/txn"
 )
 
-// unaryCall is a unary call, and the context of its handler. Its response reserves memory while the
-// handler reads it, and in the end as much as its real size.
+// unaryCall holds the state of a unary RPC and is also the context passed to its handler. The handler
+// reserves memory for the response as it reads, and end adjusts the reservation to the response's actual
+// size.
 type unaryCall struct {
 	callFacts
 	reservation budget.Reservation
-	// more has the pairs of a large response that follow the message.
+	// extraKVs holds the encoded key-value pairs of a large response, which are sent after the message.
 	more codec.Pairs
 
 	handler grpc.UnaryHandler
-	// The call has taken so many turns of its rules, which begin at turnAt.
+	// rateTokens is the number of tokens taken from the keyspace's rate limiter. The RPC may not run before
+	// notBefore, which is zero if the RPC is not throttled.
 	turns  int
 	turnAt time.Time
-	// admitted says that only the handler is left to run.
+	// admitted is set once routing and admission have passed, so that a resumed call only reruns the handler.
 	admitted bool
 
 	inlineCall
 }
 
-// callFacts is the part of a unaryCall that is needed to end it.
+// callInfo is the part of a unaryCall that is needed to complete the RPC.
 type callFacts struct {
 	context.Context
-	// s is the Server of the call's keyspace, once that is found.
+	// s is the Server of the RPC's keyspace, or of the default keyspace until the RPC is routed.
 	s       *Server
 	header  *callHeader
 	request any
 	begin   time.Time
-	// rules are the rules of the keyspace that have accepted the caller.
+	// policy is the keyspace's access policy that admitted the caller.
 	rules *access.Rules
 }
 
-// start begins a call that s has received.
+// start initializes c for an RPC that s has received, and counts the RPC.
 func (c *unaryCall) start(ctx context.Context, s *Server, h *callHeader, request any, handler grpc.UnaryHandler) {
 	h.method.Started.Inc()
 	h.method.Received.Inc()
@@ -58,15 +60,15 @@ func (c *unaryCall) start(ctx context.Context, s *Server, h *callHeader, request
 	}
 }
 
-// unary serves a call that has a goroutine of its own from the start.
+// unaryInterceptor serves a unary RPC that runs on its own goroutine from the start.
 func (s *Server) unary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	c := new(unaryCall)
 	c.start(ctx, s, s.readHeader(ctx, info.FullMethod, "unary"), request, handler)
 	return c.end(c.serve())
 }
 
-// serve finds the keyspace of the call, makes the checks that all calls need, and runs the handler. If an
-// inline call stops, serve is called again.
+// serve routes the RPC to its keyspace, runs the admission checks and calls the handler. If an inline call is
+// suspended, serve is called again to resume it.
 func (c *unaryCall) serve() (any, error) {
 	if !c.admitted {
 		if err := c.enterKeyspace(); err != nil {
@@ -80,8 +82,8 @@ func (c *unaryCall) serve() (any, error) {
 	return c.handler(c, c.request)
 }
 
-// admit refuses calls that a learner does not serve, calls that require a leader while there is none,
-// and calls for which the caller has no permission.
+// admit waits until a restarted member has caught up. It then rejects RPCs that a learner does not serve,
+// RPCs that require a leader while there is none, and RPCs for which the caller lacks permission.
 func (c *unaryCall) admit() error {
 	s := c.s
 	if !s.b.Current() {
@@ -105,7 +107,7 @@ func (c *unaryCall) admit() error {
 	if st.Learner && !servedByLearner(c.request) {
 		return rpctypes.ErrGRPCNotSupportedForLearner
 	}
-	if st.Leader == 0 && c.isInline() { // it would wait long, and the barrier does not watch its deadline
+	if st.Leader == 0 && c.isInline() { // the wait could be long, and readBatcher does not enforce deadlines
 		return c.stop(ownGoroutine)
 	}
 	if err := c.header.admit(st.Leader); err != nil {
@@ -124,7 +126,7 @@ func servedByLearner(req any) bool {
 	return false
 }
 
-// beginOf returns when the work on a request began.
+// requestStartTime returns the start time of c if request is c's own request, and the current time otherwise.
 func beginOf(c *unaryCall, request any) time.Time {
 	if c != nil && c.request == request {
 		return c.begin
@@ -132,7 +134,7 @@ func beginOf(c *unaryCall, request any) time.Time {
 	return time.Now()
 }
 
-// reservation begins the reservation of a call that s serves.
+// newReservation returns an empty reservation in the given budget, attributed to the keyspace of s.
 func (s *Server) reservation(ctx context.Context, of *budget.Budget) budget.Reservation {
 	d := of.Reservation(ctx)
 	if s.keyspace != nil {
@@ -151,7 +153,7 @@ func (c *unaryCall) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-// callOf returns the unary call that a context belongs to; nil: there is none.
+// callFromContext returns the unary RPC that ctx belongs to, or nil.
 func callOf(ctx context.Context) *unaryCall {
 	c, ok := ctx.(*unaryCall)
 	if !ok {
@@ -160,7 +162,7 @@ func callOf(ctx context.Context) *unaryCall {
 	return c
 }
 
-// reservationOf returns the reservation of the call's response; nil: it has none.
+// responseReservation returns the memory reservation for the response of the unary RPC in ctx, or nil.
 func reservationOf(ctx context.Context) *budget.Reservation {
 	if c := callOf(ctx); c != nil {
 		return &c.reservation
@@ -168,8 +170,8 @@ func reservationOf(ctx context.Context) *budget.Reservation {
 	return nil
 }
 
-// grow reserves memory while the call's response is read. It is nil if there is no call, and for an inline
-// one, which reads only small pairs.
+// growFunc returns the callback that reserves memory while the response is read. It returns nil if c is nil
+// or inline; inline calls read only small values.
 func (c *unaryCall) grow() state.Grow {
 	if c == nil || c.isInline() {
 		return nil
@@ -177,7 +179,8 @@ func (c *unaryCall) grow() state.Grow {
 	return c.reservation.Grow
 }
 
-// end counts and logs a call, and returns what gRPC gets. All unary calls end here.
+// end records metrics, logs the RPC if necessary, and returns the values to hand to gRPC. Every unary RPC
+// ends here.
 func (c *unaryCall) end(resp any, err error) (any, error) {
 	if api := c.s.keyspace; api != nil {
 		err = api.outcome(err)
@@ -200,8 +203,8 @@ func (c *unaryCall) end(resp any, err error) (any, error) {
 	return codec.Reserve(m, c.more, &c.reservation), nil
 }
 
-// answerBytes is the size by which an answer counts for the limit of its keyspace. Inline calls and most
-// writes reserve nothing while they read.
+// responseBytes returns the size that is charged against the keyspace's rate limit. Inline calls and most
+// writes have no reservation, so their size is estimated from the response.
 func (c *unaryCall) answerBytes(resp any) int64 {
 	m, ok := resp.(proto.Message)
 	if c.reservation.SizeBytes() > 0 || !ok {
@@ -210,8 +213,8 @@ func (c *unaryCall) answerBytes(resp any) int64 {
 	return int64(codec.AboutBytes(m))
 }
 
-// onlyReads tells whether a request reads keys and changes nothing. Only then may the answer be
-// withheld. After a write, the client would think that it has failed.
+// isReadOnlyRequest reports whether a request reads keys and changes nothing. Only such a request may fail
+// after its handler has succeeded; for a write, the client would wrongly conclude that nothing changed.
 func onlyReads(request any) bool {
 	switch r := request.(type) {
 	case *pb.RangeRequest, *metastorepb.ChangesRequest:

@@ -8,26 +8,25 @@ import (
 	"metastore.io/metastore/server/store/auth"
 )
 
-// caller remembers the user of a long call, such as a stream or one that waits for a lock.
-// The token may expire meanwhile, and the client cannot send another one. Permissions are
-// still checked each time. All methods may run concurrently.
+// callerCache remembers the user of a long-running RPC, such as a stream or a Lock. The token can expire
+// during the RPC, and the client has no way to send a new one. Permissions are still checked on every use.
+// callerCache is safe for concurrent use.
 type caller struct {
 	mu sync.Mutex
-	// user and account are the user that was identified last.
+	// user and account describe the most recently identified user.
 	user    string
 	account auth.Account
 }
 
 type callerKey struct{}
 
-// rememberCaller returns a context in which identify remembers the user.
+// withCallerCache returns a context in which identify remembers the user.
 func rememberCaller(ctx context.Context) context.Context {
 	return context.WithValue(ctx, callerKey{}, &caller{})
 }
 
-// resolve returns the user that the token names. If the token has expired, or was signed
-// before the users changed, it returns the remembered user, unless that user was deleted or
-// got another password.
+// resolve returns the identity from the token. If the token has expired, or was signed before an auth change,
+// resolve falls back to the cached user, unless that user has since been deleted or changed passwords.
 func (c *caller) resolve(by auth.Identity, err error, users *auth.State) (auth.Identity, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -12,20 +12,20 @@ import (
 	"metastore.io/metastore/server/rpc/httpapi"
 )
 
-// A keyspace may have its own authorities for the certificates of its clients. These authorities may
-// change at any time, but the TLS handshake checks a certificate only once. So each call and each
-// message of a stream checks again whether the authorities still vouch for the client. If they do not,
-// the connection ends. The client then opens a new connection, with its newest certificate.
+// A keyspace can have its own CA bundle for client certificates. The bundle can change at any time, but the
+// TLS handshake verifies a certificate only once. Every RPC and every stream message therefore checks that
+// the client's CA is still trusted. If it is not, the server closes the connection, and the client reconnects
+// with its current certificate.
 
-// checkCaller checks whether the keyspace still accepts the caller's certificate. If not, it ends
-// the connection. begun: the call may have had an effect already.
+// checkClientCert verifies that the keyspace still trusts the caller's certificate, and forces a reconnect if
+// it does not. started must be true if the RPC may already have had an effect.
 func (a *keyspaceAPI) checkCaller(ctx context.Context, begun bool) error {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
 		return a.rules().CheckTLS(nil)
 	}
 	if httpapi.IsGateway(p) {
-		return nil // the gateway checks by itself
+		return nil // the gateway checks the certificate of its own client
 	}
 	info, ok := p.AuthInfo.(credentials.TLSInfo)
 	if !ok {
@@ -35,15 +35,15 @@ func (a *keyspaceAPI) checkCaller(ctx context.Context, begun bool) error {
 	if err == nil {
 		return nil
 	}
-	if err := mustStop(ctx); err != nil { // Dismiss needs the context of a handler
+	if err := mustStop(ctx); err != nil { // ForceReconnect needs a handler context, which an inline call lacks
 		return err
 	}
 	grpcserver.Dismiss(ctx, begun)
 	return err
 }
 
-// ClientAuthorities returns the authorities for clients of the keyspace that a TLS handshake names;
-// nil: the members' authorities.
+// ClientCAs returns the client CA pool of the keyspace that the TLS server name (SNI) selects. It returns nil
+// if the member's own CA bundle applies.
 func (s *Server) ClientAuthorities(serverName string) *x509.CertPool {
 	api := s.handshakeKeyspace(serverName)
 	if api == nil {
@@ -52,7 +52,8 @@ func (s *Server) ClientAuthorities(serverName string) *x509.CertPool {
 	return api.rules().ClientAuthorities()
 }
 
-// handshakeKeyspace returns the keyspace that a TLS handshake names; nil: the default one, or none.
+// keyspaceForServerName returns the keyspace that a TLS server name selects. It returns nil for the default
+// keyspace and for unknown names.
 func (s *Server) handshakeKeyspace(serverName string) *keyspaceAPI {
 	if s.router == nil {
 		return nil
@@ -63,9 +64,9 @@ func (s *Server) handshakeKeyspace(serverName string) *keyspaceAPI {
 	return nil
 }
 
-// EndStale ends connections soon after their clients' certificates no longer count, even if the
-// clients are silent. changed returns a channel that is closed when the settings of keyspaces have
-// changed.
+// DisconnectUntrustedClients closes connections whose client certificate is no longer trusted, even if the
+// client is idle. It runs until stop is closed. changed returns a channel that is closed when keyspace
+// settings change.
 func (s *Server) EndStale(g *grpcserver.Server, changed func() <-chan struct{}, stop <-chan struct{}) {
 	for {
 		next := changed()

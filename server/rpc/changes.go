@@ -10,13 +10,13 @@ import (
 )
 
 const (
-	// changesBytes is about the size of the largest answer with changes.
+	// maxChangesBytes is the approximate size limit of a ChangesResponse.
 	changesBytes = 1 << 20
-	// maxChangesReads is how many such answers are read at a time for the callers of one keyspace.
+	// maxChangesReads limits the concurrent change feed reads per keyspace.
 	maxChangesReads = 2
 )
 
-// changesServer is metastorepb.Changes.
+// changesServer implements the Changes service, which serves the change feed.
 type changesServer struct {
 	*Server
 	metastorepb.UnsafeChangesServer
@@ -32,7 +32,7 @@ func (s *changesServer) Read(ctx context.Context, r *metastorepb.ChangesRequest)
 	}
 	err = within(ctx, s.changesReads, func() (err error) {
 		maxBytes, room := int(min(changesBytes, s.responses.LargestBytes()/4)), reservationOf(ctx)
-		defer room.Release() // the answer reserves its real size
+		defer room.Release() // the finished response makes its own reservation of the actual size
 		if err := room.Grow(maxBytes); err != nil {
 			return err
 		}
@@ -42,7 +42,7 @@ func (s *changesServer) Read(ctx context.Context, r *metastorepb.ChangesRequest)
 	if err != nil {
 		return nil, rpcerr.ToGRPC(err)
 	}
-	if err := s.allowAdmin(ctx); err != nil { // the caller may have lost the right meanwhile
+	if err := s.allowAdmin(ctx); err != nil { // the permission may have been revoked during the read
 		return nil, err
 	}
 	if since := s.o.DataSinceMillis; since != 0 {
@@ -51,7 +51,7 @@ func (s *changesServer) Read(ctx context.Context, r *metastorepb.ChangesRequest)
 	return resp, nil
 }
 
-// sources returns the keyspaces that the caller follows, when this member has all that they have acknowledged.
+// sources returns the keyspaces in the caller's change feed, after a read barrier on each of them.
 func (s *changesServer) sources(ctx context.Context) ([]changefeed.Source, error) {
 	own, err := s.readable(ctx, false)
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/types"
 )
 
-// clusterServer is etcdserverpb.Cluster. As in etcd, its headers have no revision.
+// clusterServer implements etcd's Cluster service. As in etcd, its response headers carry no revision.
 type clusterServer struct {
 	*Server
 	pb.UnsafeClusterServer
@@ -40,8 +40,8 @@ func (s *clusterServer) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) (
 	return &pb.MemberAddResponse{Header: s.header(), Member: wireMember(m), Members: wireMembers(members)}, nil
 }
 
-// freeMemberID returns an ID that no member has or had. Its highest bit is 0, because raft uses some of
-// the highest IDs itself.
+// unusedMemberID returns an ID that no current or removed member has. The top bit is clear because the raft
+// library reserves some of the highest IDs.
 func (s *clusterServer) freeMemberID() uint64 {
 	m := s.b.Keyspace()
 	for {
@@ -68,8 +68,8 @@ func (s *clusterServer) MemberPromote(ctx context.Context, r *pb.MemberPromoteRe
 	return &pb.MemberPromoteResponse{Header: s.header(), Members: wireMembers(members)}, nil
 }
 
-// MemberUpdate checks the URLs last. It refuses invalid URLs. etcd accepts them, and then cannot start
-// again.
+// MemberUpdate rejects invalid URLs, but only after all other checks. etcd accepts invalid URLs and then
+// fails to restart.
 func (s *clusterServer) MemberUpdate(ctx context.Context, r *pb.MemberUpdateRequest) (*pb.MemberUpdateResponse, error) {
 	if err := s.allowAdmin(ctx); err != nil {
 		return nil, err
@@ -99,7 +99,7 @@ func (s *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest)
 	}
 	members := wireMembers(m.Members())
 	if s.keyspace != nil {
-		// Clients connect to these URLs, so the URLs have to lead to the same keyspace.
+		// Clients connect to these URLs, so they must route to the same keyspace.
 		url := s.keyspace.url(ctx)
 		for _, m := range members {
 			m.PeerURLs, m.ClientURLs = nil, url

@@ -15,10 +15,9 @@ import (
 	"google.golang.org/grpc"
 )
 
-// client is a client inside the process, for the recipes of clientv3. Its calls carry the
-// caller's context and have the caller's permissions. The client's own context outlives
-// the call, so that a recipe can clean up after a caller that has gone. There is nothing to
-// close.
+// localClient returns an in-process client for the recipes in clientv3/concurrency. Its requests carry the
+// caller's context and therefore the caller's permissions. The client's own context outlives the RPC so that
+// a recipe can clean up after the caller disconnects. The client does not need to be closed.
 func (s *Server) client(ctx context.Context) *clientv3.Client {
 	c := clientv3.NewCtxClient(context.WithoutCancel(ctx))
 	c.KV = clientv3.NewKVFromKVClient(localKV{kv: &kvServer{Server: s}}, c)
@@ -27,9 +26,9 @@ func (s *Server) client(ctx context.Context) *clientv3.Client {
 	return c
 }
 
-// session returns a session with a lease, or with a new one for lease 0. It does not renew the
-// lease: the caller has to. If the context is from rememberCaller, the recipe can wait for longer
-// than a token lives.
+// newSession returns a session for the given lease, or for a new lease if lease is 0. The session does not
+// keep the lease alive; that is up to the client. With a context from withCallerCache, a recipe can wait
+// longer than the token's lifetime.
 func (s *Server) session(ctx context.Context, lease int64) (*concurrency.Session, error) {
 	session, err := concurrency.NewSession(s.client(ctx), concurrency.WithLease(clientv3.LeaseID(lease)), concurrency.WithContext(ctx))
 	if err != nil {
@@ -39,17 +38,17 @@ func (s *Server) session(ctx context.Context, lease int64) (*concurrency.Session
 	return session, nil
 }
 
-// endSession revokes the lease of a session whose call has failed, if nobody else knows the lease.
-// The client may have given up while its key was on its way, and others would wait for that key.
+// revokeSessionLease revokes the lease of a failed RPC if the server granted that lease itself. The client
+// may have canceled while its key was being written, and other clients would otherwise queue behind that key.
 func (s *Server) endSession(ctx context.Context, session *concurrency.Session, lease int64) {
 	if lease == 0 {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
-		_, _ = (&leaseServer{Server: s}).LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: int64(session.Lease())}) // or it expires
+		_, _ = (&leaseServer{Server: s}).LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: int64(session.Lease())}) // if this fails, the lease expires
 	}
 }
 
-// localKV calls the service without a connection. It has only the methods that recipes use.
+// localKV calls the KV service in process. It implements only the methods that the recipes use.
 type localKV struct {
 	pb.KVClient
 	kv *kvServer
@@ -73,7 +72,7 @@ func (l localKV) Txn(ctx context.Context, r *pb.TxnRequest, _ ...grpc.CallOption
 	return l.kv.Txn(ctx, r)
 }
 
-// localLease grants leases and pretends to renew them.
+// localLease grants leases in process. Its KeepAlive is a no-op.
 type localLease struct {
 	clientv3.Lease
 	lease *leaseServer
@@ -91,26 +90,26 @@ func (l localLease) Grant(ctx context.Context, ttl int64) (*clientv3.LeaseGrantR
 	return &clientv3.LeaseGrantResponse{ResponseHeader: resp.Header, ID: clientv3.LeaseID(resp.ID), TTL: resp.TTL, Error: resp.Error}, nil
 }
 
-// KeepAlive answers nothing until the context ends.
+// KeepAlive returns a channel that delivers nothing and is closed when ctx is done.
 func (l localLease) KeepAlive(ctx context.Context, _ clientv3.LeaseID) (<-chan *clientv3.LeaseKeepAliveResponse, error) {
 	c := make(chan *clientv3.LeaseKeepAliveResponse)
 	context.AfterFunc(ctx, func() { close(c) })
 	return c, nil
 }
 
-// localWatcher watches without a connection.
+// localWatcher implements clientv3.Watcher in process.
 type localWatcher struct{ s *Server }
 
-// Watch sends the events until the context ends. If the watch cannot go on, it closes the channel.
+// Watch delivers events until ctx is done or the watch fails, and then closes the channel.
 func (l localWatcher) Watch(ctx context.Context, key string, opts ...clientv3.OpOption) clientv3.WatchChan {
-	reservationOf(ctx).Reset() // a recipe may wait for hours, and does not need what it has read before
+	reservationOf(ctx).Reset() // a recipe can wait for hours and no longer needs its earlier responses
 	c := make(chan clientv3.WatchResponse)
 	op := clientv3.OpGet(key, opts...)
 	go func() {
 		defer close(c)
 		err := l.run(ctx, watch.Request{Key: op.KeyBytes(), End: op.RangeBytes(), StartRevision: op.Rev()}, c)
 		if err != nil && ctx.Err() == nil && !errors.Is(err, watch.ErrClosed) {
-			l.s.o.Logger.Warn("watch of a lock or an election ended", "error", err)
+			l.s.o.Logger.Warn("watch for a lock or election failed", "error", err)
 		}
 	}()
 	return c
@@ -138,8 +137,8 @@ func (l localWatcher) run(ctx context.Context, r watch.Request, c chan<- clientv
 	})
 }
 
-// RequestProgress does nothing: no recipe asks for it.
+// RequestProgress is a no-op because no recipe uses it.
 func (l localWatcher) RequestProgress(context.Context) error { return nil }
 
-// Close does nothing: a watch ends with its context.
+// Close is a no-op because each watch stops when its context is canceled.
 func (l localWatcher) Close() error { return nil }

@@ -1,19 +1,25 @@
-// Package rpc serves the gRPC services of a member: etcd's, and those for keyspaces, groups and
-// upgrades.
+// Package rpc implements etcd's gRPC services and the change feed on top of a Backend.
 //
-// Each service has a file of its own. A Server has the services of one keyspace. It finds out who
-// makes a call and whether they may (authorize.go), proposes changes to the Backend (write.go), and
-// answers with etcd's errors (errors.go), which clients recognize by their text. router finds the
-// Server for the keyspace that a call names. The package holds no state of the store. Only rare and
-// expensive calls, such as a hash or a snapshot, wait for each other.
+// A Server serves one keyspace, with one file per service. It authenticates and authorizes the caller
+// (authorize.go), proposes writes to the Backend (propose.go), and returns etcd's errors. The router selects
+// the Server for an RPC by its host name. The package holds no store state. Only rare and expensive RPCs,
+// such as Hash and Snapshot, queue behind each other.
 //
-// The rooms below have the rest, and need no Server: requests checks what clients send, access has
-// the limits of keyspaces, budget bounds the memory, codec encodes messages, callmetrics counts
-// calls, and httpapi answers HTTP.
-//
-// Each method has one handler, and each unary call goes through unaryCall.serve (call.go). Small requests
-// for keys begin on the goroutine that reads their connection, and leave it only if they have to wait
+// Each method has one handler, and every unary RPC passes through unaryCall.serve (unary_call.go). Small KV
+// requests start inline on the goroutine that reads the connection, and leave it only if they have to block
 // (inline.go).
 //
-// node creates a Server, and listen mounts it. No other room calls this package.
+// The subpackages do not depend on Server:
+//
+//   - admin implements the Keyspaces, Groups and Upgrades services.
+//   - access enforces the rate limits and client CAs of keyspaces.
+//   - budget bounds the memory of requests and responses.
+//   - callmetrics records per-RPC metrics.
+//   - codec encodes and decodes messages.
+//   - grpcserver is the HTTP/2 transport.
+//   - httpapi serves the HTTP endpoints and the JSON gateway.
+//   - requests validates requests.
+//   - rpcerr translates internal errors into gRPC status errors.
+//
+// Package node creates the Server, and package listen attaches it to the listeners.
 package rpc

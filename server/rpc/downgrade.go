@@ -12,9 +12,9 @@ import (
 	"go.etcd.io/etcd/api/v3/version"
 )
 
-// Downgrade lowers the cluster's version by one minor version, as etcd does. Snapshots then have a
-// form that the older etcd accepts. In etcd, a downgrade ends when all members have the older
-// version. Here it ends when it is canceled, since members keep their version.
+// Downgrade lowers the cluster version by one minor version, as etcd does, so that snapshots use a format
+// that the older etcd accepts. In etcd, a downgrade completes when all members run the older version.
+// MetaStore members keep their version, so here it lasts until it is canceled.
 func (s *maintenanceServer) Downgrade(ctx context.Context, r *pb.DowngradeRequest) (*pb.DowngradeResponse, error) {
 	var err error
 	switch r.Action {
@@ -36,8 +36,7 @@ func (s *maintenanceServer) Downgrade(ctx context.Context, r *pb.DowngradeReques
 
 var errUnknownMethod = errors.New("etcdserver: unknown method")
 
-// downgradeTo checks whether the cluster can go down to a version, and then calls set. If set is
-// nil, it only checks.
+// downgradeTo validates a downgrade to the given version and then calls set, unless set is nil.
 func (s *maintenanceServer) downgradeTo(ctx context.Context, to string, set func(context.Context, *pb.DowngradeInfo) error) error {
 	target, err := minorVersion(to)
 	if err != nil {
@@ -68,7 +67,8 @@ func (s *maintenanceServer) setDowngrade(ctx context.Context, d *pb.DowngradeInf
 	return err
 }
 
-// cancelDowngrade only logs its errors, also if there is nothing to cancel. So does etcd.
+// cancelDowngrade cancels a downgrade. As in etcd, errors are only logged, including the error that no
+// downgrade is in progress.
 func (s *maintenanceServer) cancelDowngrade(ctx context.Context) {
 	m, err := s.readable(ctx, false)
 	if err == nil && m.Downgrade() == "" {
@@ -78,11 +78,11 @@ func (s *maintenanceServer) cancelDowngrade(ctx context.Context) {
 		err = s.setDowngrade(ctx, &pb.DowngradeInfo{})
 	}
 	if err != nil {
-		s.o.Logger.Warn("downgrade not cancelled", "error", err)
+		s.o.Logger.Warn("failed to cancel downgrade", "error", err)
 	}
 }
 
-// minorVersion reads a version with or without a patch number, and returns it without the patch number.
+// parseMinorVersion parses a version with or without a patch number and drops the patch number.
 func minorVersion(text string) (*semver.Version, error) {
 	v, err := semver.NewVersion(text)
 	if err != nil {

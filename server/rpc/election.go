@@ -12,17 +12,17 @@ import (
 	"google.golang.org/grpc"
 )
 
-// errMissingLeader: a Proclaim or Resign does not say for which leader it is.
+// errMissingLeader is returned for a Proclaim or Resign request without a leader key.
 var errMissingLeader = errors.New(`"leader" field must be provided`)
 
-// electionServer is v3electionpb.Election. The oldest key below the election's name is the
-// leader's. Its value is what the leader proclaims.
+// electionServer implements etcd's Election service. The oldest key under the election's prefix belongs to
+// the leader and holds the proclaimed value.
 type electionServer struct {
 	*Server
 	v3electionpb.UnsafeElectionServer
 }
 
-// Campaign waits to be elected.
+// Campaign blocks until the caller is elected.
 func (s *electionServer) Campaign(ctx context.Context, r *v3electionpb.CampaignRequest) (*v3electionpb.CampaignResponse, error) {
 	ctx = rememberCaller(ctx)
 	session, err := s.session(ctx, r.Lease)
@@ -38,7 +38,7 @@ func (s *electionServer) Campaign(ctx context.Context, r *v3electionpb.CampaignR
 	return &v3electionpb.CampaignResponse{Header: e.Header(), Leader: leader}, nil
 }
 
-// Proclaim changes the leader's value while it leads.
+// Proclaim updates the leader's value without a new election.
 func (s *electionServer) Proclaim(ctx context.Context, r *v3electionpb.ProclaimRequest) (*v3electionpb.ProclaimResponse, error) {
 	e, err := s.resume(ctx, r.Leader)
 	if err != nil {
@@ -50,7 +50,7 @@ func (s *electionServer) Proclaim(ctx context.Context, r *v3electionpb.ProclaimR
 	return &v3electionpb.ProclaimResponse{Header: e.Header()}, nil
 }
 
-// Resign gives leadership up. It does nothing if the caller does not lead.
+// Resign releases leadership. It is a no-op if the caller is not the leader.
 func (s *electionServer) Resign(ctx context.Context, r *v3electionpb.ResignRequest) (*v3electionpb.ResignResponse, error) {
 	e, err := s.resume(ctx, r.Leader)
 	if err != nil {
@@ -73,7 +73,7 @@ func (s *electionServer) resume(ctx context.Context, l *v3electionpb.LeaderKey) 
 	return concurrency.ResumeElection(session, string(l.Name), string(l.Key), l.Rev), nil
 }
 
-// observer returns the election for a caller that is not a candidate.
+// observeElection returns a handle on the election for a caller that is not a candidate.
 func (s *electionServer) observer(ctx context.Context, name []byte) (*concurrency.Election, error) {
 	const noLease = -1
 	session, err := s.session(ctx, noLease)
@@ -83,7 +83,7 @@ func (s *electionServer) observer(ctx context.Context, name []byte) (*concurrenc
 	return concurrency.NewElection(session, string(name)), nil
 }
 
-// Leader tells who leads.
+// Leader returns the current leader's key and value.
 func (s *electionServer) Leader(ctx context.Context, r *v3electionpb.LeaderRequest) (*v3electionpb.LeaderResponse, error) {
 	e, err := s.observer(ctx, r.Name)
 	if err != nil {
@@ -96,7 +96,7 @@ func (s *electionServer) Leader(ctx context.Context, r *v3electionpb.LeaderReque
 	return leaderResponse(resp), nil
 }
 
-// Observe tells who leads and what the leader proclaims, now and after each change.
+// Observe streams the current leader's key and value, followed by every change.
 func (s *electionServer) Observe(r *v3electionpb.LeaderRequest, stream grpc.ServerStreamingServer[v3electionpb.LeaderResponse]) error {
 	ctx, cancel := context.WithCancel(rememberCaller(stream.Context()))
 	defer cancel()
@@ -105,7 +105,7 @@ func (s *electionServer) Observe(r *v3electionpb.LeaderRequest, stream grpc.Serv
 		return err
 	}
 	for resp := range e.Observe(ctx) {
-		if _, err := s.allowRange(ctx, resp.Kvs[0].Key, nil); err != nil { // the right may be gone
+		if _, err := s.allowRange(ctx, resp.Kvs[0].Key, nil); err != nil { // the permission may have been revoked
 			return err
 		}
 		if err := stream.Send(leaderResponse(resp)); err != nil {

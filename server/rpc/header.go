@@ -13,22 +13,23 @@ import (
 	"metastore.io/metastore/server/rpc/callmetrics"
 )
 
-// callHeader is what the header fields of a call say. Inline calls of a connection that have the same fields
-// share it.
+// callHeader holds the parsed request metadata of an RPC. Inline calls with identical header fields on one
+// connection share a callHeader.
 type callHeader struct {
 	method *callmetrics.Method
-	// keyspace is the name of the keyspace, if named is set. routeErr refuses the call.
+	// keyspace is the requested keyspace, and is valid only if isTenant is set. A non-nil routeErr rejects
+	// the RPC.
 	keyspace string
 	named    bool
 	routeErr error
-	// calls counts the calls of the client's version; nil: the version is not valid.
+	// requestCounter counts requests for the client's API version. It is nil if that version is invalid.
 	calls       prometheus.Counter
 	needsLeader bool
-	// accepted are the rules of the keyspace that have last accepted the client's certificate.
+	// acceptedBy is the access policy that last accepted the client's certificate.
 	accepted atomic.Pointer[access.Rules]
 }
 
-// readHeader reads the fields of a call. kind is unary or stream.
+// parseHeader parses the metadata of an RPC. kind is "unary" or "stream".
 func (s *Server) readHeader(ctx context.Context, method, kind string) *callHeader {
 	h := &callHeader{method: s.methods.Method(method)}
 	h.keyspace, h.named, h.routeErr = s.router.named(ctx)
@@ -40,7 +41,8 @@ func (s *Server) readHeader(ctx context.Context, method, kind string) *callHeade
 	return h
 }
 
-// admit counts a call, and refuses it if its fields ask for that. leader is 0 if there is none.
+// admit counts an RPC. It rejects the RPC if the client's API version is invalid, or if the client requires a
+// leader and leader is 0.
 func (h *callHeader) admit(leader uint64) error {
 	if h.calls == nil {
 		return rpctypes.ErrGRPCInvalidClientAPIVersion

@@ -2,11 +2,11 @@ package rpc
 
 import healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
-// allServices is the name by which clients ask the gRPC health service about all services together.
+// allServices is the service name that stands for the whole server in the gRPC health protocol.
 const allServices = ""
 
-// setServing changes what the gRPC health service answers. Like etcd's, it says SERVING as long as
-// calls are answered at all; /readyz says more.
+// setServing sets the status that the gRPC health service reports. As in etcd, SERVING only means that the
+// server handles RPCs; /readyz is the stricter check.
 func (s *Server) setServing(serving bool, reason string) {
 	st := healthpb.HealthCheckResponse_SERVING
 	tell := s.o.Logger.Info

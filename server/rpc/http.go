@@ -14,7 +14,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// newEndpoints makes the HTTP endpoints of this server. They show the metrics of a registry.
+// newEndpoints creates the HTTP endpoints of this Server, which expose the metrics in r.
 func (s *Server) newEndpoints(r *prometheus.Registry) *httpapi.Endpoints {
 	return httpapi.New(httpapi.Options{
 		Member: probedMember{s.b, s}, Registry: r, Checks: s.checks, EtcdVersion: EtcdVersion, Version: Version,
@@ -22,7 +22,7 @@ func (s *Server) newEndpoints(r *prometheus.Registry) *httpapi.Endpoints {
 	})
 }
 
-// probedMember is a httpapi.Member.
+// probedMember implements httpapi.Member.
 type probedMember struct {
 	Backend
 	s *Server
@@ -41,7 +41,7 @@ func (m probedMember) Probe(ctx context.Context, serializable bool) error {
 	return nil
 }
 
-// isKeyspace tells whether a host name is inside the domain of keyspaces.
+// isKeyspaceHost reports whether a host name is inside one of the keyspace domains.
 func (s *Server) isKeyspace(host string) bool {
 	if s.router == nil {
 		return false
@@ -50,14 +50,14 @@ func (s *Server) isKeyspace(host string) bool {
 	return in
 }
 
-// NewGateway makes the gateway to the services that Register has registered with g. Close it before
-// g is stopped.
+// NewGateway creates the JSON gateway for the services that Register has registered with g. Close the gateway
+// before stopping g.
 func (s *Server) NewGateway(g interface{ Serve(net.Listener) error }) (*httpapi.Gateway, error) {
 	return httpapi.NewGateway(g, httpapi.Target{IgnoresName: s.ignoresName}, s.responses, s.o.Logger)
 }
 
-// ignoresName tells whether a client may expect to be the user that its certificate's common name
-// says. The gateway does not pass that name on.
+// ignoresCommonName reports whether the client could expect to be authenticated by its certificate's common
+// name, which the gateway does not forward.
 func (s *Server) ignoresName(client *tls.ConnectionState) bool {
 	if client == nil || !s.o.Auth.CertUsers || !s.b.Keyspace().Auth().Enabled() {
 		return false
@@ -70,8 +70,8 @@ func (s *Server) ignoresName(client *tls.ConnectionState) bool {
 	return false
 }
 
-// ByHost serves the requests whose host name leads to a keyspace, and hands all others to next.
-// gateway may be nil.
+// RouteByHost returns a handler that serves requests whose host name routes to a keyspace, and passes all
+// others to next. gateway may be nil.
 func (s *Server) ByHost(next http.Handler, gateway *httpapi.Gateway) http.Handler {
 	router := s.router
 	if router == nil || len(router.domains) == 0 {
@@ -104,7 +104,7 @@ func (s *Server) ByHost(next http.Handler, gateway *httpapi.Gateway) http.Handle
 	})
 }
 
-// target tells the gateway how to reach this keyspace. host is the name that leads to it.
+// gatewayTarget describes this keyspace to the gateway. host is the name that routes to it.
 func (a *keyspaceAPI) target(host string) httpapi.Target {
 	return httpapi.Target{
 		Host: host, Keyspace: a.id(), IgnoresName: a.server.ignoresName,
@@ -112,8 +112,8 @@ func (a *keyspaceAPI) target(host string) httpapi.Target {
 	}
 }
 
-// successor returns the keyspace that a host name leads to now. If this keyspace was deleted and made
-// again, the new one has another keyspaceAPI.
+// currentForHost returns the keyspace that host routes to now, or a if there is none. A keyspace that was
+// deleted and recreated has a new tenantAPI.
 func (a *keyspaceAPI) successor(host string) *keyspaceAPI {
 	if name, named := a.router.nameIn(host); named {
 		if now := a.router.find(name); now != nil {
@@ -123,7 +123,7 @@ func (a *keyspaceAPI) successor(host string) *keyspaceAPI {
 	return a
 }
 
-// handler answers the HTTP requests for the keyspace that are not for the gateway.
+// httpHandler returns the handler for the keyspace's HTTP endpoints other than the gateway.
 func (a *keyspaceAPI) handler() http.Handler {
 	a.httpOnce.Do(func() {
 		metrics := prometheus.NewRegistry()

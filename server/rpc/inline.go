@@ -20,16 +20,19 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// To wake a goroutine costs more than a put or a get. So small requests of the KV service are served inline:
-// their handlers run on the goroutine that reads the connection, which must never wait. Before a handler
-// waits, it asks mustStop. An inline handler then returns without any effect, and its call goes on as the
-// wait requires:
+// suspendReason says why an inline handler was suspended.
 //
-//	ownGoroutine  the handler runs again, on a goroutine that may wait
-//	readBarrier   the handler runs again inline, after a barrier that many reads share (barrier.go)
-//	commit        the goroutine that applies the call's command answers it (inlinewrite.go)
+// Waking a goroutine costs more than a put or a get, so small KV requests are served inline: their handlers
+// run on the goroutine that reads the connection, which must never block. Before a handler blocks, it calls
+// suspendIfInline. An inline handler then returns without side effects, and the RPC resumes in one of three
+// ways:
 //
-// Without this, puts and gets of 1,000 clients cost about twice the CPU (make bench WORKLOAD=put-1000,get-1000).
+//	needsGoroutine    the handler runs again on a goroutine that may block
+//	needsReadBarrier  the handler runs again inline after a shared read barrier (read_batcher.go)
+//	needsCommit       the goroutine that applies the command sends the response (inline_write.go)
+//
+// Without inline handling, puts and gets from 1,000 clients cost about twice the CPU (make bench
+// WORKLOAD=put-1000,get-1000).
 type need int
 
 const (
@@ -39,41 +42,42 @@ const (
 	commit
 )
 
-// errStopped is what an inline handler returns when it has to stop. No client gets it.
-var errStopped = errors.New("rpc: the call goes on later")
+// errSuspended is returned by an inline handler that would block. It never reaches a client.
+var errStopped = errors.New("rpc: inline handler suspended")
 
 // inlineCall is the part of a unaryCall that only inline calls use.
 type inlineCall struct {
-	// deferred answers the call. It is nil if the call has a goroutine of its own.
+	// deferred is used to send the response. It is nil if the RPC runs on its own goroutine.
 	deferred *grpcserver.Deferred
-	// needs is why the handler has stopped.
+	// suspendReason is why the handler was suspended.
 	needs need
-	// barred says that the call has waited for a ReadBarrier, and barrierErr is its error.
+	// barrierDone is set once the RPC has waited for a ReadBarrier, and barrierErr is that barrier's error.
 	barred     bool
 	barrierErr error
-	// encoded is the request of a write, as the client has encoded it. It becomes the body of the command.
-	// Inline requests are so small that they need no budget.
+	// encoded is a write request as the client encoded it, which becomes the body of the command. Inline
+	// requests are too small to need a memory reservation.
 	encoded []byte
 	kind    state.Kind
 	by      auth.Identity
-	// memory is for the answer of a read. It belongs to the goroutine that runs the handler.
+	// memory is scratch space for the response of a read. It belongs to the goroutine that runs the handler.
 	memory *state.RangeMemory
 }
 
-// isInline tells whether the call must not wait. c may be nil.
+// isInline reports whether the handler runs inline and therefore must not block. c may be nil.
 func (c *unaryCall) isInline() bool { return c != nil && c.deferred != nil }
 
-// stop ends an inline handler.
+// suspend records why the inline handler cannot continue, and returns the error that the handler must return.
 func (c *unaryCall) stop(n need) error {
 	c.needs = n
 	return errStopped
 }
 
-// hasStopped tells whether the handler is returning because of stop. It then counts nothing. c may be nil.
+// isSuspended reports whether the handler is returning because of suspend, in which case it must not record
+// metrics. c may be nil.
 func (c *unaryCall) hasStopped() bool { return c != nil && c.needs != nothing }
 
-// mustStop has to be asked before anything that waits or takes long, and before any effect that must not be
-// repeated. If it returns an error, the handler returns, too.
+// suspendIfInline must be called before anything that blocks or is slow, and before any side effect that must
+// not be repeated. If it returns an error, the handler must return that error.
 func mustStop(ctx context.Context) error {
 	if c := callOf(ctx); c.isInline() {
 		return c.stop(ownGoroutine)
@@ -81,11 +85,11 @@ func mustStop(ctx context.Context) error {
 	return nil
 }
 
-// decoder decodes a request. unused is an earlier request whose memory it may take. For a write, it also
-// returns a copy of the bytes. If it fails, the call does not begin inline.
+// inlineDecoder decodes a request, and may reuse the memory of an earlier request passed as reusable. For a
+// write, it also returns a copy of the encoded request. If it fails, the RPC is not served inline.
 type decoder func(request []byte, unused any) (r proto.Message, encoded []byte, err error)
 
-// decoders are for the methods that are served inline.
+// inlineDecoders lists the methods that can be served inline.
 var decoders = map[string]decoder{
 	pb.KV_Range_FullMethodName: func(request []byte, unused any) (proto.Message, []byte, error) {
 		r, ok := unused.(*pb.RangeRequest)
@@ -115,19 +119,19 @@ var decoders = map[string]decoder{
 	},
 }
 
-var errLongWork = errors.New("rpc: the request may take long")
+var errLongWork = errors.New("rpc: request is too expensive to serve inline")
 
-// maxInlineOps is how many compares and operations an inline transaction may have.
+// maxInlineOps limits the total number of compares and operations in an inline transaction.
 const maxInlineOps = 16
 
-// isShort tells whether the checks of a transaction take only microseconds.
+// isInlineTxn reports whether a transaction is small enough to be validated within microseconds.
 func isShort(r *pb.TxnRequest) bool {
 	isNested := func(op *pb.RequestOp) bool { return op.GetRequestTxn() != nil }
 	return len(r.Compare)+len(r.Success)+len(r.Failure) <= maxInlineOps &&
 		!slices.ContainsFunc(r.Success, isNested) && !slices.ContainsFunc(r.Failure, isNested)
 }
 
-// inlineMethods tells the transport how to begin these calls.
+// inlineMethods returns the inline handler factories for the transport, by full method name.
 func (s *Server) inlineMethods() map[string]grpcserver.AtOnce {
 	all := map[string]grpcserver.AtOnce{}
 	for _, m := range pb.KV_ServiceDesc.Methods {
@@ -140,14 +144,14 @@ func (s *Server) inlineMethods() map[string]grpcserver.AtOnce {
 	return all
 }
 
-// spareCalls are inline calls that nobody needs any more, and spareMemory is for the answers of reads. So a
-// read of one key allocates nothing here.
+// callPool recycles inline calls, and rangeMemoryPool recycles the scratch space of reads. Together they let
+// a single-key read pass through this package without allocating.
 var (
 	spareCalls  = sync.Pool{New: func() any { return new(unaryCall) }}
 	spareMemory = sync.Pool{New: func() any { return &state.RangeMemory{NowBytes: budget.FreeBytes / 2} }}
 )
 
-// answerer begins the calls that have the same header fields.
+// newInlineHandler returns the inline handler for RPCs that share the header fields in ctx.
 func (s *Server) answerer(ctx context.Context, method string, decode decoder, handler grpc.UnaryHandler) grpcserver.Answerer {
 	h := s.readHeader(ctx, method, "unary")
 	return func(d *grpcserver.Deferred, request, to []byte) ([]byte, grpcserver.Outcome) {
@@ -155,7 +159,7 @@ func (s *Server) answerer(ctx context.Context, method string, decode decoder, ha
 		r, encoded, err := decode(request, c.request)
 		if err != nil {
 			spareCalls.Put(c)
-			return nil, grpcserver.ForHandler // if the bytes are no request, the client gets gRPC's own error
+			return nil, grpcserver.ForHandler // for a malformed request, the regular path returns gRPC's own error
 		}
 		s.codec.Received.Add(uint64(len(request)))
 		c.start(ctx, s, h, r, handler)
@@ -177,13 +181,13 @@ func (s *Server) answerer(ctx context.Context, method string, decode decoder, ha
 	}
 }
 
-// goOn hands on a call whose handler has stopped. From now on, the call belongs to another goroutine.
+// resume schedules the rest of a suspended RPC. Afterwards, c belongs to another goroutine.
 func (c *unaryCall) goOn() {
 	needs := c.needs
 	switch c.needs = nothing; needs {
 	case readBarrier:
 		c.s.barrier.add(c)
-	case commit: // no handler writes after a barrier, so Forget is called only once
+	case commit: // no handler writes after a read barrier, so NotifyOnCancel is called only once
 		c.propose()
 	default:
 		if !c.leave(c.serve) {
@@ -192,7 +196,8 @@ func (c *unaryCall) goOn() {
 	}
 }
 
-// leave lets a goroutine of the call's own do the rest. It returns false if the client has given up.
+// continueOnGoroutine runs rest on a goroutine that may block. It returns false if the client has already
+// canceled the RPC.
 func (c *unaryCall) leave(rest func() (any, error)) bool {
 	d := c.deferred
 	c.deferred = nil
@@ -203,7 +208,7 @@ func (c *unaryCall) leave(rest func() (any, error)) bool {
 	})
 }
 
-// endUnserved counts a call whose client has given up before it was served.
+// endCanceled ends an RPC that the client canceled before it was served, and refunds its rate limit tokens.
 func (c *unaryCall) endUnserved() {
 	if !c.turnAt.IsZero() {
 		c.rules.GiveBack(c.turns)

@@ -12,8 +12,8 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// waitingWrite is what an inline call keeps while it waits for its commit. Its unaryCall serves other calls
-// meanwhile.
+// pendingWrite is the state of an inline write while its command is being committed. The write's unaryCall
+// goes back to the pool in the meantime.
 type waitingWrite struct {
 	call     callFacts
 	deferred *grpcserver.Deferred
@@ -34,14 +34,14 @@ func (c *unaryCall) propose() {
 	w.deferred.Forget(w)
 }
 
-// Forgotten implements grpcserver.Forgetter.
+// OnCancel implements grpcserver.CancelListener.
 func (w *waitingWrite) Forgotten() { w.waiter.End(replica.Reply{Err: context.Canceled}) }
 
-// Receive implements replica.Receiver. Other calls wait for this goroutine, so it leaves large answers and
-// the log of slow calls to another one.
+// Receive implements replica.Receiver. It runs on the apply goroutine, which other RPCs wait for, so it hands
+// large responses and slow-request logging to another goroutine.
 func (w *waitingWrite) Receive(r replica.Reply) {
 	c := spareCalls.Get().(*unaryCall)
-	*c = unaryCall{callFacts: w.call, inlineCall: inlineCall{deferred: w.deferred}} // a small answer needs no reservation
+	*c = unaryCall{callFacts: w.call, inlineCall: inlineCall{deferred: w.deferred}} // a small response needs no reservation
 	isSmall := r.Result.Unread == nil && (r.Result.Response == nil || codec.IsSmall(r.Result.Response))
 	if isSmall && time.Since(c.begin) < c.s.o.WarnRequestAfter {
 		c.deferred.Answer(c.end(c.s.applied(c, w.kind, c.begin, r.Result, r.Err)))
@@ -50,7 +50,7 @@ func (w *waitingWrite) Receive(r replica.Reply) {
 	}
 	result, err := r.Result, r.Err
 	if !c.leave(func() (any, error) { return c.s.applied(c, w.kind, c.begin, result, err) }) {
-		go func() { // nobody waits for the answer
+		go func() { // the client has canceled, so only metrics and logs remain
 			_, failed := c.s.applied(c, w.kind, c.begin, state.Result{Err: result.Err}, err)
 			_, _ = c.end(nil, cmp.Or(failed, rpcerr.ToGRPC(context.Canceled)))
 		}()

@@ -14,13 +14,13 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 )
 
-// currentTimeout is how long a call waits for the state to be current. In etcd, a call waits for a
-// leader for the same time.
+// catchUpTimeout is how long an RPC waits for a restarted member to catch up. It matches how long etcd waits
+// for a leader.
 const currentTimeout = 7 * time.Second
 
-// untilCurrent makes calls wait if the member has just started. Until the member has heard from the
-// others, its state may lack writes that it had acknowledged before the start, also changes of users
-// and permissions.
+// waitUntilCaughtUp blocks RPCs on a member that has just started. Until the member has heard from its peers,
+// its state may lack writes that it acknowledged before the restart, including changes to users and
+// permissions.
 func (s *Server) untilCurrent(ctx context.Context) error {
 	select {
 	case <-s.b.BecomesCurrent():
@@ -33,8 +33,8 @@ func (s *Server) untilCurrent(ctx context.Context) error {
 	}
 }
 
-// stream makes the checks of unaryCall.admit for a stream. If the stream requires a leader, it ends some time
-// after the leader was lost.
+// streamInterceptor routes a streaming RPC and applies the checks that unaryCall.admit applies to unary RPCs.
+// A stream that requires a leader is canceled once the leader has been lost for Options.LeaderLossTimeout.
 func (s *Server) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
 	h := s.readHeader(ss.Context(), info.FullMethod, "stream")
 	if h.routeErr != nil {
@@ -81,8 +81,8 @@ type streamWithContext struct {
 
 func (s streamWithContext) Context() context.Context { return s.ctx }
 
-// leaderMonitor cancels streams when there was no leader for as long as patience. Its goroutine runs
-// while there are streams.
+// leaderMonitor cancels the streams that require a leader once there has been no leader for timeout. Its
+// goroutine runs only while such streams exist.
 type leaderMonitor struct {
 	b        Backend
 	patience time.Duration
@@ -90,10 +90,10 @@ type leaderMonitor struct {
 	mu      sync.Mutex
 	streams map[uint64]context.CancelCauseFunc
 	next    uint64
-	stop    context.CancelFunc // ends the goroutine; nil when there is none
+	stop    context.CancelFunc // stops the goroutine; nil if it is not running
 }
 
-// watch adds a stream; release removes it.
+// register adds a stream's cancel function, and release removes it.
 func (l *leaderMonitor) watch(cancel context.CancelCauseFunc) (release func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -21,25 +21,24 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// keyspaceAPI serves one keyspace beside the default one. When idle, it has no goroutine and no
-// timer.
+// tenantAPI serves one keyspace other than the default one. An idle tenantAPI has no goroutines or timers.
 type keyspaceAPI struct {
 	server *Server
-	// router has this keyspace and all others.
+	// router is shared by all keyspaces.
 	router   *router
 	services map[string]any
 	handlers map[string]grpc.UnaryHandler
-	// exports holds a token for each export of the keyspace by an administrator. Exports do not wait
-	// for the snapshots of the keyspace's own clients. One backup to slow storage does not hold up
-	// another one.
+	// exportSlots limits concurrent exports by cluster administrators. It is separate from the limit on the
+	// tenant's own snapshots, and has several slots so that one backup to slow storage does not block
+	// another.
 	exports chan struct{}
-	// restores holds a token while the keyspace's own clients restore it through this member.
+	// restoreLock is held while the tenant restores the keyspace through this member.
 	restores chan struct{}
-	// refused counts the requests and watchers that were refused because of the keyspace's limits.
+	// rejected counts the requests and watchers that were rejected by the keyspace's limits.
 	refused atomic.Uint64
 
-	lastRules atomic.Pointer[access.Rules] // see rules
-	// http is made at the first request.
+	lastRules atomic.Pointer[access.Rules] // cache for policy
+	// http is created on the first HTTP request.
 	httpOnce sync.Once
 	http     http.Handler
 }
@@ -58,10 +57,10 @@ func newKeyspaceAPI(base *Server, k *state.Keyspace) *keyspaceAPI {
 	return a
 }
 
-// id is the keyspace's, for budgets.
+// id returns the keyspace ID under which memory reservations are accounted.
 func (a *keyspaceAPI) id() uint32 { return uint32(a.server.b.Keyspace().ID()) }
 
-// rules returns the newest settings of the keyspace, with defaults.
+// policy returns the access policy for the keyspace's current settings.
 func (a *keyspaceAPI) rules() *access.Rules {
 	info := a.server.b.Info()
 	r := a.lastRules.Load()
@@ -72,8 +71,8 @@ func (a *keyspaceAPI) rules() *access.Rules {
 	return r
 }
 
-// paceStream makes the next part of a long answer wait, as a list has to. The default keyspace has no
-// keyspaceAPI, and nothing waits.
+// throttleStream delays the next chunk of a streamed response until earlier large responses are paid off, as
+// for a range request. a is nil for the default keyspace, which is never throttled.
 func (a *keyspaceAPI) paceStream(ctx context.Context) error {
 	if a == nil {
 		return nil
@@ -81,7 +80,7 @@ func (a *keyspaceAPI) paceStream(ctx context.Context) error {
 	return pause(ctx, a.rules().Debt())
 }
 
-// pause waits, unless the call ends before.
+// sleep waits for d, or returns the RPC's error if ctx is done first.
 func pause(ctx context.Context, d time.Duration) error {
 	if d == 0 {
 		return nil
@@ -96,7 +95,8 @@ func pause(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// enterKeyspace hands a call to the keyspace that it names, and waits for the call's turn there.
+// routeToKeyspace binds the RPC to the keyspace that it addresses, and waits for that keyspace's rate
+// limiter.
 func (c *unaryCall) enterKeyspace() error {
 	if h := c.header; h.routeErr != nil || !h.named {
 		return h.routeErr
@@ -130,7 +130,7 @@ func (c *unaryCall) enterKeyspace() error {
 	return err
 }
 
-// accept checks the certificate of a call, and takes the call's turns.
+// admit checks the client certificate of an RPC and reserves its rate limit tokens.
 func (a *keyspaceAPI) accept(c *unaryCall) error {
 	r := a.rules()
 	if r != c.header.accepted.Load() {
@@ -154,7 +154,7 @@ func (a *keyspaceAPI) accept(c *unaryCall) error {
 	return nil
 }
 
-// mayReadMuch tells whether the answer to a request may have many keys.
+// mayReturnManyKeys reports whether the response to a request can contain many keys.
 func mayReadMuch(req proto.Message) bool {
 	switch r := req.(type) {
 	case *pb.RangeRequest:
@@ -165,8 +165,7 @@ func mayReadMuch(req proto.Message) bool {
 	return false
 }
 
-// outcome returns the error that the client gets. If the keyspace was deleted during the call, the
-// error says so.
+// translateError replaces err with a "keyspace not found" error if the keyspace was deleted during the RPC.
 func (a *keyspaceAPI) outcome(err error) error {
 	if a != nil && err != nil && a.server.b.Keyspace().Gone() {
 		return rpcerr.ToGRPC(state.ErrKeyspaceNotFound)
@@ -174,16 +173,16 @@ func (a *keyspaceAPI) outcome(err error) error {
 	return err
 }
 
-// limitedStream makes the messages of a client wait for their turn. It ends the stream when the
-// keyspace no longer accepts the client's certificate.
+// tenantStream applies the keyspace's rate limit to the messages that a client sends. It fails the stream
+// once the keyspace no longer trusts the client's certificate.
 type limitedStream struct {
 	grpc.ServerStream
 	keyspace *keyspaceAPI
-	// accepted are the rules that last accepted the client.
+	// acceptedBy is the access policy that last accepted the client's certificate.
 	accepted atomic.Pointer[access.Rules]
 }
 
-// check checks the client again if the rules have changed.
+// recheckClientCert verifies the client's certificate again if the access policy has changed.
 func (s *limitedStream) check() error {
 	r := s.keyspace.rules()
 	if r == s.accepted.Load() {
@@ -217,7 +216,7 @@ func (s *limitedStream) RecvMsg(m any) error {
 	return s.check()
 }
 
-// mayWatch tells whether the keyspace may have another watcher.
+// admitWatcher reports whether the keyspace is below its watcher limit, and counts a rejection if it is not.
 func (a *keyspaceAPI) mayWatch() bool {
 	if a == nil {
 		return true
@@ -230,8 +229,7 @@ func (a *keyspaceAPI) mayWatch() bool {
 	return false
 }
 
-// url returns the URL by which the client of a call reaches the keyspace, or nothing if it is not
-// known.
+// clientURLs returns the URL that the caller used to reach the keyspace, or nil if it is unknown.
 func (a *keyspaceAPI) url(ctx context.Context) []string {
 	scheme := "http://"
 	if p, ok := peer.FromContext(ctx); ok {

@@ -9,17 +9,20 @@ import (
 	"metastore.io/metastore/server/rpc/access"
 )
 
-// namedKeyspaces is how many keyspaces get series with their names for each reason: the largest, those
-// with the least room, and those that were refused most often. There may be thousands of others.
+// topKeyspacesPerRanking bounds the cardinality of the per-keyspace metrics, because a cluster can have
+// thousands of keyspaces. Only this many keyspaces are reported from each of three rankings: by size, by
+// quota utilization, and by rejected requests.
 const namedKeyspaces = 10
 
 var (
-	descKeyspaceSize    = describe("metastore_keyspace_size_bytes", "How much a keyspace holds. Only the keyspaces that stand out have this series and the next ones.", "keyspace")
-	descKeyspaceQuota   = describe("metastore_keyspace_quota_bytes", "How much a keyspace may hold.", "keyspace")
-	descKeyspaceRefused = describe("metastore_keyspace_refused_requests_total", "Requests and watchers of a keyspace that this member refused because of its limits.", "keyspace")
+	descKeyspaceSize = describe("metastore_keyspace_size_bytes", "Size of a keyspace in bytes. Per-keyspace series cover only "+
+		"the largest, fullest and most throttled keyspaces.", "keyspace")
+	descKeyspaceQuota   = describe("metastore_keyspace_quota_bytes", "Storage quota of a keyspace in bytes.", "keyspace")
+	descKeyspaceRefused = describe("metastore_keyspace_refused_requests_total", "Total number of requests and watchers that this "+
+		"member rejected because of the keyspace's limits.", "keyspace")
 )
 
-// keyspaceUse is how much of its limits a keyspace uses.
+// keyspaceUsage is a keyspace's usage relative to its limits.
 type keyspaceUse struct {
 	name string
 	// quotaBytes is negative if there is no limit.
@@ -27,7 +30,7 @@ type keyspaceUse struct {
 	refused               uint64
 }
 
-// fullness is the part of the quota that is used.
+// quotaUtilization returns the used fraction of the quota, or 0 if there is no quota.
 func (u keyspaceUse) fullness() float64 {
 	if u.quotaBytes <= 0 {
 		return 0
@@ -55,7 +58,7 @@ func (m *metrics) collectKeyspaces(gauge gaugeFunc, ch chan<- prometheus.Metric)
 	}
 }
 
-// standingOut returns the keyspaces that get series of their own, by name.
+// topKeyspaces returns the keyspaces that get their own series, sorted by name.
 func standingOut(all []keyspaceUse) (named []keyspaceUse) {
 	for _, order := range []func(a, b keyspaceUse) int{
 		func(a, b keyspaceUse) int { return cmp.Compare(b.sizeBytes, a.sizeBytes) },

@@ -15,13 +15,14 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// kvServer is etcdserverpb.KV.
+// kvServer implements etcd's KV service.
 type kvServer struct {
 	*Server
 	pb.UnsafeKVServer
 }
 
-// Range answers remote callers. Pairs may be encoded already, see state.RangeEncoded.
+// Range serves remote clients. The key-value pairs in the response may already be encoded (see
+// state.RangeEncoded), so in-process callers use localKV instead.
 func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	return s.rangeBy(ctx, r, readEncoded)
 }
@@ -44,7 +45,7 @@ func (s *kvServer) rangeBy(ctx context.Context, r *pb.RangeRequest, read func(*u
 		s.calls.Answered("Range", time.Since(called), err)
 		return nil, err
 	}
-	var took time.Duration // 0 until the pairs are read
+	var took time.Duration // 0 until the range has been read
 	defer func() {
 		if c.hasStopped() {
 			return
@@ -80,7 +81,7 @@ func (s *kvServer) rangeBy(ctx context.Context, r *pb.RangeRequest, read func(*u
 	return resp, nil
 }
 
-// readable returns the state to read from. Unless serializable is set, it holds every write that
+// readState returns the state to read from. Unless serializable is set, the state contains every write that
 // was acknowledged before the call.
 func (s *Server) readable(ctx context.Context, serializable bool) (*state.Keyspace, error) {
 	if !serializable {
@@ -89,7 +90,7 @@ func (s *Server) readable(ctx context.Context, serializable bool) (*state.Keyspa
 		}
 	}
 	k := s.b.Keyspace()
-	if k.Gone() && serializable { // it may only have moved, so catch up first
+	if k.Gone() && serializable { // the keyspace may have moved to another group, so catch up first
 		return s.readable(ctx, false)
 	}
 	if k.Gone() {
@@ -133,7 +134,7 @@ func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, 
 		return nil, err
 	}
 	defer func() {
-		if c := callOf(ctx); !c.hasStopped() || c.needs == commit { // otherwise the handler runs again
+		if c := callOf(ctx); !c.hasStopped() || c.needs == commit { // otherwise the handler runs again and counts the transaction then
 			s.metrics.txns.Add(1)
 		}
 	}()
@@ -174,9 +175,9 @@ func (s *kvServer) readTxn(ctx context.Context, r *pb.TxnRequest) (resp *pb.TxnR
 	return resp, nil
 }
 
-// allSerializable tells whether a read-only transaction may read the local state. That is so if it has
-// ranges, and all of them are serializable. Compares have no such flag, so a transaction that has only
-// compares reads the newest state.
+// allSerializable reports whether a read-only transaction may skip the read barrier: it must contain at least
+// one range, and all ranges must be serializable. Compares have no such flag, so a transaction with only
+// compares is linearizable.
 func allSerializable(r *pb.TxnRequest) bool {
 	for _, ops := range [][]*pb.RequestOp{r.Success, r.Failure} {
 		for _, op := range ops {
@@ -188,9 +189,8 @@ func allSerializable(r *pb.TxnRequest) bool {
 	return len(r.Success)+len(r.Failure) > 0
 }
 
-// Compact answers as soon as the compaction is applied. From then on, neither reads nor
-// hashes include the removed revisions. Their rows are deleted in the background, also for
-// a physical compaction.
+// Compact returns as soon as the compaction is applied. From then on, reads and hashes exclude the compacted
+// revisions. Their rows are deleted in the background, even if the request sets Physical.
 func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.CompactionResponse, error) {
 	m, err := s.propose(ctx, state.KindCompact, r)
 	resp, _ := m.(*pb.CompactionResponse)

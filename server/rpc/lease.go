@@ -19,15 +19,15 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// leaseServer is etcdserverpb.Lease.
+// leaseServer implements etcd's Lease service.
 type leaseServer struct {
 	*Server
 	pb.UnsafeLeaseServer
 }
 
-// LeaseGrant chooses a random ID if the client has not chosen one. If another member has granted
-// the same ID meanwhile, it tries again. The shortest time to live is a setting of this member. So
-// it is applied here, and all members get the result.
+// LeaseGrant picks a random ID if the client did not choose one, and retries if another member granted the
+// same ID concurrently. The minimum TTL is a per-member setting, so it is applied before the proposal to keep
+// apply deterministic.
 func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
 	if err := s.checkQuota(ctx, leaseOverheadBytes); err != nil {
 		return nil, err
@@ -50,7 +50,7 @@ func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 	}
 }
 
-// freeLeaseID returns a positive ID that no lease has here.
+// unusedLeaseID returns a positive ID that no lease known to this member has.
 func (s *leaseServer) freeLeaseID() int64 {
 	leases := s.b.Keyspace().Leases()
 	for {
@@ -67,8 +67,8 @@ func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 	return resp, err
 }
 
-// LeaseKeepAlive serves the stream on a goroutine of its own. So the call can end while that goroutine
-// waits for the client. The goroutine ends with the call.
+// LeaseKeepAlive serves the stream on a separate goroutine, so that the handler can return while that
+// goroutine is blocked in RecvMsg. The goroutine exits when the RPC ends.
 func (s *leaseServer) LeaseKeepAlive(stream grpc.BidiStreamingServer[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse]) error {
 	ctx := stream.Context()
 	done := make(chan error, 1)
@@ -82,9 +82,9 @@ func (s *leaseServer) LeaseKeepAlive(stream grpc.BidiStreamingServer[pb.LeaseKee
 }
 
 func (s *leaseServer) keepAlive(ctx context.Context, stream grpc.BidiStreamingServer[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse]) error {
-	// All messages share one request and one response: nobody keeps them.
+	// The request and response are reused for every message, because nothing retains them.
 	r, resp := new(pb.LeaseKeepAliveRequest), &pb.LeaseKeepAliveResponse{Header: new(pb.ResponseHeader)}
-	if s.keyspace == nil { // in others, messages have to wait for their turn, see limitedStream
+	if s.keyspace == nil { // tenants' messages must pass the rate limiter in tenantStream
 		s.renewInline(ctx)
 	}
 	ctx = rememberCaller(ctx)
@@ -107,8 +107,8 @@ func (s *leaseServer) keepAlive(ctx context.Context, stream grpc.BidiStreamingSe
 	}
 }
 
-// renewInline lets the goroutine that reads the connection renew leases, unless it would have to wait.
-// To wake the stream's goroutine would cost more than the renewal (make bench WORKLOAD=lease-keepalive).
+// renewInline lets the goroutine that reads the connection renew leases, as long as that does not block.
+// Waking the stream's goroutine would cost more than the renewal (make bench WORKLOAD=lease-keepalive).
 func (s *leaseServer) renewInline(ctx context.Context) {
 	counted := s.methods.Method(pb.Lease_LeaseKeepAlive_FullMethodName)
 	r, resp := new(pb.LeaseKeepAliveRequest), &pb.LeaseKeepAliveResponse{Header: new(pb.ResponseHeader)}
@@ -123,18 +123,19 @@ func (s *leaseServer) renewInline(ctx context.Context) {
 	})
 }
 
-// renew renews a lease and fills the response. If it would have to wait and may not, it returns errStopped.
+// renew renews a lease and fills in resp. If mayBlock is false and the renewal would block, renew returns
+// errSuspended.
 func (s *leaseServer) renew(ctx context.Context, id int64, resp *pb.LeaseKeepAliveResponse, mayWait bool) (err error) {
 	if s.b.Keyspace().Auth().Enabled() {
-		if !mayWait { // the lease may have many keys to check
+		if !mayWait { // the permission check visits every key of the lease
 			return errStopped
 		}
 		if _, err := s.allow(ctx, func(users *auth.State, by auth.Identity) error { return s.mayRenew(users, by, id) }); err != nil {
 			return err
 		}
 	}
-	// The revision comes first: a client that sees its lease alive at a revision must not find it revoked
-	// at an earlier one.
+	// Read the revision before renewing. A client that sees its lease alive at some revision must not find it
+	// revoked at an earlier one.
 	resp.Header.Revision, resp.ID = s.b.Keyspace().KV().Rev(), id
 	s.complete(resp.Header)
 	var renewed bool
@@ -150,7 +151,7 @@ func (s *leaseServer) renew(ctx context.Context, id int64, resp *pb.LeaseKeepAli
 	return nil
 }
 
-// mayRenew allows users to renew a lease if they may write all its keys.
+// checkRenewPermission requires write permission on all keys attached to the lease.
 func (s *leaseServer) mayRenew(users *auth.State, by auth.Identity, id int64) error {
 	if err := users.CheckKnown(by); err != nil {
 		return err
@@ -158,7 +159,7 @@ func (s *leaseServer) mayRenew(users *auth.State, by auth.Identity, id int64) er
 	return users.CheckLeaseWrite(by, id, leaseKeys(s.b.Keyspace()))
 }
 
-// mayList allows users to see leases if they may read all their keys.
+// leaseReadCheck returns a check that requires read permission on all keys attached to the leases.
 func mayList(m *state.Keyspace, ids ...lease.ID) permission {
 	return func(users *auth.State, by auth.Identity) error {
 		if err := users.CheckKnown(by); err != nil {
@@ -210,8 +211,9 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 	return resp, nil
 }
 
-// noLease answers that there is no lease. The deletion of the lease's keys may become readable a moment
-// after the lease is gone. So noLease waits until it can answer with a revision that includes it.
+// leaseNotFoundResponse returns the response for a missing lease. The deletion of the lease's keys can become
+// visible slightly after the lease disappears, so a read barrier ensures that the response's revision
+// includes that deletion.
 func (s *leaseServer) noLease(ctx context.Context, id int64) (*pb.LeaseTimeToLiveResponse, error) {
 	m, err := s.readable(ctx, false)
 	if err != nil {

@@ -7,15 +7,15 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 )
 
-// lockServer is v3lockpb.Lock. The owner of the oldest key below a mutex's name holds the mutex.
-// Each key lives as long as its owner's lease.
+// lockServer implements etcd's Lock service. The owner of the oldest key under the lock's prefix holds the
+// lock. Each key is attached to its owner's lease.
 type lockServer struct {
 	*Server
 	v3lockpb.UnsafeLockServer
 }
 
-// Lock waits for the mutex. If the request has no lease, it grants one. The caller finds its ID in
-// the key, and has to keep it alive.
+// Lock blocks until the lock is acquired. If the request has no lease, Lock grants one; the client must then
+// take the lease ID from the returned key and keep the lease alive.
 func (s *lockServer) Lock(ctx context.Context, r *v3lockpb.LockRequest) (*v3lockpb.LockResponse, error) {
 	ctx = rememberCaller(ctx)
 	session, err := s.session(ctx, r.Lease)

@@ -21,46 +21,46 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// maintenanceServer is etcdserverpb.Maintenance.
+// maintenanceServer implements etcd's Maintenance service.
 type maintenanceServer struct {
 	*Server
 	pb.UnsafeMaintenanceServer
 }
 
-// The gRPC header of a Status also has these fields, even if the call is refused because there is no
-// leader.
+// A Status response carries these gRPC headers, even if the RPC fails because there is no leader.
 const (
 	headerCluster   = "metastore-cluster"
 	headerMember    = "metastore-member"
 	headerVersion   = "metastore-version"
 	headerCommitted = "metastore-committed"
-	// The operator compares the ends of the logs when members have lost their quorum.
+	// The last index and term of the first group's Raft log. The operator compares them across members after
+	// quorum loss.
 	headerLogIndex = "metastore-log-index"
 	headerLogTerm  = "metastore-log-term"
-	// These are of the first group. The other groups follow in one text, see Server.otherLogs.
+	// The same for all other groups, in the format of Server.formatGroupLogEnds.
 	headerOtherLogs = "metastore-other-logs"
 	headerSettings  = "metastore-settings" // Options.Settings
-	headerLevel     = "metastore-level"    // of the cluster
-	headerWritten   = "metastore-written"  // see Server.written
+	headerLevel     = "metastore-level"    // the cluster's feature level
+	headerWritten   = "metastore-written"  // see Server.writeFingerprint
 )
 
-// tellStatus sends these fields.
+// setStatusHeaders adds the headers above to the response.
 func (s *Server) tellStatus(ctx context.Context) {
 	if s.keyspace != nil {
-		return // clients of a keyspace must not see the cluster
+		return // tenants must not see details of the cluster
 	}
 	number := func(n uint64) string { return strconv.FormatUint(n, 10) }
 	index, term := s.b.LogEnd()
 	st := s.b.Status()
-	// This never fails for a call over a connection.
+	// SetHeader does not fail for an RPC that arrived over a connection.
 	_ = grpc.SetHeader(ctx, metadata.Pairs(headerCluster, number(st.ClusterID), headerMember, number(st.ID),
 		headerVersion, Version, headerCommitted, number(st.Committed),
 		headerLevel, number(uint64(s.b.Keyspace().Level())),
 		headerLogIndex, number(index), headerLogTerm, number(term), headerOtherLogs, s.otherLogs(), headerSettings, s.o.Settings, headerWritten, s.written()))
 }
 
-// otherLogs tells where the logs of the other groups end: "2:7/31 3:6/40" says that the one of group 2 ends with
-// index 31 of term 7.
+// formatGroupLogEnds formats the last log entry of every group except the first as group:term/index. For
+// example, "2:7/31 3:6/40" means that the log of group 2 ends at index 31 in term 7.
 func (s *Server) otherLogs() string {
 	var logs []string
 	if s.router != nil {
@@ -73,16 +73,16 @@ func (s *Server) otherLogs() string {
 	return strings.Join(logs, " ")
 }
 
-// written returns a text that changes with every write to another keyspace, and to users and roles.
-// The revision of the default keyspace does not show these writes.
+// writeFingerprint returns a hash that changes with every write to a tenant keyspace and with every auth
+// change. The revision of the default keyspace reflects neither.
 func (s *Server) written() string {
 	sum := fnv.New64a()
 	add := func(id state.KeyspaceID, revision int64, users uint64) {
-		_, _ = fmt.Fprintln(sum, id, revision, users) // a hash takes everything
+		_, _ = fmt.Fprintln(sum, id, revision, users) // writing to a hash cannot fail
 	}
 	add(0, 0, admin.UsersRevision(s.b.Keyspace()))
 	if s.router != nil {
-		if last := s.o.Keyspaces.LastDeletion(); last > 0 { // the keyspace may be back, and in no backup from between
+		if last := s.o.Keyspaces.LastDeletion(); last > 0 { // a keyspace may have been deleted and undeleted, and is then missing from backups taken in between
 			add(0, int64(last), 0)
 		}
 		for _, k := range s.o.Keyspaces.Keyspaces() {
@@ -94,7 +94,7 @@ func (s *Server) written() string {
 	return strconv.FormatUint(sum.Sum64(), 16)
 }
 
-// Status answers with what this member knows, even without a leader.
+// Status reports this member's local view and works without a leader.
 func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
 	s.tellStatus(ctx)
 	m, st := s.b.Keyspace(), s.b.Status()
@@ -139,14 +139,15 @@ func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.
 }
 
 const (
-	// hashShare is how much of one core a hash takes while other requests are served. It is more
-	// than for a snapshot, since clients wait for a hash with their usual timeout.
+	// hashCPUShare is the fraction of one core that hashing may use while other requests are being served. It
+	// is higher than for snapshots because clients wait for a hash with their normal request timeout.
 	hashShare = 0.4
-	// maxHashes is how many hashes the member makes at a time, each for another keyspace.
+	// maxHashes limits how many keyspaces a member hashes concurrently.
 	maxHashes = 4
 )
 
-// hashInTurn waits for its turn, and then calls hash. hash has to call pause between its steps.
+// runHash waits for the keyspace's hash lock and a member-wide slot, and then calls hash, which must call
+// pause between steps.
 func (s *maintenanceServer) hashInTurn(ctx context.Context, took prometheus.Observer, hash func(k *state.Keyspace, pause func() error) error) error {
 	err := within(ctx, s.hashing, func() error {
 		return within(ctx, s.hashes, func() error {
@@ -195,7 +196,7 @@ func (s *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*p
 	return &pb.HashKVResponse{Header: s.headerAt(current), Hash: hash, CompactRevision: compact, HashRevision: hashed}, nil
 }
 
-// Defragment runs alone: a second one waits for the first.
+// Defragment runs one defragmentation at a time. Concurrent requests queue.
 func (s *maintenanceServer) Defragment(ctx context.Context, _ *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
 	select {
 	case s.defragmenting <- struct{}{}:
@@ -203,7 +204,7 @@ func (s *maintenanceServer) Defragment(ctx context.Context, _ *pb.DefragmentRequ
 	case <-ctx.Done():
 		return nil, rpcerr.ToGRPC(ctx.Err())
 	}
-	if s.o.StopOnDefrag && s.keyspace == nil { // for a keyspace, Defragment does nothing
+	if s.o.StopOnDefrag && s.keyspace == nil { // Defragment is a no-op for tenants
 		s.setServing(false, "defrag is active")
 		defer s.setServing(true, "")
 	}

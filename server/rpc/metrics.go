@@ -12,8 +12,9 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// metrics are about the store of a keyspace and its member. Most are read from the backend at each
-// scrape. They have etcd's names if they mean the same. callmetrics has the metrics of calls.
+// metrics collects the metrics of a keyspace's store and of the member. Most values are read from the backend
+// at scrape time. Metrics with an etcd equivalent use etcd's name. Per-RPC metrics are in package
+// callmetrics.
 type metrics struct {
 	s *Server
 
@@ -43,7 +44,7 @@ var (
 	descKnownPeers    = describe("etcd_network_known_peers", "The current number of known peers.", "Local", "Remote")
 	descReceived      = describe("etcd_network_client_grpc_received_bytes_total", "The total number of bytes received from grpc clients.")
 	descSent          = describe("etcd_network_client_grpc_sent_bytes_total", "The total number of bytes sent to grpc clients.")
-	descMetaStore     = describe("metastore_build_info", "Which version of MetaStore is running; always 1.", "version")
+	descMetaStore     = describe("metastore_build_info", "Version of MetaStore that is running. The value is always 1.", "version")
 
 	descTotalBytes = describe("etcd_mvcc_db_total_size_in_bytes", "Total size of the underlying database physically allocated in bytes.")
 	descUsedBytes  = describe("etcd_mvcc_db_total_size_in_use_in_bytes", "Total size of the underlying database logically in use in bytes.")
@@ -62,13 +63,13 @@ var (
 	descUnsent      = describe("etcd_debugging_mvcc_pending_events_total", "Total number of pending events to be sent.")
 	descPutBytes    = describe("etcd_debugging_mvcc_total_put_size_in_bytes", "The total size of put kv pairs seen by this member.")
 	descAuthRev     = describe("etcd_debugging_auth_revision", "The current revision of auth store.")
-	descAlarmActive = describe("etcd_debugging_server_alarms", "Alarms that are on, by member and kind.", "server_id", "alarm_type")
-	descKeyspaces   = describe("metastore_keyspaces", "Number of keyspaces beside the default one.")
-	descLeases      = describe("metastore_leases", "Number of leases that are granted now.")
+	descAlarmActive = describe("etcd_debugging_server_alarms", "Active alarms, by member and alarm type.", "server_id", "alarm_type")
+	descKeyspaces   = describe("metastore_keyspaces", "Number of keyspaces, excluding the default keyspace.")
+	descLeases      = describe("metastore_leases", "Number of active leases.")
 )
 
-// Describe implements prometheus.Collector. It describes nothing, since the backend may not run
-// yet.
+// Describe implements prometheus.Collector. It sends no descriptors, because collecting them would query a
+// backend that may not be running yet.
 func (m *metrics) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector.
@@ -91,7 +92,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	m.collectWatch(gauge, counter)
 	if m.s.keyspace != nil {
 		gauge(descHasLeader, number(m.s.b.Status().Leader != 0))
-		return // the rest is about the member
+		return // the remaining metrics describe the member and are hidden from tenants
 	}
 	if m.s.router != nil {
 		m.collectKeyspaces(gauge, ch)
@@ -114,7 +115,7 @@ func (m *metrics) collectReplica(gauge gaugeFunc, counter counterFunc) {
 	gauge(descHasLeader, number(st.Leader != 0))
 	gauge(descIsLeader, number(st.IsLeader()))
 	gauge(descIsLearner, number(st.Learner))
-	gauge(descCommitted, float64(st.Committed)) // gauges in etcd, too
+	gauge(descCommitted, float64(st.Committed)) // etcd also exports these as gauges
 	gauge(descApplied, float64(st.Applied))
 	gauge(descPending, float64(st.Pending))
 	counter(descLeaderChanges, st.LeaderChanges)
@@ -142,7 +143,7 @@ func (m *metrics) collectMembers(gauge gaugeFunc) {
 	self, machine := hexID(m.s.b.Status().ID), m.s.b.Keyspace()
 	gauge(descID, 1, self)
 	if v := machine.ClusterVersion(); v != "" {
-		gauge(descCluster, 1, version.Cluster(v)) // without the patch
+		gauge(descCluster, 1, version.Cluster(v)) // without the patch version
 	}
 	for _, other := range machine.Members() {
 		gauge(descKnownPeers, 1, self, hexID(other.ID))
@@ -158,7 +159,7 @@ func (m *metrics) collectWatch(gauge gaugeFunc, counter counterFunc) {
 	gauge(descSlow, float64(w.Lagging))
 	counter(descEvents, w.Sent)
 	gauge(descUnsent, float64(w.Pending))
-	gauge(descPutBytes, float64(w.PutBytes)) // a gauge in etcd, too
+	gauge(descPutBytes, float64(w.PutBytes)) // etcd also exports this as a gauge
 	counter(descPuts, w.Puts)
 	counter(descDeletes, w.Deletes)
 }

@@ -11,66 +11,64 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 )
 
-// requestOverheadBytes is how much larger than MaxRequestBytes an encoded message may be, as in etcd.
+// requestOverheadBytes is the amount by which an encoded message may exceed MaxRequestBytes, as in etcd.
 const requestOverheadBytes = 512 << 10
 
-// Options are the settings of the API. If a field is zero, the default at the end of its comment counts.
+// Options configures the API server. A zero field selects its default.
 type Options struct {
-	// MaxRequestBytes is the size of the largest request that changes something. 1.5 MiB.
+	// MaxRequestBytes is the maximum size of a write request. The default is 1.5 MiB.
 	MaxRequestBytes int
-	// MaxTxnOps is how many operations a branch of a transaction may have. 128.
+	// MaxTxnOps is the maximum number of operations in one branch of a transaction. The default is 128.
 	MaxTxnOps int
-	// QuotaBytes is how much the store may hold; negative: there is no limit. 2 GiB.
+	// QuotaBytes is the storage quota. The default is 2 GiB, and a negative value disables the quota.
 	QuotaBytes int64
-	// MaxConcurrentStreams is how many calls a connection may have at a time. No limit.
+	// MaxConcurrentStreams limits the concurrent RPCs per connection. The default is no limit.
 	MaxConcurrentStreams uint32
-	// RequestsBytes bounds the commands that wait, of all clients together; beyond it, calls are
-	// refused. ResponsesBytes bounds the responses that are being read or are not sent yet; beyond it,
-	// calls wait for a while and are then refused. Small requests and responses do not count, see budget.FreeBytes.
-	// 256 MiB, 4 GiB.
+	// RequestBudgetBytes limits the total size of queued proposals; further requests are rejected. The
+	// default is 256 MiB. ResponseBudgetBytes limits the total size of responses that are being built or
+	// sent; further requests wait briefly and are then rejected. The default is 4 GiB. Small messages are
+	// exempt from both (see budget.ExemptBytes).
 	RequestsBytes, ResponsesBytes int64
-	// AnswerBytes is how large the answer to a write may be, if that is more than for a read. The client
-	// cannot ask for it again in parts. The default is 256 MiB.
+	// MaxWriteResponseBytes is the size limit for the response to a write, if it is higher than the limit for
+	// reads. A client cannot fetch such a response again in pages. The default is 256 MiB.
 	AnswerBytes int64
-	// KeepAliveMinTime is the shortest time between two pings of a client. A client that pings more
-	// often is disconnected. 5 s.
+	// KeepAliveMinTime is the minimum interval between a client's pings. Clients that ping more often are
+	// disconnected. The default is 5 s.
 	KeepAliveMinTime time.Duration
-	// KeepAliveInterval is the time after which a silent client is pinged. KeepAliveTimeout is how
-	// long the client may take to answer. 2 h, 20 s.
+	// KeepAliveInterval is how long a client may be idle before the server pings it, and KeepAliveTimeout is
+	// how long the server waits for the reply. The defaults are 2 h and 20 s.
 	KeepAliveInterval, KeepAliveTimeout time.Duration
-	// WarnRequestAfter is the time after which a unary call is logged as slow. 300 ms.
+	// WarnRequestAfter is the duration above which a unary RPC is logged as slow. The default is 300 ms.
 	WarnRequestAfter time.Duration
-	// StopOnDefrag makes the gRPC health service answer NOT_SERVING during a Defragment.
+	// StopOnDefrag makes the gRPC health service report NOT_SERVING during a defragmentation.
 	StopOnDefrag bool
-	// Histograms adds to the metrics how long calls take.
+	// Histograms enables the gRPC latency histograms.
 	Histograms bool
-	// MinLeaseSeconds is the shortest time to live of a lease. If a client asks for less, it gets this
-	// time. 1.
+	// MinLeaseSeconds is the minimum lease TTL. Shorter requested TTLs are raised to it. The default is 1.
 	MinLeaseSeconds int64
-	// LeaderLossTimeout is how long a stream that requires a leader goes on without one. 3 s, which
-	// are three election timeouts.
+	// LeaderLossTimeout is how long a stream that requires a leader stays open without one. The default is 3
+	// s, or three election timeouts.
 	LeaderLossTimeout time.Duration
-	// SnapshotDir is where uploaded snapshots are stored while they are imported. The system's
-	// temporary directory.
+	// SnapshotDir holds uploaded snapshots during their import. The default is the system's temporary
+	// directory.
 	SnapshotDir string
-	// DataSinceMillis is metastorepb.ChangesResponse.DataSince.
+	// DataSinceMillis is reported as metastorepb.ChangesResponse.DataSince.
 	DataSinceMillis int64
-	// Settings are the settings of this member, as text for clients that ask for its status.
+	// Settings describes this member's configuration, and is sent in a header of Status responses.
 	Settings string
-	// Auth is how callers prove who they are.
+	// Auth configures client authentication.
 	Auth AuthOptions
-	// Keyspaces are the keyspaces beside the default one; nil: there can be none. A host name inside
-	// one of KeyspaceDomains leads to them. Without a domain, no name does.
+	// Keyspaces manages the tenant keyspaces; nil disables them. Clients reach a keyspace through a host name
+	// inside one of KeyspaceDomains, so without a domain no keyspace is reachable.
 	Keyspaces       Keyspaces
 	KeyspaceDomains []string
-	// TrustsClientsOf tells whether the members take client certificates of an authority; nil: of
-	// none.
+	// IsTrustedClientCA reports whether a CA is in the member's client CA bundle. If it is nil, no CA is.
 	TrustsClientsOf func(authority *x509.Certificate) bool
-	// IsAdministrator tells whether the client of a connection has a certificate that makes it an
-	// administrator, see isForAdministrators. Nil: administrators have no authority of their own.
+	// IsAdministrator reports whether the client presented a certificate from the admin CA (see
+	// requiresAdminCA). It is nil if no admin CA is configured.
 	IsAdministrator func(client *tls.ConnectionState) bool
-	// Registry gets the metrics, and /metrics shows what it has. Nil: a new one, which also has the
-	// metrics of Go and of the process.
+	// Registry receives the server's metrics and is exposed at /metrics. The default is a new registry with
+	// the Go and process collectors.
 	Registry *prometheus.Registry
 	Logger   *slog.Logger
 }
@@ -83,7 +81,7 @@ func (o Options) withDefaults() Options {
 	setDefault(&o.RequestsBytes, 256<<20)
 	setDefault(&o.ResponsesBytes, 4<<30)
 	setDefault(&o.AnswerBytes, 256<<20)
-	// There is always room for the largest request, and for a response with an equally large value.
+	// The budgets must fit the largest request, and a response with an equally large value.
 	o.RequestsBytes = max(o.RequestsBytes, 4*int64(o.MaxRequestBytes))
 	o.ResponsesBytes = max(o.ResponsesBytes, 8*int64(o.MaxRequestBytes))
 	setDefault(&o.KeepAliveMinTime, 5*time.Second)

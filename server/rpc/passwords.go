@@ -12,18 +12,18 @@ import (
 	"metastore.io/metastore/server/sys/pace"
 )
 
-// passwords limits how many password hashes are computed at the same time. Each takes a core for
-// about 50 ms, and after a restart all clients log in at once. Without a limit, Raft would have to
-// wait for a processor.
+// passwordLimiter limits how many password hashes are computed concurrently. Each hash occupies a core for
+// about 50 ms, and after a restart all clients authenticate at once. Without a limit, they would starve Raft
+// of CPU.
 type passwords struct {
-	// all holds a token for each hash that the member computes now. own holds a token for each hash of
-	// this keyspace that is computed now, or waits for a place in all. So the hashes of other keyspaces
-	// wait for a few hashes of this keyspace at most.
+	// memberSlots is a semaphore for the hashes that run on this member. keyspaceSlots is a semaphore for
+	// this keyspace's hashes that run or wait for memberSlots. Together they ensure that other keyspaces
+	// queue behind only a few hashes of this one.
 	all, own chan struct{}
 }
 
-// loginTime is what a login may need after its turn has come. If a login has waited and has less
-// time left, its client could give up before the answer. So another login gets the turn.
+// minLoginTime is how long a login may take once it has a slot. A queued login with less time left before its
+// deadline would probably time out, so it yields the slot to the next one.
 const loginTime = 500 * time.Millisecond
 
 func newPasswords() passwords {
@@ -31,13 +31,13 @@ func newPasswords() passwords {
 	return passwords{all: make(chan struct{}, n), own: make(chan struct{}, n)}
 }
 
-// another returns the limits for another keyspace. With more
-// than one place, its hashes always leave one for others, however slow they are.
+// forTenant returns the limiter for another keyspace. If the member has more than one slot, that keyspace
+// always leaves one free for others, however slow its hashes are.
 func (p passwords) another() passwords {
 	return passwords{all: p.all, own: make(chan struct{}, max(cap(p.all)-1, 1))}
 }
 
-// inTurn computes a hash when its turn has come, unless the client gives up before.
+// run calls hash once a slot is free, unless the RPC is canceled or about to time out.
 func (p passwords) inTurn(ctx context.Context, hash func() error) error {
 	came := time.Now()
 	return within(ctx, p.own, func() error {
@@ -52,7 +52,8 @@ func (p passwords) inTurn(ctx context.Context, hash func() error) error {
 	})
 }
 
-// within calls do while it holds a token of room. It waits for the token until ctx ends.
+// withSlot acquires a slot of the semaphore, calls do and releases the slot. It returns the context's error
+// if ctx is done before a slot is free.
 func within(ctx context.Context, room chan struct{}, do func() error) error {
 	select {
 	case room <- struct{}{}:
@@ -63,8 +64,7 @@ func within(ctx context.Context, room chan struct{}, do func() error) error {
 	}
 }
 
-// checkHash refuses a password hash that would take too long to check. The hash comes from a client
-// or an import.
+// checkPasswordHash rejects a hash, from a client or an import, that would be too expensive to verify.
 func (s *Server) checkHash(user string, hash []byte) error {
 	if err := auth.CheckHash(user, hash, auth.Cost(s.o.Auth.BcryptCost)); err != nil {
 		return status.Error(codes.InvalidArgument, err.Error())

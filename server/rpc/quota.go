@@ -14,10 +14,10 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// leaseOverheadBytes is etcd's estimate of what a lease takes in addition to its content.
+// leaseOverheadBytes is etcd's estimate of the storage overhead of a lease.
 const leaseOverheadBytes = 64
 
-// quotaBytes is how much the keyspace may hold; negative: there is no limit.
+// quotaBytes returns the keyspace's storage quota, which is negative if there is none.
 func (s *Server) quotaBytes() int64 {
 	if s.keyspace != nil {
 		return s.keyspace.rules().QuotaBytes
@@ -25,19 +25,20 @@ func (s *Server) quotaBytes() int64 {
 	return s.o.QuotaBytes
 }
 
-// hasRoom tells whether a request stays within the quota, and the keyspace may still get new keys.
+// fitsQuota reports whether costBytes more would stay below the quota, and the keyspace is below its key
+// limit.
 func (s *Server) hasRoom(costBytes int) bool {
 	quota, k := s.quotaBytes(), s.b.Keyspace()
 	return !k.KV().Full() && (quota < 0 || k.Size().CountedBytes()+int64(costBytes) < quota)
 }
 
-// checkQuota refuses a request for which there is no room. It also raises the NOSPACE alarm, which
-// makes all members refuse such requests. A cost of 0 always fits.
+// checkQuota rejects a request that would exceed the quota. It also raises the NOSPACE alarm, which makes all
+// members reject such requests. A cost of 0 always fits.
 func (s *Server) checkQuota(ctx context.Context, costBytes int) error {
 	if costBytes == 0 || s.hasRoom(costBytes) {
 		return nil
 	}
-	if s.keyspace != nil && !s.b.Keyspace().KV().Settled() { // there may be room soon, without anybody's help
+	if s.keyspace != nil && !s.b.Keyspace().KV().Settled() { // space may be reclaimed soon without intervention, so raise no alarm
 		return rpctypes.ErrGRPCNoSpace
 	}
 	if err := mustStop(ctx); err != nil {
@@ -51,18 +52,19 @@ func (s *Server) checkQuota(ctx context.Context, costBytes int) error {
 	}
 	alarm := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: id, Alarm: pb.AlarmType_NOSPACE}
 	if _, err := s.propose(ctx, state.KindAlarm, alarm); err != nil {
-		s.o.Logger.Warn("NOSPACE alarm not raised", "error", err)
+		s.o.Logger.Warn("failed to raise NOSPACE alarm", "error", err)
 	}
 	return rpctypes.ErrGRPCNoSpace
 }
 
-// checkKept returns the length of the values that a request keeps, see requests.KeepsValues. All of
-// them together have to fit into a request, and into the quota.
+// checkReusedValues returns the total size of the existing values that a request rewrites through
+// ignore_value (see requests.ReusesValues). Together, these values must fit both the request size limit and
+// the quota.
 func (s *Server) checkKept(ctx context.Context, by auth.Identity, r proto.Message) (bytes int, err error) {
 	if !requests.KeepsValues(r) {
 		return 0, nil
 	}
-	if err := mustStop(ctx); err != nil { // the values may be on disk
+	if err := mustStop(ctx); err != nil { // reading the values may hit the disk
 		return 0, err
 	}
 	k, users := s.b.Keyspace(), s.b.Keyspace().Auth()
@@ -71,7 +73,7 @@ func (s *Server) checkKept(ctx context.Context, by auth.Identity, r proto.Messag
 		txn = &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: r.(*pb.PutRequest)}}}}
 	}
 	if users.CheckTxn(by, txn, leaseKeys(k)) != nil {
-		return 0, nil // it will be refused, and the caller learns nothing about the values
+		return 0, nil // apply will deny the request, and the caller must learn nothing about the values
 	}
 	kept, err := requests.KeptByTxn(k.KV(), txn)
 	if err != nil {
@@ -83,8 +85,8 @@ func (s *Server) checkKept(ctx context.Context, by auth.Identity, r proto.Messag
 	return kept.Bytes, s.checkQuota(ctx, kept.Bytes)
 }
 
-// checkLeases refuses a lease if the keyspace has no room for it and its other leases. It raises no
-// alarm: the alarm would also refuse puts, and leases end by themselves.
+// checkLeaseQuota rejects a new lease if the memory of all leases would exceed the keyspace's quota. It
+// raises no alarm, because an alarm would also block puts, and leases expire on their own.
 func (s *Server) checkLeases() error {
 	if others := s.b.Keyspace().Leases().Len(); !s.hasRoom(leaseOverheadBytes + others*access.LeaseMemoryBytes) {
 		return rpctypes.ErrGRPCNoSpace
@@ -92,14 +94,14 @@ func (s *Server) checkLeases() error {
 	return nil
 }
 
-// isFull tells whether this member knows of a NOSPACE alarm, and the request is refused because of it.
+// blockedByNoSpaceAlarm reports whether this member knows of a NOSPACE alarm and the request would add data.
 func (s *Server) isFull(r proto.Message) bool {
 	return s.b.Keyspace().IsFull() && state.AddsData(r)
 }
 
-// refuseFull refuses a request under the NOSPACE alarm before it is proposed. Applying it
-// would fail with the same error, but would fill the log. This member catches up first,
-// because the alarm may have been cleared through another one.
+// checkNoSpaceAlarm rejects a request before it is proposed if a NOSPACE alarm blocks it. Applying the
+// request would fail with the same error, but would still grow the Raft log. The member catches up first,
+// because the alarm may have been disarmed through another member.
 func (s *Server) refuseFull(ctx context.Context, r proto.Message) error {
 	if !s.isFull(r) {
 		return nil

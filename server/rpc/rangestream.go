@@ -18,12 +18,12 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// firstChunkKeys is how many pairs the first chunk of a RangeStream may hold.
+// firstChunkKeys is the maximum number of keys in the first chunk of a RangeStream.
 const firstChunkKeys = 10
 
-// RangeStream answers a range in chunks of about MaxRequestBytes, all at the same revision. Only the
-// last chunk has a header, with the store's revision when the stream began. Its fields count and more
-// are for the whole range.
+// RangeStream streams a range in chunks of about MaxRequestBytes, all read at the same revision. Only the
+// last chunk has a header, which carries the store's revision at the start of the stream. The Count and More
+// fields of the last chunk describe the whole range.
 func (s *kvServer) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingServer[pb.RangeStreamResponse]) error {
 	if err := requests.CheckRangeStream(r); err != nil {
 		return err
@@ -44,7 +44,7 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingSe
 	}
 	c.limit = firstChunkKeys
 	if r.Limit < 0 {
-		c.limit = 0 // all in one chunk, as in etcd
+		c.limit = 0 // send everything in one chunk, as etcd does
 	}
 	answer := c.send
 	if r.CountOnly {
@@ -53,31 +53,31 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingSe
 	return answer(stream.SendMsg)
 }
 
-// chunks is the progress of one RangeStream.
+// rangeStreamer tracks the progress of one RangeStream RPC.
 type chunks struct {
 	s   *Server
-	ctx context.Context // it lives as long as the call
-	// recheck checks the caller's permission again, before each chunk is sent. See Server.allow.
+	ctx context.Context // the context of the RPC
+	// recheck revalidates the caller's permission before each chunk is sent (see Server.authorize).
 	recheck  func() error
-	key, end []byte // the rest of the range, which is not sent yet
-	rev      int64  // all chunks have this revision; 0 before the first read
-	// shape says whether to send only keys, and how to sort the pairs. Each chunk is sorted by itself,
-	// as in etcd.
+	key, end []byte // the part of the range that has not been sent
+	rev      int64  // the revision of all chunks; 0 before the first read
+	// options holds the KeysOnly and SortTarget fields of the request. As in etcd, each chunk is sorted
+	// separately.
 	shape *pb.RangeRequest
-	limit int64 // pairs of the next chunk; 0: all
-	left  int64 // pairs that may still be sent
+	limit int64 // maximum number of keys in the next chunk; 0 means no limit
+	left  int64 // keys left until the request's limit is reached
 	sent  int64
-	// pacer makes way for others between chunks.
+	// pacer yields to other requests between chunks.
 	pacer *pace.Pacer
 	// headerRev is the store's revision when the stream began.
 	headerRev int64
 }
 
-// read reads the beginning of the rest. With countOnly, it only counts the pairs of the rest. At an old
-// revision, counting has to look at every key, so the chunks do without it.
+// read reads up to limit keys from the unsent part of the range, or only counts that part if countOnly is
+// set. Counting at an old revision visits every key, so reads of chunks skip the count.
 func (c *chunks) read(d *budget.Reservation, limit int64, countOnly bool) (*pb.RangeResponse, error) {
-	// A snapshot from another member may have replaced the state since the last chunk. The new state
-	// has the same revision, or says that it is compacted.
+	// A Raft snapshot may have replaced the state since the last chunk. The new state either still has the
+	// revision or reports that it is compacted.
 	read := c.s.b.Keyspace().RangeUncounted
 	if countOnly {
 		read = c.s.b.Keyspace().RangeWithin
@@ -95,7 +95,7 @@ func (c *chunks) read(d *budget.Reservation, limit int64, countOnly bool) (*pb.R
 	return resp, nil
 }
 
-// count answers a request that only asks for the number of pairs.
+// sendCount responds to a CountOnly request.
 func (c *chunks) count(send func(any) error) error {
 	resp, err := c.read(nil, 0, true)
 	if err == nil {
@@ -108,7 +108,7 @@ func (c *chunks) count(send func(any) error) error {
 	return send(&pb.RangeStreamResponse{RangeResponse: out})
 }
 
-// send sends all chunks.
+// sendAll sends all chunks.
 func (c *chunks) send(send func(any) error) error {
 	for {
 		if err := c.s.keyspace.paceStream(c.ctx); err != nil {
@@ -125,8 +125,8 @@ func (c *chunks) send(send func(any) error) error {
 	}
 }
 
-// sendChunk sends the next chunk. The chunk takes memory from the budget of responses from the time
-// when it is read until it is sent.
+// sendChunk reads and sends the next chunk. The chunk counts against the response budget until it has been
+// written to the connection.
 func (c *chunks) sendChunk(send func(any) error) (last bool, err error) {
 	d := c.s.reservation(c.ctx, c.s.responses)
 	out, last, err := c.next(&d)
@@ -148,7 +148,7 @@ func (c *chunks) sendChunk(send func(any) error) (last bool, err error) {
 	return last, nil
 }
 
-// next reads the next chunk.
+// nextChunk reads the next chunk.
 func (c *chunks) next(d *budget.Reservation) (m *pb.RangeStreamResponse, last bool, err error) {
 	c.limit = min(c.limit, c.left)
 	resp, err := c.read(d, c.limit, false)
@@ -176,7 +176,8 @@ func (c *chunks) next(d *budget.Reservation) (m *pb.RangeStreamResponse, last bo
 	return &pb.RangeStreamResponse{RangeResponse: out}, last, nil
 }
 
-// total returns the number of pairs in the whole range. more: there are pairs beyond the last chunk.
+// totalKeys returns the number of keys in the whole range. more indicates that keys remain after the last
+// chunk.
 func (c *chunks) total(more bool) (int64, error) {
 	if !more {
 		return c.sent, nil
@@ -188,9 +189,8 @@ func (c *chunks) total(more bool) (int64, error) {
 	return c.sent + rest.Count, nil
 }
 
-// nextChunkKeys returns the number of pairs for the next chunk, so that chunks come near the wanted
-// size. It doubles the number if the last chunk had less than half of that size, and halves it if the
-// chunk had more than twice that size.
+// nextChunkKeys adapts the number of keys per chunk to the target size. It doubles the number if the last
+// chunk was below half the target, and halves it if the chunk was above twice the target.
 func nextChunkKeys(keys int64, gotBytes, wantBytes int) int64 {
 	switch {
 	case gotBytes < wantBytes/2:

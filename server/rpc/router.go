@@ -23,19 +23,19 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// router finds the keyspace that a call is for, by the host name of the call. If the domain is
-// stores.example.org, shop.stores.example.org leads to the keyspace shop. A name inside the domain
-// never leads to the default keyspace, which the router does not have.
+// router selects the keyspace for an RPC by its host name. With the domain stores.example.org,
+// shop.stores.example.org routes to the keyspace shop. A name inside a domain never routes to the default
+// keyspace, which the router does not manage.
 type router struct {
 	base *Server
-	// domains begin with a dot. Without any, no name leads to a keyspace. The longest come first, since
-	// a domain may be inside another one.
+	// domains are the keyspace domains, each with a leading dot. They are sorted longest first, because one
+	// domain may be nested in another. Without domains, no name routes to a keyspace.
 	domains []string
 	// keyspacesService also serves the restores that tenants send to their own endpoints.
 	keyspacesService *admin.KeyspacesServer
 
 	mu sync.RWMutex
-	// all has the keyspaces that were used, by their Keyspaces.Origin.
+	// tenants caches the API of each keyspace that has been used, by its original ID (Keyspaces.Origin).
 	all map[state.KeyspaceID]*keyspaceAPI
 
 	authorities *access.Authorities
@@ -51,11 +51,12 @@ func newRouter(s *Server) *router {
 	return r
 }
 
-// errOtherHost refuses a call on a connection whose TLS handshake named another host. HTTP/2 clients
-// may use a connection for several host names.
-var errOtherHost = status.Error(codes.PermissionDenied, "the call names another keyspace than the TLS handshake of its connection")
+// errHostMismatch rejects an RPC whose :authority selects a different keyspace than the server name of the
+// TLS handshake. HTTP/2 clients may reuse one connection for several host names.
+var errOtherHost = status.Error(codes.PermissionDenied, "the request addresses a different keyspace than the TLS server name of its connection")
 
-// named returns the name of the keyspace that a call is for. named is false for the default keyspace.
+// keyspaceName returns the name of the keyspace that an RPC addresses. isTenant is false for the default
+// keyspace.
 func (r *router) named(ctx context.Context) (name string, named bool, err error) {
 	if r == nil || len(r.domains) == 0 {
 		return "", false, nil
@@ -71,7 +72,7 @@ func (r *router) named(ctx context.Context) (name string, named bool, err error)
 	return name, named, nil
 }
 
-// checkHandshake requires that the handshake was for the same keyspace as the call.
+// checkHandshake verifies that the TLS server name selects the same keyspace as the RPC.
 func (r *router) checkHandshake(name string, named bool, serverName string) error {
 	if handshakeName, in := r.nameIn(serverName); handshakeName != name || in != named {
 		return errOtherHost
@@ -79,9 +80,9 @@ func (r *router) checkHandshake(name string, named bool, serverName string) erro
 	return nil
 }
 
-// nameIn returns the part of a host name before the domain. in is false if the host name is outside the
-// domain. The host name may have a port. Odd spellings of a name inside the domain are accepted, so
-// that they don't lead to the default keyspace.
+// parseHost returns the part of a host name that precedes the keyspace domain. inDomain is false if the host
+// name is outside all domains. The host name may include a port. Unusual spellings of a name inside a domain
+// are accepted so that they do not fall through to the default keyspace.
 func (r *router) nameIn(host string) (name string, in bool) {
 	host = strings.TrimLeft(host, "[")
 	if i := strings.IndexAny(host, ":]"); i >= 0 {
@@ -96,8 +97,7 @@ func (r *router) nameIn(host string) (name string, in bool) {
 	return "", false
 }
 
-// find returns the keyspace with a name; nil: this member does not know the name, or the keyspace is
-// not ready.
+// find returns the API of the named keyspace, or nil if the keyspace is unknown to this member or not ready.
 func (r *router) find(name string) *keyspaceAPI {
 	k := r.base.o.Keyspaces.Find(name)
 	if k == nil || !k.Ready() {
@@ -106,7 +106,7 @@ func (r *router) find(name string) *keyspaceAPI {
 	return r.of(k)
 }
 
-// of returns the API of a keyspace. It makes the API at the first call.
+// getOrCreate returns the API of a keyspace, creating it on first use.
 func (r *router) of(k *state.Keyspace) *keyspaceAPI {
 	origin := r.base.o.Keyspaces.Origin(k.ID())
 	r.mu.RLock()
@@ -118,7 +118,7 @@ func (r *router) of(k *state.Keyspace) *keyspaceAPI {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if api = r.all[origin]; api == nil {
-		for id, old := range r.all { // creating keyspaces is rare, and so is deleting them
+		for id, old := range r.all { // a full scan is fine, because keyspaces are rarely created or deleted
 			if old.server.b.Keyspace().Gone() {
 				delete(r.all, id)
 			}
@@ -129,7 +129,8 @@ func (r *router) of(k *state.Keyspace) *keyspaceAPI {
 	return api
 }
 
-// refused returns how often a keyspace was refused something. It makes no API for an unused one.
+// rejectedCount returns how many requests and watchers the keyspace's limits have rejected. It does not
+// create an API for an unused keyspace.
 func (r *router) refused(k *state.Keyspace) uint64 {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -139,8 +140,8 @@ func (r *router) refused(k *state.Keyspace) uint64 {
 	return 0
 }
 
-// await returns the keyspace with a name. It may have been created through another member a moment
-// ago. So this member catches up before it says that there is none.
+// await returns the API of the named keyspace. The keyspace may just have been created through another
+// member, so this member catches up before it reports that the keyspace does not exist.
 func (r *router) await(ctx context.Context, name string) (*keyspaceAPI, error) {
 	if api := r.find(name); api != nil {
 		return api, nil
@@ -155,12 +156,12 @@ func (r *router) await(ctx context.Context, name string) (*keyspaceAPI, error) {
 		return api, nil
 	}
 	if r.base.o.Keyspaces.Find(name) != nil {
-		return nil, status.Errorf(codes.Unavailable, "the keyspace %q is being imported", name)
+		return nil, status.Errorf(codes.Unavailable, "keyspace %q is being imported", name)
 	}
-	return nil, status.Errorf(codes.NotFound, "there is no keyspace %q", name)
+	return nil, status.Errorf(codes.NotFound, "keyspace %q not found", name)
 }
 
-// forDefaultOnly are the methods that change or reveal the cluster.
+// defaultKeyspaceOnlyMethods are the methods that change or reveal the cluster, which tenants may not call.
 var forDefaultOnly = map[string]bool{
 	pb.Cluster_MemberAdd_FullMethodName: true, pb.Cluster_MemberRemove_FullMethodName: true,
 	pb.Cluster_MemberUpdate_FullMethodName: true, pb.Cluster_MemberPromote_FullMethodName: true,
@@ -171,8 +172,8 @@ func errDefaultOnly(method string) error {
 	return status.Errorf(codes.PermissionDenied, "%s is for the default keyspace only", strings.TrimPrefix(method, "/"))
 }
 
-// RegisterService implements grpc.ServiceRegistrar. The transport does not call a keyspace's
-// services, but the server of the default keyspace does.
+// RegisterService implements grpc.ServiceRegistrar. The transport never calls a tenant's services directly;
+// the Server of the default keyspace dispatches to them.
 func (a *keyspaceAPI) RegisterService(d *grpc.ServiceDesc, service any) {
 	a.services[d.ServiceName] = service
 	for _, m := range d.Methods {
@@ -182,7 +183,7 @@ func (a *keyspaceAPI) RegisterService(d *grpc.ServiceDesc, service any) {
 	}
 }
 
-// bind returns the handler of a method, as an interceptor would get it.
+// bindHandler extracts the handler of a unary method in the form that an interceptor receives.
 func bind(m grpc.MethodHandler, service any) (bound grpc.UnaryHandler) {
 	decode := func(any) error { return nil }
 	take := func(_ context.Context, _ any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
@@ -190,12 +191,12 @@ func bind(m grpc.MethodHandler, service any) (bound grpc.UnaryHandler) {
 		return nil, nil
 	}
 	if _, err := m(service, context.Background(), decode, take); err != nil {
-		panic(fmt.Sprintf("rpc: a method without a handler: %v", err)) // generated code has one
+		panic(fmt.Sprintf("rpc: failed to bind method handler: %v", err)) // cannot happen with generated code
 	}
 	return bound
 }
 
-// service returns the service of the keyspace for a streaming method.
+// streamService returns the tenant's implementation of the service that a streaming method belongs to.
 func (a *keyspaceAPI) service(method string) (any, error) {
 	if method == metastorepb.Keyspaces_Import_FullMethodName {
 		return a.router.keyspacesService.ForTenant(adminTenant{a}), nil

@@ -14,17 +14,17 @@ import (
 )
 
 const (
-	// maxScannedKeys is how many keys a transaction that writes may compare and list in ranges. All
-	// other commands wait meanwhile, also those of other keyspaces. The default keyspace has no such
-	// limit, as etcd.
+	// maxScannedKeys limits how many keys the range compares and range reads of a write transaction may
+	// cover. Applying the transaction blocks all other commands, including those of other keyspaces. As in
+	// etcd, the default keyspace has no such limit.
 	maxScannedKeys = 100_000
-	// scannedKeyBytes is by how much each of these keys adds to the size of the request, see
-	// requestBytes.
+	// scannedKeyBytes is what each scanned key adds to the size of a request for rate limiting (see
+	// rateLimitBytes).
 	scannedKeyBytes = 64
 )
 
-// checkScanned refuses a transaction that would hold up others for long. Once the transaction is in the
-// log, it is too late.
+// checkScanLimit rejects a transaction that would block apply for too long. It must run before the proposal,
+// because a committed transaction has to be applied.
 func (s *Server) checkScanned(ctx context.Context, r *pb.TxnRequest) error {
 	if s.keyspace == nil {
 		return nil
@@ -34,7 +34,7 @@ func (s *Server) checkScanned(ctx context.Context, r *pb.TxnRequest) error {
 	if n <= maxScannedKeys {
 		return nil
 	}
-	if err := mustStop(ctx); err != nil { // a lease may have many keys to check
+	if err := mustStop(ctx); err != nil { // the permission check visits every key of a lease
 		return err
 	}
 	by, err := s.identify(ctx)
@@ -42,12 +42,13 @@ func (s *Server) checkScanned(ctx context.Context, r *pb.TxnRequest) error {
 		return rpcerr.ToGRPC(err)
 	}
 	if k.Auth().CheckTxn(by, r, leaseKeys(k)) != nil {
-		return nil // it will be refused, and the caller learns nothing about the keys
+		return nil // apply will deny the request, and the caller must learn nothing about the keys
 	}
-	return status.Errorf(codes.InvalidArgument, "etcdserver: a transaction that writes may compare and list %d keys in ranges, but these have %d", maxScannedKeys, n)
+	return status.Errorf(codes.InvalidArgument, "etcdserver: the ranges of a write transaction may cover at most %d keys, but these cover %d", maxScannedKeys, n)
 }
 
-// requestBytes is the size of a request for the limits of its keyspace, see access.Rules.Take.
+// rateLimitBytes returns the size of a request as the keyspace's rate limiter counts it (see
+// access.Policy.ReserveRequest).
 func (s *Server) requestBytes(r proto.Message) int {
 	n := proto.Size(r)
 	switch t := r.(type) {
@@ -58,7 +59,7 @@ func (s *Server) requestBytes(r proto.Message) int {
 	case *pb.AuthUserAddRequest, *pb.AuthUserDeleteRequest, *pb.AuthUserChangePasswordRequest,
 		*pb.AuthUserGrantRoleRequest, *pb.AuthUserRevokeRoleRequest, *pb.AuthRoleAddRequest, *pb.AuthRoleDeleteRequest,
 		*pb.AuthRoleGrantPermissionRequest, *pb.AuthRoleRevokePermissionRequest:
-		n += s.b.Keyspace().Auth().SizeBytes() // a change copies them all
+		n += s.b.Keyspace().Auth().SizeBytes() // an auth change copies all users and roles
 	}
 	return n
 }

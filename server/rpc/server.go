@@ -23,14 +23,14 @@ import (
 	"google.golang.org/grpc/keepalive"
 )
 
-// handedOnBytes bounds the large commands that are with the replica at a time. More would not be
-// written faster, and small commands would wait behind them.
+// maxInFlightProposalBytes limits the total size of large proposals handed to the replica at a time. More
+// would not increase write throughput, and would delay small proposals.
 const handedOnBytes = 16 << 20
 
 // Server serves the clients of one keyspace.
 type Server struct {
-	// Endpoints answer HTTP requests. Keyspaces beside the default one get theirs at the first HTTP
-	// request, see keyspaceAPI.handler.
+	// Endpoints serves the HTTP requests. For a tenant, it is created on the first HTTP request (see
+	// tenantAPI.httpHandler).
 	*httpapi.Endpoints
 
 	b       Backend
@@ -41,31 +41,31 @@ type Server struct {
 	barrier barrier
 	methods *callmetrics.Methods
 	leader  leaderMonitor
-	// now is the clock of signed tokens.
+	// now is the clock used for JWTs.
 	now func() time.Time
-	// defragmenting holds a token while a Defragment runs. There is one at a time.
+	// defragLock is held while a defragmentation runs.
 	defragmenting chan struct{}
 	health        *health.Server
 	checks        httpapi.CheckMetrics
-	// snapshots holds a token for each Snapshot under way.
+	// snapshotSlots limits the concurrent Snapshot RPCs.
 	snapshots chan struct{}
-	// hashing holds a token while this keyspace is hashed. hashes holds a token for each keyspace of
-	// the member that is hashed.
+	// hashLock is held while this keyspace is being hashed. hashSlots is shared by all keyspaces and limits
+	// the concurrent hashes on the member.
 	hashing, hashes chan struct{}
-	// changesReads holds a token for each answer with changes that is being read.
+	// changesReadSlots limits the concurrent change feed reads.
 	changesReads chan struct{}
-	// requests and responses bound the memory of calls, for all keyspaces together.
+	// requestBudget and responseBudget bound the memory of RPCs across all keyspaces.
 	requests, responses *budget.Budget
 	passwords           passwords
 
-	// router has the keyspaces beside the default one; nil: there can be none. Each of them has a
-	// Server of its own, in which keyspace is set and router is nil.
+	// router is set only on the default keyspace's Server, and only if tenant keyspaces are enabled. tenant
+	// is set only on a tenant's Server.
 	router   *router
 	keyspace *keyspaceAPI
 }
 
-// New makes the Server of the default keyspace. It registers the metrics, so a registry can be used
-// for a single Server only.
+// New creates the Server of the default keyspace. It registers metrics, so each Server needs its own
+// registry.
 func New(b Backend, o Options) (*Server, error) {
 	s := &Server{
 		b: b, o: o.withDefaults(), now: time.Now, health: health.NewServer(), codec: codec.New(), passwords: newPasswords(),
@@ -78,16 +78,16 @@ func New(b Backend, o Options) (*Server, error) {
 	s.leader, s.barrier.s = leaderMonitor{b: b, patience: s.o.LeaderLossTimeout}, s
 	s.metrics, s.Endpoints = &metrics{s: s}, s.newEndpoints(s.o.Registry)
 	if err := s.o.Registry.Register(s.metrics); err != nil {
-		return nil, fmt.Errorf("register metrics of the store: %w", err)
+		return nil, fmt.Errorf("register store metrics: %w", err)
 	}
 	if err := s.methods.Register(s.o.Registry); err != nil {
-		return nil, fmt.Errorf("register metrics of gRPC: %w", err)
+		return nil, fmt.Errorf("register gRPC metrics: %w", err)
 	}
 	if err := s.calls.Register(s.o.Registry); err != nil {
-		return nil, fmt.Errorf("register metrics of calls: %w", err)
+		return nil, fmt.Errorf("register request metrics: %w", err)
 	}
 	if err := s.checks.Register(s.o.Registry); err != nil {
-		return nil, fmt.Errorf("register metrics of the health checks: %w", err)
+		return nil, fmt.Errorf("register health check metrics: %w", err)
 	}
 	if s.o.Keyspaces != nil {
 		s.router = newRouter(s)
@@ -96,8 +96,8 @@ func New(b Backend, o Options) (*Server, error) {
 	return s, nil
 }
 
-// TransportOptions are the options for the grpcserver.Server that serves this API: limits, keep-alive
-// rules and interceptors. c makes the TLS handshakes.
+// TransportOptions returns the limits, keepalive settings and interceptors for the grpcserver.Server that
+// serves this API. c performs the TLS handshakes.
 func (s *Server) TransportOptions(c credentials.TransportCredentials) grpcserver.Options {
 	return grpcserver.Options{
 		Credentials:          c,
@@ -117,13 +117,13 @@ func (s *Server) TransportOptions(c credentials.TransportCredentials) grpcserver
 	}
 }
 
-// Registrar is a server that services are registered with.
+// Registrar is a gRPC server on which services can be registered.
 type Registrar interface {
 	grpc.ServiceRegistrar
 	GetServiceInfo() map[string]grpc.ServiceInfo
 }
 
-// Register registers all services.
+// Register registers all services with g.
 func (s *Server) Register(g Registrar) {
 	s.registerForKeyspace(g)
 	metastorepb.RegisterUpgradesServer(g, admin.NewUpgradesServer(s.adminOptions()))
@@ -134,7 +134,7 @@ func (s *Server) Register(g Registrar) {
 	s.methods.Add(g.GetServiceInfo())
 }
 
-// registerForKeyspace registers the services that all keyspaces have.
+// registerKeyspaceServices registers the services that every keyspace offers.
 func (s *Server) registerForKeyspace(g grpc.ServiceRegistrar) {
 	pb.RegisterKVServer(g, &kvServer{Server: s})
 	pb.RegisterWatchServer(g, &watchServer{Server: s})
@@ -154,14 +154,14 @@ func (s *Server) header() *pb.ResponseHeader {
 	return &pb.ResponseHeader{ClusterId: st.ClusterID, MemberId: st.ID, RaftTerm: st.Term}
 }
 
-// headerAt returns a response header with a revision.
+// headerAt returns a response header with the given revision.
 func (s *Server) headerAt(rev int64) *pb.ResponseHeader {
 	h := s.header()
 	h.Revision = rev
 	return h
 }
 
-// complete fills the fields of a header that the state machine does not know.
+// fillHeader sets the cluster ID, member ID and Raft term, which the state machine does not know.
 func (s *Server) complete(h *pb.ResponseHeader) {
 	st := s.b.Status()
 	h.ClusterId, h.MemberId, h.RaftTerm = st.ClusterID, st.ID, st.Term

@@ -14,8 +14,8 @@ import (
 	"metastore.io/metastore/server/rpc/callmetrics"
 )
 
-// ended counts a unary call that is about to be answered, and tells whether the call has to be logged.
-// Slow calls are warnings. At the level debug, all calls are logged.
+// recordCall records the metrics of a finished unary RPC and reports whether it should be logged. Slow RPCs
+// are logged as warnings, and all others at debug level.
 func (s *Server) ended(method *callmetrics.Method, took time.Duration, err error) (logged bool) {
 	method.Sent.Inc()
 	method.Ended(took, err)
@@ -29,7 +29,7 @@ func (s *Server) levelOf(took time.Duration) slog.Level {
 	return slog.LevelDebug
 }
 
-// log writes what the call asked for, its size and its client, but never the value of a key.
+// log logs the RPC's method, keys, sizes and client address. It never logs values.
 func (c *unaryCall) log(resp any, took time.Duration) {
 	remote := ""
 	if p, ok := peer.FromContext(c.Context); ok {
@@ -43,7 +43,7 @@ func (c *unaryCall) log(resp any, took time.Duration) {
 		"response count", responses, "response size", responseBytes+c.more.SizeBytes(), "request content", summary(c.header.method.Name, c.request))
 }
 
-// measure returns the number of keys in a message, and its size.
+// messageStats returns the number of keys in a message and its encoded size.
 func measure(m any) (count int64, sizeBytes int) {
 	msg, ok := m.(proto.Message)
 	if !ok || !msg.ProtoReflect().IsValid() {
@@ -62,7 +62,7 @@ func measure(m any) (count int64, sizeBytes int) {
 	return count, proto.Size(msg)
 }
 
-// summary returns the method of a request and its keys.
+// summarizeRequest formats the method and keys of a request for the log.
 func summary(method string, req any) string {
 	name := path.Base(method)
 	switch t := req.(type) {
@@ -76,7 +76,7 @@ func summary(method string, req any) string {
 	return name
 }
 
-// maxLoggedKeyBytes is how much of a key is logged.
+// maxLoggedKeyBytes is the length at which keys are truncated in the log.
 const maxLoggedKeyBytes = 256
 
 func quote(key []byte) string {

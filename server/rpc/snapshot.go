@@ -18,12 +18,12 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// maxSnapshots is how many snapshots are sent concurrently. Further requests wait.
+// maxSnapshots limits how many snapshots are sent concurrently. Further requests wait.
 const maxSnapshots = 4
 
 const (
-	// snapshotIdleTimeout is how long a client may read nothing of its snapshot. A backup uploads the
-	// snapshot while receiving it, and may retry the upload of one part for 14 minutes.
+	// snapshotIdleTimeout is how long a client may stop reading its snapshot. A backup uploads the snapshot
+	// while receiving it, and may retry the upload of one part for 14 minutes.
 	snapshotIdleTimeout = 15 * time.Minute
 	// retentionInterval is how often a snapshot is checked against its retentionLimit.
 	retentionInterval = 100 * time.Millisecond
@@ -32,7 +32,7 @@ const (
 // errSnapshotEngineClosed is the error of a snapshot whose view was closed along with its engine.
 var errSnapshotEngineClosed = status.Error(codes.Unavailable, "snapshot canceled: the member is stopping, or has replaced its data with a Raft snapshot; retry")
 
-// snapshotShare is how much of one core a snapshot takes while others are served.
+// snapshotCPUShare is the fraction of one core that a snapshot may use while other requests are being served.
 const snapshotShare = 0.2
 
 // Snapshot streams the state of this member as an etcd database file.
@@ -66,7 +66,7 @@ func (s *Server) sendSnapshot(ctx context.Context, slots chan struct{}, recheck 
 		if err != nil {
 			return err
 		}
-		defer func() { _ = view.Close() }() // a frozen view holds nothing to lose
+		defer func() { _ = view.Close() }() // the view is read-only, so a failed Close loses nothing
 		return s.superviseSnapshot(ctx, func(ctx context.Context, progress func()) error {
 			snapshot, err := etcdsnap.Prepare(ctx, view, pace.New(snapshotShare, s.served))
 			if err != nil {
@@ -115,17 +115,17 @@ func (s *Server) superviseSnapshot(ctx context.Context, stream func(ctx context.
 		case err := <-done:
 			return err
 		case <-idle.C:
-			return status.Errorf(codes.DeadlineExceeded, "the client has read nothing of the snapshot for %v", snapshotIdleTimeout)
+			return status.Errorf(codes.DeadlineExceeded, "snapshot canceled: the client has not read any data for %v", snapshotIdleTimeout)
 		case <-tick.C:
 			if err := limit.check(s.memberSize()); err != nil {
-				s.o.Logger.Warn("snapshot for a client canceled", "error", err)
+				s.o.Logger.Warn("canceled snapshot stream to client", "error", err)
 				return err
 			}
 		}
 	}
 }
 
-// memberSize is the size of all engines of this member. Only the default keyspace reports it.
+// memberSize returns the total size of all engines on this member, which only the default keyspace reports.
 func (s *Server) memberSize() engine.Size {
 	if s.keyspace != nil {
 		s = s.keyspace.router.base
@@ -143,8 +143,8 @@ func setSnapshotHeader(ctx context.Context, c etcdsnap.Contents) {
 	_ = grpc.SetHeader(ctx, metadata.Pairs(headerSnapshot, fmt.Sprint(c.Revision, c.Compaction.Scheduled, c.Index, c.Term)))
 }
 
-// served changes with every message of a client and with every entry that this
-// member applies.
+// activity returns a counter that grows with every client message and every applied entry. Background work is
+// paced while the counter changes.
 func (s *Server) served() uint64 {
 	return s.codec.Received.Load() + s.b.Status().Applied
 }

@@ -8,9 +8,9 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// A snapshot may always retain 1/retentionShare of the data in use, and at least minRetentionBytes. The
-// unused space of an engine varies by that much without any snapshot, and a store at its quota must
-// still be able to send one.
+// A snapshot may always retain 1/retentionDivisor of the data in use, and at least minRetentionBytes. The
+// unused space of an engine varies by that much without any snapshot, and a store at its quota must still be
+// able to send one.
 const (
 	retentionShare    = 32
 	minRetentionBytes = 4 << 20
@@ -35,8 +35,9 @@ func newRetentionLimit(quotaBytes int64, size engine.Size) *retentionLimit {
 	return &retentionLimit{quotaBytes: quotaBytes, lowestUnusedBytes: size.TotalBytes - size.UsedBytes}
 }
 
-// check returns an error if the snapshot's part of the counted size is larger than what is left of the
-// quota. So a single snapshot gets half of the free quota, and of several the oldest is canceled first.
+// check returns an error if the space that the snapshot retains, as far as it counts toward the quota,
+// exceeds the remaining quota. A single snapshot can thus use half of the free quota, and of several
+// snapshots the oldest is canceled first.
 func (l *retentionLimit) check(size engine.Size) error {
 	unused := size.TotalBytes - size.UsedBytes
 	l.lowestUnusedBytes = min(l.lowestUnusedBytes, unused)

@@ -4,13 +4,13 @@ import "metastore.io/metastore/server/store/etcdsnap"
 
 // The versions that this build reports. Clients and tools read EtcdVersion.
 const (
-	// EtcdVersion is the release of etcd whose API is served.
+	// EtcdVersion is the etcd release whose API the server implements.
 	EtcdVersion = "3.7.3"
 	// Version is the version of MetaStore.
 	Version = "0.2.0"
 )
 
-// storageVersion is the storage version that etcd reports in a cluster of this version.
+// storageVersion returns the storage version that etcd would report at the current cluster version.
 func (s *Server) storageVersion() string {
 	return etcdsnap.StorageVersionOf(s.b.Keyspace().ClusterVersion())
 }

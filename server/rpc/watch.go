@@ -21,7 +21,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// watchServer is etcdserverpb.Watch.
+// watchServer implements etcd's Watch service.
 type watchServer struct {
 	*Server
 	pb.UnsafeWatchServer
@@ -29,17 +29,18 @@ type watchServer struct {
 
 type watchStream = grpc.BidiStreamingServer[pb.WatchRequest, pb.WatchResponse]
 
-// replayShare is how much of one core reading old events takes while other requests are served.
+// replayCPUShare is the fraction of one core that replaying history for unsynced watchers may use while other
+// requests are being served.
 const replayShare = 0.05
 
-// Watch sends responses on the call's goroutine. Another goroutine reads the requests, and ends
-// with the call.
+// Watch sends responses on the handler's goroutine. A second goroutine reads the requests and exits when the
+// RPC ends.
 func (s *watchServer) Watch(stream watchStream) error {
 	ctx, cancel := context.WithCancelCause(rememberCaller(stream.Context()))
 	defer cancel(nil)
 	events := s.b.Hub().NewStream()
 	go func() {
-		// A client that has no more requests still gets its events.
+		// A client that has closed its send side still receives events.
 		if err := s.receiveWatches(ctx, stream, events); err != nil {
 			cancel(err)
 		}
@@ -53,7 +54,7 @@ func (s *watchServer) Watch(stream watchStream) error {
 		return rpctypes.ErrGRPCStopped
 	}
 	if _, ok := status.FromError(err); ok {
-		return err // from the transport
+		return err // a transport error
 	}
 	s.o.Logger.Error("watch stream failed", "error", err)
 	return status.Error(codes.Internal, err.Error())
@@ -69,7 +70,7 @@ func watchEnd(cause error) error {
 	return rpcerr.ToGRPC(cause)
 }
 
-// receiveWatches passes the client's requests on to events until there are no more.
+// receiveWatchRequests forwards the client's requests to events until the client closes its send side.
 func (s *watchServer) receiveWatches(ctx context.Context, stream watchStream, events *watch.Stream) error {
 	for {
 		req, err := stream.Recv()
@@ -89,13 +90,13 @@ func (s *watchServer) receiveWatches(ctx context.Context, stream watchStream, ev
 			err = events.RequestProgress(ctx)
 		}
 		if err != nil {
-			return nil // the stream has ended, and says why itself
+			return nil // the watch stream has stopped, and its Run reports the reason
 		}
 	}
 }
 
-// createWatch checks the permission for the whole range. watchRights checks it again when users or
-// roles change.
+// createWatch checks read permission on the whole range and creates the watcher. watchAuthorizer repeats the
+// check when users or roles change.
 func (s *watchServer) createWatch(ctx context.Context, events *watch.Stream, r *pb.WatchCreateRequest) error {
 	if r.GetStartRevision() < 0 {
 		return events.Refuse(ctx, rpctypes.ErrCompacted)
@@ -127,7 +128,7 @@ type watchSender struct {
 	watches *watch.Stream
 	stream  watchStream
 	rights  watchRights
-	events  codec.Events // used again for each response
+	events  codec.Events // reused for every response
 }
 
 func (s *watchSender) send(r watch.Response) error {
@@ -160,7 +161,7 @@ func (s *watchSender) sendResponse(r watch.Response) error {
 		resp.CancelReason = r.Err.Error()
 	}
 	if r.CompactRevision != 0 {
-		resp.Header.Revision = 0 // as in etcd, which also gives no reason
+		resp.Header.Revision = 0 // as in etcd, which sets no cancel reason either
 	}
 	if r.Fragment {
 		return sendFragments(resp, s.o.MaxRequestBytes+requestOverheadBytes, s.stream.Send)
@@ -168,8 +169,8 @@ func (s *watchSender) sendResponse(r watch.Response) error {
 	return s.stream.Send(resp)
 }
 
-// sendFragments sends a response in parts. Each part has less than limit bytes, or a single event. All
-// parts except the last say that there are more.
+// sendFragments splits a response into fragments that are smaller than limit bytes or hold a single event.
+// All but the last have Fragment set.
 func sendFragments(r *pb.WatchResponse, limit int, send func(*pb.WatchResponse) error) error {
 	events := r.Events
 	if len(events) < 2 || proto.Size(r) < limit {
@@ -194,11 +195,12 @@ func sendFragments(r *pb.WatchResponse, limit int, send func(*pb.WatchResponse) 
 	return nil
 }
 
-// fitting returns how many of the events take less than limit bytes in a response; at least one.
+// countFittingEvents returns how many leading events fit into less than limit bytes of a response, but at
+// least one.
 func fitting(events []*mvccpb.Event, limit int) int {
 	size := 0
 	for i, ev := range events {
-		size += 1 + protowire.SizeBytes(proto.Size(ev)) // field 11: a tag of one byte
+		size += 1 + protowire.SizeBytes(proto.Size(ev)) // events are field 11, whose tag takes one byte
 		if i > 0 && size >= limit {
 			return i
 		}

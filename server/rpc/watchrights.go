@@ -13,28 +13,29 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// watchRights checks the right to a watch again after users or roles have changed. It belongs to the
-// goroutine that sends the responses of the stream.
+// watchAuthorizer rechecks the permissions of a stream's watchers after users or roles change. Only the
+// goroutine that sends the stream's responses may use it.
 type watchRights struct {
 	s   *watchServer
 	ctx context.Context
-	// by is the caller as identified at the users known.
+	// identity is the caller as identified at the auth version identifiedAt.
 	by    auth.Identity
 	known usersAt
 }
 
-// usersAt names the users and roles of a keyspace at one revision.
+// authVersion identifies one version of a keyspace's users and roles.
 type usersAt struct {
 	keyspace state.KeyspaceID
 	revision uint64
 }
 
-// errUnknownCaller ends a stream whose caller is not known any more, for example after users were switched on or a
-// password was changed. Clients connect again with what they have, and go on where they were.
-var errUnknownCaller = status.Error(codes.Unavailable, "etcdserver: users have changed since the watch was created: log in again")
+// errReauthenticate ends a stream whose caller can no longer be identified, for example after authentication
+// was enabled or a password changed. Clients reconnect with their current credentials and resume their
+// watches.
+var errUnknownCaller = status.Error(codes.Unavailable, "etcdserver: users have changed since the watch was created; authenticate again")
 
-// check returns an error if the client may not get a response any more. It is errUnknownCaller, or the error for the
-// single watch.
+// check returns an error if the client may no longer receive the response. errReauthenticate ends the whole
+// stream; any other error cancels only that watcher.
 func (w *watchRights) check(r watch.Response) error {
 	if r.Watcher == nil {
 		return nil
@@ -60,10 +61,10 @@ func (w *watchRights) check(r watch.Response) error {
 			if w.s.b.Keyspace().Auth() == users {
 				return errUnknownCaller
 			}
-			continue // they have changed meanwhile
+			continue // the auth state changed during the check
 		}
 		if err != nil && r.Watcher.Note == nil && !r.Created {
-			return errUnknownCaller // users were off: the client may have a login beside its certificate
+			return errUnknownCaller // authentication was disabled when the watcher was created, and the client may have a password as well as its certificate
 		}
 		if err != nil {
 			return rpctypes.ErrGRPCPermissionDenied
@@ -73,7 +74,7 @@ func (w *watchRights) check(r watch.Response) error {
 	}
 }
 
-// firstKey is where a watch begins: one without a key begins with the lowest.
+// watchStartKey returns the first key of a watched range. An empty key stands for the lowest key.
 func firstKey(key []byte) []byte {
 	if len(key) == 0 {
 		return []byte{0}

@@ -13,17 +13,17 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// proposalOverheadBytes is about what etcd adds to a request before it checks the size: a number, the
-// caller and the kind of the request.
+// proposalOverheadBytes approximates what etcd adds to a request before it checks the size limit: a request
+// ID, the caller and the request type.
 const proposalOverheadBytes = 18
 
-// isTooLarge tells whether a request of a size is too large to be proposed.
+// isTooLarge reports whether a request of the given size exceeds the limit for proposals.
 func (s *Server) isTooLarge(sizeBytes int) bool {
 	return sizeBytes+proposalOverheadBytes > s.o.MaxRequestBytes
 }
 
-// propose commits and applies a request of the caller, and returns the response. The error is the one
-// that the client gets.
+// propose proposes a request on behalf of the caller, waits until it is applied, and returns the response.
+// The error can be returned to the client.
 func (s *Server) propose(ctx context.Context, kind state.Kind, r proto.Message) (proto.Message, error) {
 	by, err := s.identify(ctx)
 	if err != nil {
@@ -32,8 +32,9 @@ func (s *Server) propose(ctx context.Context, kind state.Kind, r proto.Message) 
 	return s.proposeAs(ctx, by, kind, r)
 }
 
-// proposeAs is propose for a known caller. An inline handler stops here, and its call is answered with the
-// response of the command. So such a handler must return that response unchanged.
+// proposeAs is like propose for an already identified caller. An inline handler is suspended here and does
+// not run again: the command's response goes straight to the client. Handlers that can run inline must
+// therefore return that response unchanged.
 func (s *Server) proposeAs(ctx context.Context, by auth.Identity, kind state.Kind, r proto.Message) (proto.Message, error) {
 	c := callOf(ctx)
 	begin := beginOf(c, r)
@@ -55,7 +56,8 @@ func (s *Server) proposeAs(ctx context.Context, by auth.Identity, kind state.Kin
 	return s.applied(ctx, kind, begin, res, err)
 }
 
-// command makes the command for a request, unless the request has to be refused.
+// buildCommand encodes a request as a command, after checking the size limit, the NOSPACE alarm and the quota
+// for reused values.
 func (s *Server) command(ctx context.Context, by auth.Identity, kind state.Kind, r proto.Message) (c state.Command, err error) {
 	c.Kind, c.By = kind, by
 	if call := callOf(ctx); call != nil && call.request == r && call.encoded != nil {
@@ -73,7 +75,7 @@ func (s *Server) command(ctx context.Context, by auth.Identity, kind state.Kind,
 	return c, err
 }
 
-// commit waits until there is memory for a command, and until it is applied.
+// proposeAndWait reserves memory for a command, proposes it and waits until it is applied.
 func (s *Server) commit(ctx context.Context, c state.Command) (state.Result, error) {
 	d := s.reservation(ctx, s.requests)
 	if err := d.Grow(len(c.Body)); err != nil {
@@ -84,7 +86,7 @@ func (s *Server) commit(ctx context.Context, c state.Command) (state.Result, err
 	return res, err
 }
 
-// applied completes the response to a client's command, and measures the request.
+// finishProposal builds the response to an applied command and records the request's latency.
 func (s *Server) applied(ctx context.Context, kind state.Kind, begin time.Time, res state.Result, err error) (proto.Message, error) {
 	if res.Unread != nil {
 		room := reservationOf(ctx)
@@ -95,10 +97,10 @@ func (s *Server) applied(ctx context.Context, kind state.Kind, begin time.Time, 
 	return m, err
 }
 
-// hasHeader is a response with a header.
+// responseWithHeader is implemented by all responses that have a header.
 type hasHeader interface{ GetHeader() *pb.ResponseHeader }
 
-// outcome returns the response to a command that was proposed, or the error that the client gets.
+// proposalResponse converts the result of a proposal into the response or error for the client.
 func (s *Server) outcome(res state.Result, err error) (proto.Message, error) {
 	if err != nil {
 		s.metrics.proposalsFailed.Add(1)

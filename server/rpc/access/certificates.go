@@ -12,28 +12,29 @@ import (
 )
 
 var (
-	errNoCertificate = status.Error(codes.Unauthenticated, "this keyspace is for clients with a certificate of its own authority, over TLS")
-	// ErrStale says that the client may be let in over a new connection, with its newest certificate.
-	ErrStale = status.Error(codes.Unavailable, "the keyspace takes other client certificates than when this connection was made: connect again")
+	errNoCertificate = status.Error(codes.Unauthenticated, "this keyspace requires TLS and a client certificate signed by its own CA")
+	// ErrReconnect means that the connection's certificate is no longer trusted, but the client may be
+	// accepted if it reconnects with its current certificate.
+	ErrStale = status.Error(codes.Unavailable, "the keyspace's client CAs have changed since this connection was established; reconnect")
 )
 
-// Authorities tells apart the authorities of keyspaces and those of the members. A TLS handshake
-// takes client certificates of the members' authorities, or of the keyspace's own.
+// CATracker distinguishes the client CAs of keyspaces from those of the members. A TLS handshake verifies a
+// client against one of the two, and later checks need to know which.
 type Authorities struct {
-	// trusted tells whether the members take client certificates of an authority; nil: of none.
+	// isTrusted reports whether a CA is in the member's client CA bundle. If it is nil, no CA is.
 	trusted func(*x509.Certificate) bool
-	// ofKeyspaces has each authority, as DER, that any keyspace has ever had in place of the members'
-	// authorities. The map is immutable; nil: there is none.
+	// keyspaceCAs holds the DER encoding of every CA that any keyspace has ever used for a handshake. The map
+	// is copy-on-write, and nil if there is no such CA.
 	ofKeyspaces atomic.Pointer[map[string]bool]
 }
 
-// NewAuthorities returns the authorities before any keyspace has its own. trusted tells whether the
-// members take client certificates of an authority; nil: of none.
+// NewCATracker returns a tracker that has seen no keyspace CAs yet. isTrusted reports whether a CA is in the
+// member's client CA bundle; if it is nil, no CA is.
 func NewAuthorities(trusted func(*x509.Certificate) bool) *Authorities {
 	return &Authorities{trusted: trusted}
 }
 
-// note remembers authorities of a keyspace. It has to be called before they vouch for a client.
+// record adds a keyspace's CAs. It must be called before they are used in a handshake.
 func (a *Authorities) note(own map[string]bool) {
 	for !a.knows(own) {
 		old, all := a.ofKeyspaces.Load(), maps.Clone(own)
@@ -54,8 +55,8 @@ func (a *Authorities) knows(own map[string]bool) bool {
 	return true
 }
 
-// ClientAuthorities returns the authorities that a TLS handshake for this keyspace has to accept;
-// nil: the members' authorities.
+// ClientCAs returns the CA pool for TLS handshakes with this keyspace, or nil if the member's own bundle
+// applies.
 func (r *Rules) ClientAuthorities() *x509.CertPool {
 	if r.own != nil {
 		r.all.note(r.own)
@@ -63,8 +64,8 @@ func (r *Rules) ClientAuthorities() *x509.CertPool {
 	return r.pool
 }
 
-// CheckTLS checks the client certificate of a connection; nil: the connection has no TLS. The error
-// is ErrStale if a new connection may be let in.
+// CheckTLS checks the client certificate of a connection. s is nil for a plaintext connection. The error is
+// ErrReconnect if a new connection could be accepted.
 func (r *Rules) CheckTLS(s *tls.ConnectionState) error {
 	switch {
 	case s == nil && r.own != nil:
@@ -81,9 +82,9 @@ func (r *Rules) CheckTLS(s *tls.ConnectionState) error {
 	return ErrStale
 }
 
-// isMembers tells whether an authority belongs to the members. If no keyspace has ever had it, it
-// must be theirs, because the client has passed the TLS handshake with it. An authority can also
-// belong to both.
+// isMemberCA reports whether root is one of the member's client CAs. If no keyspace has ever used root, it
+// must be, because the client passed the TLS handshake with it. A CA can also belong to both a keyspace and
+// the member.
 func (r *Rules) isMembers(root *x509.Certificate) bool {
 	if known := r.all.ofKeyspaces.Load(); known == nil || !(*known)[string(root.Raw)] {
 		return true
@@ -99,7 +100,7 @@ func (r *Rules) isMembers(root *x509.Certificate) bool {
 	return true
 }
 
-// ParseCertificates reads certificates in PEM. Text around them is ignored.
+// ParseCertificates parses PEM-encoded certificates, ignoring any text around them.
 func ParseCertificates(text []byte) (certs []*x509.Certificate, err error) {
 	for {
 		var block *pem.Block

@@ -1,11 +1,10 @@
-// Package access says how much the clients of a keyspace may do, and who they have to be.
+// Package access enforces the limits and client CAs of a keyspace.
 //
-// Rules are the settings of a keyspace, with a default for each limit that is not set. They make
-// requests wait for their turn, and check the certificates of clients. The package reads no state of
-// the store. Its errors are the ones that clients get.
+// A Policy is a keyspace's settings with defaults filled in. It rate-limits requests and checks client
+// certificates. The package reads no store state, and its errors can be returned to clients as they are.
 //
-// rpc keeps the Rules of each keyspace, and makes new ones when the settings change. The default
-// keyspace has no Rules.
+// Package rpc caches the Policy of each keyspace and replaces it when the settings change. The default
+// keyspace has no Policy.
 package access
 
 import (
@@ -19,12 +18,11 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Defaults of a keyspace's limits.
+// Default limits of a keyspace.
 const (
-	// quotaShare: a keyspace may hold 1/quotaShare of the members' quota.
+	// By default, a keyspace's quota is the member's quota divided by defaultQuotaDivisor.
 	quotaShare = 4
-	// defaultRequestRate is in requests a second, and defaultWatchers counts watchers. Both are
-	// limits of each member.
+	// defaultRequestsPerSecond and defaultMaxWatchers apply to each member separately.
 	defaultRequestRate = 2000
 	defaultWatchers    = 10_000
 )
@@ -38,26 +36,27 @@ const (
 	LeaseMemoryBytes = 200
 )
 
-// Rules are the settings of a keyspace, with defaults. All methods may run concurrently.
+// Policy is a keyspace's settings with defaults filled in, plus the state that enforces them. It is safe for
+// concurrent use.
 type Rules struct {
 	state.KeyspaceSettings
-	// Info is what the catalogue said of the keyspace when the Rules were made.
+	// Info is the catalog entry from which the Policy was created.
 	Info *state.KeyspaceInfo
 
-	// requests makes requests wait for their turn, and messages does the same for messages of streams.
-	// answers makes lists wait after many large answers. All are nil if there is no limit.
+	// requests rate-limits unary RPCs, and messages rate-limits stream messages. responses tracks the debt
+	// from large responses, which delays later range requests. All three are nil if there is no rate limit.
 	requests, messages, answers *rate.Limiter
 
 	all *Authorities
-	// pool and own have the keyspace's own authorities for client certificates. own has them as DER.
-	// Both are nil if the members' authorities count.
+	// caPool and caSet hold the keyspace's own client CAs, the latter keyed by DER encoding. Both are nil if
+	// the member's bundle applies.
 	pool *x509.CertPool
 	own  map[string]bool
-	// vouched is the authority that was last found to be the members' own, as DER.
+	// lastMemberCA caches the DER encoding of the last CA that isMemberCA confirmed.
 	vouched atomic.Pointer[string]
 }
 
-// NewRules makes the Rules of a keyspace. all has the authorities of all keyspaces.
+// NewPolicy creates the Policy of a keyspace. tracker is shared by all keyspaces.
 func NewRules(info *state.KeyspaceInfo, membersQuota int64, all *Authorities) *Rules {
 	r := &Rules{KeyspaceSettings: info.Settings, Info: info, all: all}
 	r.QuotaBytes = Quota(info.Settings, membersQuota)
@@ -70,7 +69,7 @@ func NewRules(info *state.KeyspaceInfo, membersQuota int64, all *Authorities) *R
 	}
 	if len(r.ClientCA) > 0 {
 		r.pool, r.own = x509.NewCertPool(), map[string]bool{}
-		certs, _ := ParseCertificates(r.ClientCA) // they were checked when they were set
+		certs, _ := ParseCertificates(r.ClientCA) // the bundle was validated when it was set
 		for _, c := range certs {
 			r.pool.AddCert(c)
 			r.own[string(c.Raw)] = true
@@ -79,7 +78,7 @@ func NewRules(info *state.KeyspaceInfo, membersQuota int64, all *Authorities) *R
 	return r
 }
 
-// Quota returns how much a keyspace may hold; negative: there is no limit.
+// Quota returns the effective storage quota of a keyspace, which is negative if there is none.
 func Quota(s state.KeyspaceSettings, membersQuota int64) int64 {
 	switch {
 	case s.QuotaBytes != 0:

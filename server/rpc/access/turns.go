@@ -7,20 +7,20 @@ import (
 )
 
 const (
-	// RequestUnitBytes: a request takes another turn for each RequestUnitBytes of its size. Its answer
-	// counts in the same way.
+	// RequestUnitBytes is the size that costs one extra rate limit token, in a request or in its response.
 	RequestUnitBytes = 4 << 10
-	// turnWait is how long a request waits at most for its turn.
+	// maxThrottleDelay is the longest that a request waits for the rate limiter before it is rejected
+	// instead.
 	turnWait = 3 * time.Second
-	// answerSeconds: large answers may use the request rate of so many seconds in advance, as when a
-	// control plane starts. With the default rate, these are 234 MiB.
+	// responseBurstSeconds is the burst for large responses, in seconds' worth of the request rate. It covers
+	// the initial lists of a starting Kubernetes control plane, and is 234 MiB at the default rate.
 	answerSeconds = 30
-	// answerWait is how long a list waits at most after too many large answers.
+	// maxResponseDelay is the longest that a range request is delayed because of earlier large responses.
 	answerWait = 30 * time.Second
 )
 
-// Take takes the turns of a request, and returns how long the request has to wait for them. If that
-// is too long, it refuses the request with the error of an overloaded member.
+// ReserveRequest takes the rate limit tokens for a request and returns how long the request must wait. If the
+// wait would exceed maxThrottleDelay, it returns etcd's "too many requests" error.
 func (r *Rules) Take(sizeBytes int) (turns int, wait time.Duration, err error) {
 	if r.requests == nil {
 		return 0, 0, nil
@@ -37,15 +37,15 @@ func (r *Rules) Take(sizeBytes int) (turns int, wait time.Duration, err error) {
 	return turns, wait, nil
 }
 
-// turns is how many turns a request takes. It is at most the turns of one second, or a large request would
-// wait for ever under a low limit. The keyspace must have a limit.
+// tokensFor returns the cost of a request. The cost is capped at one second's worth of tokens, because a
+// large request could otherwise never pass a low limit. The keyspace must have a rate limit.
 func (r *Rules) turns(sizeBytes int) int {
 	return min(1+sizeBytes/RequestUnitBytes, max(r.requests.Burst(), int(r.requests.Limit())))
 }
 
-// TakeMessage takes the turn of a stream's message, and returns how long the message has to wait for
-// it. A stream has one message wait at a time. So messages don't queue behind other requests: a client
-// that renews its leases over one stream would lose them.
+// ReserveMessage takes the token for a stream message and returns how long the message must wait. Each stream
+// has at most one waiting message. Messages have their own limiter so that they do not queue behind unary
+// requests, which would make a client lose the leases that it renews over one stream.
 func (r *Rules) TakeMessage() (wait time.Duration) {
 	if r.messages == nil {
 		return 0
@@ -53,22 +53,22 @@ func (r *Rules) TakeMessage() (wait time.Duration) {
 	return r.messages.Reserve().Delay()
 }
 
-// ReturnMessage returns the turn of a message that was not served.
+// RefundMessage returns the token of a message that was not served.
 func (r *Rules) ReturnMessage() {
 	if r.messages != nil {
 		r.messages.ReserveN(time.Now(), -1)
 	}
 }
 
-// GiveBack returns turns that were not used. rate.Reservation.Cancel would give back nothing if
-// others have taken turns since.
+// Refund returns unused tokens. rate.Reservation.Cancel is no substitute, because it refunds nothing once
+// later reservations exist.
 func (r *Rules) GiveBack(turns int) {
 	if turns > 0 && r.requests != nil {
 		r.requests.ReserveN(time.Now(), -turns)
 	}
 }
 
-// Charge counts a large answer. Later lists wait for it, see Debt.
+// ChargeResponse records a large response, which delays later range requests (see ResponseDelay).
 func (r *Rules) Charge(answerBytes int64) {
 	if r.answers == nil || answerBytes < RequestUnitBytes {
 		return
@@ -80,8 +80,8 @@ func (r *Rules) Charge(answerBytes int64) {
 	}
 }
 
-// Debt is how long the next list has to wait because of large answers before it. It is at most
-// answerWait.
+// ResponseDelay returns how long the next range request must wait because of earlier large responses. It is
+// at most maxResponseDelay.
 func (r *Rules) Debt() time.Duration {
 	if r.answers == nil {
 		return 0

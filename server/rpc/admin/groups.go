@@ -24,7 +24,7 @@ func (s *GroupsServer) Add(ctx context.Context, _ *metastorepb.GroupAddRequest) 
 	}
 	if s.o.Backend.Keyspace().Level() < state.GroupsLevel {
 		if _, err := s.o.Backend.FinishUpgrade(ctx); err != nil {
-			return nil, rpcerr.ToGRPC(needsUpgrade("the second group", err))
+			return nil, rpcerr.ToGRPC(needsUpgrade("adding a second Raft group", err))
 		}
 	}
 	by, err := s.o.Host.Identify(ctx)

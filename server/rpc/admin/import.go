@@ -24,20 +24,20 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// importShare is how much of one core an import takes while others are served.
+// importCPUShare is the fraction of one core that an import may use while other requests are being served.
 const importShare = 0.1
 
-// catalogInterval is how often an import asks whether this member still hears from the leader that
-// deletes abandoned imports. If not, the import ends before that leader takes it for abandoned.
+// catalogCheckInterval is how often an import verifies that this member can still reach the leader that
+// deletes abandoned imports. If it cannot, the import fails before that leader considers it abandoned.
 const catalogInterval = time.Minute
 
-// cleanTimeout is how long the removal of an import that failed may take.
+// cleanupTimeout limits the time spent removing a failed import.
 const cleanTimeout = 10 * time.Second
 
-// Import stores the file on this member first, and checks all of it. Then it goes through the
-// log in small parts, so that the writes of others need not wait long.
+// Import first spools the snapshot to this member's disk and validates all of it. It then proposes the
+// contents in small batches, so that other writes are not delayed for long.
 func (s *KeyspacesServer) Import(stream grpc.ClientStreamingServer[metastorepb.KeyspaceImportRequest, metastorepb.KeyspaceImportResponse]) (err error) {
-	ctx := s.o.Host.WithCallerCache(stream.Context()) // the upload may take longer than a token lives
+	ctx := s.o.Host.WithCallerCache(stream.Context()) // the upload can outlast the token
 	if err := s.allowImport(ctx); err != nil {
 		return err
 	}
@@ -58,7 +58,8 @@ func (s *KeyspacesServer) Import(stream grpc.ClientStreamingServer[metastorepb.K
 			return err
 		}
 	} else if first.Restore && first.Name == "" {
-		return status.Error(codes.InvalidArgument, "this is the address of the default keyspace, which cannot be restored in place: use the address of another keyspace, or name it")
+		return status.Error(codes.InvalidArgument, "this endpoint serves the default keyspace, which cannot be restored in place; "+
+			"use the endpoint of another keyspace, or specify a keyspace name")
 	}
 	if err := state.CheckKeyspaceName(first.Name); err != nil {
 		return rpcerr.ToGRPC(err)
@@ -66,7 +67,7 @@ func (s *KeyspacesServer) Import(stream grpc.ClientStreamingServer[metastorepb.K
 	path, err := s.spool(stream, first)
 	defer func() {
 		if path != "" {
-			_ = os.Remove(path) // the next start removes what is left
+			_ = os.Remove(path) // leftovers are removed at the next start
 		}
 	}()
 	if err != nil {
@@ -83,8 +84,8 @@ func (s *KeyspacesServer) Import(stream grpc.ClientStreamingServer[metastorepb.K
 	return stream.SendAndClose(&metastorepb.KeyspaceImportResponse{Keyspace: s.describe(k), Leaseless: int64(leaseless)})
 }
 
-// importFile checks a file, and brings its contents into the keyspace. It returns how many keys lack their
-// lease.
+// importFile validates a snapshot file and loads it into the keyspace. It returns the number of keys whose
+// lease is missing from the snapshot.
 func (s *KeyspacesServer) importFile(ctx context.Context, path string, r *metastorepb.KeyspaceImportRequest) (leaseless int, err error) {
 	check := etcdsnap.HashRequired
 	if r.SkipHashCheck {
@@ -100,9 +101,9 @@ func (s *KeyspacesServer) importFile(ctx context.Context, path string, r *metast
 		return 0, rpcerr.ToGRPC(ctx.Err())
 	}
 	if err != nil {
-		return 0, status.Errorf(codes.InvalidArgument, "the snapshot cannot be imported: %v", errors.Unwrap(err))
+		return 0, status.Errorf(codes.InvalidArgument, "cannot import the snapshot: %v", errors.Unwrap(err))
 	}
-	defer func() { _ = file.Close() }() // only read from
+	defer func() { _ = file.Close() }() // the file is read-only
 	if s.own != nil {
 		if err := s.own.check(ctx, file); err != nil {
 			return 0, err
@@ -120,7 +121,7 @@ func (s *KeyspacesServer) importFile(ctx context.Context, path string, r *metast
 		return file.Leaseless(), err
 	}
 	abandonErr := s.abandon(ctx, k, r.Restore)
-	if status.Code(err) == codes.NotFound && (!r.Restore || s.o.Catalog.Find(r.Name) != nil) { // only the copy is gone
+	if status.Code(err) == codes.NotFound && (!r.Restore || s.o.Catalog.Find(r.Name) != nil) { // only the staging keyspace was deleted
 		return 0, errCopyAborted
 	}
 	if abandonErr != nil {
@@ -130,27 +131,27 @@ func (s *KeyspacesServer) importFile(ctx context.Context, path string, r *metast
 }
 
 var errCopyAborted = status.Error(codes.Aborted,
-	"the cluster aborted the copy of the keyspace, usually because a member has not enough space for it; the members' logs say why")
+	"the cluster aborted the copy of the keyspace, usually because a member is out of space; see the members' logs for the cause")
 
-// mayHaveEnded says what may have become of an import whose end is not known.
+// unknownOutcomeHint returns advice for an import or restore whose outcome is unknown.
 func mayHaveEnded(restore bool) string {
 	if restore {
-		return "the keyspace may be restored all the same, or stays as it was: look at it before you restore it again"
+		return "the keyspace may have been restored anyway or may be unchanged; check it before you retry the restore"
 	}
-	return "the keyspace may be complete all the same, or is deleted soon: look at it before you import it again"
+	return "the import may have completed anyway, or else the keyspace will be deleted soon; check it before you retry the import"
 }
 
-// claim makes the keyspace that is to be filled. Until end is called, the cluster knows that this member
-// fills it.
+// beginImport creates the keyspace to load, and registers this member as its importer until end is called. A
+// tenant's restore retries while the keyspace is being moved or restored.
 func (s *KeyspacesServer) claim(ctx context.Context, r *metastorepb.KeyspaceImportRequest) (k *state.Keyspace, end func(), err error) {
 	for since := time.Now(); ; {
 		end = s.o.Catalog.BeginImport(r.Name)
-		// If the client gives up now, this member still learns which keyspace to delete.
+		// Ignore cancellation, so that this member always learns which keyspace to clean up.
 		k, err = s.begin(context.WithoutCancel(ctx), r)
 		if s.own == nil || k != nil || !isMoving(err) || time.Since(since) > busyPatience {
 			return k, end, err
 		}
-		end() // while a member imports the name, the cluster gives up no restore of it
+		end() // while any member is registered as importer, the cluster does not abandon a stale restore of this name
 		select {
 		case <-time.After(busyPause):
 		case <-ctx.Done():
@@ -159,16 +160,17 @@ func (s *KeyspacesServer) claim(ctx context.Context, r *metastorepb.KeyspaceImpo
 	}
 }
 
-// begin makes the keyspace that is to be filled.
+// createTarget creates the keyspace to load: a new keyspace for an import, or a staging keyspace for a
+// restore.
 func (s *KeyspacesServer) begin(ctx context.Context, r *metastorepb.KeyspaceImportRequest) (*state.Keyspace, error) {
 	if !r.Restore {
 		return s.create(ctx, r.Name, r.Settings, true)
 	}
 	if r.Settings != nil {
-		return nil, status.Error(codes.InvalidArgument, "settings are given: a restored keyspace keeps its own")
+		return nil, status.Error(codes.InvalidArgument, "settings cannot be specified for a restore, because the keyspace keeps its current settings")
 	}
 	if s.o.Backend.Keyspace().Level() < state.HostingLevel {
-		return nil, errNotUpgraded("a restore in place")
+		return nil, errNotUpgraded("restoring a keyspace in place")
 	}
 	by, err := s.importer(ctx)
 	if err != nil {
@@ -184,12 +186,13 @@ func (s *KeyspacesServer) begin(ctx context.Context, r *metastorepb.KeyspaceImpo
 	return k, nil
 }
 
-// errNotUpgraded refuses what the cluster's level does not have.
+// errNotUpgraded returns the error for a feature that the cluster's feature level does not include.
 func errNotUpgraded(what string) error {
-	return status.Errorf(codes.FailedPrecondition, "%s needs all members to run this version, and then: metastore upgrade finish", what)
+	return status.Errorf(codes.FailedPrecondition, "%s requires all members to run this version; upgrade them, then run: metastore upgrade finish", what)
 }
 
-// spool writes the client's snapshot to a file. The volume has to keep room for the data, too.
+// spool writes the uploaded snapshot to a temporary file. It enforces the quota during the upload, because
+// the volume must also hold the imported data.
 func (s *KeyspacesServer) spool(stream grpc.ClientStreamingServer[metastorepb.KeyspaceImportRequest, metastorepb.KeyspaceImportResponse], r *metastorepb.KeyspaceImportRequest) (path string, err error) {
 	if s.o.SnapshotDir != "" {
 		if err := os.MkdirAll(s.o.SnapshotDir, 0o700); err != nil {
@@ -202,7 +205,7 @@ func (s *KeyspacesServer) spool(stream grpc.ClientStreamingServer[metastorepb.Ke
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	size := int64(0)
-	own := uint64(0) // the part of served that the import itself causes
+	own := uint64(0) // the activity that the import itself causes
 	pacer := pace.New(importShare, func() uint64 { return s.o.Host.Activity() - own })
 	for {
 		size += int64(len(r.Blob))
@@ -211,7 +214,7 @@ func (s *KeyspacesServer) spool(stream grpc.ClientStreamingServer[metastorepb.Ke
 				return f.Name(), err
 			}
 		} else if used := s.o.Backend.Keyspace().Size().CountedBytes(); s.o.QuotaBytes >= 0 && used+size > s.o.QuotaBytes {
-			return f.Name(), status.Errorf(codes.ResourceExhausted, "the members' quota has no room for the snapshot: %d of %d bytes are in use%s", used, s.o.QuotaBytes, s.heldByDeleted())
+			return f.Name(), status.Errorf(codes.ResourceExhausted, "the snapshot does not fit into the members' quota: %d of %d bytes are in use%s", used, s.o.QuotaBytes, s.heldByDeleted())
 		}
 		if _, err := f.Write(r.Blob); err != nil {
 			return f.Name(), rpcerr.ToGRPC(err)
@@ -228,7 +231,7 @@ func (s *KeyspacesServer) spool(stream grpc.ClientStreamingServer[metastorepb.Ke
 	}
 }
 
-// checkUsers refuses a file with a password hash that a client may not set either.
+// checkPasswordHashes rejects a snapshot with a password hash that a client would not be allowed to set.
 func (s *KeyspacesServer) checkUsers(file *etcdsnap.File) error {
 	users, err := file.Users()
 	if err != nil {
@@ -242,12 +245,13 @@ func (s *KeyspacesServer) checkUsers(file *etcdsnap.File) error {
 	return nil
 }
 
-// Fill brings the contents of a file into a keyspace, and opens it.
+// Load proposes the contents of a snapshot file to the keyspace k in batches, and then opens k to clients. It
+// is the last step of Import.
 func (s *KeyspacesServer) Fill(ctx context.Context, k *state.Keyspace, file *etcdsnap.File) error {
-	own := uint64(0) // entries of the import itself in the first group
+	own := uint64(0) // the entries that the import itself adds to the first group
 	pacer := pace.New(importShare, func() uint64 { return s.o.Host.Activity() - own })
 	heard := time.Now()
-	settings := s.o.Catalog.InfoOf(k).Settings // only the first group has them
+	settings := s.o.Catalog.InfoOf(k).Settings // only the first group stores the settings
 	quota, size, count := access.Quota(settings, s.o.QuotaBytes), int64(0), 0
 	err := file.Fill(state.KeyspacePrefix(k.ID()), func(revisions []mvcc.Row, others *engine.Batch) error {
 		for _, r := range revisions {
@@ -271,7 +275,7 @@ func (s *KeyspacesServer) Fill(ctx context.Context, k *state.Keyspace, file *etc
 		if err := s.applyTo(ctx, k, state.FillKeyspace(k.ID(), f)); err != nil {
 			return err
 		}
-		if s.o.Backend.Status().Applied > before { // else the keyspace is in another group
+		if s.o.Backend.Status().Applied > before { // otherwise the keyspace is in another group
 			own++
 		}
 		if time.Since(heard) > catalogInterval {
@@ -298,10 +302,10 @@ func (s *KeyspacesServer) Fill(ctx context.Context, k *state.Keyspace, file *etc
 	return nil
 }
 
-// checkRoom refuses the next part of an import if the members are full. The parts are applied whatever alarms there
-// are, and other members may import files at the same time.
+// checkSpace rejects the next batch of an import if the members are out of space. Batches are applied
+// regardless of alarms, and other members may be importing concurrently.
 func (s *KeyspacesServer) checkRoom(ctx context.Context) error {
-	if err := s.o.Host.CheckNoSpaceAlarm(ctx, &pb.PutRequest{}); err != nil { // a part adds data as a put does
+	if err := s.o.Host.CheckNoSpaceAlarm(ctx, &pb.PutRequest{}); err != nil { // a batch adds data, like a put
 		return err
 	}
 	if s.own != nil && s.own.freeBytes() < 0 {
@@ -310,13 +314,13 @@ func (s *KeyspacesServer) checkRoom(ctx context.Context) error {
 	return nil
 }
 
-var errManyRevisions = status.Errorf(codes.ResourceExhausted, "the snapshot holds more than %d revisions", mvcc.MaxKeys)
+var errManyRevisions = status.Errorf(codes.ResourceExhausted, "the snapshot contains more than %d revisions", mvcc.MaxKeys)
 
 func errBeyondQuota(quota int64) error {
-	return status.Errorf(codes.ResourceExhausted, "the snapshot holds more than the %d bytes of the keyspace's quota", quota)
+	return status.Errorf(codes.ResourceExhausted, "the snapshot exceeds the keyspace's quota of %d bytes", quota)
 }
 
-// applyTo applies a command that fills or opens a keyspace.
+// proposeImportStep proposes a command that loads or opens a keyspace, and waits until it is applied.
 func (s *KeyspacesServer) applyTo(ctx context.Context, k *state.Keyspace, c state.Command) error {
 	by, err := s.importer(ctx)
 	if err == nil {
@@ -328,12 +332,12 @@ func (s *KeyspacesServer) applyTo(ctx context.Context, k *state.Keyspace, c stat
 	return nil
 }
 
-// abandon deletes a keyspace whose import failed, so that the client can try again at once. If that
-// fails, an incomplete keyspace is deleted after the import, see BeginImport.
+// abandon deletes the keyspace of a failed import so that the client can retry immediately. If that fails,
+// the cluster deletes the incomplete keyspace later (see Catalog.BeginImport).
 func (s *KeyspacesServer) abandon(ctx context.Context, k *state.Keyspace, restore bool) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanTimeout)
 	defer cancel()
-	if restore { // the restore may have ended all the same: nothing else may be deleted
+	if restore { // the restore may have completed anyway, so Delete could remove the live keyspace
 		return s.o.Catalog.AbandonRestore(ctx, k)
 	}
 	by, err := s.o.Host.Identify(ctx)

@@ -36,14 +36,14 @@ func (s *KeyspacesServer) Delete(ctx context.Context, r *metastorepb.KeyspaceDel
 			resp.KeptUntil = until.Unix()
 		}
 	case r.Now && r.Id != 0 && deleted != nil:
-		if err := s.o.Host.RequireAdmin(ctx); err != nil { // with the newest users, since the command names no caller
+		if err := s.o.Host.RequireAdmin(ctx); err != nil { // recheck against the latest auth state, because the purge command carries no identity
 			return nil, err
 		}
 		err = s.o.Catalog.Purge(ctx, deleted.ID)
 	case r.Id != 0:
-		return nil, status.Errorf(codes.NotFound, "there is no keyspace %q with the ID %d", r.Name, r.Id)
-	case r.Now && deleted != nil: // this may be a repeated call, and must not end an older keyspace
-		return nil, status.Errorf(codes.NotFound, "there is no keyspace %q, but a deleted one that can come back: to end it, give its ID, %d", r.Name, deleted.ID)
+		return nil, status.Errorf(codes.NotFound, "keyspace %q with ID %d not found", r.Name, r.Id)
+	case r.Now && deleted != nil: // this may be a retry, which must not purge an older keyspace of the same name
+		return nil, status.Errorf(codes.NotFound, "keyspace %q not found, but a soft-deleted keyspace has that name; to purge it, specify its ID, %d", r.Name, deleted.ID)
 	}
 	if err != nil {
 		return nil, named(rpcerr.ToGRPC(err), r.Name)
@@ -57,7 +57,7 @@ func (s *KeyspacesServer) Undelete(ctx context.Context, r *metastorepb.KeyspaceU
 	}
 	last := s.lastDeleted(r.Name, state.KeyspaceID(r.Id))
 	if last == nil {
-		return nil, status.Errorf(codes.NotFound, "there is no deleted keyspace %q that can come back", r.Name)
+		return nil, status.Errorf(codes.NotFound, "soft-deleted keyspace %q not found", r.Name)
 	}
 	name := r.NewName
 	if name == "" {
@@ -70,17 +70,18 @@ func (s *KeyspacesServer) Undelete(ctx context.Context, r *metastorepb.KeyspaceU
 	k, err := s.o.Catalog.Revive(ctx, by, last.ID, name)
 	switch {
 	case errors.Is(err, state.ErrKeyspaceExists):
-		return nil, status.Errorf(codes.AlreadyExists, "there is a keyspace %q already: bring the deleted one back under another name", name)
+		return nil, status.Errorf(codes.AlreadyExists, "keyspace %q already exists; undelete the keyspace under a different name", name)
 	case errors.Is(err, state.ErrFormerName):
-		return nil, status.Errorf(codes.FailedPrecondition, "another keyspace has had the name %q since: bring the deleted one back under a name that was never used", name)
+		return nil, status.Errorf(codes.FailedPrecondition, "another keyspace has used the name %q since the deletion; undelete the "+
+			"keyspace under a name that has never been used", name)
 	case err != nil:
 		return nil, named(rpcerr.ToGRPC(err), name)
 	}
 	return &metastorepb.KeyspaceUndeleteResponse{Keyspace: s.describe(k)}, nil
 }
 
-// lastDeleted returns the deleted keyspace with a name, and with an ID if that is not 0. nil: there is none
-// that can come back.
+// findSoftDeleted returns the most recently soft-deleted keyspace with the given name and, unless id is 0,
+// the given ID. It returns nil if there is none.
 func (s *KeyspacesServer) lastDeleted(name string, id state.KeyspaceID) (last *replica.RetiredKeyspace) {
 	for _, k := range s.o.Catalog.Retired() {
 		if k.Name == name && (id == 0 || id == k.ID) {
@@ -90,7 +91,8 @@ func (s *KeyspacesServer) lastDeleted(name string, id state.KeyspaceID) (last *r
 	return last
 }
 
-// heldByDeleted tells a client how to free the room that deleted keyspaces take; empty: they take none.
+// purgeHint returns a suffix for quota errors that explains how to free the space of soft-deleted keyspaces.
+// It is empty if there are none.
 func (s *KeyspacesServer) heldByDeleted() string {
 	all := s.o.Catalog.Retired()
 	if len(all) == 0 {
@@ -100,10 +102,10 @@ func (s *KeyspacesServer) heldByDeleted() string {
 	for _, k := range all {
 		size += k.SizeBytes
 	}
-	return fmt.Sprintf(", %d of them by deleted keyspaces that can come back; to end the first one: metastore keyspace delete %s --now --id=%d", size, all[0].Name, all[0].ID)
+	return fmt.Sprintf(", %d of them by soft-deleted keyspaces; to purge the oldest, run: metastore keyspace delete %s --now --id=%d", size, all[0].Name, all[0].ID)
 }
 
-// deleted describes the deleted keyspaces that can come back.
+// listSoftDeleted describes all soft-deleted keyspaces.
 func (s *KeyspacesServer) deleted() (all []*metastorepb.DeletedKeyspace) {
 	for _, k := range s.o.Catalog.Retired() {
 		all = append(all, &metastorepb.DeletedKeyspace{

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// The owner of the cluster can help a keyspace without its users and certificates.
+// Compact and Disarm let a cluster administrator maintain a keyspace without the tenant's credentials.
 
 func (s *KeyspacesServer) Compact(ctx context.Context, r *metastorepb.KeyspaceCompactRequest) (*metastorepb.KeyspaceCompactResponse, error) {
 	k, err := s.findForOwner(ctx, r.Name)
@@ -44,7 +44,7 @@ func (s *KeyspacesServer) Disarm(ctx context.Context, r *metastorepb.KeyspaceDis
 	return &metastorepb.KeyspaceDisarmResponse{Keyspace: s.describe(k)}, nil
 }
 
-// findForOwner returns a keyspace that can be used, with all that was acknowledged before the call.
+// readKeyspace authorizes a cluster administrator and returns the named keyspace after a read barrier.
 func (s *KeyspacesServer) findForOwner(ctx context.Context, name string) (*state.Keyspace, error) {
 	if err := s.o.Host.RequireAdmin(ctx); err != nil {
 		return nil, err
@@ -59,7 +59,7 @@ func (s *KeyspacesServer) findForOwner(ctx context.Context, name string) (*state
 	return api.Backend().Keyspace(), nil
 }
 
-// endAlarms ends the alarms of a kind; NONE stands for all kinds.
+// disarmAlarms disarms the alarms of the given type, or all alarms for AlarmType_NONE.
 func (s *KeyspacesServer) endAlarms(ctx context.Context, k *state.Keyspace, kind pb.AlarmType) error {
 	for _, a := range k.Alarms() {
 		if kind != pb.AlarmType_NONE && a.Alarm != kind {
@@ -72,7 +72,8 @@ func (s *KeyspacesServer) endAlarms(ctx context.Context, k *state.Keyspace, kind
 	return nil
 }
 
-// applyIn applies a command in a keyspace. The caller has been checked.
+// proposeInKeyspace proposes a command in a tenant's keyspace, bypassing the tenant's permissions. The caller
+// must already be authorized.
 func (s *KeyspacesServer) applyIn(ctx context.Context, k *state.Keyspace, kind state.Kind, m proto.Message) error {
 	body, err := proto.Marshal(m)
 	if err != nil {

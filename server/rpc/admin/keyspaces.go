@@ -26,7 +26,7 @@ type KeyspacesServer struct {
 	settingsLock chan struct{}
 	// uploadedBytes is the total size of the snapshots that this member holds for tenant restores.
 	uploadedBytes *atomic.Int64
-	// own is set for a call at the address of a keyspace; nil: an administrator makes the call.
+	// tenantRestore is set if a tenant called Import on its own endpoint, and nil for cluster administrators.
 	own *ownRestore
 }
 
@@ -51,7 +51,8 @@ func (s *KeyspacesServer) Create(ctx context.Context, r *metastorepb.KeyspaceCre
 	return &metastorepb.KeyspaceCreateResponse{Keyspace: s.describe(k)}, nil
 }
 
-// create makes a keyspace. If necessary, it first brings the cluster to the level that has keyspaces.
+// create creates a keyspace. If the cluster's feature level does not support keyspaces yet, create raises it
+// first.
 func (s *KeyspacesServer) create(ctx context.Context, name string, wanted *metastorepb.KeyspaceSettings, filling bool) (*state.Keyspace, error) {
 	if err := state.CheckKeyspaceName(name); err != nil {
 		return nil, rpcerr.ToGRPC(err)
@@ -62,7 +63,7 @@ func (s *KeyspacesServer) create(ctx context.Context, name string, wanted *metas
 	}
 	if s.o.Backend.Keyspace().Level() < state.KeyspacesLevel {
 		if _, err := s.o.Backend.FinishUpgrade(ctx); err != nil {
-			return nil, rpcerr.ToGRPC(needsUpgrade("the first keyspace", err))
+			return nil, rpcerr.ToGRPC(needsUpgrade("creating the first keyspace", err))
 		}
 	}
 	if err := s.checkHistory(settings); err != nil {
@@ -80,16 +81,16 @@ func (s *KeyspacesServer) create(ctx context.Context, name string, wanted *metas
 }
 
 func needsUpgrade(what string, err error) error {
-	return fmt.Errorf("%s needs all members to run this version: %w", what, err)
+	return fmt.Errorf("%s requires all members to run this version: %w", what, err)
 }
 
-// named adds the name to an error about a keyspace.
+// withKeyspaceName adds the keyspace's name to NotFound and AlreadyExists errors.
 func named(err error, name string) error {
 	switch st := status.Convert(err); st.Code() {
 	case codes.NotFound:
-		return status.Errorf(codes.NotFound, "there is no keyspace %q", name)
+		return status.Errorf(codes.NotFound, "keyspace %q not found", name)
 	case codes.AlreadyExists:
-		return status.Errorf(codes.AlreadyExists, "there is a keyspace %q already", name)
+		return status.Errorf(codes.AlreadyExists, "keyspace %q already exists", name)
 	}
 	return err
 }
@@ -101,24 +102,25 @@ func (s *KeyspacesServer) find(name string) (*state.Keyspace, error) {
 	return nil, named(rpcerr.ToGRPC(state.ErrKeyspaceNotFound), name)
 }
 
-// settingsChange returns the settings that a request changes.
+// parseSettingsChange validates the requested settings and converts them into a change.
 func settingsChange(r *metastorepb.KeyspaceSettings, present state.KeyspaceSettings) (c state.SettingsChange, err error) {
 	if r == nil {
 		return c, nil
 	}
 	if limit := metastorepb.MaxClientCABytes; len(r.ClientCa) > limit && len(present.ClientCA) <= limit {
-		return c, status.Errorf(codes.InvalidArgument, "client_ca has %d bytes, and the limit is %d", len(r.ClientCa), limit)
+		return c, status.Errorf(codes.InvalidArgument, "client_ca is %d bytes, which exceeds the limit of %d", len(r.ClientCa), limit)
 	}
 	if certs, err := access.ParseCertificates(r.ClientCa); err != nil || len(certs) == 0 && len(r.ClientCa) > 0 {
-		return c, status.Error(codes.InvalidArgument, "client_ca is not valid: certificates in PEM are allowed, or nothing")
+		return c, status.Error(codes.InvalidArgument, "client_ca is invalid: it must be empty or contain PEM-encoded certificates")
 	}
 	return state.SettingsChange{QuotaBytes: r.QuotaBytes, RequestsPerSecond: r.RequestsPerSecond, Watchers: r.Watchers, ClientCA: r.ClientCa, HistorySeconds: r.HistorySeconds}, nil
 }
 
-// checkHistory refuses a setting that older members do not know.
+// checkHistorySupported rejects history_seconds until the feature level guarantees that all members support
+// it.
 func (s *KeyspacesServer) checkHistory(c state.SettingsChange) error {
 	if c.HistorySeconds != nil && s.o.Backend.Keyspace().Level() < state.HostingLevel {
-		return errNotUpgraded("the setting history_seconds")
+		return errNotUpgraded("the history_seconds setting")
 	}
 	return nil
 }
@@ -131,7 +133,7 @@ func (s *KeyspacesServer) Get(ctx context.Context, r *metastorepb.KeyspaceGetReq
 	if err != nil {
 		return nil, err
 	}
-	if k.Ready() && !r.Serializable { // this member may lag behind in the keyspace's own group
+	if k.Ready() && !r.Serializable { // this member may lag in the keyspace's own Raft group
 		b := s.o.Host.Tenant(k).Backend()
 		if err := b.ReadBarrier(ctx); err != nil {
 			return nil, rpcerr.ToGRPC(err)
@@ -203,11 +205,11 @@ func (s *KeyspacesServer) proposeSettings(ctx context.Context, c state.Command) 
 	return s.o.Host.ProposalResponse(r, err)
 }
 
-// replaceSettings changes some settings while the cluster may have older members, which only know a
-// command that replaces all settings. That may undo the change of another member at the same time.
-// The command returns the settings that it has replaced. If these are not the expected ones,
-// replaceSettings makes both changes together. That can fail if this member stops in between, or if
-// more than two members change settings at once.
+// replaceSettings changes individual settings below state.SettingsLevel. Older members only understand a
+// command that replaces all settings, which can overwrite a concurrent change made through another member.
+// The command returns the settings that it replaced. If they are not the expected ones, replaceSettings
+// proposes again with both changes merged. A change can still be lost if this member stops in between, or if
+// more than two members change settings concurrently.
 func (s *KeyspacesServer) replaceSettings(ctx context.Context, k *state.Keyspace, name string, change state.SettingsChange) error {
 	select {
 	case s.settingsLock <- struct{}{}:
@@ -225,7 +227,7 @@ func (s *KeyspacesServer) replaceSettings(ctx context.Context, k *state.Keyspace
 		if found = state.ReplacedSettings(replaced); found.Equal(expected) {
 			return nil
 		}
-		expected, ctx = settings, context.WithoutCancel(ctx) // the other change must not stay undone
+		expected, ctx = settings, context.WithoutCancel(ctx) // the overwritten change must be restored even if the client cancels
 	}
 }
 
@@ -250,7 +252,7 @@ func (s *KeyspacesServer) Move(ctx context.Context, r *metastorepb.KeyspaceMoveR
 	return &metastorepb.KeyspaceMoveResponse{Keyspace: s.describe(k)}, nil
 }
 
-// describe returns what this member knows about a keyspace.
+// describe returns this member's view of a keyspace.
 func (s *KeyspacesServer) describe(k *state.Keyspace) *metastorepb.Keyspace {
 	i := s.o.Catalog.InfoOf(k)
 	out := &metastorepb.Keyspace{
@@ -278,18 +280,18 @@ func (s *KeyspacesServer) describe(k *state.Keyspace) *metastorepb.Keyspace {
 	return out
 }
 
-// UsersRevision changes with every change of users and roles, and when authentication is switched on or
-// off. It is never 0.
+// UsersRevision returns a value that changes whenever users or roles change, or authentication is
+// enabled or disabled. It is never 0.
 func UsersRevision(k *state.Keyspace) uint64 {
 	users := k.Auth()
 	revision := 2 * users.Revision()
-	if users.Enabled() { // this does not change the revision of etcd
+	if users.Enabled() { // enabling authentication does not change etcd's auth revision
 		revision++
 	}
 	return revision
 }
 
-// Export sends the snapshot that the keyspace's own clients would get.
+// Export streams the same snapshot that the tenant would get from Maintenance.Snapshot.
 func (s *KeyspacesServer) Export(r *metastorepb.KeyspaceExportRequest, stream grpc.ServerStreamingServer[metastorepb.KeyspaceExportResponse]) error {
 	ctx := s.o.Host.WithCallerCache(stream.Context())
 	if err := s.o.Host.RequireAdmin(ctx); err != nil {

@@ -90,45 +90,45 @@ type Backend interface {
 	FinishUpgrade(ctx context.Context) (state.Level, error)
 }
 
-// Keyspaces are all keyspaces of the cluster except for the default one, in all groups. All methods may
-// run concurrently.
+// Catalog manages all keyspaces except the default one, across all Raft groups. It is safe for concurrent
+// use.
 type Catalog interface {
-	// Find returns the keyspace with a name; nil: this member does not know it. Keyspaces returns all
-	// that this member knows. A keyspace can be used only if it is Ready.
+	// Find returns the named keyspace, or nil if this member does not know it. Keyspaces returns all
+	// keyspaces that this member knows. Only a keyspace that is Ready can serve requests.
 	Find(name string) *state.Keyspace
 	Keyspaces() []*state.Keyspace
-	// InfoOf returns what the catalogue says about a keyspace.
+	// InfoOf returns the keyspace's catalog entry.
 	InfoOf(k *state.Keyspace) *state.KeyspaceInfo
-	// Origin returns the first ID that a keyspace had. It stays the same when the keyspace moves.
+	// Origin returns the original ID of a keyspace, which does not change when the keyspace moves.
 	Origin(id state.KeyspaceID) state.KeyspaceID
-	// Await returns when this member knows all changes that were made to a keyspace before the call.
+	// Await blocks until this member has applied all changes made to the named keyspace before the call.
 	Await(ctx context.Context, name string) error
-	// Create makes a keyspace. The member chooses the ID and the group.
+	// Create creates a keyspace. The member chooses the ID and the Raft group.
 	Create(ctx context.Context, by auth.Identity, i state.KeyspaceInfo) (*state.Keyspace, error)
-	// Delete deletes a keyspace for good.
+	// Delete deletes a keyspace permanently.
 	Delete(ctx context.Context, by auth.Identity, id state.KeyspaceID) error
-	// Retire deletes a keyspace so that Revive can bring it back until the returned time. If the time is
-	// zero, the keyspace cannot come back.
+	// Retire soft-deletes a keyspace, so that Revive can undelete it until the returned time. A zero time
+	// means that the keyspace cannot be undeleted.
 	Retire(ctx context.Context, by auth.Identity, id state.KeyspaceID) (until time.Time, err error)
 	Revive(ctx context.Context, by auth.Identity, id state.KeyspaceID, name string) (*state.Keyspace, error)
-	// Purge ends the time in which a deleted keyspace can come back.
+	// Purge permanently deletes a soft-deleted keyspace.
 	Purge(ctx context.Context, id state.KeyspaceID) error
-	// Retired returns the deleted keyspaces that can come back, the first deleted one first.
+	// Retired returns the soft-deleted keyspaces in the order of their deletion.
 	Retired() []replica.RetiredKeyspace
-	// BeginImport has to be called before Create for a keyspace that this member fills. If the keyspace
-	// is not complete when end is called, it is deleted soon.
+	// BeginImport must be called before Create for a keyspace that this member imports. If the import is
+	// incomplete when end is called, the cluster soon deletes the keyspace.
 	BeginImport(name string) (end func())
-	// BeginRestore makes the keyspace that is to replace the one with a name. ProposeFor fills it, and
-	// FinishRestore puts it in place. AbandonRestore gives it up, and the other one is as it was.
+	// BeginRestore creates a staging keyspace that will replace the named one. ProposeFor loads it, and
+	// FinishRestore swaps it in. AbandonRestore discards it and leaves the original unchanged.
 	BeginRestore(ctx context.Context, by auth.Identity, name string) (*state.Keyspace, error)
 	FinishRestore(ctx context.Context, by auth.Identity, k *state.Keyspace) error
 	AbandonRestore(ctx context.Context, k *state.Keyspace) error
-	// Move returns when the keyspace is in the group.
+	// Move moves a keyspace to the target group and returns when the move is complete.
 	Move(ctx context.Context, by auth.Identity, name string, to state.GroupID) error
-	// ProposeFor proposes a command that fills or opens a keyspace, and waits until it is applied.
+	// ProposeFor proposes a command that loads or opens an imported keyspace, and waits until it is applied.
 	ProposeFor(ctx context.Context, by auth.Identity, k *state.Keyspace, c state.Command) error
 
-	// AddGroup adds a group that can be used when the call returns.
+	// AddGroup adds a Raft group and returns when it is ready for use.
 	AddGroup(ctx context.Context, by auth.Identity) (replica.GroupStatus, error)
 	GroupStatus() []replica.GroupStatus
 }

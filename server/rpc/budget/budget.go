@@ -1,9 +1,9 @@
-// Package budget bounds the memory of requests and responses.
+// Package budget bounds the memory of in-flight requests and responses.
 //
-// A Budget counts the bytes that are under way for all clients together. Each call has a
-// Reservation of the Budget, which grows while the call reads. If there is no room, the call waits.
+// A Budget counts the in-flight bytes of all clients. Each RPC holds a Reservation, which grows as the RPC
+// reads data and blocks while the Budget is exhausted.
 //
-// rpc has a Budget for requests and another one for responses.
+// Package rpc uses one Budget for requests and another for responses.
 package budget
 
 import (
@@ -14,59 +14,60 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
-// FreeBytes is the size up to which requests and responses need no budget. So small ones never wait
-// for large ones.
+// ExemptBytes is the size up to which a request or response needs no reservation, so that small messages
+// never wait behind large ones.
 const FreeBytes = 16 << 10
 
-// defaultWait is how long a call waits for room.
+// defaultTimeout is the default for Budget.Timeout.
 const defaultWait = 3 * time.Second
 
-// Budget bounds the bytes that are under way for all clients together. Each connection may hold as
-// much as is free, less a quarter of the limit. It may always hold a 64th of the limit. So
-// connections that give nothing back leave room for others. Network switches share their buffers in
-// this way (Choudhury and Hahne, Dynamic Queue Length Thresholds, 1998). A single connection gets
-// 3/8 of the limit.
+// Budget bounds the in-flight bytes of all clients together. It is safe for concurrent use.
 //
-// All connections of one keyspace together get at most 7/16 of the limit. So many clients that do not
-// read their answers hold up their own keyspace only. The default keyspace has no such limit, since it
-// is often the only one.
+// A connection may hold as much as is free minus a quarter of the limit, and always at least 1/64 of the
+// limit. Connections that never release memory therefore leave some for others. Network switches share their
+// buffers in the same way (Choudhury and Hahne, Dynamic Queue Length Thresholds, 1998). A single connection
+// can reach 3/8 of the limit.
 //
-// If several large answers were read at the same time, they could fill the budget before any of them
-// is complete. So one at a time has the turn. The others read up to a 64th of the limit each, and an
-// eighth together. Of this eighth, a keyspace other than the default one may use as much as it leaves free.
+// All connections of one keyspace together can reach 7/16 of the limit, so clients that do not read their
+// responses stall only their own keyspace. The default keyspace has no such cap, because it is often the only
+// keyspace.
 //
-// The call with the turn may have to wait for room while other calls of its keyspace hold some. After a
-// moment, a call of another keyspace may then take the turn. If it could do so at once, many answers
-// would be half read while one is being sent, and none of them could be completed.
+// If several large responses were built concurrently, they could exhaust the budget before any of them is
+// complete. Only the RPC that holds the large-read token may therefore grow freely. The others may each read
+// up to 1/64 of the limit, and 1/8 in total. Of that eighth, a tenant keyspace may use only as much as it
+// leaves free.
 //
-// All methods may run concurrently.
+// The token holder may block because other RPCs of its keyspace hold memory. After a short delay, an RPC of
+// another keyspace may then take the token. Without the delay, many responses would be half built while one
+// is being sent, and none could complete.
 type Budget struct {
-	// Wait is how long a call waits for room. A large answer whose turn has not come waits ten times as
-	// long. Wait may be changed before the first call.
+	// Timeout is how long an RPC waits for memory. A large response that is queued for the token waits ten
+	// times as long. Timeout may be changed only before the first reservation.
 	Wait time.Duration
 
 	limitBytes int64
-	// served counts requests, so that long reads make way for them; nil: they don't.
+	// activity is a counter that grows while requests are served, and makes long reads yield to them. If it
+	// is nil, reads are not paced.
 	served func() uint64
 
 	mu sync.Mutex
-	// used is the sum of held, which has the clients that hold something. ofKeyspace has the
-	// keyspaces that hold something, without the default one.
+	// usedBytes is the sum of bytesByClient. bytesByKeyspace omits the default keyspace. Neither map has zero
+	// entries.
 	used       int64
 	held       map[client]int64
 	ofKeyspace map[uint32]int64
-	// turn is nil while no call reads a large answer. begun is what the other calls have read since
-	// their first piece. It is the sum of begunOf, which has the keyspaces with such calls.
+	// token is nil while no RPC is reading a large response. partialBytes is what the other RPCs have
+	// reserved beyond their first chunk, and is the sum of partialByKeyspace.
 	turn    *turn
 	begun   int64
 	begunOf map[uint32]int64
-	// wanted are the bytes that calls wait for. Invariant: at most maxWanted.
+	// waitingBytes is the total that blocked RPCs have asked for. It never exceeds maxWaitingBytes.
 	wanted, maxWanted int64
-	freed             chan struct{} // closed when there is more room; nil when nobody waits
+	freed             chan struct{} // closed when memory is released; nil if no RPC is blocked
 }
 
-// New makes a Budget. Calls can wait for up to maxWantedBytes together, and others are refused. If
-// served is set, it grows while others are served, and long reads make way for them.
+// New creates a Budget. Blocked RPCs may ask for maxWaitingBytes in total, and further ones are rejected. If
+// activity is not nil, long reads are paced while its value keeps changing.
 func New(limitBytes, maxWantedBytes int64, served func() uint64) *Budget {
 	return &Budget{
 		limitBytes: limitBytes, maxWanted: maxWantedBytes, served: served, Wait: defaultWait,
@@ -74,33 +75,33 @@ func New(limitBytes, maxWantedBytes int64, served func() uint64) *Budget {
 	}
 }
 
-// LargestBytes is the most that a single call can reserve.
+// MaxReservationBytes returns the most that a single RPC can reserve.
 func (b *Budget) LargestBytes() int64 { return b.limitBytes / 8 * 3 }
 
-// UsedBytes is the sum of all reservations.
+// UsedBytes returns the sum of all reservations.
 func (b *Budget) UsedBytes() int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.used
 }
 
-// client is a connection, and the keyspace that it uses. 0 is the default one.
+// client identifies a connection and the keyspace that it uses. Keyspace 0 is the default keyspace.
 type client struct {
 	conn     string
 	keyspace uint32
 }
 
-// turn is the right of one call to read a large answer.
+// largeReadToken is the exclusive right of one RPC to read a large response.
 type turn struct {
 	keyspace uint32
-	// safeUntil is the time before which no other call takes the turn.
+	// protectedUntil is the earliest time at which another RPC may take the token.
 	safeUntil time.Time
-	// offered: the call waits for room, and a call of another keyspace may take the turn.
+	// preemptible is set while the holder is blocked and an RPC of another keyspace may take the token.
 	offered bool
 }
 
-// reserve takes more bytes for a call. It waits for room, unless too many bytes are waited for
-// already.
+// reserve adds n bytes to a reservation. It blocks until memory is available, unless too many bytes are
+// already being waited for.
 func (b *Budget) reserve(d *Reservation, n int64) error {
 	freed, err := b.try(d, n, false)
 	if freed == nil {
@@ -108,7 +109,7 @@ func (b *Budget) reserve(d *Reservation, n int64) error {
 	}
 	defer b.endWait(n)
 	wait := b.Wait
-	if d.held > 0 && d.held <= b.limitBytes/64 { // others have the turn first
+	if d.held > 0 && d.held <= b.limitBytes/64 { // queued for the token behind other RPCs
 		wait *= 10
 	}
 	timeout := time.NewTimer(wait)
@@ -129,8 +130,8 @@ func (b *Budget) reserve(d *Reservation, n int64) error {
 	return nil
 }
 
-// try takes bytes if there is room. If not, it returns a channel that is closed when the caller
-// should try again. waits: it is not the caller's first try. Only the first one can fail.
+// tryReserve reserves n bytes if possible. Otherwise, it returns a channel that is closed when the caller
+// should retry. isRetry is false on the first attempt, which is the only one that can fail.
 func (b *Budget) try(d *Reservation, n int64, waits bool) (freed <-chan struct{}, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -138,7 +139,7 @@ func (b *Budget) try(d *Reservation, n int64, waits bool) (freed <-chan struct{}
 	reads := b.hasTurn(d)
 	switch {
 	case !b.hasRoom(d.client, n):
-		if reads && b.held[d.client] > d.held { // the client has not taken another answer yet
+		if reads && b.held[d.client] > d.held { // the client has not read an earlier response yet
 			b.endReading(d)
 		}
 	case needsTurn && !reads && !b.mayTakeTurn(d.keyspace):
@@ -177,13 +178,13 @@ func (b *Budget) hasRoom(c client, n int64) bool {
 	return c.keyspace == 0 || b.ofKeyspace[c.keyspace]+n <= max(b.limitBytes/64, free-b.limitBytes/8)
 }
 
-// mayBegin tells whether a call without the turn may read n more bytes. The caller holds mu.
+// canReadWithoutToken reports whether an RPC that lacks the token may read n more bytes. The caller holds mu.
 func (b *Budget) mayBegin(keyspace uint32, n int64) bool {
 	free := b.limitBytes/8 - b.begun
 	return n <= free && (keyspace == 0 || b.begunOf[keyspace]+n <= free)
 }
 
-// addBegun counts what a call reads without the turn. A negative n gives bytes back. The caller holds mu.
+// addPartialBytes accounts for bytes read without the token. A negative n releases them. The caller holds mu.
 func (b *Budget) addBegun(d *Reservation, n int64) {
 	d.begun += n
 	b.begun += n
@@ -192,15 +193,16 @@ func (b *Budget) addBegun(d *Reservation, n int64) {
 	}
 }
 
-// hasTurn tells whether it is the call's turn. The caller holds mu.
+// holdsToken reports whether the reservation holds the large-read token. The caller holds mu.
 func (b *Budget) hasTurn(d *Reservation) bool { return d.turn != nil && d.turn == b.turn }
 
-// mayTakeTurn tells whether a call of a keyspace can get the turn now. The caller holds mu.
+// canTakeToken reports whether an RPC of the given keyspace can take the token now. The caller holds mu.
 func (b *Budget) mayTakeTurn(keyspace uint32) bool {
 	return b.turn == nil || b.turn.offered && b.turn.keyspace != keyspace
 }
 
-// offerTime says when a waiting call has to offer its turn. It is nil if the call does not have the turn.
+// preemptionTimer returns a channel that fires when a blocked token holder must make its token preemptible.
+// It returns nil if the reservation does not hold the token.
 func (b *Budget) offerTime(d *Reservation) <-chan time.Time {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -210,7 +212,8 @@ func (b *Budget) offerTime(d *Reservation) <-chan time.Time {
 	return time.After(time.Until(d.turn.safeUntil))
 }
 
-// offerTurn lets other keyspaces take the turn of a waiting call, if other calls of its own keyspace hold room.
+// allowPreemption lets other keyspaces take the token from a blocked holder, provided that other RPCs of the
+// holder's keyspace hold memory.
 func (b *Budget) offerTurn(d *Reservation) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -220,7 +223,7 @@ func (b *Budget) offerTurn(d *Reservation) {
 	}
 }
 
-// endReading gives back the turn and what the call has begun to read. The caller holds mu.
+// finishReading releases the token and the reservation's share of partialBytes. The caller holds mu.
 func (b *Budget) endReading(d *Reservation) {
 	if b.hasTurn(d) {
 		b.turn = nil
@@ -231,7 +234,7 @@ func (b *Budget) endReading(d *Reservation) {
 	b.wake()
 }
 
-// wake lets those who wait try again. The caller holds mu.
+// wake makes all blocked RPCs retry. The caller holds mu.
 func (b *Budget) wake() {
 	if b.freed != nil {
 		close(b.freed)
@@ -245,8 +248,7 @@ func (b *Budget) endWait(n int64) {
 	b.wanted -= n
 }
 
-// add counts bytes, even if there is no room for them. A negative n gives bytes back. The caller
-// holds mu.
+// add accounts for n bytes without checking any limit. A negative n releases bytes. The caller holds mu.
 func (b *Budget) add(c client, n int64) {
 	b.used += n
 	if b.held[c] += n; b.held[c] <= 0 {

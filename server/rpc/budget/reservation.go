@@ -11,54 +11,55 @@ import (
 )
 
 const (
-	// unpacedBytes is how much a call reads without pauses.
+	// unpacedBytes is how much an RPC may read before it is paced.
 	unpacedBytes = 1 << 20
-	// ReadShare is how much of its time a longer read may take while others are served. Without
-	// pauses, a control plane that starts with 160 MB of objects makes others' writes wait four
-	// times as long (p99).
+	// ReadCPUShare is the fraction of time that a long read may run while other requests are being served.
+	// Without pacing, a Kubernetes control plane that lists 160 MB of objects at startup quadruples the p99
+	// write latency of other clients.
 	ReadShare = 0.5
 )
 
-// Reservation is the part of a Budget that one call holds. Any goroutine may call Release, also more
-// than once. All other methods belong to one goroutine.
+// Reservation is the part of a Budget that one RPC holds. Release may be called from any goroutine, and more
+// than once. All other methods must be called from a single goroutine.
 type Reservation struct {
 	b   *Budget
-	ctx context.Context // the reservation lives as long as the call
+	ctx context.Context // the context of the RPC
 	client
-	// size is the sum that Grow was told. Up to FreeBytes, nothing is reserved.
+	// size is the sum of all calls to Grow. Nothing is reserved until it exceeds ExemptBytes.
 	size int64
-	// reserved: there may be something to release.
+	// reserved is set once there may be something to release.
 	reserved bool
-	// pacer is nil until the size is above unpacedBytes.
+	// pacer is nil until size exceeds unpacedBytes.
 	pacer *pace.Pacer
-	// held, begun and turn are guarded by b.mu. begun is the call's part of b.begun. turn is the last one
-	// that the call has got; it is over unless it is b.turn.
+	// b.mu guards heldBytes, partialBytes and token. partialBytes is this RPC's share of b.partialBytes.
+	// token is the last token that this RPC acquired, and is valid only while it equals b.token.
 	held, begun int64
 	turn        *turn
 }
 
-// Reservation begins the reservation of a gRPC call. It is empty.
+// NewReservation returns an empty reservation for the gRPC call in ctx.
 func (b *Budget) Reservation(ctx context.Context) Reservation { return Reservation{b: b, ctx: ctx} }
 
-// ReservationOf begins the reservation of a call that comes over the connection conn.
+// NewReservationForConn returns an empty reservation for a request on the connection with the remote address
+// conn.
 func (b *Budget) ReservationOf(ctx context.Context, conn string) Reservation {
 	return Reservation{b: b, ctx: ctx, client: client{conn: conn}}
 }
 
-// In names the keyspace of the call. Without it, that is the default one. Call it before Grow.
+// SetKeyspace attributes the reservation to a keyspace other than the default one. It must be called before
+// Grow.
 func (d *Reservation) In(keyspace uint32) { d.keyspace = keyspace }
 
-// SizeBytes is the sum that Grow was told.
+// SizeBytes returns the sum of all calls to Grow.
 func (d *Reservation) SizeBytes() int64 { return d.size }
 
-// Grow adds to the size. It waits when the budget is used up, and after much was read while others
-// are served. It fails once the call is over, so that a long read ends soon. The error is then the
-// cause of the call's context. All other errors are ready for the client. Without a reservation,
-// Grow does nothing.
+// Grow adds to the reservation. It blocks while the budget is exhausted, and paces long reads while other
+// requests are being served. Once the RPC's context is done, Grow returns the context's cause so that a long
+// read stops early. All other errors are gRPC status errors. Grow is a no-op on a nil reservation.
 func (d *Reservation) Grow(sizeBytes int) error { return d.GrowUpTo(0, sizeBytes) }
 
-// GrowUpTo is Grow for an answer that may have mostBytes, even if that is more than LargestBytes. The
-// bytes beyond that are reserved only by HandOver.
+// GrowUpTo is like Grow, but allows a total of maxBytes even if that exceeds MaxReservationBytes. The excess
+// is accounted for only by Detach.
 func (d *Reservation) GrowUpTo(mostBytes int64, sizeBytes int) error {
 	if d == nil {
 		return nil
@@ -75,14 +76,14 @@ func (d *Reservation) GrowUpTo(mostBytes int64, sizeBytes int) error {
 	}
 	d.findConnection()
 	d.reserved = true
-	// No other goroutine changes held before the call ends.
+	// Reading heldBytes without the lock is safe, because no other goroutine changes it before the RPC ends.
 	if err := d.b.reserve(d, min(d.size, d.b.LargestBytes())-d.held); err != nil {
 		return err
 	}
 	return d.pause()
 }
 
-// pause makes way for others' requests.
+// pause yields to other requests during a long read.
 func (d *Reservation) pause() error {
 	if d.b.served == nil || d.size <= unpacedBytes {
 		return nil
@@ -96,8 +97,9 @@ func (d *Reservation) pause() error {
 	return nil
 }
 
-// HandOver returns a reservation of the real size, even if there is no room for it. This reservation
-// is empty then. The new one does not keep the context of the call, so it may live longer.
+// Detach moves the reserved bytes into a new reservation of exactly sizeBytes, even if that exceeds the
+// budget, and leaves d empty. The new reservation does not refer to the RPC's context, so it can outlive the
+// handler.
 func (d *Reservation) HandOver(sizeBytes int) *Reservation {
 	d.findConnection()
 	d.b.mu.Lock()
@@ -108,7 +110,7 @@ func (d *Reservation) HandOver(sizeBytes int) *Reservation {
 	return &Reservation{b: d.b, client: d.client, held: int64(sizeBytes), reserved: true}
 }
 
-// Release gives everything back.
+// Release returns all reserved bytes to the budget.
 func (d *Reservation) Release() {
 	if !d.reserved {
 		return
@@ -122,8 +124,8 @@ func (d *Reservation) Release() {
 	}
 }
 
-// Reset gives everything back and begins anew, for a call that goes on without what it has read.
-// Without a reservation, it does nothing.
+// Reset releases the reservation and sets its size to zero, for an RPC that continues but no longer needs
+// what it has read. Reset is a no-op on a nil reservation.
 func (d *Reservation) Reset() {
 	if d != nil {
 		d.Release()
@@ -131,7 +133,8 @@ func (d *Reservation) Reset() {
 	}
 }
 
-// findConnection names the connection of a gRPC call. Most calls are small and need no name.
+// resolveConn looks up the remote address of the RPC. This is done lazily, because most RPCs are too small to
+// need it.
 func (d *Reservation) findConnection() {
 	if d.conn != "" {
 		return
@@ -141,7 +144,7 @@ func (d *Reservation) findConnection() {
 	}
 }
 
-// tooLarge is the error of a response that can never fit the budget, in gRPC's words.
+// errTooLarge returns gRPC's own error text for a response that can never fit into the budget.
 func tooLarge(size, limit int64) error {
 	return status.Errorf(codes.ResourceExhausted, "grpc: trying to send message larger than max (%d vs. %d)", size, limit)
 }

@@ -1,10 +1,8 @@
-// Package callmetrics counts and measures calls while they are served.
+// Package callmetrics records the per-RPC metrics.
 //
-// Calls has etcd's own metrics of requests, and Methods has gRPC's. Their names, labels and
-// buckets are etcd's. Metrics of the store, which are read at
-// each scrape, are in rpc.
-//
-// rpc creates and registers both, and calls them for each request.
+// Requests holds etcd's request metrics, and Methods holds the gRPC server metrics. Names, labels and buckets
+// match etcd's. Package rpc registers both and updates them for each request. The store's metrics, which are
+// read at scrape time, are in package rpc.
 package callmetrics
 
 import (
@@ -19,15 +17,15 @@ import (
 	"metastore.io/metastore/server/store/watch"
 )
 
-// Calls are etcd's metrics of requests. All methods may run concurrently.
+// Requests holds etcd's request metrics. It is safe for concurrent use.
 type Calls struct {
-	// Hash, HashRev and Snapshot are how long Hash, HashKV and Snapshot take, in seconds.
+	// Hash, HashRev and Snapshot record the duration of Hash, HashKV and Snapshot RPCs in seconds.
 	Hash, HashRev, Snapshot prometheus.Histogram
 
 	requests *prometheus.CounterVec
 	duration *prometheus.HistogramVec
-	// types has two observers of duration for each type: [0] for failed requests, and [1] for others.
-	// To look them up by their labels would cost more than to observe.
+	// observersByType caches two observers of duration per request type: [0] for failures and [1] for
+	// successes. Looking them up by label would cost more than the observation.
 	types       sync.Map
 	ranges      *prometheus.HistogramVec
 	rangeOK     prometheus.Observer
@@ -36,11 +34,11 @@ type Calls struct {
 	watch       watchMetrics
 
 	versions clientVersions
-	// kinds has the counters of requests by kind and version.
+	// countersByKind caches the request counters by RPC kind and client version.
 	kinds sync.Map
 }
 
-// watchMetrics are how long it takes to hand responses to a watch's stream.
+// watchMetrics records how long it takes to send responses on a watch stream.
 type watchMetrics struct {
 	events, perEvent, control, progress prometheus.Histogram
 }
@@ -49,12 +47,12 @@ func histogram(name, help string, start float64, buckets int) prometheus.Histogr
 	return prometheus.NewHistogram(histogramOptions(name, help, start, buckets))
 }
 
-// histogramOptions have buckets that double from start on.
+// histogramOptions returns options with exponential buckets that start at start and double.
 func histogramOptions(name, help string, start float64, buckets int) prometheus.HistogramOpts {
 	return prometheus.HistogramOpts{Name: name, Help: help, Buckets: prometheus.ExponentialBuckets(start, 2, buckets)}
 }
 
-// NewCalls makes the metrics. Register shows them.
+// NewRequests creates the metrics. They are not exposed until Register is called.
 func NewCalls() *Calls {
 	c := &Calls{
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -63,18 +61,18 @@ func NewCalls() *Calls {
 		duration: prometheus.NewHistogramVec(histogramOptions("etcd_server_request_duration_seconds",
 			"Response latency distribution in seconds for each type.", 0.001, 14), []string{"type", "success"}),
 		ranges: prometheus.NewHistogramVec(histogramOptions("etcd_server_range_duration_seconds",
-			"The latency distributions of ranges, without the wait for a linearizable read.", 0.0001, 20), []string{"success"}),
+			"The latency distribution of range reads, excluding the wait for a linearizable read.", 0.0001, 20), []string{"success"}),
 		Hash:     histogram("etcd_mvcc_hash_duration_seconds", "The latency distribution of storage hash operation.", 0.01, 15),
 		HashRev:  histogram("etcd_mvcc_hash_rev_duration_seconds", "The latency distribution of storage hash by revision operation.", 0.01, 15),
-		Snapshot: histogram("etcd_disk_backend_snapshot_duration_seconds", "The latency distribution of snapshots that clients get.", 0.01, 17),
+		Snapshot: histogram("etcd_disk_backend_snapshot_duration_seconds", "The latency distribution of snapshots sent to clients.", 0.01, 17),
 		broken: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "etcd_network_server_stream_failures_total", Help: "The total number of stream failures from the local server.",
 		}, []string{"Type", "API"}),
 		watch: watchMetrics{
-			events:   sendLoop("watch_stream_duration_seconds", "the events of a response"),
-			perEvent: sendLoop("watch_stream_duration_per_event_seconds", "the events of a response, per event"),
-			control:  sendLoop("control_stream_duration_seconds", "the answer to a request"),
-			progress: sendLoop("progress_duration_seconds", "a progress notification"),
+			events:   sendLoop("watch_stream_duration_seconds", "the events of a watch response"),
+			perEvent: sendLoop("watch_stream_duration_per_event_seconds", "the events of a watch response, per event"),
+			control:  sendLoop("control_stream_duration_seconds", "the response to a watch create or cancel request"),
+			progress: sendLoop("progress_duration_seconds", "a watch progress notification"),
 		},
 	}
 	c.rangeOK, c.rangeFailed = c.ranges.WithLabelValues("true"), c.ranges.WithLabelValues("false")
@@ -82,7 +80,7 @@ func NewCalls() *Calls {
 }
 
 func sendLoop(name, what string) prometheus.Histogram {
-	return histogram("etcd_debugging_server_watch_send_loop_"+name, "How long it took to send "+what+".", 0.001, 14)
+	return histogram("etcd_debugging_server_watch_send_loop_"+name, "Time in seconds taken to send "+what+".", 0.001, 14)
 }
 
 // Register adds the metrics to a registry.
@@ -92,7 +90,8 @@ func (c *Calls) Register(r *prometheus.Registry) error {
 		r.Register(c.watch.perEvent), r.Register(c.watch.control), r.Register(c.watch.progress))
 }
 
-// Counter counts the calls of a kind, unary or stream, from clients that say they have a version.
+// Counter returns the request counter for an RPC kind ("unary" or "stream") and the API version in the
+// client's metadata.
 func (c *Calls) Counter(kind string, version []string) prometheus.Counter {
 	key := [2]string{kind, c.versions.label(version)}
 	n, known := c.kinds.Load(key)
@@ -102,12 +101,12 @@ func (c *Calls) Counter(kind string, version []string) prometheus.Counter {
 	return n.(prometheus.Counter)
 }
 
-// Proposed measures a request that was proposed as a command of a kind.
+// ObserveProposal records the latency of a request that was proposed as a command of the given kind.
 func (c *Calls) Proposed(kind state.Kind, took time.Duration, err error) {
 	c.Answered(commandNames[kind], took, err)
 }
 
-// Answered measures a request. name is etcd's name for its type.
+// ObserveRequest records the latency of a request. name is etcd's name for the request type.
 func (c *Calls) Answered(name string, took time.Duration, err error) {
 	o, known := c.types.Load(name)
 	if !known {
@@ -120,7 +119,7 @@ func (c *Calls) Answered(name string, took time.Duration, err error) {
 	o.(*[2]prometheus.Observer)[succeeded].Observe(took.Seconds())
 }
 
-// Ranged measures how long a Range has read.
+// ObserveRange records the time that a Range spent reading from the store.
 func (c *Calls) Ranged(took time.Duration, err error) {
 	o := c.rangeOK
 	if err != nil {
@@ -129,15 +128,15 @@ func (c *Calls) Ranged(took time.Duration, err error) {
 	o.Observe(took.Seconds())
 }
 
-// StreamEnded counts a stream that failed to send or to receive. If the client has ended the stream,
-// that is no failure.
+// ObserveStreamError counts a failed send or receive on a stream. It ignores a nil error, and errors after
+// the client has canceled the stream.
 func (c *Calls) StreamEnded(ctx context.Context, direction, api string, err error) {
 	if err != nil && ctx.Err() == nil {
 		c.broken.WithLabelValues(direction, api).Inc()
 	}
 }
 
-// WatchSent measures how long it took to send a response of a watch.
+// ObserveWatchSend records how long it took to send a watch response.
 func (c *Calls) WatchSent(r watch.Response, took time.Duration) {
 	s := took.Seconds()
 	switch {
@@ -151,11 +150,10 @@ func (c *Calls) WatchSent(r watch.Response, took time.Duration) {
 	}
 }
 
-// maxClientVersions is how many versions get a label of their own. Clients can say any version, and
-// the number of labels has to be bounded.
+// maxClientVersions bounds the cardinality of the client version label, whose value the client controls.
 const maxClientVersions = 32
 
-// clientVersions are the versions that clients say they have.
+// clientVersions is the set of API versions that clients have reported.
 type clientVersions struct {
 	mu    sync.RWMutex
 	known map[string]struct{}
@@ -183,7 +181,7 @@ func (c *clientVersions) label(said []string) string {
 	return said[0]
 }
 
-// commandNames are etcd's names for the requests that are proposed.
+// commandNames maps command kinds to etcd's names for the request types.
 var commandNames = map[state.Kind]string{
 	state.KindPut: "Put", state.KindDeleteRange: "DeleteRange", state.KindTxn: "Txn", state.KindCompact: "Compaction",
 	state.KindLeaseGrant: "LeaseGrant", state.KindLeaseRevoke: "LeaseRevoke", state.KindAlarm: "Alarm",

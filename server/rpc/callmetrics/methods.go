@@ -10,20 +10,21 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Methods are the metrics of gRPC methods. They have the names and labels of go-grpc-middleware,
-// which etcd uses. For each message, that library finds a counter by its labels, which takes as long
-// as the renewal of a lease. Here, each method has its counters.
+// Methods holds the gRPC server metrics, with the names and labels of go-grpc-middleware, which etcd uses.
+// That library looks up a counter by label for every message, which takes as long as renewing a lease, so
+// Methods resolves each method's counters in advance.
 type Methods struct {
 	started, handled, received, sent *prometheus.CounterVec
-	seconds                          *prometheus.HistogramVec // nil: not wanted
-	// methods has the methods by their full names. Add completes it before the first call.
+	seconds                          *prometheus.HistogramVec // nil if histograms are disabled
+	// methods is keyed by full method name. Add fills it before the first RPC, and it is read-only
+	// afterwards.
 	methods map[string]*Method
 }
 
-// Method has the counters of a single method.
+// Method holds the counters of a single gRPC method.
 type Method struct {
 	Name string // "/package.Service/Method"
-	// Started counts calls. Received and Sent count messages.
+	// Started counts RPCs. Received and Sent count messages.
 	Started, Received, Sent prometheus.Counter
 
 	labels    []string
@@ -32,7 +33,7 @@ type Method struct {
 	seconds   prometheus.Observer // may be nil
 }
 
-// NewMethods makes the metrics. histograms adds how long calls take.
+// NewMethods creates the metrics. histograms enables the latency histogram.
 func NewMethods(histograms bool) *Methods {
 	counter := func(name, help string, labels ...string) *prometheus.CounterVec {
 		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, append([]string{"grpc_type", "grpc_service", "grpc_method"}, labels...))
@@ -62,8 +63,8 @@ func (m *Methods) Register(r *prometheus.Registry) error {
 	return err
 }
 
-// Add makes the counters for all methods of some services, so that they are shown before the first
-// call. It keeps the counters of methods that it knows already.
+// Add creates the counters for all methods of the services, so that they are exported before the first RPC.
+// Methods that are already known keep their counters.
 func (m *Methods) Add(services map[string]grpc.ServiceInfo) {
 	for service, info := range services {
 		for _, method := range info.Methods {
@@ -76,7 +77,7 @@ func (m *Methods) Add(services map[string]grpc.ServiceInfo) {
 	}
 }
 
-// Method returns a method by its full name.
+// Method returns the counters for a full method name.
 func (m *Methods) Method(name string) *Method { return m.methods[name] }
 
 func methodType(m grpc.MethodInfo) string {
@@ -108,7 +109,7 @@ func (m *Methods) counters(labels ...string) *Method {
 	return c
 }
 
-// Ended counts a call that has ended, and measures how long it took.
+// ObserveHandled records the status code and latency of a finished RPC.
 func (c *Method) Ended(took time.Duration, err error) {
 	if err == nil {
 		c.succeeded.Inc()
@@ -124,7 +125,7 @@ func (c *Method) Ended(took time.Duration, err error) {
 	}
 }
 
-// CountStream serves a stream with next, and counts the call and its messages.
+// CountStream serves a stream with next, and counts the RPC and its messages.
 func (m *Methods) CountStream(srv any, stream grpc.ServerStream, method string, next grpc.StreamHandler) error {
 	c := m.methods[method]
 	begin := time.Now()

@@ -14,15 +14,15 @@ var (
 	rowsField      = (*metastorepb.KeyspaceChanges)(nil).ProtoReflect().Descriptor().Fields().ByName("rows").Number()
 )
 
-// hasManyRows tells whether the rows of a keyspace are sent without a copy. Rows that fill little of their
-// memory are copied, since the budget counts only their length.
+// canSendRowsInPlace reports whether a keyspace's rows are sent without copying. Rows that use only a small
+// part of their buffer are copied, because the budget accounts only for their length.
 func hasManyRows(k *metastorepb.KeyspaceChanges) bool {
 	return len(k.Rows) > budget.FreeBytes && cap(k.Rows) <= 4*len(k.Rows)
 }
 
-// marshalChanges encodes a response in which some keyspace hasManyRows. These rows are sent as they are, and their
-// memory is used again. A copy into new memory would double what an archiver costs a busy member
-// (make bench WORKLOAD=changes).
+// marshalChanges encodes a response in which canSendRowsInPlace holds for some keyspace. Those rows are sent
+// in place, and their buffers are recycled afterwards. Copying them would double the cost of an archiver to a
+// busy member (make bench WORKLOAD=changes).
 func (r *reserved) marshalChanges(m *metastorepb.ChangesResponse) (out mem.BufferSlice, err error) {
 	keyspaces := m.Keyspaces
 	r.m, r.encoded, m.Keyspaces = nil, true, nil
@@ -46,7 +46,7 @@ func (r *reserved) marshalChanges(m *metastorepb.ChangesResponse) (out mem.Buffe
 		r.held.Release()
 		return nil, err
 	}
-	if !mem.IsBelowBufferPoolingThreshold(cap(b)) { // the reservation lasts until a large rest is sent, too
+	if !mem.IsBelowBufferPoolingThreshold(cap(b)) { // hold the reservation until a large remainder has been sent too
 		r.unsent.Add(1)
 	}
 	return append(out, mem.NewBuffer(&b, r)), nil

@@ -1,10 +1,10 @@
-// Package codec encodes and decodes the messages of clients.
+// Package codec encodes and decodes client messages.
 //
-// It is gRPC's own codec, with shorter ways for the largest and the most frequent messages: pairs
-// and events that are encoded already are sent as they are. It also counts all bytes, and tells a
-// budget when the memory of a large response is free again.
+// It wraps gRPC's protobuf codec with fast paths for the largest and most frequent messages: key-value pairs
+// and watch events that are already encoded are sent without re-encoding. It also counts the bytes sent and
+// received, and releases the memory reservation of a large response once the response has been sent.
 //
-// rpc hands the codec to transport, and makes the responses for it.
+// Package rpc passes the codec to grpcserver, and builds the responses that use the fast paths.
 package codec
 
 import (
@@ -18,14 +18,14 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Codec is a transport.CopyingCodec. All methods may run concurrently.
+// Codec implements encoding.CodecV2 and grpcserver.CopyingCodec. It is safe for concurrent use.
 type Codec struct {
 	encoding.CodecV2
-	// Sent and Received count the bytes of messages, before compression.
+	// Sent and Received count the uncompressed bytes of all messages.
 	Sent, Received atomic.Uint64
 }
 
-// New makes a codec.
+// New creates a Codec.
 func New() *Codec { return &Codec{CodecV2: encoding.GetCodecV2(grpcproto.Name)} }
 
 // Marshal implements encoding.CodecV2.
@@ -47,7 +47,7 @@ func (c *Codec) marshal(v any) (mem.BufferSlice, error) {
 	return c.CodecV2.Marshal(v)
 }
 
-// AppendSmall implements transport.CopyingCodec.
+// AppendSmall implements grpcserver.CopyingCodec.
 func (c *Codec) AppendSmall(to []byte, v any) ([]byte, bool) {
 	m, ok := v.(proto.Message)
 	if !ok || !IsSmall(m) {
@@ -55,13 +55,13 @@ func (c *Codec) AppendSmall(to []byte, v any) ([]byte, bool) {
 	}
 	b, err := appendMessage(to, m)
 	if err != nil {
-		return to, false // Marshal returns the error
+		return to, false // the caller falls back to Marshal, which reports the error
 	}
 	c.Sent.Add(uint64(len(b)))
 	return b, true
 }
 
-// Parts implements transport.CopyingCodec.
+// Parts implements grpcserver.CopyingCodec.
 func (c *Codec) Parts(v any) [][]byte {
 	e, ok := v.(*Events)
 	if !ok {
@@ -80,8 +80,8 @@ func (c *Codec) Unmarshal(data mem.BufferSlice, v any) error {
 	return c.CodecV2.Unmarshal(data, v)
 }
 
-// DecodeRange decodes a read into r, and may use the memory of its key again. It needs no protobuf if the
-// request has only a key, as most do.
+// DecodeRange decodes a RangeRequest into r, and may reuse the memory of r.Key. It bypasses the protobuf
+// library for the common request that has only a key.
 func DecodeRange(message []byte, r *pb.RangeRequest) error {
 	const keyTag, serializable = 1<<3 | byte(protowire.BytesType), "\x38\x01"
 	if len(message) > 0 && message[0] == keyTag {
@@ -95,8 +95,9 @@ func DecodeRange(message []byte, r *pb.RangeRequest) error {
 	return proto.Unmarshal(message, r)
 }
 
-// appendMessage encodes a response. Protobuf would add 5 % to the CPU of a put, and 10 % to a renewal. Here
-// and in DecodeRange together, it would add 7 % to a get (make bench WORKLOAD=put-1000,get-1000,lease-keepalive).
+// appendMessage encodes a response, by hand for the most frequent types. The protobuf library would add 5%
+// CPU to a put and 10% to a lease renewal. For a get, it would add 7% here and in DecodeRange together (make
+// bench WORKLOAD=put-1000,get-1000,lease-keepalive).
 func appendMessage(to []byte, m proto.Message) ([]byte, error) {
 	switch r := m.(type) {
 	case *pb.RangeResponse:
@@ -129,6 +130,6 @@ func AppendHeader(b []byte, h *pb.ResponseHeader) []byte {
 		b = protowire.AppendTag(b, protowire.Number(i+1), protowire.VarintType)
 		b = protowire.AppendVarint(b, v)
 	}
-	b[from-1] = byte(len(b) - from) // at most 44
+	b[from-1] = byte(len(b) - from) // at most 44, so the length fits into one byte
 	return b
 }

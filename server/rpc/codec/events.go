@@ -12,19 +12,19 @@ import (
 	"metastore.io/metastore/server/store/watch"
 )
 
-// Events is a WatchResponse whose events are encoded once for all watchers. For each watcher, only
-// the fields before the events are encoded.
+// Events is a WatchResponse whose events are encoded once and shared by all watchers. Only the fields before
+// the events are encoded per watcher.
 type Events struct {
 	Header  *pb.ResponseHeader
 	WatchID int64
 	Parts   []*watch.Events
-	// start and encoded are the buffers of encode.
+	// prefix and encoded are buffers that encode reuses.
 	start   []byte
 	encoded [][]byte
 }
 
-// encode returns the response in parts. The first one has all fields before the events, and the next
-// call overwrites it. The others have the events.
+// encode returns the response as a list of parts. The first part holds the fields before the events and is
+// overwritten by the next call. The other parts hold the events.
 func (e *Events) encode() [][]byte {
 	e.start = protowire.AppendTag(AppendHeader(e.start[:0], e.Header), 2, protowire.VarintType)
 	e.start = protowire.AppendVarint(e.start, uint64(e.WatchID))
@@ -35,10 +35,10 @@ func (e *Events) encode() [][]byte {
 	return e.encoded
 }
 
-// maxKeptParts is the largest number of parts for which the buffer is kept and used again.
+// maxReusedParts is the largest capacity at which Events.encoded is reused.
 const maxKeptParts = 64
 
-// Release forgets the events, so that a silent stream does not keep them.
+// Release drops the references to the events, so that an idle stream does not retain them.
 func (e *Events) Release() {
 	e.Parts = nil
 	clear(e.encoded)
@@ -47,7 +47,8 @@ func (e *Events) Release() {
 	}
 }
 
-// marshal copies the first part, for servers that keep the parts until they are sent.
+// marshal encodes the response with a copy of the first part, for servers that retain the parts until they
+// are sent.
 func (e *Events) marshal() mem.BufferSlice {
 	parts := e.encode()
 	out := mem.BufferSlice{mem.SliceBuffer(bytes.Clone(parts[0]))}
@@ -57,8 +58,8 @@ func (e *Events) marshal() mem.BufferSlice {
 	return out
 }
 
-// encodeEvents encodes events as fields of a WatchResponse. Protobuf reads encoded messages that
-// follow each other as a single message with all their fields.
+// encodeEvents encodes events as fields of a WatchResponse. The result can be appended to other fields,
+// because protobuf merges concatenated messages into one.
 func encodeEvents(events []*mvccpb.Event) []byte {
 	all := &pb.WatchResponse{Events: events}
 	b, err := proto.MarshalOptions{}.MarshalAppend(make([]byte, 0, proto.Size(all)), all)

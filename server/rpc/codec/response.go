@@ -15,15 +15,15 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// A response takes memory until its last byte has been written to the connection. That may be long
-// after the call's handler has returned. So gRPC gets the response together with its reservation.
-// The codec makes buffers for both, and the reservation ends when gRPC frees the last buffer.
+// A response occupies memory until its last byte is written to the connection, which can be long after the
+// handler has returned. A large response is therefore passed to gRPC together with its reservation. The codec
+// releases the reservation when gRPC frees the response's last buffer.
 
-// Pairs are the encoded pairs of a large RangeResponse that follow the message itself, see
-// state.RangeEncoded.
+// EncodedKVs holds the encoded key-value pairs of a large RangeResponse, which are sent after the message
+// itself (see state.RangeEncoded).
 type Pairs [][]byte
 
-// SizeBytes is the size of all pairs.
+// SizeBytes returns the total encoded size.
 func (p Pairs) SizeBytes() (n int) {
 	for _, piece := range p {
 		n += len(piece)
@@ -31,8 +31,9 @@ func (p Pairs) SizeBytes() (n int) {
 	return n
 }
 
-// Reserve returns a response as gRPC gets it: together with its reservation if it is large. The
-// response is never refused for lack of memory, since a write has taken effect by now.
+// WithReservation returns the value to pass to gRPC for a response: a small response unchanged, and a large
+// one wrapped with its reservation. It never fails for lack of memory, because a write has already taken
+// effect at this point.
 func Reserve(m proto.Message, more Pairs, d *budget.Reservation) any {
 	size := proto.Size(m) + more.SizeBytes()
 	if size <= budget.FreeBytes && len(more) == 0 {
@@ -40,21 +41,22 @@ func Reserve(m proto.Message, more Pairs, d *budget.Reservation) any {
 		return m
 	}
 	r := &reserved{m: m, sizeBytes: size, more: more, held: d.HandOver(size)}
-	// gRPC forgets buffers without freeing them when a connection breaks.
+	// gRPC drops buffers without freeing them when a connection breaks.
 	runtime.AddCleanup(r, (*budget.Reservation).Release, r.held)
 	return r
 }
 
-// reserved is a large response. It is also the mem.BufferPool of its buffers.
+// largeResponse is a response with a memory reservation. It also acts as the mem.BufferPool of its buffers,
+// to learn when they are freed.
 type reserved struct {
 	m         proto.Message
 	sizeBytes int
 	held      *budget.Reservation
-	// encoded: the buffers have pairs or rows that were encoded when they were read. more has the pairs that
-	// follow the message.
+	// preEncoded is set if the buffers hold pairs or rows that were encoded as they were read. extraKVs holds
+	// the pairs that follow the message.
 	encoded bool
 	more    Pairs
-	// unsent counts the buffers that gRPC has.
+	// unsentBuffers counts the buffers that gRPC has not freed yet.
 	unsent atomic.Int32
 }
 
@@ -64,14 +66,14 @@ func (r *reserved) Get(n int) *[]byte {
 	return &b
 }
 
-// Put implements mem.BufferPool: gRPC has no more use for the buffer.
+// Put implements mem.BufferPool. gRPC calls it when it has finished with a buffer.
 func (r *reserved) Put(b *[]byte) {
 	if r.unsent.Add(-1) == 0 {
 		r.held.Release()
 	}
 	if r.encoded {
 		mvcc.Recycle(*b)
-		*b = nil // or r.more would keep it
+		*b = nil // otherwise r.extraKVs would retain the buffer
 	}
 }
 
@@ -89,7 +91,7 @@ func (r *reserved) marshal(c encoding.CodecV2) (mem.BufferSlice, error) {
 	if m, ok := r.m.(*metastorepb.ChangesResponse); ok && slices.ContainsFunc(m.Keyspaces, hasManyRows) {
 		return r.marshalChanges(m)
 	}
-	// Reserve has just computed the size. gRPC's own codec also uses the cached size.
+	// WithReservation has just computed the size. gRPC's own codec also uses the cached size.
 	b, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(make([]byte, 0, r.sizeBytes), r.m)
 	if err != nil {
 		r.held.Release()
@@ -100,8 +102,8 @@ func (r *reserved) marshal(c encoding.CodecV2) (mem.BufferSlice, error) {
 	return mem.BufferSlice{mem.NewBuffer(&b, r)}, nil
 }
 
-// takeEncoded removes the encoded pairs from a response. They are sent as they are, after the rest
-// of the response. It returns nil if there are none.
+// takeEncodedKVs removes the pre-encoded key-value pairs from a response and returns them, or nil if there
+// are none. They are sent unchanged after the rest of the response.
 func takeEncoded(m proto.Message) []byte {
 	r, ok := m.(*pb.RangeResponse)
 	if !ok {
@@ -114,14 +116,14 @@ func takeEncoded(m proto.Message) []byte {
 	return pairs
 }
 
-// IsSmall recognizes most responses that need no budget. It does not compute their exact size, which
-// would take as long as encoding them.
+// IsSmall recognizes most responses that need no reservation. It avoids computing the exact size, which would
+// take as long as encoding the response.
 func IsSmall(m proto.Message) bool {
 	size, ok := smallSize(m)
 	return ok && size < budget.FreeBytes/2
 }
 
-// AboutBytes is about the size of a response.
+// EstimateSize returns the approximate encoded size of a response.
 func AboutBytes(m proto.Message) int {
 	if size, ok := smallSize(m); ok {
 		return size
@@ -129,11 +131,11 @@ func AboutBytes(m proto.Message) int {
 	return proto.Size(m)
 }
 
-// maxSmallResults is how many results a transaction may have whose response IsSmall looks at.
+// maxSmallTxnResponses is the largest number of operations in a transaction response that IsSmall inspects.
 const maxSmallResults = 16
 
-// smallSize returns about how large a response is. ok is false if the response may have more than
-// one pair that is not encoded yet, or is of another kind.
+// quickSize cheaply estimates the size of a response. ok is false if the response may hold more than one
+// unencoded key-value pair, or has an unsupported type.
 func smallSize(m proto.Message) (bytes int, ok bool) {
 	switch r := m.(type) {
 	case *pb.LeaseKeepAliveResponse:
@@ -146,7 +148,7 @@ func smallSize(m proto.Message) (bytes int, ok bool) {
 		if r == nil || len(r.Kvs) > 1 {
 			return 0, false
 		}
-		bytes = len(r.ProtoReflect().GetUnknown()) // see takeEncoded
+		bytes = len(r.ProtoReflect().GetUnknown()) // see takeEncodedKVs
 		for _, kv := range r.Kvs {
 			bytes += len(kv.Key) + len(kv.Value)
 		}
@@ -167,7 +169,7 @@ func smallSize(m proto.Message) (bytes int, ok bool) {
 	return 0, false
 }
 
-// resultOf returns the response to an operation of a transaction.
+// opResponse unwraps the response to one operation of a transaction.
 func resultOf(op *pb.ResponseOp) proto.Message {
 	switch r := op.GetResponse().(type) {
 	case *pb.ResponseOp_ResponsePut:

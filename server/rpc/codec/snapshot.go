@@ -9,14 +9,13 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// snapshotPool has the memory of encoded parts of snapshots. gRPC's own pool clears memory before it
-// is used again, which took a tenth of a snapshot's time.
+// snapshotPool provides the buffers for encoded snapshot chunks. gRPC's own pool zeroes buffers before reuse,
+// which took 10% of a snapshot's time.
 type snapshotPool struct{ sync.Pool }
 
 var snapshots = &snapshotPool{sync.Pool{New: func() any { return new([]byte) }}}
 
-// Get implements mem.BufferPool. The memory still has its old contents, and marshalSnapshot
-// overwrites all of them.
+// Get implements mem.BufferPool. The buffer is not zeroed, because marshalSnapshot overwrites all of it.
 func (p *snapshotPool) Get(length int) *[]byte {
 	b := p.Pool.Get().(*[]byte)
 	*b = slices.Grow((*b)[:0], length)[:length]

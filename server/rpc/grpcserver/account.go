@@ -9,45 +9,45 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Limits of one connection. They count what the client has sent, not what it has announced.
-// docs/limits.md describes them for users.
+// Per-connection limits. They count the bytes that the client has actually sent, not the sizes it has
+// announced. docs/limits.md describes them for users.
 const (
-	// maxUnfinished limits the calls that have not started because their request is
-	// incomplete. Further calls are refused, and gRPC clients retry them.
+	// maxIncompleteRequests limits the RPCs that cannot start because their request is incomplete. Further
+	// streams are refused, and gRPC clients retry them.
 	maxUnfinished = 16 << 10
-	// maxAbandoned limits the handlers that still run after the client has reset their call.
-	// At the limit, no new call starts.
+	// maxAbandonedHandlers limits the handlers that are still running after the client reset their stream. At
+	// the limit, no new RPC starts.
 	maxAbandoned = 100
-	// maxRequestBytes limits the memory of all requests, from their first byte until their
-	// handlers return. Above half of it, large requests are received one after the other.
+	// maxRequestBytes limits the memory of all requests, from their first byte until their handlers return.
+	// Above half of this limit, large requests are received one at a time.
 	maxRequestBytes = 64 << 20
-	// maxAnswerBytes limits the finished answers that the client has not read yet, without the largest.
-	// Above it, no new call starts. A single large list holds up nothing.
+	// maxUnreadResponseBytes limits the finished responses that the client has not read yet. Above it, no new
+	// RPC starts. The largest response is excluded, so that a single large range blocks nothing.
 	maxAnswerBytes = 16 << 20
 )
 
-// usage counts what the calls of a connection use, for the limits above. conn.mu guards it.
+// usage tracks a connection's resources against the limits above. conn.mu guards it.
 type usage struct {
 	unfinished   int
 	abandoned    int
 	requestBytes int
-	// completeBytes is the part of requestBytes that belongs to complete requests. Their
-	// handlers free it, without further data from the client.
+	// completeRequestBytes is the part of requestBytes that belongs to complete requests. Their handlers will
+	// free it without further data from the client.
 	completeBytes int
-	// answerBytes is the unread part of all answers. unreservedBytes counts only the answers for which
-	// no handler reserves memory.
+	// unreadResponseBytes is the unsent part of all finished responses. unreservedBytes is the part of that
+	// for which the handlers hold no memory reservation.
 	answerBytes, unreservedBytes int
-	// untaken calls checkUntaken; nil: no answer waits for the client.
+	// sendTimer calls resetStalledResponses. It is nil if no response is waiting for the client.
 	untaken *time.Timer
-	// largeWindows counts the requests with a window above streamWindow.
+	// largeWindows counts the requests whose receive window exceeds streamWindow.
 	largeWindows int
-	// waiting holds the calls that may not start yet. stalled holds the requests whose client
-	// may not send more yet. The oldest come first.
+	// waiting queues the RPCs that may not start yet. stalled queues the requests whose window update is
+	// being withheld. Both are ordered oldest first.
 	waiting, stalled []*stream
 }
 
-// removeStream removes a stream from a list. It searches from the end, because clients
-// usually reset their newest calls.
+// removeStream removes a stream from a list. It searches from the end, because clients usually reset their
+// newest streams.
 func removeStream(list []*stream, x *stream) []*stream {
 	for i := len(list) - 1; i >= 0; i-- {
 		if list[i] == x {
@@ -57,7 +57,7 @@ func removeStream(list []*stream, x *stream) []*stream {
 	return list
 }
 
-// updateUsage counts the memory of the request again. Call it after each change to the inbox.
+// updateUsage recomputes the request's memory usage. It must be called after every change to recvBuf.
 func (x *stream) updateUsage() {
 	c, now, promised := x.c, 0, false
 	if !x.closed || x.running {
@@ -88,14 +88,14 @@ func (x *stream) markComplete() {
 	x.c.completeBytes += x.countedBytes
 }
 
-// hasRoom tells whether the client may send n more bytes of a request. A normal window is
-// always allowed. When memory is short, one large request at a time may continue. It waits if
-// complete requests hold much memory, because their handlers will free it.
+// canGrantWindow reports whether the client may send n more bytes of a request. A regular window is always
+// granted. When memory is short, only one large request may proceed at a time, and even that one waits while
+// complete requests hold a lot of memory, because their handlers will free it.
 func (c *conn) hasRoom(n int) bool {
 	return n <= streamWindow || c.requestBytes+n <= maxRequestBytes/2 || c.largeWindows == 0 && c.completeBytes <= maxRequestBytes/4
 }
 
-// extendWindow lets the client send more of a request, now or when there is room.
+// extendWindow grants the client more receive window on a stream, either now or once memory is available.
 func (c *conn) extendWindow(x *stream) {
 	n := x.inbox.wantedWindow()
 	switch {
@@ -110,7 +110,7 @@ func (c *conn) extendWindow(x *stream) {
 	}
 }
 
-// resumeStalled extends the windows of stalled requests while there is room.
+// resumeStalled extends the windows of stalled requests while memory is available.
 func (c *conn) resumeStalled() {
 	for len(c.stalled) > 0 {
 		x := c.stalled[0]
@@ -124,7 +124,7 @@ func (c *conn) resumeStalled() {
 	c.stalled = nil
 }
 
-// admit tells whether a call may start now. If not, it queues the call.
+// admit reports whether an RPC may start now. If not, it queues the RPC.
 func (c *conn) admit(x *stream) bool {
 	if len(c.waiting) == 0 && !c.isFull() {
 		x.start()
@@ -149,7 +149,7 @@ func (c *conn) largestAnswer() (n int) {
 	return n
 }
 
-// admitWaiting starts queued calls while the limits allow it.
+// admitWaiting starts queued RPCs while the limits allow it.
 func (c *conn) admitWaiting() {
 	for len(c.waiting) > 0 && !c.isFull() {
 		x := c.waiting[0]
@@ -170,7 +170,7 @@ func (x *stream) start() {
 	}
 }
 
-// handlerReturned releases what the request of a call used.
+// handlerReturned releases the resources of the RPC's request.
 func (x *stream) handlerReturned() {
 	x.running, x.request = false, nil
 	x.inbox.clear()
@@ -182,8 +182,8 @@ func (x *stream) handlerReturned() {
 	}
 }
 
-// watchDeadline ends a call at its deadline if its handler has not started by then. A handler
-// that has started ends its call itself.
+// watchDeadline fails an RPC at its deadline if its handler has not started by then. A running handler is
+// responsible for its own deadline.
 func (x *stream) watchDeadline() {
 	if !x.deadline.IsZero() && x.unwatch == nil {
 		x.makeContext()
@@ -201,8 +201,8 @@ func (x *stream) expire() {
 	}
 }
 
-// refuse ends a call with a status from the transport itself. A plain HTTP response cannot carry
-// a status after its body and would look complete, so refuse resets its stream.
+// reject ends an RPC with a status from the transport itself. A plain HTTP response cannot carry a status
+// after its body and would look complete, so its stream is reset instead.
 func (c *conn) refuse(x *stream, st *status.Status) {
 	if x.head.web {
 		c.resetCall(x, http2.ErrCodeInternal)
@@ -213,15 +213,14 @@ func (c *conn) refuse(x *stream, st *status.Status) {
 	x.finish()
 }
 
-// resetCall ends a call without an answer and resets its stream.
+// resetCall ends an RPC without a response by resetting its stream.
 func (c *conn) resetCall(x *stream, code http2.ErrCode) {
 	x.drop()
 	c.reset(x.id, code)
 	c.forget(x)
 }
 
-// checkRequestBytes returns an error that resets x if all requests together exceed
-// maxRequestBytes.
+// checkRequestBytes returns a stream error for x if the connection's requests exceed maxRequestBytes.
 func (c *conn) checkRequestBytes(x *stream) error {
 	if c.requestBytes <= maxRequestBytes {
 		return nil

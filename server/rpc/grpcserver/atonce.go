@@ -10,60 +10,61 @@ import (
 	"golang.org/x/net/http2"
 )
 
-// AtOnce returns an Answerer for the calls of a method that have the same header fields. ctx
-// carries their metadata and peer. If the method's handler has to serve these calls, AtOnce
-// returns nil.
+// InlineHandlerFactory returns the InlineHandler for all RPCs to one method that have the same header fields.
+// ctx carries their metadata and peer. The factory returns nil if the method's regular handler must serve
+// these RPCs.
 type AtOnce func(ctx context.Context) Answerer
 
-// Answerer answers a call without a handler, on the goroutine that reads the connection. So it
-// must never wait. It appends the encoded response to the slice to, and keeps neither that
-// slice nor the encoded request. A connection calls its Answerers one at a time.
+// InlineHandler serves a unary RPC on the goroutine that reads the connection, so it must never block. It
+// appends the encoded response to dst, and must retain neither dst nor request. A connection never calls its
+// InlineHandlers concurrently.
 type Answerer func(d *Deferred, request, to []byte) (response []byte, o Outcome)
 
-// Outcome says how an Answerer has dealt with a call.
+// InlineResult says what an InlineHandler did with an RPC.
 type Outcome int
 
 const (
-	// ForHandler: the method's handler has to serve the call.
+	// InlineDeclined means that the method's regular handler must serve the RPC.
 	ForHandler Outcome = iota
-	// Answered: the Answerer returned the response.
+	// InlineResponded means that the InlineHandler returned the response.
 	Answered
-	// AnsweredLater: the Deferred answers the call, or has already answered it.
+	// InlineDeferred means that the response is, or already was, sent through the DeferredCall.
 	AnsweredLater
 )
 
-// Deferred is a unary call that an Answerer answers later.
+// DeferredCall is a unary RPC whose response is sent after its InlineHandler has returned.
 type Deferred stream
 
-// Go runs f on another goroutine. The server waits for it when it stops.
+// Go runs f on a worker goroutine, which the server waits for when it stops.
 func (d *Deferred) Go(f func()) { d.c.s.workers.do(function(f)) }
 
-// Deadline is when the client gives up; zero: never.
+// Deadline returns the RPC's deadline, or the zero time if it has none.
 func (d *Deferred) Deadline() time.Time { return d.deadline }
 
-// Answer ends the call with a response or an error. It does not wait for the client. Once both Forget and
-// Answer have been called, the stream may serve another call. Only a call whose Forgetter is called may be
-// answered twice.
+// Respond ends the RPC with a response or an error, without blocking on the client. Once both NotifyOnCancel
+// and Respond have been called, the stream may be reused for another RPC. Respond may be called twice only
+// for an RPC whose CancelListener was invoked.
 func (d *Deferred) Answer(response any, err error) { (*stream)(d).answer(response, err, false) }
 
-// Forgetter learns that the client no longer waits for an answer. Forgotten is called once.
+// CancelListener is notified when the client no longer waits for a response. OnCancel is called at most once.
 type Forgetter interface{ Forgotten() }
 
-// Forget calls f.Forgotten if the client resets the call before a handler takes it over, or if the call has
-// ended already. Call it at most once. Afterwards, use d only to end the call.
+// NotifyOnCancel arranges for f.OnCancel to be called if the client resets the stream before Continue takes
+// over. If the RPC has already ended, OnCancel is called immediately. Call NotifyOnCancel at most once, and
+// afterwards use d only to end the RPC.
 func (d *Deferred) Forget(f Forgetter) {
 	d.c.mu.Lock()
 	gone := d.closed && !d.handedOver
-	if !d.closed && !d.handedOver { // if the call is closed, abort must not find f as well
+	if !d.closed && !d.handedOver { // for a closed stream, f is called below, so abort must not call it too
 		d.forgetter = f
 	}
 	d.c.mu.Unlock()
-	if gone { // the client has reset the call, or has got its answer
+	if gone { // the client has reset the stream or already has its response
 		f.Forgotten()
 	}
 }
 
-// singleMessage returns the message of a frame that holds exactly one uncompressed message.
+// singleMessage returns the message in a frame if the frame holds exactly one uncompressed message.
 func (in *inbox) singleMessage(f *http2.DataFrame, limit int) ([]byte, bool) {
 	b := f.Data()
 	if len(in.messages) > 0 || in.prefixLen > 0 || len(b) < prefixBytes || len(b)-prefixBytes > limit ||
@@ -73,8 +74,8 @@ func (in *inbox) singleMessage(f *http2.DataFrame, limit int) ([]byte, bool) {
 	return b[prefixBytes:], true
 }
 
-// beginInlineCall starts a call that an Answerer may answer, if the frame holds its whole
-// request. It returns true if the caller now has to call answerInlineCall. The caller holds mu.
+// beginInlineCall starts an RPC for inline handling if the frame holds its whole request. If it returns true,
+// serveInlineCall must follow. The caller holds conn.mu.
 func (r *reader) beginInlineCall(x *stream, f *http2.DataFrame) bool {
 	c := r.c
 	if x.head.answerer == nil || !f.StreamEnded() || len(c.waiting) > 0 || c.isFull() {
@@ -94,7 +95,7 @@ func (r *reader) beginInlineCall(x *stream, f *http2.DataFrame) bool {
 	return true
 }
 
-// answerInlineCall has the Answerer answer a call, or leaves the call to its handler.
+// serveInlineCall runs the RPC's InlineHandler, and falls back to the regular handler if that declines.
 func (r *reader) answerInlineCall(x *stream) {
 	response, o := x.head.answerer((*Deferred)(x), r.inlineMessage, r.response[:0])
 	if o == AnsweredLater {
@@ -124,21 +125,21 @@ func (r *reader) answerInlineCall(x *stream) {
 	}
 }
 
-// spareStreams are streams that nobody refers to. Without them, a read of one key costs about a tenth more CPU
-// (make bench WORKLOAD=get-1000).
+// streamPool recycles streams. Without it, a single-key read costs about 10% more CPU (make bench
+// WORKLOAD=get-1000).
 var spareStreams = sync.Pool{New: func() any { return new(stream) }}
 
-// reuse keeps the stream for another call. It is for inline calls that have been answered. A stream with a
-// context is not kept, since a handler or a timer may still use it.
+// recycle returns the stream of a finished inline RPC to streamPool. A stream with a context is not recycled,
+// because a handler or timer may still refer to it.
 func (x *stream) reuse() {
 	if x.ctx == nil {
 		spareStreams.Put(x)
 	}
 }
 
-// Continue lets another goroutine end the call with the result of rest, which may wait. rest gets the
-// context that a handler would get. From now on, the call's Forgetter is no longer called. If the client has
-// reset the call already, Continue ends it and returns false.
+// Continue runs rest, which may block, on a worker goroutine and ends the RPC with its result. rest receives
+// the same context as a regular handler, and the CancelListener is no longer called. If the client has
+// already reset the stream, Continue ends the RPC and returns false.
 func (d *Deferred) Continue(rest func(context.Context) (response any, err error)) bool {
 	x, c := (*stream)(d), d.c
 	c.mu.Lock()

@@ -15,8 +15,7 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// Values of HTTP/2 (RFC 9113). The initial values apply until the other side's settings
-// change them.
+// Constants from HTTP/2 (RFC 9113). The initial values apply until the peer's SETTINGS frame changes them.
 const (
 	initialWindow    = 65_535
 	initialMaxFrame  = 16_384
@@ -27,72 +26,69 @@ const (
 )
 
 const (
-	// streamWindow is the data that a client may send on a stream before a handler reads it.
-	// The rest of an incomplete message is allowed in addition. connWindow is the data that
-	// may be in flight on the whole connection.
+	// streamWindow is how much data a client may send on a stream before a handler reads it; the remainder of
+	// an incomplete message is granted on top. connWindow is the flow control window of the whole connection.
 	streamWindow = 64 << 10
 	connWindow   = 4 << 20
-	// outBytes limits the message data in conn.out. Further data waits in its streams. Header
-	// fields and replies to the client's frames are appended regardless.
+	// maxWriteBufferBytes limits the message data in conn.writeBuf. Further data waits in its streams. Header
+	// blocks and replies to control frames are appended regardless.
 	outBytes = 64 << 10
-	// maxReusedBytes is the capacity up to which a buffer returns to the pool.
+	// maxPooledBufferBytes is the largest capacity at which a buffer is returned to the pool.
 	maxReusedBytes = 128 << 10
-	// unreadBytes is the size of conn.out at which the server stops reading from a client
-	// that does not read.
+	// pauseReadingBytes is the size of conn.writeBuf at which the server stops reading from a client that is
+	// not reading itself.
 	unreadBytes = 1 << 20
-	// lingerTime is how long a client may take to hang up after the server's last frame. If
-	// the server closed the connection while data was unread, the client's system would
-	// discard that frame.
+	// lingerTimeout is how long the server waits for the client to close the connection after the last frame.
+	// If the server closed it with unread data pending, the client's kernel would discard that frame.
 	lingerTime = time.Second
-	// greetingTime is how long a client may take to send the preface of HTTP/2.
+	// prefaceTimeout is how long a client may take to send the HTTP/2 connection preface.
 	greetingTime = 2 * time.Minute
 )
 
-// drainPing follows the first GOAWAY. The client acknowledges it after all calls that it
-// started before it received the GOAWAY.
+// drainPing is the payload of the PING that follows the first GOAWAY. The client's acknowledgment arrives
+// after all streams that it opened before it saw the GOAWAY.
 var drainPing = [8]byte{'d', 'r', 'a', 'i', 'n'}
 
-// conn is one connection. The goroutine that reads it has its own state in reader.
+// conn is one HTTP/2 connection. State that is private to its reading goroutine is in reader.
 type conn struct {
 	s   *Server
 	nc  net.Conn
-	ctx context.Context // the parent of all calls' contexts; it names the peer
-	// begin is when the connection was made. lastRead is when the client last sent something,
-	// in nanoseconds since begin.
+	ctx context.Context // carries the peer, and is the parent of all RPC contexts
+	// createdAt is when the connection was accepted. lastRead is when data last arrived, in nanoseconds since
+	// createdAt.
 	begin    time.Time
 	lastRead atomic.Int64
 	secure   bool // the connection uses TLS
 
-	// Only the reader uses the next three fields. socket is nil over TLS, and if nc hides its
-	// socket. useSocket: nc has no buffered data left, so the reader uses the socket itself.
-	// mustFlush: the reader has to write out before it waits for the client.
+	// Only the reader uses the next three fields. socket is nil with TLS, or if nc does not expose its file
+	// descriptor. useSocket is set once nc has no buffered data left, so that the reader can use the socket
+	// directly. mustFlush is set if the reader must flush writeBuf before it blocks.
 	socket               *socket
 	useSocket, mustFlush bool
 
-	// mu guards the fields below. Methods that use them without locking mu expect the caller
-	// to hold it.
+	// mu guards the fields below. Methods that use them without locking require the caller to hold mu.
 	mu sync.Mutex
-	// out holds the frames to write next. Its buffer comes from a pool; nil: there are none.
+	// writeBuf holds the frames to write next. It comes from writeBufferPool, and is nil if there are no
+	// frames.
 	out *[]byte
-	// writing: a goroutine is going to write out.
+	// writing is set while a goroutine is responsible for writing writeBuf.
 	writing bool
-	// outTaken is signalled when a goroutine takes out to write it, and when the connection
-	// closes.
+	// writeBufTaken is signaled when a goroutine takes writeBuf to write it, and when the connection closes.
 	outTaken *sync.Cond
 	closed   bool
-	// streams holds the open streams. lastID is the highest ID that the client has used.
+	// streams holds the open streams. lastID is the highest stream ID that the client has used.
 	streams map[uint32]*stream
 	lastID  uint32
-	// parked holds the streams with data that waits for a window or for room in out, the
-	// oldest first.
+	// parked holds the streams whose data waits for flow control or for space in writeBuf, oldest first.
 	parked []*stream
-	window int64 // the data that the client still accepts on the connection
+	window int64 // the connection's remaining send window
 	peer   peerSettings
 	fields fieldWriter
-	// greeted: the preface has arrived, and the server's first frames are queued.
+	// prefaceDone is set once the client's preface has arrived and the server's first frames are queued.
 	greeted bool
-	// draining: the client was told to start no more calls. leaving: new calls are ignored, and
-	// the connection ends after the last call. dismissed: dismiss was called.
+	// draining is set after the first GOAWAY of a graceful shutdown. closing is set after the final GOAWAY:
+	// new streams are ignored, and the connection closes after the last RPC. reconnectForced is set by
+	// forceReconnect.
 	draining, leaving, dismissed bool
 	alive                        pings
 	usage
@@ -104,7 +100,7 @@ type peerSettings struct {
 	maxFrame int
 }
 
-// newConn makes a connection whose ctx is the parent of all of its calls.
+// newConn creates a connection. ctx becomes the parent of all its RPC contexts.
 func newConn(s *Server, nc net.Conn, ctx context.Context) *conn {
 	c := &conn{
 		s: s, nc: nc, ctx: ctx, begin: time.Now(), streams: map[uint32]*stream{}, window: initialWindow,
@@ -121,7 +117,7 @@ func newConn(s *Server, nc net.Conn, ctx context.Context) *conn {
 	return c
 }
 
-// Read implements io.Reader, and notes when the client has sent something.
+// Read implements io.Reader and records the time of the read for keepalive.
 func (c *conn) Read(b []byte) (int, error) {
 	var n int
 	var err error
@@ -135,12 +131,12 @@ func (c *conn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// serve reads until the connection ends.
+// serve reads frames until the connection closes.
 func (c *conn) serve() {
 	defer c.close()
 	r := newReader(c)
 	if err := r.greet(); err != nil {
-		return // it may not be an HTTP/2 client
+		return // the client may not speak HTTP/2, so send no GOAWAY
 	}
 	c.mu.Lock()
 	c.alive.timer = time.AfterFunc(c.s.o.Keepalive.Time, c.checkAlive)
@@ -149,10 +145,10 @@ func (c *conn) serve() {
 	r.run()
 }
 
-// buffers is the pool for conn.out. So an idle connection holds no buffer.
+// writeBufferPool provides conn.writeBuf, so that an idle connection holds no write buffer.
 var buffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// outBuffer returns the content of out, for the caller to append to.
+// writeBuffer returns the contents of writeBuf for the caller to append to.
 func (c *conn) outBuffer() []byte {
 	if c.out == nil {
 		c.out = buffers.Get().(*[]byte)
@@ -167,27 +163,26 @@ func (c *conn) queued() int {
 	return len(*c.out)
 }
 
-// frame appends a frame of a rare kind. Frequent kinds are encoded by hand, without an
-// http2.Framer.
+// queueFrame appends an infrequent frame using an http2.Framer. Frequent frame types are encoded by hand.
 func (c *conn) frame(write func(*http2.Framer) error) {
 	if c.closed {
 		return
 	}
 	b := bytes.NewBuffer(c.outBuffer())
 	if err := write(http2.NewFramer(b, nil)); err != nil {
-		panic(err) // the frame itself is wrong
+		panic(err) // the buffer cannot fail, so the frame is invalid
 	}
 	*c.out = b.Bytes()
 }
 
-// appendFrame appends the head of a frame (RFC 9113, 4.1).
+// appendFrameHeader appends a frame header (RFC 9113, 4.1).
 func appendFrame(b []byte, length int, kind http2.FrameType, flags http2.Flags, id uint32) []byte {
 	b = append(b, byte(length>>16), byte(length>>8), byte(length), byte(kind), byte(flags))
 	return binary.BigEndian.AppendUint32(b, id)
 }
 
-// claimWrite tells whether the caller has to write out. In that case, the caller releases mu
-// and then calls write.
+// tryBecomeWriter reports whether the caller has become responsible for writing writeBuf. If so, the caller
+// must release mu and then call write.
 func (c *conn) claimWrite() bool {
 	if c.writing || c.out == nil {
 		return false
@@ -196,7 +191,8 @@ func (c *conn) claimWrite() bool {
 	return true
 }
 
-// writeAfterOthers first lets other goroutines append their frames, if there are others.
+// yieldAndWrite writes writeBuf. If other streams are open, it yields first so that their frames share the
+// system call.
 func (c *conn) writeAfterOthers(others bool) {
 	if others {
 		runtime.Gosched()
@@ -204,8 +200,8 @@ func (c *conn) writeAfterOthers(others bool) {
 	c.write()
 }
 
-// write writes out once. Another goroutine writes the frames that are queued meanwhile, so that
-// the caller can go on with its work.
+// write writes writeBuf once. Frames that are queued in the meantime are written by a worker, so that the
+// caller can continue.
 func (c *conn) write() {
 	c.mu.Lock()
 	b := c.takeOut()
@@ -217,7 +213,7 @@ func (c *conn) write() {
 	c.writeFrom(b, 0)
 }
 
-// takeOut empties out and returns its buffer for the caller to write.
+// takeWriteBuffer detaches writeBuf and returns it for the caller to write.
 func (c *conn) takeOut() *[]byte {
 	b := c.out
 	c.out = nil
@@ -225,7 +221,7 @@ func (c *conn) takeOut() *[]byte {
 	return b
 }
 
-// writeFrom writes a buffer from an offset on.
+// writeFrom writes a buffer, starting at the given offset.
 func (c *conn) writeFrom(b *[]byte, from int) {
 	_, err := c.nc.Write((*b)[from:])
 	recycle(b)
@@ -242,7 +238,8 @@ func recycle(b *[]byte) {
 	}
 }
 
-// afterWrite follows each write. It has a worker write the frames that were queued meanwhile.
+// afterWrite runs after every write, and schedules a worker to write the frames that were queued in the
+// meantime.
 func (c *conn) afterWrite() {
 	c.mu.Lock()
 	c.sendParked()
@@ -255,8 +252,8 @@ func (c *conn) afterWrite() {
 	}
 }
 
-// flush writes out on the reader's goroutine. It does not close the connection after an error,
-// because closing would wait for the read that has called flush.
+// flush writes writeBuf on the reader's goroutine. It does not close the connection on error, because Close
+// would wait for the very read that called flush.
 func (c *conn) flush() error {
 	if !c.mustFlush {
 		return nil
@@ -281,27 +278,27 @@ func (c *conn) flush() error {
 	return err
 }
 
-// linger ends a leaving connection lingerTime after its last byte was written.
+// linger arranges for a closing connection to be closed lingerTimeout after its last byte is written.
 func (c *conn) linger() {
 	if c.leaving && len(c.streams) == 0 && !c.writing && c.out == nil {
 		_ = c.nc.SetReadDeadline(time.Now().Add(lingerTime)) // fails only if the connection is closed
 	}
 }
 
-// writer is the task of writing to a connection.
+// writeTask is the worker task that writes a connection's buffer.
 type writer conn
 
 func (w *writer) run() { (*conn)(w).write() }
 
-// writeSoon has another goroutine write. A reader without a socket needs this: if it wrote
-// itself, it and the client could wait for each other to read.
+// scheduleWrite makes a worker write writeBuf. A reader without a socket depends on this: if it wrote itself,
+// it could deadlock with a client that is also blocked in a write.
 func (c *conn) writeSoon() {
 	if c.claimWrite() {
 		c.s.workers.do((*writer)(c))
 	}
 }
 
-// writeBeforeReading has out written before the reader waits for the client. Only the reader
+// flushBeforeRead ensures that writeBuf is written before the reader blocks on the client. Only the reader
 // may call it.
 func (c *conn) writeBeforeReading() {
 	if !c.useSocket {
@@ -311,8 +308,8 @@ func (c *conn) writeBeforeReading() {
 	}
 }
 
-// sendParked sends data of parked streams, as far as the windows and outBytes allow. Then it
-// starts waiting calls, because answers may have left.
+// sendParked sends the data of parked streams, as far as flow control and maxWriteBufferBytes allow. It then
+// starts queued RPCs, because unread responses may have drained.
 func (c *conn) sendParked() {
 	for n := len(c.parked); n > 0 && c.window > 0 && c.queued() < outBytes; n-- {
 		x := c.parked[0]
@@ -326,7 +323,7 @@ func (c *conn) sendParked() {
 	c.admitWaiting()
 }
 
-// close ends the connection, and all calls with it.
+// close closes the connection and cancels all its RPCs.
 func (c *conn) close() {
 	c.mu.Lock()
 	if c.closed {
@@ -346,19 +343,19 @@ func (c *conn) close() {
 		c.untaken.Stop()
 	}
 	c.mu.Unlock()
-	_ = c.nc.Close() // the reader's next read fails
+	_ = c.nc.Close() // makes the reader's next read fail
 	for _, x := range ended {
 		x.abort()
 	}
 }
 
-// forget removes a stream that has ended or was reset.
+// deleteStream removes a stream that has finished or was reset.
 func (c *conn) forget(x *stream) {
 	delete(c.streams, x.id)
 	c.linger()
 }
 
-// reset appends an RST_STREAM frame.
+// queueReset appends an RST_STREAM frame.
 func (c *conn) reset(id uint32, code http2.ErrCode) {
 	if c.closed {
 		return
@@ -367,7 +364,7 @@ func (c *conn) reset(id uint32, code http2.ErrCode) {
 	*c.out = binary.BigEndian.AppendUint32(b, uint32(code))
 }
 
-// drain tells the client to start no more calls.
+// drain starts a graceful shutdown by telling the client to open no more streams.
 func (c *conn) drain() {
 	c.mu.Lock()
 	if !c.greeted {
@@ -385,7 +382,7 @@ func (c *conn) drain() {
 	c.writeSoon()
 }
 
-// leave makes the connection ignore new calls and end after the last running one.
+// sendFinalGoAway makes the connection ignore new streams and close after the last running RPC.
 func (c *conn) leave() {
 	if !c.leaving {
 		c.leaving = true

@@ -9,18 +9,18 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// errDismissed ends the calls of a dismissed connection. Clients react as if the member stopped,
-// and continue over another connection.
-var errDismissed = status.New(codes.Unavailable, "the connection has ended, because its client has to identify itself again")
+// statusReconnect ends the streaming RPCs of a connection that is forced to reconnect. Clients react as if
+// the member had stopped, and continue on a new connection.
+var errDismissed = status.New(codes.Unavailable, "the connection was closed because the client must authenticate again")
 
-// lastAnswersTime is how long the calls of a dismissed connection may still take. A write waits for
-// its turn and then for a quorum, and both waits have shorter limits.
+// reconnectGracePeriod is how long running RPCs may continue after a forced reconnect. A write waits for the
+// rate limiter and then for a quorum, and both waits have shorter timeouts.
 const lastAnswersTime = 15 * time.Second
 
-// Dismiss ends the connection of a call. The client has to connect again, and its new handshake is
-// checked against the current rules. Set begun if the call may have had an effect. Otherwise gRPC
-// clients retry it by themselves, even if it is a write. Dismiss does nothing if another server
-// serves the call.
+// ForceReconnect closes the connection of the RPC in ctx, so that the client performs a new handshake against
+// the current CAs. started must be true if the RPC may have had an effect; otherwise the stream is refused,
+// and gRPC clients retry it transparently even if it is a write. ForceReconnect is a no-op for RPCs of
+// another server implementation.
 func Dismiss(ctx context.Context, begun bool) {
 	x := streamOf(ctx)
 	switch {
@@ -32,8 +32,8 @@ func Dismiss(ctx context.Context, begun bool) {
 	}
 }
 
-// Dismiss ends the connections for which stale returns true, so that their clients have to identify
-// themselves again. stale gets a context that names the peer.
+// ForceReconnect closes every connection for which stale returns true, so that its client must authenticate
+// again. The context passed to stale carries the peer.
 func (s *Server) Dismiss(stale func(context.Context) bool) {
 	s.mu.Lock()
 	conns := make([]*conn, 0, len(s.conns))
@@ -48,9 +48,9 @@ func (s *Server) Dismiss(stale func(context.Context) bool) {
 	}
 }
 
-// dismiss tells the client to hang up, and ends its calls. Unary calls that have started still get
-// their answers: they may have changed something, so clients must not repeat them. untouched is a
-// call that has started without any effect; nil: there is none.
+// forceReconnect sends GOAWAY and ends the connection's RPCs. Unary RPCs that have started still get their
+// responses, because they may have had an effect and must not be retried. retryable, if not nil, is an RPC
+// that has started but has had no effect.
 func (c *conn) dismiss(untouched *stream) {
 	c.mu.Lock()
 	if !c.greeted {
@@ -71,7 +71,8 @@ func (c *conn) dismiss(untouched *stream) {
 		case x.isUnary():
 			continue
 		case x.unsentLen > 0 && !x.head.web:
-			// To a client, a status in the middle of a message is an internal error. The end of the connection is not.
+			// A client treats a status in the middle of a message as an internal error, but a closed
+			// connection as retryable.
 			x.drop()
 			c.forget(x)
 		default:

@@ -16,24 +16,24 @@ import (
 
 const contentType = "application/grpc"
 
-// fieldWriter encodes the header fields of responses with HPACK. Only the fields that nearly
-// all responses share enter HPACK's table. From then on, successful calls have the same
-// encoded fields, which fieldWriter keeps. The client decodes the blocks in the order in which
-// they are sent, so the caller must hold conn.mu while it encodes and appends a block.
+// headerEncoder encodes response headers and trailers with HPACK. Only the fields that nearly all responses
+// share are added to the dynamic table. Once they are in it, all successful RPCs have identical header
+// blocks, which headerEncoder caches. The client decodes blocks in wire order, so the caller must hold
+// conn.mu from encoding a block until it is appended.
 type fieldWriter struct {
 	encoder *hpack.Encoder
 	buffer  bytes.Buffer
-	// okHeaders and okTrailers are the encoded blocks before and after a successful response.
-	// They are nil until the table holds their fields.
+	// okHeaders and okTrailers are the cached blocks of a successful response. They are nil until the dynamic
+	// table holds their fields.
 	okHeaders, okTrailers []byte
-	// limit is the largest block that the client accepts; 0: any. size is the size of the
-	// block in buffer. Both count the fields before compression.
+	// limit is the largest header list that the client accepts, or 0 for no limit. size is the size of the
+	// block in buffer. Both are uncompressed sizes.
 	limit, size int
 }
 
 func (f *fieldWriter) init() { f.encoder = hpack.NewEncoder(&f.buffer) }
 
-// resize limits HPACK's table to the size that the client allows.
+// resize limits the HPACK dynamic table to the size that the client allows.
 func (f *fieldWriter) resize(limit uint32) {
 	f.encoder.SetMaxDynamicTableSizeLimit(limit)
 	f.okHeaders, f.okTrailers = nil, nil
@@ -50,11 +50,11 @@ func (f *fieldWriter) reset() {
 	f.size = 0
 }
 
-// isTooLarge tells whether the client would refuse the block.
+// isTooLarge reports whether the block exceeds the client's limit.
 func (f *fieldWriter) isTooLarge() bool { return f.limit > 0 && f.size > f.limit }
 
-// commonBlock encodes fields that nearly all responses share. When each field takes a single
-// byte, the table holds them all, and commonBlock stores the block in kept.
+// commonBlock encodes fields that nearly all responses share. Once each field encodes to a single byte, all
+// of them are in the HPACK table, and the block is stored in cache.
 func (f *fieldWriter) commonBlock(kept *[]byte, fields ...string) []byte {
 	f.reset()
 	for i := 0; i < len(fields); i += 2 {
@@ -63,13 +63,13 @@ func (f *fieldWriter) commonBlock(kept *[]byte, fields ...string) []byte {
 	b := f.buffer.Bytes()
 	if len(b) == len(fields)/2 {
 		*kept = bytes.Clone(b)
-	} else { // the table has changed, so the kept blocks now mean other fields
+	} else { // the table has changed, so the indexes in the cached blocks are stale
 		f.okHeaders, f.okTrailers = nil, nil
 	}
 	return b
 }
 
-// headers returns the block before a response.
+// headers returns the header block of a response.
 func (f *fieldWriter) headers(h *head, md metadata.MD) []byte {
 	plain := h.contentType == contentType && h.compressor == nil && len(md) == 0
 	if plain && f.okHeaders != nil {
@@ -90,9 +90,9 @@ func (f *fieldWriter) headers(h *head, md metadata.MD) []byte {
 	return f.buffer.Bytes()
 }
 
-// trailers returns the block after a response. A response without a message consists of this
-// block alone; http is then its HTTP status, and otherwise 0. If the block is too large for the
-// client, trailers leaves out the status message and the metadata.
+// trailers returns the trailer block of a response. For a trailers-only response, httpStatus is its HTTP
+// status; otherwise it is 0. If the block is too large for the client, the status message and the metadata
+// are omitted.
 func (f *fieldWriter) trailers(http int, h *head, st *status.Status, md metadata.MD) []byte {
 	if http == 0 && st.Code() == codes.OK && len(md) == 0 {
 		if f.okTrailers != nil {
@@ -151,8 +151,8 @@ func appendHeaders(out, block []byte, maxFrame int, flags http2.Flags, id uint32
 	}
 }
 
-// escape encodes a status message as gRPC does: bytes other than printable ASCII, and
-// the percent sign, become %XX. Invalid UTF-8 becomes U+FFFD.
+// encodeStatusMessage percent-encodes a status message as gRPC does: the percent sign and all bytes other
+// than printable ASCII become %XX. Invalid UTF-8 becomes U+FFFD.
 func escape(s string) string {
 	const digits = "0123456789ABCDEF"
 	var b strings.Builder

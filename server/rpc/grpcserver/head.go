@@ -18,34 +18,35 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// head holds the result of checking a request's header fields. Calls of a connection with the
-// same fields share one head.
+// requestHeader is the parsed and validated header block of a request. RPCs with identical fields on one
+// connection share a requestHeader.
 type head struct {
-	fields []hpack.HeaderField // without the timeout
+	fields []hpack.HeaderField // excluding grpc-timeout
 	method *method
-	// answerer is the result of the method's AtOnce for these fields.
+	// inlineHandler is what the method's InlineHandlerFactory returned for these fields.
 	answerer Answerer
-	ctx      context.Context // the parent of the contexts of all these calls, with peer and metadata
-	// contentType is the content type of the response. compressor is the one that the client
-	// uses, for both the request and the response; nil: none.
+	ctx      context.Context // carries the peer and metadata, and is the parent of these RPCs' contexts
+	// contentType is the content type of the response. compressor is the client's compressor, which is used
+	// for both request and response, or nil.
 	contentType string
 	compressor  encoding.Compressor
-	// refusal says why the request is refused; nil: it is served. httpStatus goes with it.
+	// rejection is the status with which the request is rejected, or nil if it is served. httpStatus is the
+	// corresponding HTTP status.
 	refusal    *status.Status
 	httpStatus int
-	// malformed: the fields break the rules of HTTP/2.
+	// malformed is set if the fields violate HTTP/2.
 	malformed bool
-	// web: the HTTP handler serves the request.
+	// isHTTP is set if the request is not gRPC and goes to the HTTP handler.
 	web bool
-	// length is the content-length, or -1 without one. expectsContinue: the client waits for
-	// "100 Continue" before it sends the body.
+	// contentLength is -1 if the request has no content-length. expectsContinue is set if the client waits
+	// for "100 Continue" before it sends the body.
 	length          int64
 	expectsContinue bool
-	// size is the size of all fields, before compression.
+	// size is the uncompressed size of all fields.
 	size int
 }
 
-// maxRefusalBytes limits the text of a refusal, which may quote the request.
+// maxRejectionBytes limits the message of a rejection, which may quote the request.
 const maxRefusalBytes = 1 << 10
 
 func (h *head) refuse(http int, code codes.Code, format string, args ...any) {
@@ -55,7 +56,7 @@ func (h *head) refuse(http int, code codes.Code, format string, args ...any) {
 	}
 }
 
-// newHead checks the fields of a request as grpc.Server does.
+// parseRequestHeader validates the fields of a request in the same way as grpc.Server.
 func newHead(c *conn, fields []hpack.HeaderField) *head {
 	s, ctx := c.s, c.ctx
 	h := &head{fields: slices.Clone(fields), contentType: contentType, httpStatus: http.StatusOK, malformed: !wellFormed(fields), length: -1}
@@ -77,7 +78,7 @@ func newHead(c *conn, fields []hpack.HeaderField) *head {
 			h.add(md, f)
 		}
 	}
-	if s.web != nil && c.secure && !isGRPC(md["content-type"]) { // like etcd, which serves only gRPC over HTTP/2 without TLS
+	if s.web != nil && c.secure && !isGRPC(md["content-type"]) { // like etcd, serve only gRPC over plaintext HTTP/2
 		h.web, h.refusal, h.ctx = true, nil, ctx
 		h.expectsContinue = slices.Contains(md["expect"], "100-continue")
 		return h
@@ -97,8 +98,8 @@ func newHead(c *conn, fields []hpack.HeaderField) *head {
 	return h
 }
 
-// wellFormed tells whether fields obey RFC 9113, 8.2 and 8.3: pseudo-fields come first and
-// once each, names are in lower case, and no field is specific to the connection.
+// wellFormed reports whether fields conform to RFC 9113, 8.2 and 8.3: pseudo-headers come first and are
+// unique, names are lowercase, and no field is connection-specific.
 func wellFormed(fields []hpack.HeaderField) bool {
 	pseudo, regular := map[string]bool{}, false
 	for _, f := range fields {
@@ -131,15 +132,15 @@ func wellFormed(fields []hpack.HeaderField) bool {
 
 func isName(s string) bool { return httpguts.ValidHeaderFieldName(s) && strings.ToLower(s) == s }
 
-// isText tells whether a value is allowed: it has no NUL and no line break.
+// isValidFieldValue reports whether a header value is free of NUL and line breaks.
 func isText(s string) bool { return !strings.ContainsAny(s, "\x00\r\n") }
 
-// areTrailers tells whether fields may follow a request's body.
+// areValidTrailers reports whether fields are allowed as the trailers of a request.
 func areTrailers(fields []hpack.HeaderField) bool {
 	return !slices.ContainsFunc(fields, func(f hpack.HeaderField) bool { return !isName(f.Name) || !isText(f.Value) })
 }
 
-// add puts a field into the metadata, unless gRPC keeps the field to itself.
+// addMetadata adds a field to the metadata, unless gRPC reserves the field.
 func (h *head) add(md metadata.MD, f hpack.HeaderField) {
 	if isReserved(f.Name) && f.Name != "content-type" && f.Name != "user-agent" && f.Name != ":authority" {
 		return
@@ -155,7 +156,8 @@ func (h *head) add(md metadata.MD, f hpack.HeaderField) {
 	md[f.Name] = append(md[f.Name], v)
 }
 
-// subtype returns the rest of a content type after "application/grpc". ok: it is gRPC's.
+// contentSubtype returns the part of a content type after "application/grpc". ok is false if the content type
+// is not gRPC.
 func subtype(types []string) (rest string, ok bool) {
 	rest, ok = strings.CutPrefix(strings.ToLower(strings.Join(types, ", ")), contentType)
 	return rest, ok && (rest == "" || rest[0] == '+' || rest[0] == ';')
@@ -175,7 +177,7 @@ func (h *head) checkContentType(types []string) {
 	}
 }
 
-// checkAuthority refuses a request without exactly one :authority. A host field may replace it.
+// checkAuthority rejects a request unless it has exactly one :authority. A host field can stand in for it.
 func (h *head) checkAuthority(md metadata.MD) {
 	switch a, host := md[":authority"], md["host"]; {
 	case len(a) > 1 || len(host) > 1:
@@ -188,7 +190,7 @@ func (h *head) checkAuthority(md metadata.MD) {
 	delete(md, "host")
 }
 
-// unknownPart describes which part of a path is unknown.
+// unknownMethodMessage returns gRPC's error message for a path that matches no registered method.
 func (s *Server) unknownPart(path string) string {
 	name, ok := strings.CutPrefix(path, "/")
 	slash := strings.LastIndexByte(name, '/')
@@ -201,7 +203,7 @@ func (s *Server) unknownPart(path string) string {
 	return fmt.Sprintf("unknown service %v", name[:slash])
 }
 
-// isReserved tells whether a name belongs to HTTP/2 or gRPC.
+// isReservedHeader reports whether a header name is reserved by HTTP/2 or gRPC.
 func isReserved(name string) bool {
 	if name == "" || name[0] == ':' {
 		return true
@@ -218,7 +220,8 @@ var timeoutUnits = map[byte]time.Duration{
 	'H': time.Hour, 'M': time.Minute, 'S': time.Second, 'm': time.Millisecond, 'u': time.Microsecond, 'n': time.Nanosecond,
 }
 
-// parseTimeout reads up to eight digits and a unit. It fails with the same texts as grpc.Server.
+// parseTimeout parses a grpc-timeout value: up to eight digits and a unit. Its error texts match
+// grpc.Server's.
 func parseTimeout(s string) (time.Duration, error) {
 	switch {
 	case len(s) < 2:
@@ -234,7 +237,7 @@ func parseTimeout(s string) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
-	if most := uint64(1<<63-1) / uint64(unit); n > most { // 99,999,999 hours exceed a Duration
+	if most := uint64(1<<63-1) / uint64(unit); n > most { // 99,999,999 hours overflow a Duration
 		return 1<<63 - 1, nil
 	}
 	return time.Duration(n) * unit, nil

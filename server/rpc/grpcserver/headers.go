@@ -12,12 +12,12 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// fragment adds a part of a header block. After the last part, it handles the header fields.
+// handleHeaderFragment adds a fragment of a header block, and handles the block after the last fragment.
 func (r *reader) fragment(id uint32, b []byte, last bool) error {
-	if r.packedBytes += frameHeaderBytes + len(b); r.packedBytes > maxHeaderBytes { // empty frames count, too, so that they cannot go on forever
+	if r.packedBytes += frameHeaderBytes + len(b); r.packedBytes > maxHeaderBytes { // frame headers count too, so that empty CONTINUATION frames cannot go on forever
 		return http2.ConnectionError(http2.ErrCodeEnhanceYourCalm)
 	}
-	if !last || len(r.packed) > 0 { // in parts, the decoder would keep the memory of the block
+	if !last || len(r.packed) > 0 { // fed in fragments, the decoder would retain the block's memory
 		r.packed = append(r.packed, b...)
 		b = r.packed
 	}
@@ -37,14 +37,14 @@ func (r *reader) fragment(id uint32, b []byte, last bool) error {
 	r.remembered = nil
 	err := r.headers(id)
 	r.packedHeads.add(b, r.remembered, r.timeout)
-	clear(r.fields) // an idle connection must not keep the memory of old fields
+	clear(r.fields) // an idle connection must not retain the strings of old fields
 	if cap(r.fields) > maxReusedFields {
 		r.fields = nil
 	}
 	return err
 }
 
-// field is called by the HPACK decoder for each header field.
+// onHeaderField is the HPACK decoder's callback for each field.
 func (r *reader) field(f hpack.HeaderField) {
 	r.fieldBytes += int(f.Size())
 	if f.Name == "grpc-timeout" {
@@ -54,8 +54,8 @@ func (r *reader) field(f hpack.HeaderField) {
 	}
 }
 
-// headers handles a complete list of header fields. It starts a call, or ends a request whose
-// trailers it is.
+// handleHeaders handles a decoded header block, which either opens a stream or holds the trailers of a
+// request.
 func (r *reader) headers(id uint32) error {
 	c := r.c
 	if x := c.streams[id]; x != nil {
@@ -70,7 +70,7 @@ func (r *reader) headers(id uint32) error {
 	}
 	switch {
 	case id <= c.lastID && r.endsStream && areTrailers(r.fields), id > c.lastID && c.leaving:
-		return nil // sent before the client knew that the call or the connection had ended
+		return nil // the client sent this before it learned that the stream or connection was closed
 	case id%2 == 0:
 		return http2.ConnectionError(http2.ErrCodeProtocol)
 	case id <= c.lastID:
@@ -83,7 +83,7 @@ func (r *reader) headers(id uint32) error {
 	return r.call(id, r.head())
 }
 
-// call opens a stream for a new call, unless there are too many calls.
+// acceptStream opens a stream for a new RPC, unless its header is malformed or there are too many streams.
 func (r *reader) call(id uint32, h *head) error {
 	c := r.c
 	c.lastID = id
@@ -96,8 +96,8 @@ func (r *reader) call(id uint32, h *head) error {
 	return r.open(id, h)
 }
 
-// head returns the head for r.fields. If the last call to the same path had the same fields,
-// it returns that call's head without checking them again.
+// lookupHeader returns the requestHeader for r.fields. If the previous RPC to the same path had the same
+// fields, its header is reused without parsing.
 func (r *reader) head() *head {
 	path := ""
 	if i := slices.IndexFunc(r.fields, func(f hpack.HeaderField) bool { return f.Name == ":path" }); i >= 0 {
@@ -113,8 +113,8 @@ func (r *reader) head() *head {
 	return h
 }
 
-// remember keeps a head for the next call, unless the head is large or has no method. If there
-// are too many heads, it first drops all others.
+// cacheHeader caches a header for the next RPC, unless the header is large or names no known method. If the
+// cache is full, it is cleared first.
 func (r *reader) remember(path string, h *head) {
 	if h.method == nil || h.size > maxHeadBytes/2 {
 		return
@@ -132,7 +132,7 @@ func (r *reader) remember(path string, h *head) {
 	r.headBytes += h.size
 }
 
-// open creates the stream of a call. The call starts now or when its request is complete.
+// openStream creates the stream of an RPC. The RPC starts either now or when its request is complete.
 func (r *reader) open(id uint32, h *head) error {
 	c := r.c
 	x := spareStreams.Get().(*stream)
@@ -140,7 +140,7 @@ func (r *reader) open(id uint32, h *head) error {
 	x.inbox.raw, x.inbox.ended = h.web, r.endsStream
 	if h.web {
 		x.inbox.missing = int(min(max(h.length, 0), int64(c.s.o.MaxReceiveBytes)))
-		if r.timeout != "" { // only gRPC interprets the field, so the HTTP handler gets it
+		if r.timeout != "" { // the field has a meaning only in gRPC, so pass it on to the HTTP handler
 			h.fields = append(h.fields, hpack.HeaderField{Name: "grpc-timeout", Value: r.timeout})
 		}
 	}

@@ -14,14 +14,14 @@ func LimitListener(l net.Listener, n int) *LimitedListener {
 	return &LimitedListener{Listener: l, room: make(chan struct{}, n), conns: map[*limitedConn]struct{}{}}
 }
 
-// LimitedListener limits and tracks its connections. They implement syscall.Conn, because the
-// reader of a connection uses its socket.
+// LimitedListener limits and tracks its connections. The connections implement syscall.Conn, because the
+// server's reader uses the underlying socket.
 type LimitedListener struct {
 	net.Listener
-	room chan struct{} // holds a token for each connection
+	room chan struct{} // semaphore with one slot per open connection
 
 	mu sync.Mutex
-	// conns holds the open connections. Once ended is true, none is added.
+	// conns holds the open connections. Once closed is set, new connections are closed immediately.
 	conns map[*limitedConn]struct{}
 	ended bool
 }
@@ -46,16 +46,15 @@ func (l *LimitedListener) Accept() (net.Conn, error) {
 	return c, nil
 }
 
-// End closes the listener and all of its connections. This includes connections that Accept has not
-// returned yet.
+// CloseAll closes the listener and all its connections, including any that Accept has not returned yet.
 func (l *LimitedListener) End() {
-	_ = l.Close() // it may be closed already
+	_ = l.Close() // may already be closed
 	l.mu.Lock()
 	l.ended = true
 	open := slices.Collect(maps.Keys(l.conns))
 	l.mu.Unlock()
 	for _, c := range open {
-		_ = c.Close() // it may be closed already
+		_ = c.Close() // may already be closed
 	}
 }
 

@@ -17,31 +17,31 @@ type message struct {
 	compressed bool
 }
 
-// messageBytes is the size of a message struct.
+// messageOverheadBytes is the size of the message struct.
 const messageBytes = 32
 
 func (m *message) bytes() int { return messageBytes + len(m.data) }
 
-// inbox splits the received data of a stream into messages. conn.mu guards it.
+// recvBuffer reassembles the DATA frames of a stream into messages. conn.mu guards it.
 type inbox struct {
-	// raw: the data is the body of a plain HTTP request. Each frame becomes a message.
+	// isHTTPBody is set for the body of a plain HTTP request, where each frame becomes one message.
 	raw      bool
 	messages []message
-	ended    bool // the client has sent everything
+	ended    bool // the client has sent END_STREAM
 
 	prefix    [prefixBytes]byte
 	prefixLen int
-	// partial is the message that is being received. missing counts the bytes that are still to
-	// come, of the message or of an HTTP body.
+	// partial is the message being received. missingBytes is how much of that message, or of an HTTP body, is
+	// still to come.
 	partial message
 	missing int
-	// window is how much the client may still send. unread is the memory of messages that no
-	// handler has taken yet. A unary request counts until its handler returns.
+	// window is the remaining receive window. unreadBytes is the memory of the messages that the handler has
+	// not received yet. A unary request counts until its handler returns.
 	window, unread int
 }
 
-// bytes is the memory of the inbox, plus the part of the window above streamWindow, because the
-// client may fill it at any time.
+// sizeBytes returns the buffer's memory usage. It includes the part of the window above streamWindow, because
+// the client can fill that at any time.
 func (in *inbox) bytes() int {
 	return cap(in.partial.data) + in.unread + max(in.window-streamWindow, 0)
 }
@@ -51,7 +51,7 @@ func (in *inbox) clear() {
 	in.messages, in.partial, in.unread, in.window = nil, message{}, 0, 0
 }
 
-// add splits received data into messages. If the data is invalid, it returns the status for the
+// add splits received data into messages. If the data is invalid, add returns the status to send to the
 // client.
 func (in *inbox) add(b []byte, limit int) *status.Status {
 	if in.raw && len(b) > 0 {
@@ -87,8 +87,8 @@ func (in *inbox) addMessage(m message) {
 	in.unread += m.bytes()
 }
 
-// receivePart adds data to the partial message. The message takes at most twice the memory of the
-// data that has arrived, whatever length its prefix claims.
+// appendPartial adds data to the partial message. The allocation is at most twice the data received,
+// regardless of the length that the prefix announces.
 func (in *inbox) receivePart(b []byte) {
 	data := in.partial.data
 	if n := len(data) + len(b); n > cap(data) {
@@ -98,7 +98,7 @@ func (in *inbox) receivePart(b []byte) {
 	in.missing -= len(b)
 }
 
-// beginMessage checks the prefix of a message.
+// beginMessage validates the prefix of a message.
 func (in *inbox) beginMessage(limit int) *status.Status {
 	n := binary.BigEndian.Uint32(in.prefix[1:])
 	switch {
@@ -111,7 +111,7 @@ func (in *inbox) beginMessage(limit int) *status.Status {
 	return nil
 }
 
-// endError is the error after the last message. It is io.EOF unless that message is incomplete.
+// endError returns the error that follows the last message: io.EOF, unless that message is truncated.
 func (in *inbox) endError() error {
 	if in.prefixLen > 0 {
 		return status.Error(codes.Internal, io.ErrUnexpectedEOF.Error())
@@ -119,9 +119,9 @@ func (in *inbox) endError() error {
 	return io.EOF
 }
 
-// wantedWindow is how much the window should grow. The client should be able to send the missing
-// part of a message and streamWindow bytes after it. The result is 0 while too much is unread, and
-// if the growth is too small to be worth a frame.
+// windowIncrement returns how much to extend the receive window so that the client can send the rest of the
+// current message plus streamWindow bytes. It returns 0 while too much data is unread, or if the increment is
+// too small to be worth a WINDOW_UPDATE frame.
 func (in *inbox) wantedWindow() int {
 	n := in.missing + streamWindow - in.unread - in.window
 	if in.ended || in.unread >= streamWindow || n < streamWindow/2 && in.window >= in.missing {
@@ -163,7 +163,7 @@ func (x *stream) decompress(data []byte) ([]byte, error) {
 	return out, nil
 }
 
-// encode encodes a message. It compresses the message if the client compresses its own messages.
+// encode marshals a message, and compresses it if the client uses compression.
 func (x *stream) encode(m any) (mem.BufferSlice, error) {
 	data, err := x.c.s.o.Codec.Marshal(m)
 	if err != nil {
@@ -185,11 +185,11 @@ func (x *stream) encode(m any) (mem.BufferSlice, error) {
 	return mem.BufferSlice{mem.NewBuffer(&compressed, original(data))}, nil
 }
 
-// original is the pool of a compressed message's buffer. It frees the message itself only when the
-// client has taken all, because the memory reserved for the message has to last that long.
+// uncompressedMessage acts as the mem.BufferPool of a compressed message. It frees the uncompressed buffers
+// only once the compressed data has been sent, because their memory reservation must last that long.
 type original mem.BufferSlice
 
-// Get implements mem.BufferPool. Nobody takes buffers from here.
+// Get implements mem.BufferPool. It is never called.
 func (original) Get(n int) *[]byte {
 	b := make([]byte, n)
 	return &b
@@ -201,7 +201,7 @@ func (o original) Put(*[]byte) { mem.BufferSlice(o).Free() }
 func compress(to io.Writer, x *stream, data mem.BufferSlice) error {
 	w, err := x.head.compressor.Compress(to)
 	if err != nil {
-		return fmt.Errorf("begin: %w", err)
+		return fmt.Errorf("create compressor: %w", err)
 	}
 	for _, b := range data {
 		if _, err := w.Write(b.ReadOnlyData()); err != nil {
@@ -209,7 +209,7 @@ func compress(to io.Writer, x *stream, data mem.BufferSlice) error {
 		}
 	}
 	if err := w.Close(); err != nil {
-		return fmt.Errorf("end: %w", err)
+		return fmt.Errorf("close compressor: %w", err)
 	}
 	return nil
 }

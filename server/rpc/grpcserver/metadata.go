@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-var errHeadersSent = errors.New("the response has begun")
+var errHeadersSent = errors.New("response headers have already been sent")
 
 // SetHeader implements grpc.ServerStream.
 func (x *stream) SetHeader(md metadata.MD) error {
@@ -42,11 +42,12 @@ func (x *stream) SetTrailer(md metadata.MD) {
 	x.trailer = metadata.Join(x.trailer, md)
 }
 
-// fields implements grpc.ServerTransportStream for a stream. grpc.SetHeader and similar functions
-// find it in the context of a call.
+// transportStream implements grpc.ServerTransportStream for a stream. grpc.SetHeader and similar functions
+// look it up in the RPC's context.
 type fields stream
 
-// streamOf returns the stream that a context belongs to, or nil if another server serves the call.
+// streamFromContext returns the stream of the RPC in ctx, or nil if another server implementation serves the
+// RPC.
 func streamOf(ctx context.Context) *stream {
 	f, _ := grpc.ServerTransportStreamFromContext(ctx).(*fields)
 	return (*stream)(f)

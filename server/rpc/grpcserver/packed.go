@@ -1,14 +1,14 @@
 package grpcserver
 
 const (
-	// maxPackedBytes limits the length of a remembered header block, and maxPacked limits how
-	// many are remembered.
+	// maxCachedBlockBytes limits the length of a cached header block, and maxCachedBlocks limits their
+	// number.
 	maxPackedBytes, maxPacked = 64, 64
 )
 
-// packedHeads maps encoded header blocks to their heads. Most clients send all fields of a call as
-// indexes into a table that both sides keep (HPACK, RFC 7541). The same bytes then mean the same
-// fields until the table changes.
+// headerBlockCache maps HPACK-encoded header blocks to their parsed headers. Most clients send all fields of
+// an RPC as indexes into the HPACK table (RFC 7541), so the same bytes mean the same fields until that table
+// changes.
 type packedHeads map[string]*head
 
 func (p packedHeads) find(packed []byte) *head {
@@ -18,25 +18,25 @@ func (p packedHeads) find(packed []byte) *head {
 	return p[string(packed)]
 }
 
-// add is called after a header block was decoded. h is its head, or nil if the reader does not
-// remember it.
+// add must be called after every decoded header block. h is the block's parsed header, or nil if the reader
+// has not cached that header.
 func (p packedHeads) add(packed []byte, h *head, timeout string) {
 	switch {
 	case !allIndexed(packed):
-		clear(p) // the table may have changed
+		clear(p) // the HPACK table may have changed
 	case h == nil || timeout != "" || len(packed) > maxPackedBytes || len(p) >= maxPacked:
 	default:
 		p[string(packed)] = h
 	}
 }
 
-// allIndexed tells whether a header block consists only of indexes into the table (RFC 7541, 6.1).
+// allIndexed reports whether a header block consists only of indexed fields (RFC 7541, 6.1).
 func allIndexed(packed []byte) bool {
 	for i := 0; i < len(packed); i++ {
 		if packed[i] < 0x80 {
 			return false
 		}
-		if packed[i] == 0xff { // the index continues in the next bytes (5.1)
+		if packed[i] == 0xff { // the index continues in the following bytes (RFC 7541, 5.1)
 			for i++; i < len(packed) && packed[i] >= 0x80; i++ {
 			}
 		}

@@ -7,21 +7,21 @@ import (
 )
 
 const (
-	// maxStrikes is how many pings of a client may come too soon.
+	// maxPingStrikes is how many too-early pings a client may send before it is disconnected.
 	maxStrikes = 2
-	// pingsWithoutCalls is the shortest time between pings of a client without calls.
+	// minIdlePingInterval is the minimum time between pings on a connection without streams.
 	pingsWithoutCalls = 2 * time.Hour
 )
 
-// pings keeps track of the client's pings and of the server's own. conn.mu guards it.
+// keepaliveState tracks the client's pings and the server's own keepalive pings. conn.mu guards it.
 type pings struct {
-	// strikes counts the client's pings that came too soon. lastPing is when it last pinged.
-	// sentSincePing: the server has sent data since then, so the next ping is allowed.
+	// strikes counts the client's pings that came too early, and lastPing is the time of its last ping.
+	// sentSincePing is set if the server has sent data since then, which permits the next ping.
 	strikes       int
 	lastPing      time.Time
 	sentSincePing bool
-	// probedAt is when the server last pinged a silent client, counted from conn.begin; 0: the
-	// client has sent something since. timer calls checkAlive.
+	// probedAt is when the server last pinged an idle client, relative to conn.createdAt. It is 0 if the
+	// client has sent data since. timer calls checkKeepalive.
 	probedAt time.Duration
 	timer    *time.Timer
 }
@@ -30,9 +30,8 @@ type tooManyPings struct{}
 
 func (tooManyPings) Error() string { return "too_many_pings" }
 
-// ping answers a ping. Without TLS, it returns an error if the client pings too often. Over TLS,
-// clients may ping as often as they like. The same is true of etcd, because it uses Go's HTTP
-// server there.
+// handlePing acknowledges a PING frame. On a plaintext connection, it returns an error if the client pings
+// too often. Over TLS there is no limit, which matches etcd, where Go's HTTP server handles TLS connections.
 func (r *reader) ping(f *http2.PingFrame) error {
 	c := r.c
 	if f.IsAck() {
@@ -62,8 +61,8 @@ func (r *reader) ping(f *http2.PingFrame) error {
 	return nil
 }
 
-// checkAlive pings a client that has been silent for a while. It closes the connection if the
-// client stays silent.
+// checkKeepalive pings a client that has been idle for a while, and closes the connection if the client does
+// not respond.
 func (c *conn) checkAlive() {
 	c.mu.Lock()
 	k, now, heard := &c.s.o.Keepalive, time.Since(c.begin), time.Duration(c.lastRead.Load())

@@ -17,16 +17,16 @@ import (
 )
 
 const (
-	// readBufferBytes holds several small requests. Each connection keeps a buffer of this size,
-	// even when it is idle.
+	// readBufferBytes is large enough for several small requests. Every connection holds a buffer of this
+	// size, even when idle.
 	readBufferBytes = 4 << 10
 	// maxHeaderBytes limits the header fields of a request, both before and after decoding.
 	maxHeaderBytes = 1 << 20
-	// maxHeads limits the heads that a connection remembers, and maxHeadBytes limits the size of
-	// all their fields together.
+	// maxCachedHeaders limits the number of parsed headers that a connection caches, and maxCachedHeaderBytes
+	// limits their total size.
 	maxHeads     = 64
 	maxHeadBytes = 16 << 10
-	// maxReusedFields is the capacity up to which reader.fields is used again.
+	// maxReusedFields is the largest capacity at which reader.fields is reused.
 	maxReusedFields = 64
 )
 
@@ -37,34 +37,34 @@ type reader struct {
 	frames   *http2.Framer
 	decoder  *hpack.Decoder
 
-	// fields, fieldBytes and timeout are the decoded header fields of the current request.
-	// timeout is separate because it differs from call to call. packed collects the encoded
-	// block if it comes in several frames, and packedBytes is its size with its frame headers.
+	// fields, fieldBytes and timeout describe the decoded header of the current request. timeout is separate
+	// because it differs between RPCs. block collects a header block that spans several frames, and
+	// blockBytes is its size including frame headers.
 	fields      []hpack.HeaderField
 	timeout     string
 	fieldBytes  int
 	packed      []byte
 	packedBytes int
-	endsStream  bool // the stream ends with this header block
+	endsStream  bool // the current header block has END_STREAM set
 
-	// heads holds the head of the last call to each path. headBytes is the size of all of them.
+	// headerCache holds the header of the last RPC to each path, and headerCacheBytes is their total size.
 	heads     map[string]*head
 	headBytes int
-	// remembered is the head for the current header fields, or nil if it is not in heads.
+	// cachedHeader is the entry of headerCache for the current fields, or nil if there is none.
 	remembered  *head
 	packedHeads packedHeads
-	// uncredited is the data received since the last update of the connection's window.
+	// uncreditedBytes is the data received since the last WINDOW_UPDATE for the connection.
 	uncredited int
-	// withDeadline holds new calls that have a deadline and wait for the rest of their request,
-	// until watchDeadlines handles them.
+	// withDeadline holds new RPCs that have a deadline and an incomplete request, until watchDeadlines
+	// processes them.
 	withDeadline []*stream
 
-	// handle leaves work in these fields, and process does it once conn.mu is released: start a
-	// call, abort a call that was reset, or answer inlineMessage on this goroutine. inlineMessage
-	// is valid until the next frame is read.
+	// handleFrame records work in these fields, which process does after releasing conn.mu: start an RPC,
+	// abort an RPC that was reset, or serve inlineMessage on this goroutine. inlineMessage is valid until the
+	// next frame is read.
 	toStart, toAbort, toAnswer *stream
 	inlineMessage              []byte
-	// response is the buffer for answers from this goroutine.
+	// response is the reusable buffer for inline responses.
 	response []byte
 }
 
@@ -77,16 +77,16 @@ func newReader(c *conn) *reader {
 	return r
 }
 
-// greet reads the client's preface and sends the first frames.
+// exchangePreface reads the client's connection preface and queues the server's initial frames.
 func (r *reader) greet() error {
 	c := r.c
 	_ = c.nc.SetReadDeadline(time.Now().Add(greetingTime)) // fails only if the connection is closed
 	preface := make([]byte, len(http2.ClientPreface))
 	if _, err := io.ReadFull(r.buffered, preface); err != nil {
-		return fmt.Errorf("read the preface: %w", err)
+		return fmt.Errorf("read HTTP/2 connection preface: %w", err)
 	}
 	if !bytes.Equal(preface, []byte(http2.ClientPreface)) {
-		return errors.New("the client does not speak HTTP/2")
+		return errors.New("invalid HTTP/2 connection preface")
 	}
 	_ = c.nc.SetReadDeadline(time.Time{})
 	settings := []http2.Setting{
@@ -117,8 +117,8 @@ func (r *reader) run() {
 	}
 }
 
-// afterError resets the stream that an error belongs to. If the error concerns the whole
-// connection, afterError hangs up and returns false.
+// handleError resets the affected stream after a stream error. After any other error, it shuts the connection
+// down and returns false.
 func (r *reader) afterError(err error) bool {
 	var mistake http2.StreamError
 	if !errors.As(err, &mistake) {
@@ -129,14 +129,14 @@ func (r *reader) afterError(err error) bool {
 	return true
 }
 
-// process handles a frame. Then it starts, aborts or answers the call that the frame concerns.
+// process handles a frame, and then starts, aborts or serves inline the RPC that the frame belongs to.
 func (r *reader) process(f http2.Frame) error {
 	c := r.c
 	c.mu.Lock()
 	if c.queued() > unreadBytes {
 		c.awaitWriter()
 	}
-	err := net.ErrClosed // close has aborted all calls, so nobody would abort a new one
+	err := net.ErrClosed // close has already aborted all RPCs, so a new one would never be aborted
 	if !c.closed {
 		err = r.handle(f)
 	}
@@ -165,8 +165,8 @@ func (r *reader) process(f http2.Frame) error {
 	return err
 }
 
-// awaitWriter waits until the client has taken more of the replies. A client that takes nothing for
-// too long is gone, or only sends. The caller holds mu.
+// awaitWriter blocks until the write buffer is below pauseReadingBytes. If that takes longer than
+// SendTimeout, the client is dead or never reads, and the connection is closed. The caller holds mu.
 func (c *conn) awaitWriter() {
 	defer time.AfterFunc(c.s.o.UntakenTime, c.close).Stop()
 	for c.queued() > unreadBytes && !c.closed {
@@ -175,15 +175,15 @@ func (c *conn) awaitWriter() {
 	}
 }
 
-// admitNewCall queues the call in toStart if it may not start yet. The caller holds mu.
+// admitNewCall queues the RPC in toStart if it may not start yet. The caller holds conn.mu.
 func (r *reader) admitNewCall() {
 	if r.toStart != nil && !r.c.admit(r.toStart) {
 		r.toStart = nil
 	}
 }
 
-// watchDeadlines watches the deadlines of new calls whose requests are still incomplete. It is
-// called once all data that has arrived is processed, because most requests are complete by then.
+// watchDeadlines arms the deadlines of new RPCs whose requests are still incomplete. It runs only after all
+// buffered frames are processed, because most requests are complete by then.
 func (r *reader) watchDeadlines() {
 	for i, x := range r.withDeadline {
 		if x.unfinished {
@@ -194,7 +194,7 @@ func (r *reader) watchDeadlines() {
 	r.withDeadline = r.withDeadline[:0]
 }
 
-// answerInlineMessage answers a message in place of the stream's handler (see AnswerAtOnce).
+// serveInlineMessage responds to a stream message in place of the handler (see SetInlineMessageHandler).
 func (r *reader) answerInlineMessage(x *stream) {
 	response, ok := x.inlineHandler(r.inlineMessage, r.response[:0])
 	c := r.c
@@ -215,7 +215,7 @@ func (r *reader) answerInlineMessage(x *stream) {
 	}
 }
 
-// hasNextFrame tells whether the buffer holds another complete frame.
+// hasNextFrame reports whether the read buffer holds another complete frame.
 func (r *reader) hasNextFrame() bool {
 	n := r.buffered.Buffered()
 	if n < frameHeaderBytes {
@@ -225,8 +225,8 @@ func (r *reader) hasNextFrame() bool {
 	return n >= frameHeaderBytes+(int(b[0])<<16|int(b[1])<<8|int(b[2]))
 }
 
-// hangUp tells the client which rule it broke, and gives it time to hang up. After any other error
-// the connection has failed, and hangUp does nothing.
+// sendGoAwayForError reports a protocol violation in a GOAWAY frame and gives the client time to close the
+// connection. Any other error means that the connection is broken, and nothing is sent.
 func (r *reader) hangUp(err error) {
 	var rule http2.ConnectionError
 	var calm tooManyPings
@@ -247,10 +247,10 @@ func (r *reader) hangUp(err error) {
 	c.frame(func(fr *http2.Framer) error { return fr.WriteGoAway(c.lastID, code, []byte(why)) })
 	c.writeSoon()
 	c.mu.Unlock()
-	_, _ = io.Copy(io.Discard, c.nc) // see lingerTime
+	_, _ = io.Copy(io.Discard, c.nc) // see lingerTimeout
 }
 
-// handle handles a frame while process holds mu.
+// handleFrame dispatches a frame by its type. The caller holds conn.mu.
 func (r *reader) handle(f http2.Frame) error {
 	c := r.c
 	switch f := f.(type) {
@@ -285,22 +285,22 @@ func (r *reader) handle(f http2.Frame) error {
 	return nil
 }
 
-// isIdle tells whether a stream is idle, which means that the client has never used it. A leaving
-// connection no longer knows this, and isIdle returns false.
+// isIdle reports whether a stream is in HTTP/2's idle state, that is, the client has not opened it yet. A
+// closing connection no longer tracks this and returns false.
 func (c *conn) isIdle(id uint32) bool { return id > c.lastID && !c.leaving }
 
-// drop ends a call that the client has reset, or whose stream the server is about to reset.
+// drop discards an RPC that the client has reset, or whose stream the server is about to reset.
 func (r *reader) drop(x *stream) {
 	if x == nil {
 		return
 	}
 	x.drop()
 	r.c.forget(x)
-	r.c.admitWaiting() // the call may have had an unread answer
+	r.c.admitWaiting() // the RPC may have had an unread response
 	r.toAbort = x
 }
 
-// resetStream ends a stream on which the client broke the rules.
+// resetStream resets a stream after a stream error.
 func (r *reader) resetStream(id uint32, code http2.ErrCode) {
 	c := r.c
 	c.mu.Lock()
@@ -325,10 +325,10 @@ func (r *reader) data(f *http2.DataFrame) error {
 	case x == nil && c.isIdle(f.StreamID):
 		return http2.ConnectionError(http2.ErrCodeProtocol)
 	case x == nil && (f.StreamID > c.lastID || c.dismissed):
-		return nil // the connection is leaving and has ignored this call
+		return nil // the connection is closing and has ignored this stream
 	case x == nil || x.inbox.ended:
 		return http2.StreamError{StreamID: f.StreamID, Code: http2.ErrCodeStreamClosed}
-	case x.final != nil: // the answer is on its way
+	case x.final != nil: // the response is already being sent
 		x.inbox.ended = f.StreamEnded()
 		return nil
 	}
@@ -371,9 +371,9 @@ func (r *reader) data(f *http2.DataFrame) error {
 	return nil
 }
 
-// inlineMessage returns the message of a frame if the reader may answer it (see AnswerAtOnce). If
-// earlier answers are still unsent, the message goes to the handler, because SendMsg can wait for a
-// slow client.
+// inlineMessage returns the message in a frame if the reader may serve it inline (see
+// SetInlineMessageHandler). While earlier responses are unsent, messages go to the handler instead, because
+// only SendMsg can block on a slow client.
 func (x *stream) inlineMessage(f *http2.DataFrame) ([]byte, bool) {
 	if x.inlineHandler == nil || !x.receiving || x.unsentLen > 0 || f.StreamEnded() {
 		return nil, false
@@ -381,7 +381,7 @@ func (x *stream) inlineMessage(f *http2.DataFrame) ([]byte, bool) {
 	return x.inbox.singleMessage(f, x.c.s.o.MaxReceiveBytes)
 }
 
-// requestEnds marks a request as complete, and starts its call if it has waited for this.
+// handleEndStream marks a request as complete, and starts the RPC if it was waiting for that.
 func (r *reader) requestEnds(x *stream) {
 	x.inbox.ended, x.inbox.window = true, 0
 	wake(x.arrived)

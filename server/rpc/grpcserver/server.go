@@ -19,11 +19,11 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// maxAcceptPause is the longest pause after a failed accept. A later accept may succeed, for
-// example once file descriptors are free again.
+// maxAcceptBackoff is the longest delay after a failed Accept. A later attempt may succeed, for example once
+// file descriptors are available again.
 const maxAcceptPause = time.Second
 
-// Options configure a server. All fields except UntakenTime are needed.
+// Options configures a Server. All fields except SendTimeout are required.
 type Options struct {
 	// Credentials performs the handshake of a connection and identifies the client.
 	Credentials credentials.TransportCredentials
@@ -31,23 +31,23 @@ type Options struct {
 	Codec encoding.CodecV2
 	// MaxReceiveBytes limits the size of a message from a client.
 	MaxReceiveBytes int
-	// MaxConcurrentStreams limits the open calls of a connection. The other limits of a
-	// connection are constants in account.go.
+	// MaxConcurrentStreams limits the open streams per connection. The other per-connection limits are
+	// constants in conn_limits.go.
 	MaxConcurrentStreams uint32
 	// Enforcement and Keepalive work as in grpc.Server, with two exceptions: only Time and
 	// Timeout of Keepalive are used, and over TLS clients may ping as often as they like.
 	Enforcement keepalive.EnforcementPolicy
 	Keepalive   keepalive.ServerParameters
-	// AtOnce maps the full names of unary methods to functions that may answer their calls
-	// without a handler. They get only requests of at most AtOnceBytes.
+	// InlineHandlers maps the full names of unary methods to the factories of their inline handlers. Only
+	// requests of at most MaxInlineBytes are served inline.
 	AtOnce      map[string]AtOnce
 	AtOnceBytes int
-	// UnreadBytes limits the answers without reserved memory that all clients together have not read.
-	// Above it, a connection with many of them starts no new call.
+	// MaxUnreservedBytes limits the total size, across all connections, of unread responses that have no
+	// memory reservation. Above it, connections with many such responses start no new RPCs.
 	UnreadBytes int64
-	// UntakenTime is how long a client may take nothing of the answer to a unary call or an HTTP request
-	// before that call ends. Others need the memory that the answer holds. 0: a minute. TimedStreams are
-	// the full names of streaming methods for which this counts, too.
+	// SendTimeout is how long a client may stop reading the response to a unary RPC or an HTTP request before
+	// the stream is reset, which frees the response's memory for others. The default is one minute.
+	// SendTimeoutStreams lists the full names of the streaming methods to which the timeout also applies.
 	UntakenTime  time.Duration
 	TimedStreams []string
 	Unary        grpc.UnaryServerInterceptor
@@ -56,15 +56,15 @@ type Options struct {
 
 // CopyingCodec is implemented by codecs that can encode some messages with fewer copies.
 type CopyingCodec interface {
-	// Parts returns the encoded parts of a stream's message, or nil if the message has no such parts.
-	// The first part must not change before SendMsg has returned. The others must never change.
+	// Parts returns a stream message as a list of encoded parts, or nil if the message has no such form. The
+	// first part must not be modified until SendMsg returns, and the others never.
 	Parts(m any) [][]byte
-	// AppendSmall appends the encoded response of a unary call to a buffer. It returns false if the
-	// response is not small.
+	// AppendSmall appends the encoded response of a unary RPC to dst. It returns false if the response is not
+	// small.
 	AppendSmall(to []byte, m any) ([]byte, bool)
 }
 
-// method is a method of a service, either unary or streaming.
+// method is a registered unary or streaming method.
 type method struct {
 	name   string // "/package.Service/Method"
 	impl   any
@@ -81,18 +81,18 @@ type Server struct {
 	copyingCodec CopyingCodec // the codec, or nil if it does not implement this
 	methods      map[string]*method
 	services     map[string]grpc.ServiceInfo
-	web          http.Handler // nil: only gRPC is served
+	web          http.Handler // nil if only gRPC is served
 	webLog       *log.Logger
 	workers      workers
-	running      sync.WaitGroup // connections
-	// unreservedBytes is the sum of usage.unreservedBytes.
+	running      sync.WaitGroup // counts the connection goroutines
+	// unreservedBytes is the sum of usage.unreservedBytes over all connections.
 	unreservedBytes atomic.Int64
 
 	mu        sync.Mutex
 	listeners map[net.Listener]struct{}
 	conns     map[*conn]struct{}
 	stopping  bool
-	stopped   chan struct{} // closed with stopping
+	stopped   chan struct{} // closed when stopping is set
 }
 
 // NewServer returns a server without services.
@@ -127,9 +127,8 @@ func (s *Server) RegisterService(d *grpc.ServiceDesc, impl any) {
 // GetServiceInfo lists the services and their methods, as grpc.Server does.
 func (s *Server) GetServiceInfo() map[string]grpc.ServiceInfo { return s.services }
 
-// HandleHTTP serves requests that are not gRPC with an HTTP handler. This works only over TLS, as in
-// etcd; without TLS such requests are refused. Panics of the handler go to the log. Call HandleHTTP
-// before Serve.
+// HandleHTTP sets the handler for requests that are not gRPC. As in etcd, such requests are served only over
+// TLS and are rejected otherwise. Panics in h are logged to l. HandleHTTP must be called before Serve.
 func (s *Server) HandleHTTP(h http.Handler, l *log.Logger) { s.web, s.webLog = h, l }
 
 // Serve accepts connections until the listener fails or the server stops. It returns nil if the
@@ -176,11 +175,11 @@ func (s *Server) listen(l net.Listener) bool {
 	return true
 }
 
-// greet performs the handshake of a connection, and then serves the connection until it ends.
+// serveConn performs the handshake on a new connection and serves it until it closes.
 func (s *Server) greet(raw net.Conn) {
 	nc, info, err := s.o.Credentials.ServerHandshake(raw)
 	if err != nil {
-		_ = raw.Close() // without a handshake the client cannot be told why
+		_ = raw.Close() // without a handshake there is no way to report the error to the client
 		return
 	}
 	c := newConn(s, nc, peer.NewContext(context.Background(), &peer.Peer{Addr: nc.RemoteAddr(), LocalAddr: nc.LocalAddr(), AuthInfo: info}))
@@ -203,12 +202,11 @@ func (s *Server) admit(c *conn) bool {
 	return !s.stopping
 }
 
-// GracefulStop accepts no new connections and no new calls, and returns when all calls have ended.
-// To end them early, call Stop meanwhile.
+// GracefulStop stops accepting connections and RPCs, and returns when all running RPCs have finished. A
+// concurrent call to Stop cancels them.
 func (s *Server) GracefulStop() { s.stop((*conn).drain) }
 
-// Stop closes all connections, cancels their calls, and returns when all handlers have
-// returned.
+// Stop closes all connections, cancels their RPCs, and waits for all handlers to return.
 func (s *Server) Stop() { s.stop((*conn).close) }
 
 func (s *Server) stop(end func(*conn)) {

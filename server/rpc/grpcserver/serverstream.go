@@ -8,12 +8,12 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// This file holds the methods of stream that the handlers of streaming calls use.
+// This file implements grpc.ServerStream for the handlers of streaming RPCs.
 
 // Context implements grpc.ServerStream.
 func (x *stream) Context() context.Context { return x.ctx }
 
-// SendMsg implements grpc.ServerStream. It waits while more than unsentBytes are unsent.
+// SendMsg implements grpc.ServerStream. It blocks while the stream has more than maxUnsentBytes queued.
 func (x *stream) SendMsg(m any) error {
 	if known := x.c.s.copyingCodec; known != nil && x.head.compressor == nil {
 		if parts := known.Parts(m); parts != nil {
@@ -48,12 +48,12 @@ func (x *stream) sendParts(parts [][]byte) error {
 	return x.sendQueued()
 }
 
-// sendQueued sends what was just queued. The caller holds mu; sendQueued releases it.
+// sendQueued sends the data that was just queued. The caller holds conn.mu, and sendQueued releases it.
 func (x *stream) sendQueued() error {
 	c := x.c
 	x.transmit()
-	// A handler that answers a message writes the answer itself. A handler that sends on its own
-	// initiative usually sends several messages, so another goroutine writes them together.
+	// A handler that replies to a message writes the reply itself. A handler that sends unprompted usually
+	// sends several messages, so a worker writes them in one batch.
 	claimed, others := x.owesAnswer && c.claimWrite(), len(c.streams) > 1
 	if x.owesAnswer = false; !claimed {
 		c.writeSoon()
@@ -88,7 +88,7 @@ func (x *stream) waitSent() error {
 	}
 }
 
-// closedError is the error for the handler of a call that was reset.
+// closedError returns the error that the handler sees after its stream was reset.
 func (x *stream) closedError() error {
 	if err := x.ctx.Err(); err != nil {
 		return status.FromContextError(err).Err()
@@ -105,7 +105,7 @@ func (x *stream) RecvMsg(m any) error {
 	return x.decode(*message, m)
 }
 
-// receive waits for a message.
+// receive blocks until a message arrives.
 func (x *stream) receive() (*message, error) {
 	for {
 		message, err := x.next()
@@ -120,7 +120,7 @@ func (x *stream) receive() (*message, error) {
 	}
 }
 
-// next returns the next message of the inbox, or nil if there is none yet.
+// tryReceive returns the next buffered message, or nil if none has arrived yet.
 func (x *stream) next() (*message, error) {
 	c := x.c
 	c.mu.Lock()
@@ -140,7 +140,7 @@ func (x *stream) next() (*message, error) {
 	return &next, nil
 }
 
-// popMessage removes the first message from the inbox.
+// popMessage removes the first message from recvBuf.
 func (x *stream) popMessage() message {
 	first := x.inbox.messages[0]
 	x.inbox.messages = x.inbox.messages[1:]
@@ -149,14 +149,15 @@ func (x *stream) popMessage() message {
 	return first
 }
 
-// AnswerAtOnce lets the goroutine that reads the connection answer small messages of a stream while
-// the handler waits in RecvMsg. This saves a wake-up for each message.
+// SetInlineMessageHandler lets the goroutine that reads the connection respond to small stream messages while
+// the regular handler is blocked in RecvMsg. This saves one goroutine wake-up per message.
 //
-// answer appends the encoded response to the slice to, and keeps neither that slice nor the encoded
-// message. It must never wait. If it would have to, or if it has an error to report, it returns
-// false, and RecvMsg returns the message.
+// handler appends the encoded response to dst, and must retain neither dst nor message. It must never block.
+// If it would have to, or if it has an error to report, it returns false, and RecvMsg returns the message
+// instead.
 //
-// AnswerAtOnce does nothing if another server serves the call, or if the client compresses.
+// SetInlineMessageHandler is a no-op if the client uses compression, or if another server implementation
+// serves the RPC.
 func AnswerAtOnce(ctx context.Context, answer func(message, to []byte) (response []byte, ok bool)) {
 	x := streamOf(ctx)
 	if x == nil || x.head.compressor != nil {

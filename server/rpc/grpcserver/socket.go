@@ -11,29 +11,28 @@ import (
 	"github.com/soheilhy/cmux"
 )
 
-// maxReads is how many reads in a row may return data before the reader writes its answers.
+// maxReadsPerFlush is how many consecutive reads may return data before the reader flushes its responses.
 const maxReads = 4
 
-// socket lets the goroutine that reads a connection also write to it, which saves waking up another
-// goroutine. The reader writes before it waits for the client. It writes only what the client accepts
-// at once, because otherwise both sides could wait for each other to read. Only the reader uses a
-// socket.
+// socket lets the goroutine that reads a connection also write to it, which saves waking another goroutine.
+// The reader flushes just before it would block. Its writes are non-blocking, because otherwise both sides
+// could deadlock waiting for each other to read. Only the reader uses a socket.
 type socket struct {
 	raw syscall.RawConn
-	// flush writes the waiting answers.
+	// flush writes the queued responses.
 	flush func() error
 	// reads counts the reads since the last flush.
 	reads int
 
-	// receive and send are tryReceive and trySend. They are stored because making the function
-	// values anew would allocate memory each time. The other fields are their arguments and results.
+	// receive and send are the method values tryReceive and trySend, stored to avoid an allocation per call.
+	// The fields after them hold their arguments and results.
 	receive, send      func(fd uintptr) bool
 	in, out            []byte
 	received, sent     int
 	receiveErr, outErr error
 }
 
-// newSocket returns the socket of a connection without TLS, or nil if nc hides it.
+// newSocket returns the socket of a plaintext connection, or nil if nc does not expose one.
 func newSocket(nc net.Conn, flush func() error) *socket {
 	if m, ok := nc.(*cmux.MuxConn); ok {
 		nc = m.Conn
@@ -53,7 +52,7 @@ func newSocket(nc net.Conn, flush func() error) *socket {
 
 // Read implements io.Reader.
 func (s *socket) Read(b []byte) (int, error) {
-	s.in, s.received, s.receiveErr = b, 0, nil // a closed connection does not call tryReceive
+	s.in, s.received, s.receiveErr = b, 0, nil // tryReceive is not called on a closed connection
 	err := s.raw.Read(s.receive)
 	s.in = nil
 	if err == nil {
@@ -65,8 +64,7 @@ func (s *socket) Read(b []byte) (int, error) {
 	return s.received, err
 }
 
-// tryReceive returns false if there is nothing to read. The runtime then waits for data, and calls
-// it again.
+// tryReceive returns false if no data is available. The runtime then waits for data and calls it again.
 func (s *socket) tryReceive(fd uintptr) bool {
 	s.received, s.receiveErr = retryInterrupted(syscall.Read, fd, s.in)
 	if s.reads++; s.received > 0 && s.reads < maxReads {
@@ -82,7 +80,7 @@ func (s *socket) tryReceive(fd uintptr) bool {
 	return true
 }
 
-// write writes as much as the client accepts at once.
+// write writes as much of b as possible without blocking.
 func (s *socket) write(b []byte) (int, error) {
 	s.out, s.sent, s.outErr = b, 0, nil
 	err := s.raw.Write(s.send)
@@ -97,8 +95,7 @@ func (s *socket) trySend(fd uintptr) bool {
 	return true
 }
 
-// retryInterrupted repeats a system call until no signal interrupts it. The count that it returns is
-// never negative.
+// retryInterrupted retries a system call while it fails with EINTR. The returned count is never negative.
 func retryInterrupted(call func(int, []byte) (int, error), fd uintptr, b []byte) (int, error) {
 	for {
 		n, err := call(int(fd), b)

@@ -7,7 +7,7 @@ import (
 	"net"
 )
 
-// socket works only on Unix, see socket.go.
+// socket is a stub, because direct socket access is implemented only for Unix (see socket.go).
 type socket struct{}
 
 func newSocket(net.Conn, func() error) *socket { return nil }

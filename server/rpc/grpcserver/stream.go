@@ -17,74 +17,74 @@ import (
 )
 
 const (
-	// prefixBytes is the length of the prefix of each message: a byte that says whether the
-	// message is compressed, and four bytes for its length.
+	// messagePrefixBytes is the length of gRPC's message prefix: a compression flag and a four-byte length.
 	prefixBytes = 5
-	// unsentBytes is how much unsent data a stream may hold before SendMsg waits.
+	// maxUnsentBytes is how much unsent data a stream may queue before SendMsg blocks.
 	unsentBytes = 64 << 10
 )
 
-// stream is one call. Handlers of streaming calls get it as grpc.ServerStream.
+// stream is one RPC or plain HTTP request. Handlers of streaming RPCs receive it as a grpc.ServerStream.
 type stream struct {
 	c      *conn
 	id     uint32
 	head   *head
-	ctx    context.Context // made by makeContext
+	ctx    context.Context // created lazily by ensureContext
 	cancel context.CancelFunc
-	// deadline is when the client gives up; zero: there is no deadline.
+	// deadline is the RPC's deadline, or zero if it has none.
 	deadline time.Time
-	// request holds the one message of a unary call. It is empty if the client sent none.
+	// request holds the single message of a unary RPC. It is empty if the client sent none.
 	request []message
 
 	// c.mu guards the fields below.
 
 	inbox inbox
-	// owesAnswer: the handler has received a message and sent none since.
+	// replyPending is set if the handler has received a message and has not sent one since.
 	owesAnswer bool
-	// inlineHandler answers messages on the reader's goroutine while the handler waits in RecvMsg,
-	// which sets receiving (see AnswerAtOnce).
+	// inlineMessageHandler responds to messages on the reader's goroutine while the handler is blocked in
+	// RecvMsg, which sets receiving (see SetInlineMessageHandler).
 	inlineHandler func(message, to []byte) (response []byte, ok bool)
 	receiving     bool
-	arrived, sent chan struct{} // wake the handler: a message has arrived, or all data is sent
+	arrived, sent chan struct{} // wake the handler when a message arrives or all data has been sent
 
 	header, trailer metadata.MD
-	headersSent     bool // the header fields of the response are sent
-	// final is the status of the call, once it is known. It is sent after the last byte.
+	headersSent     bool // the response headers have been queued
+	// finalStatus is the RPC's status, once known. It is sent after the last byte of data.
 	final *status.Status
-	// closed: the call has ended or was reset. Nothing more is sent.
+	// closed is set once the RPC has finished or was reset. Nothing more is sent.
 	closed bool
-	// forgetter learns when the client resets the call; nil: nobody needs to know. handedOver: a
-	// handler has taken over the call, and only the handler may end it.
+	// cancelListener, if not nil, is notified when the client resets the stream. continued is set once
+	// DeferredCall.Continue has passed the RPC to a worker; only that worker may then end it.
 	forgetter  Forgetter
 	handedOver bool
 	parked     bool  // listed in c.parked
-	window     int64 // the data that the client still accepts on the stream
+	window     int64 // the stream's remaining send window
 
-	// unfinished: the call has not started, because its request is incomplete. running: the
-	// handler runs. abandoned: the handler runs, but the client has reset the call.
+	// awaitingRequest is set while the RPC cannot start because its request is incomplete. running is set
+	// while the handler runs. abandoned is set if the client reset the stream while the handler was running.
 	unfinished, running, abandoned bool
-	// unwatch stops watching the deadline; nil: nobody watches it.
+	// stopDeadlineWatch undoes watchDeadline. It is nil if the deadline is not being watched.
 	unwatch func() bool
-	// received is how much of the request's body has arrived. fieldBytes is the size of its
+	// receivedBytes is how much of the request body has arrived. fieldBytes is the size of the request's
 	// header fields.
 	received   int64
 	fieldBytes int
-	// countedBytes is this call's part of c.requestBytes, and of c.completeBytes if the request is
-	// complete. largeWindow: c.largeWindows counts this call. stalled: listed in c.stalled.
+	// countedBytes is this RPC's share of c.requestBytes and, if the request is complete, of
+	// c.completeRequestBytes. largeWindow is set if c.largeWindows counts this RPC, and stalled if it is in
+	// c.stalled.
 	countedBytes                   int
 	largeWindow, complete, stalled bool
 
-	// unsent holds data to send. The first sentOfFirst bytes of its first buffer are already sent.
+	// unsent holds the data to send. The first unsentOffset bytes of its first buffer have already been sent.
 	unsent      mem.BufferSlice
 	sentOfFirst int
-	unsentLen   int // how many bytes are left to send
-	// tookAt is when the client last took some of it, or when it began to wait, counted from conn.begin.
+	unsentLen   int // the number of bytes left to send
+	// lastProgress is when unsent data was last sent, or first queued, relative to conn.createdAt.
 	tookAt time.Duration
-	// unreserved: the answer is part of usage.unreservedBytes.
+	// unreserved is set if the response is counted in usage.unreservedBytes.
 	unreserved bool
 }
 
-// makeContext makes the call's context. A call that an Answerer answers needs none.
+// ensureContext creates the RPC's context if it has none yet. An RPC that completes inline never needs one.
 func (x *stream) makeContext() {
 	switch {
 	case x.ctx != nil:
@@ -95,16 +95,17 @@ func (x *stream) makeContext() {
 	}
 }
 
-// handlerContext returns the call's context, in which gRPC's functions find the stream.
+// handlerContext returns the RPC's context with the stream attached, as grpc.SetHeader and similar functions
+// require.
 func (x *stream) handlerContext() context.Context {
 	return grpc.NewContextWithServerTransportStream(x.ctx, (*fields)(x))
 }
 
 func (x *stream) isUnary() bool { return x.head.method != nil && x.head.method.unary != nil }
 
-// needsCompleteRequest tells whether a call starts only when its request is complete. This includes
-// HTTP requests with a short body, so that none with a wrong length is served. HTTP requests with a
-// longer body start when its first part arrives.
+// needsCompleteRequest reports whether the handler starts only once the request is complete. This applies to
+// unary RPCs, and to HTTP requests with a short body so that a wrong content-length is caught first. HTTP
+// requests with a longer body start when their first data arrives.
 func (x *stream) needsCompleteRequest() bool {
 	return x.isUnary() || x.head.length >= 0 && x.head.length <= streamWindow
 }
@@ -127,20 +128,20 @@ func (x *stream) run() {
 	x.answer(response, err, true)
 }
 
-// finalMessage is the last message of a call, in one of two forms: copied belongs to the caller and
-// is copied, while data now belongs to the stream.
+// finalMessage is the last message of an RPC, in one of two forms. borrowed still belongs to the caller and
+// must be copied. Ownership of data passes to the stream.
 type finalMessage struct {
 	copied []byte
 	data   mem.BufferSlice
 }
 
-// responses is a pool of buffers for small responses.
+// responseBufferPool provides the buffers for small responses.
 var responses = sync.Pool{New: func() any { return new([]byte) }}
 
-// answer ends a unary call with a response or an error. mayWait: this goroutine may write to the
-// connection itself, and so may have to wait for the client.
+// respond ends a unary RPC with a response or an error. If mayBlock is set, the calling goroutine may write
+// to the connection itself and so may block on the client.
 func (x *stream) answer(response any, err error, mayWait bool) {
-	if x.cancel != nil { // it is nil if the call needed no context
+	if x.cancel != nil { // nil if the RPC never needed a context
 		defer x.cancel()
 	}
 	if copying := x.c.s.copyingCodec; err == nil && copying != nil && x.head.compressor == nil {
@@ -159,7 +160,7 @@ func (x *stream) answer(response any, err error, mayWait bool) {
 	x.end(finalMessage{data: data}, err, mayWait)
 }
 
-// decodeRequest decodes the message of a unary call. It returns the same errors as grpc.Server.
+// decodeRequest decodes the message of a unary RPC. It returns the same errors as grpc.Server.
 func (x *stream) decodeRequest(m any) error {
 	if len(x.request) == 0 {
 		if err := x.inbox.endError(); err != io.EOF { //nolint:errorlint // nobody wraps it
@@ -193,7 +194,7 @@ func (x *stream) end(m finalMessage, err error, mayWait bool) {
 	c := x.c
 	c.mu.Lock()
 	wasOpen := !x.closed
-	if x.endWith(m, st); wasOpen && x.closed && x.forgetter != nil { // after Forget, x is only used to end it
+	if x.endWith(m, st); wasOpen && x.closed && x.forgetter != nil { // after NotifyOnCancel, x is used only to end the RPC, so it is now free
 		x.reuse()
 	}
 	claimed, others := mayWait && c.claimWrite(), len(c.streams) > 0
@@ -206,7 +207,7 @@ func (x *stream) end(m finalMessage, err error, mayWait bool) {
 	}
 }
 
-// endWith does the same as end, but leaves the writing to the caller, who holds mu.
+// endLocked is like end, but the caller holds conn.mu and is responsible for the write.
 func (x *stream) endWith(m finalMessage, st *status.Status) {
 	if x.handlerReturned(); x.closed {
 		m.data.Free()
@@ -215,7 +216,7 @@ func (x *stream) endWith(m finalMessage, st *status.Status) {
 	switch {
 	case m.data != nil:
 		x.queue(m.data)
-	case x.isUnary() && st == succeeded: // the message may be empty, but is sent all the same
+	case x.isUnary() && st == succeeded: // a unary response is sent even if it is empty
 		x.queueCopy(m.copied)
 	}
 	x.final = st
@@ -225,7 +226,7 @@ func (x *stream) endWith(m finalMessage, st *status.Status) {
 	x.transmit()
 }
 
-// begin sends the header fields of the response, unless they are sent already.
+// sendHeaders queues the response headers, unless they have already been sent.
 func (x *stream) begin() {
 	if !x.headersSent {
 		x.headersSent = true
@@ -237,7 +238,7 @@ func (x *stream) begin() {
 	}
 }
 
-// queueParts queues an uncompressed message that consists of parts. The caller may change the first
+// queueParts queues an uncompressed message that consists of several parts. The caller may modify the first
 // part afterwards, but not the others.
 func (x *stream) queueParts(parts ...[]byte) {
 	x.begin()
@@ -250,7 +251,7 @@ func (x *stream) queueParts(parts ...[]byte) {
 	}
 }
 
-// queueCopy queues an uncompressed message. The caller may change b afterwards.
+// queueCopy queues a copy of an uncompressed message, so the caller may reuse b.
 func (x *stream) queueCopy(b []byte) {
 	x.begin()
 	if !x.sendNow(b) {
@@ -258,8 +259,8 @@ func (x *stream) queueCopy(b []byte) {
 	}
 }
 
-// sendNow copies an uncompressed message to the connection's buffer. It returns false if the message
-// may not be sent yet.
+// trySendNow copies an uncompressed message into the connection's write buffer. It returns false if the
+// message cannot be sent yet.
 func (x *stream) sendNow(parts ...[]byte) bool {
 	n := 0
 	for _, p := range parts {
@@ -279,13 +280,13 @@ func (x *stream) sendNow(parts ...[]byte) bool {
 	return true
 }
 
-// fits tells whether n bytes may be sent now, in a single frame.
+// canSendNow reports whether n bytes can be sent immediately in a single frame.
 func (x *stream) fits(n int) bool {
 	c := x.c
 	return x.unsentLen == 0 && int64(n) <= min(x.window, c.window) && n <= c.peer.maxFrame && c.queued() <= outBytes
 }
 
-// queue queues an encoded message, and sends it at once if it fits.
+// queue queues an encoded message, and sends it immediately if possible.
 func (x *stream) queue(data mem.BufferSlice) {
 	x.begin()
 	n := data.Len()
@@ -323,8 +324,8 @@ func (x *stream) useWindow(n int) {
 	x.c.alive.sentSincePing = true
 }
 
-// transmit sends as much data as the windows and outBytes allow. After the last byte it sends the
-// status, if the call has ended. If data is left, it parks the stream.
+// transmit sends as much data as flow control and maxWriteBufferBytes allow, and parks the stream if data
+// remains. If the RPC has ended, the status follows the last byte.
 func (x *stream) transmit() {
 	c := x.c
 	for x.unsentLen > 0 {
@@ -393,7 +394,7 @@ func (x *stream) finish() {
 	c.forget(x)
 }
 
-// finishRequest ends the wait for the rest of the request.
+// stopAwaitingRequest removes the stream from the connection's count of incomplete requests.
 func (x *stream) finishRequest() {
 	if x.unfinished {
 		x.unfinished = false
@@ -401,7 +402,7 @@ func (x *stream) finishRequest() {
 	}
 }
 
-// drop closes the stream without sending anything. It does not tell the handler; abort does.
+// drop closes the stream without sending anything. It does not notify the handler; abort does that.
 func (x *stream) drop() {
 	c := x.c
 	x.closed = true
@@ -430,7 +431,8 @@ func (x *stream) drop() {
 	x.updateUsage()
 }
 
-// abort cancels the context of a dropped call and calls its Forgetter. The caller must not hold mu.
+// abort cancels the context of a dropped RPC and notifies its CancelListener. The caller must not hold
+// conn.mu.
 func (x *stream) abort() {
 	x.c.mu.Lock()
 	forget, unwatch, cancel := x.forgetter, x.unwatch, x.cancel

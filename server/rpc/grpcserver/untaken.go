@@ -8,13 +8,13 @@ import (
 )
 
 const (
-	// smallAnswerBytes is the size of the largest answer for which handlers reserve no memory.
+	// maxSmallResponseBytes is the size of the largest response for which handlers reserve no memory.
 	smallAnswerBytes = 16<<10 + prefixBytes
-	// fewAnswerBytes is how much a client may always leave unread of answers without reserved memory.
+	// unreservedAllowanceBytes is how much of such responses a connection may always leave unread.
 	fewAnswerBytes = 64 << 10
 )
 
-// waits notes that an answer waits for the client. It may be sent partly.
+// trackUnreadResponse starts counting the unsent part of a finished response against the connection's limits.
 func (x *stream) waits() {
 	x.c.answerBytes += x.unsentLen
 	if x.unreserved = x.head.web || x.head.compressor != nil || x.unsentLen <= smallAnswerBytes; x.unreserved {
@@ -22,7 +22,7 @@ func (x *stream) waits() {
 	}
 }
 
-// taken notes that the client takes n bytes of the answer, or has given it up.
+// releaseUnreadResponse stops counting n bytes of a response that were sent or discarded.
 func (x *stream) taken(n int) {
 	x.c.answerBytes -= n
 	if x.unreserved {
@@ -35,13 +35,14 @@ func (c *conn) countUnreserved(n int) {
 	c.s.unreservedBytes.Add(int64(n))
 }
 
-// holdsMemory tells whether a call that waits for its client holds memory that others need. Clients
-// take the answers to such calls at once, while a watcher may take its time.
+// hasSendTimeout reports whether Options.SendTimeout applies to the stream. It applies to responses that pin
+// memory which others need, and that clients normally read immediately. A watch client may read at its own
+// pace.
 func (x *stream) holdsMemory() bool {
 	return x.head.web || x.final != nil && x.isUnary() || slices.Contains(x.c.s.o.TimedStreams, x.head.method.name)
 }
 
-// watchUntaken ends calls if their client takes nothing of the answer for too long.
+// armSendTimeout starts the timer that resets streams whose client has stopped reading.
 func (c *conn) watchUntaken() {
 	if c.untaken == nil {
 		c.untaken = time.AfterFunc(c.s.o.UntakenTime, c.checkUntaken)
@@ -63,7 +64,7 @@ func (c *conn) checkUntaken() {
 		}
 	}
 	for _, x := range stuck {
-		c.resetCall(x, http2.ErrCodeInternal) // a write may have taken effect
+		c.resetCall(x, http2.ErrCodeInternal) // not retryable, because a write may have taken effect
 	}
 	if c.untaken = nil; longest >= 0 {
 		c.untaken = time.AfterFunc(c.s.o.UntakenTime-longest, c.checkUntaken)

@@ -17,11 +17,11 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// maxBufferedBytes is how much of a response is held back at first. A shorter response gets a
-// Content-Length.
+// maxBufferedBytes is how much of an HTTP response is buffered before its headers are sent. A response that
+// fits gets a Content-Length.
 const maxBufferedBytes = 4 << 10
 
-// serveWeb passes a request that is not gRPC to the HTTP handler.
+// serveHTTP passes a request that is not gRPC to the HTTP handler.
 func (x *stream) serveWeb() {
 	w := &webResponse{x: x, header: http.Header{}}
 	defer func() {
@@ -53,7 +53,7 @@ func (x *stream) resetAfterPanic() {
 	c.writeSoon()
 }
 
-// webRequest converts the request for the HTTP handler.
+// newHTTPRequest builds the http.Request for the HTTP handler.
 func (x *stream) webRequest() (*http.Request, error) {
 	r := (&http.Request{Proto: "HTTP/2.0", ProtoMajor: 2, Header: http.Header{}, ContentLength: x.head.length}).WithContext(x.ctx)
 	for _, f := range x.head.fields {
@@ -101,7 +101,7 @@ func (x *stream) requestEnded() bool {
 	return x.inbox.ended && len(x.inbox.messages) == 0
 }
 
-// webBody is the body of a request.
+// httpRequestBody reads the body of a plain HTTP request from its stream.
 type webBody struct {
 	x    *stream
 	rest []byte
@@ -122,7 +122,7 @@ func (b *webBody) Read(p []byte) (int, error) {
 
 func (*webBody) Close() error { return nil }
 
-// webResponse is an http.ResponseWriter that can be flushed.
+// httpResponseWriter implements http.ResponseWriter and http.Flusher on a stream.
 type webResponse struct {
 	x           *stream
 	path        string
@@ -192,7 +192,7 @@ func (w *webResponse) send(b []byte) error {
 	if w.isHead {
 		return nil
 	}
-	for piece := range slices.Chunk(b, unsentBytes) { // send waits for the client after each piece
+	for piece := range slices.Chunk(b, unsentBytes) { // send applies backpressure after each chunk
 		if err := w.x.send(mem.BufferSlice{mem.SliceBuffer(slices.Clone(piece))}); err != nil {
 			return err
 		}
@@ -210,7 +210,7 @@ func (w *webResponse) end() {
 	w.x.end(finalMessage{}, nil, true)
 }
 
-// finishWeb ends the stream after the last byte of an HTTP response.
+// finishHTTP closes the stream after the last byte of an HTTP response.
 func (x *stream) finishWeb() {
 	c := x.c
 	*c.out = appendFrame(c.outBuffer(), 0, http2.FrameData, http2.FlagDataEndStream, x.id)
@@ -222,7 +222,7 @@ func (x *stream) finishWeb() {
 	c.forget(x)
 }
 
-// webHeaders returns the header block of an HTTP response.
+// httpHeaders returns the header block of an HTTP response.
 func (f *fieldWriter) webHeaders(status int, header http.Header) []byte {
 	f.reset()
 	f.write(":status", strconv.Itoa(status), false)

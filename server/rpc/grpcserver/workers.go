@@ -2,12 +2,11 @@ package grpcserver
 
 import "sync"
 
-// maxIdleWorkers limits the goroutines that wait for tasks, because each keeps its stack.
+// maxIdleWorkers limits the idle goroutines in the pool, because each retains its stack.
 const maxIdleWorkers = 1024
 
-// workers is a pool of goroutines. Without it, each call would spend a tenth of its time on growing
-// a new stack. The next task goes to the goroutine that became idle last, because its stack is
-// probably still in the processor's cache.
+// workerPool is a pool of goroutines. Without it, each RPC would spend 10% of its time growing a new stack. A
+// task goes to the most recently idle goroutine, whose stack is probably still in the CPU cache.
 type workers struct {
 	running sync.WaitGroup
 
@@ -18,12 +17,12 @@ type workers struct {
 
 type task interface{ run() }
 
-// function lets a function be a task.
+// taskFunc adapts a function to the task interface.
 type function func()
 
 func (f function) run() { f() }
 
-// do starts a task at once, on an idle goroutine or a new one.
+// submit starts a task immediately, on an idle goroutine or a new one.
 func (w *workers) do(t task) {
 	w.mu.Lock()
 	if last := len(w.idle) - 1; last >= 0 {
@@ -48,8 +47,8 @@ func (w *workers) work(t task) {
 	}
 }
 
-// becomeIdle registers a goroutine for its next task, which comes through next. It returns false if
-// the goroutine should end.
+// becomeIdle registers a goroutine to receive its next task through next. It returns false if the goroutine
+// should exit.
 func (w *workers) becomeIdle(next chan task) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -60,7 +59,7 @@ func (w *workers) becomeIdle(next chan task) bool {
 	return true
 }
 
-// close ends the idle goroutines and waits for the others. There must be no new tasks.
+// close stops the idle goroutines and waits for the busy ones. No tasks may be submitted afterwards.
 func (w *workers) close() {
 	w.mu.Lock()
 	w.closed = true

@@ -1,11 +1,12 @@
-// Package httpapi answers HTTP requests: health checks, versions, metrics and variables of the
-// process, and calls of the services as JSON.
+// Package httpapi serves the HTTP API: health checks, version, metrics, expvar variables, and the JSON
+// gateway to the gRPC services.
 //
-// Paths, texts and status codes are etcd's, since tools parse them. Guard checks where requests come
-// from. Gateway turns JSON into calls of the gRPC services, so that they pass the same checks as any
-// other call.
+// Paths, response texts and status codes match etcd's, because tools parse them. Guard enforces CORS and the
+// host whitelist. Gateway translates JSON requests into gRPC calls, so that they pass the same checks as any
+// other RPC.
 //
-// rpc creates the Endpoints of each keyspace, and finds the keyspace of a request. listen mounts them.
+// Package rpc creates the Endpoints of each keyspace and routes requests to them. Package listen attaches
+// them to the listeners.
 package httpapi
 
 import (
@@ -25,38 +26,38 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Member is this member as the clients of a keyspace see it. All methods may run concurrently.
+// Member is this member's replica of one keyspace. It is safe for concurrent use.
 type Member interface {
 	Status() replica.Status
 	Keyspace() *state.Keyspace
-	// ReadBarrier returns when Keyspace has every write that was acknowledged before the call.
+	// ReadBarrier blocks until Keyspace contains every write that was acknowledged before the call.
 	ReadBarrier(ctx context.Context) error
-	// Probe reads a key. The error is the one that clients get.
+	// Probe reads one key, and returns the error that a client would get.
 	Probe(ctx context.Context, serializable bool) error
 }
 
-// Options are what Endpoints need.
+// Options holds the dependencies of Endpoints.
 type Options struct {
 	Member Member
-	// Registry has the metrics to show.
+	// Registry is exposed at /metrics.
 	Registry *prometheus.Registry
 	// Checks counts the health checks of all keyspaces.
 	Checks CheckMetrics
-	// EtcdVersion and Version are the versions to report, see rpc.
+	// EtcdVersion and Version are reported at /version.
 	EtcdVersion, Version string
-	// IsKeyspace tells whether a host name leads to a keyspace, so that Guard lets it pass.
+	// IsKeyspaceHost reports whether a host name routes to a keyspace. Guard accepts such names.
 	IsKeyspace func(host string) bool
 	Logger     *slog.Logger
 }
 
-// Endpoints answer HTTP requests for one keyspace.
+// Endpoints serves the HTTP requests of one keyspace.
 type Endpoints struct {
 	o Options
-	// healthy and unhealthy count the answers at /health.
+	// healthy and unhealthy count the results of /health.
 	healthy, unhealthy atomic.Uint64
 }
 
-// New makes the endpoints of a keyspace.
+// New creates the endpoints of a keyspace.
 func New(o Options) *Endpoints { return &Endpoints{o: o} }
 
 // HTTPHandler serves /health, /livez, /readyz, /version, /metrics and /debug/vars on the client URLs.
@@ -67,7 +68,7 @@ func (e *Endpoints) HTTPHandler() http.Handler {
 	return mux
 }
 
-// KeyspaceHandler serves the same as HTTPHandler, but nothing about the process.
+// KeyspaceHandler is like HTTPHandler, but omits /debug/vars, which describes the process.
 func (e *Endpoints) KeyspaceHandler() http.Handler {
 	mux := e.metricsMux()
 	mux.Handle("/version", get(e.serveVersion))
@@ -85,7 +86,7 @@ func (e *Endpoints) metricsMux() *http.ServeMux {
 	return mux
 }
 
-// get serves only GET.
+// getOnly rejects all methods except GET.
 func get(h http.HandlerFunc) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodGet {
@@ -97,7 +98,7 @@ func get(h http.HandlerFunc) http.Handler {
 	})
 }
 
-// serveVersion answers with etcd's fields in the body. MetaStore's own version is in a header.
+// serveVersion responds with etcd's version fields in the body and MetaStore's version in a header.
 func (e *Endpoints) serveVersion(w http.ResponseWriter, _ *http.Request) {
 	cluster := e.o.Member.Keyspace().ClusterVersion()
 	storage := etcdsnap.StorageVersionOf(cluster)
@@ -120,13 +121,13 @@ func writeJSON(w http.ResponseWriter, code int, v any) {
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
-	_, _ = w.Write(b) // fails only if the client has gone
+	_, _ = w.Write(b) // fails only if the client has disconnected
 }
 
-// PathDowngrade is where a member tells its peers whether a downgrade is enabled.
+// PathDowngrade is the peer endpoint that reports whether a downgrade is enabled.
 const PathDowngrade = "/downgrade/enabled"
 
-// DowngradeHandler answers true or false. It knows every acknowledged change.
+// DowngradeHandler serves PathDowngrade. It responds with "true" or "false" after a linearizable read.
 func (e *Endpoints) DowngradeHandler() http.Handler {
 	return get(func(w http.ResponseWriter, r *http.Request) {
 		m := e.o.Member
@@ -136,6 +137,6 @@ func (e *Endpoints) DowngradeHandler() http.Handler {
 			return
 		}
 		w.Header().Set("Content-Type", "text/plain")
-		_, _ = io.WriteString(w, strconv.FormatBool(m.Keyspace().Downgrade() != "")) // fails only if the peer has gone
+		_, _ = io.WriteString(w, strconv.FormatBool(m.Keyspace().Downgrade() != "")) // fails only if the peer has disconnected
 	})
 }

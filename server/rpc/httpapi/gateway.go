@@ -29,36 +29,36 @@ import (
 	"metastore.io/metastore/server/rpc/budget"
 )
 
-// gatewayBufferBytes is the size of the buffers between gateway and services.
+// gatewayBufferBytes is the buffer size of the in-process connection to the gRPC services.
 const gatewayBufferBytes = 1 << 20
 
-// Gateway translates JSON over HTTP, POST /v3/..., into calls of the gRPC services. It makes them over
-// a connection inside the process, so that they pass the same checks as any other call.
+// Gateway translates JSON requests (POST /v3/...) into gRPC calls. The calls use an in-process connection, so
+// that they pass the same checks as any other RPC.
 type Gateway struct {
 	defaultTarget Target
 	responses     *budget.Budget
 	http          http.Handler
 	lis           *bufconn.Listener
 	conn          *grpc.ClientConn
-	done          chan struct{} // closed when the listener is no longer served
+	done          chan struct{} // closed when Serve has returned for lis
 }
 
-// Target is the keyspace that requests are for.
+// Target describes the keyspace that a request addresses.
 type Target struct {
-	// Host is the host name that leads to the keyspace; empty for the default keyspace.
+	// Host is the host name that routes to the keyspace. It is empty for the default keyspace.
 	Host string
-	// Keyspace is its ID, for the budget of responses.
+	// Keyspace is the ID under which responses are accounted in the budget.
 	Keyspace uint32
-	// Check returns an error if the keyspace does not accept the client of a connection; nil: it
-	// accepts all.
+	// CheckClient returns an error if the keyspace does not trust the client's certificate. If it is nil, all
+	// clients are accepted.
 	Check func(*tls.ConnectionState) error
-	// IgnoresName tells whether a client may expect to be the user that its certificate names. The
-	// gateway does not pass that name on.
+	// IgnoresCommonName reports whether the client could expect to be authenticated by its certificate's
+	// common name, which the gateway does not forward.
 	IgnoresName func(*tls.ConnectionState) bool
 }
 
-// NewGateway makes the gateway to the gRPC services of g. ServeHTTP answers for defaultTarget. Answers
-// take memory from responses. Close the gateway before g is stopped.
+// NewGateway creates a gateway to the gRPC services of g. ServeHTTP serves defaultTarget, and response memory
+// is reserved from responses. Close the gateway before stopping g.
 func NewGateway(g interface{ Serve(net.Listener) error }, defaultTarget Target, responses *budget.Budget, l *slog.Logger) (*Gateway, error) {
 	lis := bufconn.Listen(gatewayBufferBytes)
 	conn, err := grpc.NewClient("passthrough:///gateway",
@@ -67,7 +67,7 @@ func NewGateway(g interface{ Serve(net.Listener) error }, defaultTarget Target, 
 		grpc.WithUnaryInterceptor(passUnary), grpc.WithStreamInterceptor(passStream),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)))
 	if err != nil {
-		return nil, fmt.Errorf("connect the gateway: %w", err)
+		return nil, fmt.Errorf("connect the gateway to the gRPC services: %w", err)
 	}
 	mux := newGatewayMux()
 	w := &Gateway{
@@ -81,18 +81,18 @@ func NewGateway(g interface{ Serve(net.Listener) error }, defaultTarget Target, 
 	} {
 		if err := register(context.Background(), mux, conn); err != nil {
 			_ = conn.Close()
-			return nil, fmt.Errorf("register the gateway: %w", err)
+			return nil, fmt.Errorf("register gateway handlers: %w", err)
 		}
 	}
 	go func() {
 		defer close(w.done)
-		_ = g.Serve(lis) // ends when the listener is closed
+		_ = g.Serve(lis) // returns when the listener is closed
 	}()
 	return w, nil
 }
 
-// newGatewayMux reads and writes JSON as etcd does: with the names of the protocol, without empty
-// fields, and with bytes in base64. It accepts unknown fields.
+// newGatewayMux returns a mux that uses etcd's JSON format: proto field names, no empty fields, and base64
+// for bytes. Unknown fields are ignored.
 func newGatewayMux() *runtime.ServeMux {
 	return runtime.NewServeMux(runtime.WithMarshalerOption(runtime.MIMEWildcard, &runtime.HTTPBodyMarshaler{
 		Marshaler: &runtime.JSONPb{
@@ -102,20 +102,20 @@ func newGatewayMux() *runtime.ServeMux {
 	}))
 }
 
-// overWebsockets makes streams available over websockets, too. Each message is one JSON text, and
-// can be as large as the services allow.
+// withWebSockets also makes streaming RPCs available over WebSockets. Each message is one JSON document, and
+// may be as large as the services allow.
 func overWebsockets(h http.Handler, l *slog.Logger) http.Handler {
 	return wsproxy.WebsocketProxy(h,
 		wsproxy.WithRequestMutator(func(_, out *http.Request) *http.Request {
-			out.Method = http.MethodPost // a websocket begins with a GET
+			out.Method = http.MethodPost // the WebSocket handshake is a GET, but the gateway expects POST
 			return out
 		}),
 		wsproxy.WithMaxRespBodyBufferSize(math.MaxInt32),
 		wsproxy.WithLogger(websocketLog{l}))
 }
 
-// checkAnswers ends an answer when its client does not take it, or when the keyspace no longer accepts
-// the client.
+// guardResponses aborts a response if the client stops reading it, or if the keyspace no longer trusts the
+// client.
 func checkAnswers(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(to http.ResponseWriter, r *http.Request) {
 		timed := newTimedWriter(to, untakenTime)
@@ -134,37 +134,39 @@ type websocketLog struct{ l *slog.Logger }
 
 func (w websocketLog) Warnln(v ...any) { w.l.Warn("websocket", "error", fmt.Sprint(v...)) }
 
-// Debugln logs nothing, because these lines contain the messages of clients, including their tokens.
+// Debugln discards its input, because debug lines contain client messages, including tokens.
 func (w websocketLog) Debugln(...any) {}
 
-// passed is the part of an HTTP request that its gRPC call does not have by itself.
+// requestInfo holds the properties of an HTTP request that its gRPC call would otherwise lose.
 type passed struct {
 	host   string // see Target
-	secure bool   // it came over TLS
-	// check returns an error once the keyspace no longer accepts the client; nil: it accepts all.
+	secure bool   // the request arrived over TLS
+	// checkClient returns an error once the keyspace no longer trusts the client. If it is nil, all clients
+	// are accepted.
 	check func() error
-	// answer reserves the memory for the answer as JSON.
+	// reservation holds the memory for the JSON response.
 	answer *budget.Reservation
-	// largestBytes is the most that answer can reserve.
+	// maxReservationBytes is the most that reservation can hold.
 	largestBytes int64
 }
 
 type passedKey struct{}
 
-// headerSecure tells the services that a request came to the gateway over TLS.
+// headerSecure tells the services that the request reached the gateway over TLS.
 const headerSecure = "metastore-secure"
 
-// errNotPassed refuses a call whose context has no passed. The call would reach the default keyspace by
-// mistake.
-var errNotPassed = status.Error(codes.Internal, "the gateway does not know which keyspace a request is for")
+// errNoRequestInfo rejects a call whose context has no requestInfo. Such a call would wrongly reach the
+// default keyspace.
+var errNotPassed = status.Error(codes.Internal, "the gateway cannot determine the keyspace of the request")
 
-// pass adds the request's host name to a call. The services find the keyspace by it.
+// forwardRequestInfo rechecks the client and sets the request's host name as the :authority of the gRPC call,
+// by which the services select the keyspace.
 func pass(ctx context.Context, opts []grpc.CallOption) (context.Context, []grpc.CallOption, error) {
 	p, ok := ctx.Value(passedKey{}).(passed)
 	if !ok {
 		return ctx, nil, errNotPassed
 	}
-	if p.check != nil { // the body may have come long after the header
+	if p.check != nil { // the body may have arrived long after the headers
 		if err := p.check(); err != nil {
 			return ctx, nil, err
 		}
@@ -186,11 +188,11 @@ func passUnary(ctx context.Context, method string, req, reply any, conn *grpc.Cl
 	if err := next(ctx, method, req, reply, conn, opts...); err != nil {
 		return err
 	}
-	// If the answer is larger than a single call can reserve, it is sent all the same.
+	// A response that exceeds the largest reservation is still sent.
 	p := ctx.Value(passedKey{}).(passed)
 	err = p.answer.Grow(int(min(jsonCopies*int64(proto.Size(reply.(proto.Message))), p.largestBytes)))
 	if err == nil || method != pb.KV_Range_FullMethodName {
-		return nil // a write may have taken effect, so the client gets its answer
+		return nil // a write may have taken effect, so the client must get its response
 	}
 	if ctx.Err() != nil {
 		return status.FromContextError(ctx.Err()).Err()
@@ -198,8 +200,8 @@ func passUnary(ctx context.Context, method string, req, reply any, conn *grpc.Cl
 	return err
 }
 
-// jsonCopies is how much memory an answer takes while it is sent as JSON, in multiples of its size:
-// bytes grow by a third, and the text is copied.
+// jsonMemoryFactor is the memory needed to send a response as JSON, as a multiple of its protobuf size.
+// Base64 adds a third, and the text is copied.
 const jsonCopies = 4
 
 func passStream(ctx context.Context, d *grpc.StreamDesc, conn *grpc.ClientConn, method string, next grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
@@ -210,22 +212,22 @@ func passStream(ctx context.Context, d *grpc.StreamDesc, conn *grpc.ClientConn, 
 	return next(ctx, d, conn, method, opts...)
 }
 
-// IsGateway tells whether a call comes from a gateway, over the connection inside the process.
+// IsGateway reports whether an RPC arrived over the gateway's in-process connection.
 func IsGateway(p *peer.Peer) bool { return p.Addr != nil && p.Addr.Network() == gatewayNetwork }
 
-// IsSecure tells whether the HTTP request of a gateway's call came over TLS. Other clients could
-// set the same header, so ask IsGateway first.
+// IsSecure reports whether the HTTP request behind a gateway RPC arrived over TLS. Any client can set the
+// header, so check IsGateway first.
 func IsSecure(ctx context.Context) bool {
 	return len(metadata.ValueFromIncomingContext(ctx, headerSecure)) > 0
 }
 
-// gatewayNetwork is the name that bufconn gives to its network.
+// gatewayNetwork is the network name of bufconn addresses.
 const gatewayNetwork = "bufconn"
 
-// ServeHTTP answers for the default keyspace. It knows the paths below /v3/ and the older /v3beta/.
+// ServeHTTP serves the default keyspace, under /v3/ and the legacy prefix /v3beta/.
 func (w *Gateway) ServeHTTP(rw http.ResponseWriter, r *http.Request) { w.Serve(rw, r, w.defaultTarget) }
 
-// Serve answers for a keyspace.
+// Serve serves a request for the given keyspace.
 func (w *Gateway) Serve(rw http.ResponseWriter, r *http.Request, to Target) {
 	answer := w.responses.ReservationOf(r.Context(), r.RemoteAddr)
 	answer.In(to.Keyspace)
@@ -245,7 +247,7 @@ func (w *Gateway) Serve(rw http.ResponseWriter, r *http.Request, to Target) {
 	w.http.ServeHTTP(rw, r)
 }
 
-// Close ends all calls of the gateway.
+// Close cancels all RPCs of the gateway and closes its connection.
 func (w *Gateway) Close() error {
 	err := w.conn.Close()
 	_ = w.lis.Close()

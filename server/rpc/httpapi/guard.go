@@ -8,17 +8,16 @@ import (
 	"go.etcd.io/etcd/pkg/v3/httputil"
 )
 
-// GuardOptions say which HTTP requests are let through.
+// GuardOptions configures which HTTP requests Guard accepts.
 type GuardOptions struct {
-	// CORS are the origins that browsers may come from; "*" or an empty list allows all.
+	// CORS lists the allowed browser origins. An empty list or "*" allows all.
 	CORS []string
-	// HostWhitelist are the host names that requests without TLS may use; "*" or an empty list
-	// allows all. The list protects against web pages whose DNS name was changed to this member's
-	// address.
+	// HostWhitelist lists the host names that plaintext requests may use, to prevent DNS rebinding attacks.
+	// An empty list or "*" allows all.
 	HostWhitelist []string
 }
 
-// Guard checks where a request comes from before it hands the request to next.
+// Guard returns a handler that enforces the host whitelist and sets CORS headers before it calls next.
 func (e *Endpoints) Guard(next http.Handler, o GuardOptions) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.TLS == nil {
@@ -41,12 +40,13 @@ func (e *Endpoints) Guard(next http.Handler, o GuardOptions) http.Handler {
 	})
 }
 
-// listed tells whether a list has the name, or allows all names.
+// isAllowed reports whether a list contains the name or allows all names.
 func listed(list []string, name string) bool {
 	return len(list) == 0 || slices.Contains(list, "*") || slices.Contains(list, name)
 }
 
-// allowedOrigin returns the origin whose pages may read the answer; empty: none.
+// allowedOrigin returns the value for Access-Control-Allow-Origin, or "" if the request's origin is not
+// allowed.
 func allowedOrigin(cors []string, r *http.Request) string {
 	if listed(cors, "*") {
 		return "*"
@@ -59,12 +59,12 @@ func allowedOrigin(cors []string, r *http.Request) string {
 
 func rebindingText(host string) string {
 	return fmt.Sprintf(`
-This member received the request, but does not know the name in its Host header.
+This member received your request, but does not recognize the name in its Host header.
 
-Either
-- use TLS: then any name is allowed; or
-- add the name to those that are, e.g. with --host-whitelist %q.
+To fix this, either:
+- use TLS, which allows any host name; or
+- add the name to the whitelist, for example with --host-whitelist %q.
 
-This is to prevent attacks by DNS rebinding (CVE-2018-5702).
+This check prevents DNS rebinding attacks (CVE-2018-5702).
 `, host)
 }

@@ -22,14 +22,13 @@ type healthReport struct {
 	Reason string `json:"reason"`
 }
 
-// HealthChecks returns how many answers at /health said that the member is healthy, and how many said
-// that it is not.
+// HealthChecks returns how many /health requests reported the member as healthy and as unhealthy.
 func (e *Endpoints) HealthChecks() (healthy, unhealthy uint64) {
 	return e.healthy.Load(), e.unhealthy.Load()
 }
 
-// serveHealth answers etcd's older health check. It requires a leader, a successful read, and no
-// alarm other than those that the request excludes.
+// serveHealth serves etcd's legacy health check. It requires a leader, a successful read, and no alarms other
+// than those that the request excludes.
 func (e *Endpoints) serveHealth(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
 	reason := e.findProblem(r.Context(), q["exclude"], q.Get("serializable") == "true")
@@ -46,10 +45,10 @@ func (e *Endpoints) serveHealth(w http.ResponseWriter, r *http.Request) {
 	}
 	e.healthy.Add(1)
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	_, _ = w.Write(body) // fails only if the client has gone
+	_, _ = w.Write(body) // fails only if the client has disconnected
 }
 
-// findProblem returns the first problem; empty: there is none.
+// unhealthyReason returns the first failed condition, or "" if the member is healthy.
 func (e *Endpoints) findProblem(ctx context.Context, exclude []string, serializable bool) string {
 	excluded := make(map[string]bool)
 	for _, name := range exclude {
@@ -69,7 +68,7 @@ func (e *Endpoints) findProblem(ctx context.Context, exclude []string, serializa
 	return ""
 }
 
-// check is a named condition of /livez or /readyz. It also has a path of its own.
+// healthCheck is a named check of /livez or /readyz, which is also served at its own subpath.
 type check struct {
 	name string
 	run  func(context.Context) error
@@ -102,7 +101,7 @@ func (e *Endpoints) mountChecks(mux *http.ServeMux) {
 	})
 }
 
-// mount serves all checks at /kind, and each of them at /kind/name.
+// registerChecks serves all checks at /kind, and each of them at /kind/name.
 func (e *Endpoints) mount(mux *http.ServeMux, kind string, checks []check) {
 	path := "/" + kind
 	mux.Handle(path, get(func(w http.ResponseWriter, r *http.Request) {
@@ -129,8 +128,8 @@ func (e *Endpoints) mount(mux *http.ServeMux, kind string, checks []check) {
 	}
 }
 
-// serveChecks runs the checks. The answer lists the result of each check if one of them has failed,
-// or if the client asks for the list.
+// serveChecks runs the checks. The response lists each result if a check failed or the request has the
+// verbose parameter.
 func (e *Endpoints) serveChecks(w http.ResponseWriter, r *http.Request, kind string, checks []check) {
 	var report strings.Builder
 	failed := false
@@ -157,13 +156,13 @@ func (e *Endpoints) serveChecks(w http.ResponseWriter, r *http.Request, kind str
 	_, _ = io.WriteString(w, "ok\n")
 }
 
-// CheckMetrics count the health checks by endpoint and name.
+// CheckMetrics counts the health checks by endpoint and name.
 type CheckMetrics struct {
 	result *prometheus.GaugeVec
 	total  *prometheus.CounterVec
 }
 
-// NewCheckMetrics makes the metrics. Register shows them.
+// NewCheckMetrics creates the metrics. They are not exposed until Register is called.
 func NewCheckMetrics() CheckMetrics {
 	return CheckMetrics{
 		result: prometheus.NewGaugeVec(prometheus.GaugeOpts{

@@ -11,7 +11,8 @@ import (
 	"metastore.io/metastore/server/rpc/access"
 )
 
-// WriteError answers with an error of gRPC. If the client needs a new connection, this one ends.
+// WriteError writes a gRPC status error as an HTTP response. It closes the connection if the client has to
+// reconnect.
 func WriteError(w http.ResponseWriter, err error) {
 	if errors.Is(err, access.ErrStale) {
 		w.Header().Set("Connection", "close")
@@ -20,15 +21,15 @@ func WriteError(w http.ResponseWriter, err error) {
 	http.Error(w, st.Message(), runtime.HTTPStatusFromCode(st.Code()))
 }
 
-// checkedWriter ends the answer to a request when the keyspace no longer accepts the client.
+// certCheckingWriter aborts a response once the keyspace no longer trusts the client's certificate.
 type checkedWriter struct {
 	http.ResponseWriter
-	check  func() error       // fails once the client is no longer accepted
-	cancel context.CancelFunc // ends the request
+	check  func() error       // fails once the client is no longer trusted
+	cancel context.CancelFunc // cancels the request
 	begun  bool
 }
 
-var errEnded = errors.New("the answer has ended")
+var errEnded = errors.New("response aborted: the client certificate is no longer trusted")
 
 // Write implements http.ResponseWriter.
 func (w *checkedWriter) Write(b []byte) (int, error) {

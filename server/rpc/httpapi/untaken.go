@@ -7,15 +7,15 @@ import (
 )
 
 const (
-	// untakenTime is how long a client may take nothing of an answer before its connection ends. The
-	// answer holds memory that others need.
+	// sendTimeout is how long a client may stop reading a response before its connection is closed. The
+	// response pins memory that others need.
 	untakenTime = time.Minute
-	// pieceBytes is how much is written at a time.
+	// writeChunkBytes is the amount written under one deadline.
 	pieceBytes = 64 << 10
 )
 
-// timedWriter writes an answer over HTTP/1 in pieces, each of which the client has to take in time.
-// For HTTP/2, the transport does that.
+// deadlineWriter writes an HTTP/1 response in chunks, each with its own write deadline. For HTTP/2,
+// grpcserver enforces the same timeout.
 type timedWriter struct {
 	http.ResponseWriter
 	control *http.ResponseController
@@ -32,7 +32,7 @@ func (w *timedWriter) Write(b []byte) (n int, err error) {
 		return w.ResponseWriter.Write(b)
 	}
 	for piece := range slices.Chunk(b, pieceBytes) {
-		_ = w.control.SetWriteDeadline(time.Now().Add(w.limit)) // fails over HTTP/2, see above
+		_ = w.control.SetWriteDeadline(time.Now().Add(w.limit)) // unsupported over HTTP/2, where it is not needed
 		k, err := w.ResponseWriter.Write(piece)
 		if n += k; err != nil {
 			return n, err
@@ -42,7 +42,7 @@ func (w *timedWriter) Write(b []byte) (n int, err error) {
 }
 
 // Flush implements http.Flusher.
-func (w *timedWriter) Flush() { _ = w.control.Flush() } // the next write returns an error, too
+func (w *timedWriter) Flush() { _ = w.control.Flush() } // on failure, the next Write fails too
 
-// end lets the connection serve its next request.
+// clearDeadline removes the write deadline so that the connection can serve its next request.
 func (w *timedWriter) end() { _ = w.control.SetWriteDeadline(time.Time{}) }

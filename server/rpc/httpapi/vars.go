@@ -11,8 +11,8 @@ import (
 	"go.etcd.io/etcd/pkg/v3/runtime"
 )
 
-// serveVars shows the variables that the process publishes with expvar, and two more that etcd has.
-// These two are not published, because they belong to this server: a process may have several.
+// serveVars serves the process's expvar variables, plus two that etcd also has. Those two are not published
+// through expvar, because they belong to this server and a process may run several servers.
 func (e *Endpoints) serveVars(w http.ResponseWriter, _ *http.Request) {
 	var lines []string
 	expvar.Do(func(v expvar.KeyValue) { lines = append(lines, fmt.Sprintf("%q: %s", v.Key, v.Value)) })
@@ -26,7 +26,7 @@ func (e *Endpoints) serveVars(w http.ResponseWriter, _ *http.Request) {
 }
 
 func fileLimit() uint64 {
-	n, _ := runtime.FDLimit() // 0 where it is not known
+	n, _ := runtime.FDLimit() // 0 if unknown
 	return n
 }
 

@@ -1,9 +1,7 @@
-// Package requests looks into the requests of clients: whether they are valid, and what they cost.
+// Package requests validates client requests and computes their quota cost.
 //
-// It needs no server and changes nothing. Its errors are the ones that clients get, with etcd's
-// texts.
-//
-// rpc calls it before it serves or proposes a request.
+// Package rpc calls it before serving or proposing a request. The functions have no side effects, and their
+// errors use etcd's texts and can be returned to clients as they are.
 package requests
 
 import (
@@ -14,7 +12,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// CheckRange checks a read.
+// CheckRange validates a RangeRequest.
 func CheckRange(r *pb.RangeRequest) error {
 	if len(r.Key) == 0 {
 		return rpctypes.ErrGRPCEmptyKey
@@ -27,7 +25,8 @@ func CheckRange(r *pb.RangeRequest) error {
 	return nil
 }
 
-// CheckRangeStream checks a read that is answered in parts. It can only return keys in their own order.
+// CheckRangeStream validates the request of a RangeStream RPC, which supports only ascending key order and no
+// revision filters.
 func CheckRangeStream(r *pb.RangeRequest) error {
 	if err := CheckRange(r); err != nil {
 		return err
@@ -43,7 +42,7 @@ func CheckRangeStream(r *pb.RangeRequest) error {
 	return nil
 }
 
-// CheckPut checks a put.
+// CheckPut validates a PutRequest.
 func CheckPut(r *pb.PutRequest) error {
 	switch {
 	case len(r.Key) == 0:
@@ -56,7 +55,7 @@ func CheckPut(r *pb.PutRequest) error {
 	return nil
 }
 
-// CheckDeleteRange checks a delete.
+// CheckDeleteRange validates a DeleteRangeRequest.
 func CheckDeleteRange(r *pb.DeleteRangeRequest) error {
 	if len(r.Key) == 0 {
 		return rpctypes.ErrGRPCEmptyKey
@@ -64,11 +63,11 @@ func CheckDeleteRange(r *pb.DeleteRangeRequest) error {
 	return nil
 }
 
-// maxNameBytes is the longest name of a user or a role. In a snapshot, the name is a key of bbolt,
-// and etcd crashes if the key is longer.
+// maxNameBytes limits the length of user and role names. In a snapshot, the name is a bbolt key, and etcd
+// crashes on a longer key.
 const maxNameBytes = 32 << 10
 
-// CheckName checks the name of a new user or role.
+// CheckName validates the name of a new user or role.
 func CheckName(name string) error {
 	if len(name) > maxNameBytes {
 		return status.Errorf(codes.InvalidArgument, "etcdserver: name is longer than %d bytes", maxNameBytes)
@@ -76,7 +75,7 @@ func CheckName(name string) error {
 	return nil
 }
 
-// CheckAlarm refuses an unknown action, on which etcd panics.
+// CheckAlarm rejects an unknown alarm action, which would make etcd panic.
 func CheckAlarm(r *pb.AlarmRequest) error {
 	if _, ok := pb.AlarmRequest_AlarmAction_name[int32(r.Action)]; !ok {
 		return status.Errorf(codes.InvalidArgument, "etcdserver: unknown alarm action %v", r.Action)
@@ -84,8 +83,8 @@ func CheckAlarm(r *pb.AlarmRequest) error {
 	return nil
 }
 
-// CheckTxn checks a transaction. Its longest list may have maxOps entries. If that list has n, the
-// lists of nested transactions may have maxOps - n.
+// CheckTxn validates a transaction. Its longest list of compares or operations may have maxOps entries. If
+// that list has n entries, the limit for nested transactions is maxOps - n.
 func CheckTxn(r *pb.TxnRequest, maxOps int) error {
 	longest := max(len(r.Compare), len(r.Success), len(r.Failure))
 	if longest > maxOps {
@@ -117,5 +116,5 @@ func checkOp(op *pb.RequestOp, maxOps int) error {
 	case *pb.RequestOp_RequestTxn:
 		return CheckTxn(o.RequestTxn, maxOps)
 	}
-	return rpctypes.ErrGRPCKeyNotFound // as etcd answers an empty operation
+	return rpctypes.ErrGRPCKeyNotFound // etcd returns this error for an empty operation
 }

@@ -2,13 +2,13 @@ package requests
 
 import pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-// keyOverheadBytes is etcd's estimate of what a key takes in addition to its content.
+// keyOverheadBytes is etcd's estimate of the storage overhead of a key.
 const keyOverheadBytes = 256
 
-// PutCost is how many bytes of the quota a put needs.
+// PutCost returns the quota that a put needs, in bytes.
 func PutCost(r *pb.PutRequest) int { return keyOverheadBytes + len(r.Key) + len(r.Value) }
 
-// TxnCost is the cost of the more expensive branch; 0 without puts.
+// TxnCost returns the quota that the more expensive branch needs, which is 0 if there are no puts.
 func TxnCost(r *pb.TxnRequest) int { return max(opsCost(r.Success), opsCost(r.Failure)) }
 
 func opsCost(ops []*pb.RequestOp) int {

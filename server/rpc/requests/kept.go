@@ -9,10 +9,10 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// A put with ignore_value keeps the value of its key. The request is short, but all members write
-// the value again. So the value counts as if the request contained it.
+// A put with ignore_value reuses the key's current value. The request is small, but every member writes the
+// value again, so the value counts as if the request contained it.
 
-// KeepsValues tells whether a request has a put that keeps a value.
+// ReusesValues reports whether a request contains a put with ignore_value.
 func KeepsValues(r proto.Message) bool {
 	switch r := r.(type) {
 	case *pb.PutRequest:
@@ -27,10 +27,11 @@ func opKeepsValues(op *pb.RequestOp) bool {
 	return KeepsValues(op.GetRequestPut()) || KeepsValues(op.GetRequestTxn())
 }
 
-// Kept counts the values that a request keeps.
+// ReusedValues is the number and total size of the values that a request reuses.
 type Kept struct{ Values, Bytes int }
 
-// KeptByTxn reads the values that a transaction keeps. It returns the branch that keeps more bytes.
+// ReusedByTxn looks up the values that a transaction reuses, and returns the totals of the branch with more
+// bytes.
 func KeptByTxn(kv *mvcc.Store, r *pb.TxnRequest) (Kept, error) {
 	success, err := keptByOps(kv, r.Success)
 	if err != nil {

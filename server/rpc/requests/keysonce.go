@@ -6,30 +6,30 @@ import (
 	"go.etcd.io/etcd/pkg/v3/adt"
 )
 
-// A transaction may put a key only once, and may not both put and delete it. The result would
-// depend on the order of its operations, and a revision does not record that order.
+// A transaction may not put a key twice, or both put and delete it. The result would depend on the order of
+// the operations, which a revision does not record.
 //
-// etcd's rules, which these functions follow, say which operations are compared:
+// These functions follow etcd's rules for which operations can conflict:
 //
-//   - All puts and deletes of a list, in any order. They are also compared with those of the
+//   - All puts and deletes in a list conflict with each other, in any order, and with those of the
 //     transactions nested in the list.
-//   - The two branches of a nested transaction are not compared, since only one of them runs.
-//   - If two nested transactions are in the same list, a put in the first is not compared with a
-//     delete in the second.
-//   - A delete without an upper bound is compared with nothing.
+//   - The two branches of a nested transaction do not conflict, because only one of them runs.
+//   - Of two nested transactions in the same list, a put in the first does not conflict with a delete in the
+//     second.
+//   - A delete without an upper bound conflicts with nothing.
 
-// touched is what a list of operations puts and deletes, including nested transactions.
+// writeSet holds the keys that a list of operations puts and deletes, including in nested transactions.
 type touched struct {
 	puts map[string]struct{}
 	dels adt.IntervalTree
 }
 
-// wholeSpace covers all intervals of keys.
+// allKeys is the interval that covers every key.
 var wholeSpace = adt.NewStringAffineInterval("\x00", "")
 
-// CheckKeysOnce refuses the operations of a branch if they put a key twice, or put and delete it.
+// CheckDuplicateKeys rejects a transaction branch that puts a key twice, or both puts and deletes it.
 func CheckKeysOnce(ops []*pb.RequestOp) error {
-	if len(ops) == 0 || len(ops) == 1 && ops[0].GetRequestTxn() == nil { // as most transactions
+	if len(ops) == 0 || len(ops) == 1 && ops[0].GetRequestTxn() == nil { // fast path for most transactions
 		return nil
 	}
 	_, err := touchedBy(ops)
@@ -84,7 +84,8 @@ func (t *touched) addTxn(r *pb.TxnRequest) error {
 	return nil
 }
 
-// addPut adds a key that is put. The key may have been added before if otherBranch puts it, too.
+// addPut adds the key of a put. A duplicate is allowed if it comes from otherBranch of the same nested
+// transaction.
 func (t *touched) addPut(key string, otherBranch map[string]struct{}) error {
 	_, twice := t.puts[key]
 	_, exclusive := otherBranch[key]
@@ -95,7 +96,7 @@ func (t *touched) addPut(key string, otherBranch map[string]struct{}) error {
 	return nil
 }
 
-// deleted returns the keys that a request deletes.
+// deleteInterval returns the key interval that a request deletes.
 func deleted(d *pb.DeleteRangeRequest) adt.Interval {
 	if len(d.RangeEnd) == 0 {
 		return adt.NewStringAffinePoint(string(d.Key))

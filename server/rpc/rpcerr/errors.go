@@ -19,8 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// wireErrors has the error that clients get for each error of the other packages. The first match
-// counts.
+// translations maps internal errors to the errors that clients receive. The first match wins.
 var wireErrors = []struct{ domain, wire error }{
 	{state.ErrKeyNotFound, rpctypes.ErrGRPCKeyNotFound},
 	{state.ErrNoSpace, rpctypes.ErrGRPCNoSpace},
@@ -66,12 +65,13 @@ var wireErrors = []struct{ domain, wire error }{
 
 	{replica.ErrTooManyRequests, rpctypes.ErrGRPCRequestTooManyRequests},
 	{replica.ErrStopped, rpctypes.ErrGRPCStopped},
-	{replica.ErrConnectionLost, rpctypes.ErrGRPCTimeoutDueToConnectionLost}, // also an ErrTimeout
+	{replica.ErrConnectionLost, rpctypes.ErrGRPCTimeoutDueToConnectionLost}, // must precede ErrTimeout, which it also matches
 	{replica.ErrTimeout, rpctypes.ErrGRPCTimeout},
 	{replica.ErrNoLeader, rpctypes.ErrGRPCNoLeader},
 }
 
-// ToGRPC translates an error of the other packages into the one that clients know.
+// ToGRPC translates an internal error into the gRPC status error that clients expect. A wrapped status error
+// is passed through, and an unrecognized error becomes codes.Unknown.
 func ToGRPC(err error) error {
 	var wire interface{ GRPCStatus() *status.Status }
 	switch {
@@ -102,8 +102,8 @@ func ToGRPC(err error) error {
 	return status.Error(codes.Unknown, err.Error())
 }
 
-// FromContext returns the error of a call whose context has ended. If the server has canceled the call,
-// the error is the server's reason.
+// FromContext returns the status error for an RPC whose context is done. If the server canceled the context
+// with a status error as the cause, FromContext returns that cause.
 func FromContext(ctx context.Context) error {
 	cause := context.Cause(ctx)
 	if _, ok := status.FromError(cause); ok && !errors.Is(cause, context.Canceled) {
