@@ -30,23 +30,23 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// side is either server, with the tokens that it has issued.
+// authTarget is one of the two servers under comparison, with the tokens that it has issued.
 type side struct {
 	conn   *grpc.ClientConn
 	tokens map[string]string
 }
 
-// duel makes the same calls of several users to a real etcd and to a member.
+// authComparison sends the same requests, as several users, to a real etcd and to a member.
 type duel struct {
 	t          *testing.T
 	rng        *rand.Rand
 	ctx        context.Context
 	etcd, mine side
-	// texts counts the errors that both servers gave.
+	// texts counts the error messages that both servers returned.
 	texts map[string]int
 	calls int
-	// ends has the end of the ranges that begin with a key. There is only one end for each key: if a
-	// role has several ranges from the same key, etcd can change the type of the first one only.
+	// ends maps each start key to its single range end. If a role has several ranges with the same start key,
+	// etcd can change the type of only the first.
 	ends map[string][]byte
 }
 
@@ -88,13 +88,13 @@ func dial(t *testing.T, addr string) *grpc.ClientConn {
 	return conn
 }
 
-// Several users make random calls. Every answer and every error is the same as from a real etcd.
+// Several users send random requests. Every response and error must match a real etcd.
 func TestSameAuthAsEtcd(t *testing.T) { testSameAuthAsEtcd(t, 31, 2000) }
 
 func TestSoakSameAuthAsEtcd(t *testing.T) { testSameAuthAsEtcd(t, 32, 5000) }
 
 func testSameAuthAsEtcd(t *testing.T, seed int64, steps int) {
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute) // the race detector takes its time
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute) // the race detector is slow
 	defer cancel()
 	s := serve(t, Options{Auth: AuthOptions{BcryptCost: bcrypt.MinCost}}, watch.Options{})
 	d := &duel{
@@ -133,8 +133,8 @@ func (d *duel) key() []byte {
 	return []byte(d.pick("a", "a\x00", "b", "b/1", "c", "d", "e", "\xff", "\x00"))
 }
 
-// bounds returns a range whose end is not before its key. For reversed ranges, etcd's answer depends on
-// the order in which the permissions were granted.
+// bounds returns a range that is not reversed. For reversed ranges, etcd's response depends on the order in
+// which the permissions were granted.
 func (d *duel) bounds() (key, end []byte) {
 	key = d.key()
 	switch d.rng.Intn(4) {
@@ -151,7 +151,7 @@ func (d *duel) bounds() (key, end []byte) {
 
 func (d *duel) leaseID() int64 { return int64(d.rng.Intn(4) + 1) }
 
-// call makes the same call to both sides as a user, and compares the answers.
+// call sends the same request to both servers as the given user, and compares the responses.
 func call[Q, R proto.Message](d *duel, as string, method string, r Q, clean func(R)) (etcd, mine R) {
 	d.t.Helper()
 	var answers [2]R
@@ -189,7 +189,7 @@ func call[Q, R proto.Message](d *duel, as string, method string, r Q, clean func
 	return answers[0], answers[1]
 }
 
-// invoke makes a unary call, or reads the first answer of a stream.
+// invoke makes a unary RPC, or reads the first response of a stream.
 func invoke[R proto.Message](ctx context.Context, conn *grpc.ClientConn, method string, r proto.Message) (resp R, err error) {
 	resp = resp.ProtoReflect().New().Interface().(R)
 	if streams := map[string]bool{
@@ -251,7 +251,7 @@ func (d *duel) step() {
 	as := d.pick("root", "root", "root", "u1", "u2", "u3", "u4", "", "forged")
 	d.etcd.tokens["forged"], d.mine.tokens["forged"] = "x.1", "x.1"
 	if as != "forged" && d.chance(25) {
-		d.authenticate(as, as) // the token may have ended with a password
+		d.authenticate(as, as) // a password change may have invalidated the token
 	}
 	switch n := d.rng.Intn(100); {
 	case n < 25:
@@ -445,8 +445,8 @@ func (d *duel) leases(as string) {
 	}
 }
 
-// maintain compares whether a user may make calls for maintenance. The answers are not compared, since
-// they describe each server.
+// maintain compares the authorization of maintenance RPCs. The responses are server-specific and are not
+// compared.
 func (d *duel) maintain(as string) {
 	d.t.Helper()
 	switch d.rng.Intn(8) {

@@ -33,8 +33,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// authed is a member that checks users. They are root, and the user u, who may read and write the keys
-// from a up to c, without c.
+// authEnabledServer is a member with authentication enabled. Its users are root and u, who may read and write
+// the range [a, c).
 type authed struct {
 	*served
 	raw  *grpc.ClientConn // without the retries of etcd's client
@@ -65,7 +65,7 @@ func serveAuthed(t *testing.T, scheme auth.Scheme) *authed {
 	return a
 }
 
-// as is a context with a token of a user.
+// as returns a context with a token for the user.
 func (a *authed) as(t *testing.T, user, password string) context.Context {
 	t.Helper()
 	r, err := a.auth.Authenticate(t.Context(), &pb.AuthenticateRequest{Name: user, Password: password})
@@ -82,8 +82,8 @@ func wantErr(t *testing.T, what string, got, want error) {
 	}
 }
 
-// A member may have to wait until it knows a token that another member has issued. Only calls with that
-// token wait, but no others on the same connection.
+// A member may have to catch up before it knows a token that another member issued. That wait must not block
+// other RPCs on the same connection.
 func TestNewTokenHoldsUpNoConnection(t *testing.T) {
 	a := serveAuthed(t, auth.Scheme{})
 	root := a.as(t, "root", "top-secret")
@@ -168,7 +168,7 @@ func TestOnlyUsersAreServed(t *testing.T) {
 	wantErr(t, "long password", err, rpcerr.ToGRPC(bcrypt.ErrPasswordTooLong))
 }
 
-// If a token is newer than this member's state, the member catches up before it refuses the token.
+// If a token is newer than this member's state, the member catches up before it rejects the token.
 func TestTokenFromAnotherMember(t *testing.T) {
 	a := serveAuthed(t, auth.Scheme{})
 	a.setFail(replica.ErrNoLeader)
@@ -180,7 +180,7 @@ func TestTokenFromAnotherMember(t *testing.T) {
 	wantErr(t, "of the past", err, rpctypes.ErrGRPCInvalidAuthToken)
 }
 
-// A signed token counts only until users or roles change. Then its owner has to authenticate again.
+// A JWT is valid only until users or roles change. Its owner must then authenticate again.
 func TestSignedTokensGrowOld(t *testing.T) {
 	key := filepath.Join(t.TempDir(), "key")
 	if err := os.WriteFile(key, []byte("0123456789abcdef0123456789abcdef"), 0o600); err != nil {
@@ -237,7 +237,7 @@ func TestPermissionsAreCheckedAgain(t *testing.T) {
 	wantErr(t, "after authentication was switched on", allowed.recheck(), rpctypes.ErrGRPCUserEmpty)
 }
 
-// Clients of the gateway send their token in a header of HTTP.
+// Gateway clients send their token in an HTTP header.
 func TestGatewayPassesTokens(t *testing.T) {
 	a := serveAuthed(t, auth.Scheme{})
 	g := grpcserver.NewServer(a.s.TransportOptions(insecure.NewCredentials()))
@@ -270,8 +270,8 @@ func (a *authed) proposed() [][]byte {
 	return a.bodies
 }
 
-// The permission that was granted last for a range counts. This is also so if the role has other ranges
-// that begin with the same key, in any order.
+// The last permission granted for a range wins, even if the role has other ranges with the same start key, in
+// any order.
 func TestLastGrantCounts(t *testing.T) {
 	a := serveAuthed(t, auth.Scheme{})
 	upgrades := metastorepb.NewUpgradesClient(a.raw)
@@ -319,7 +319,8 @@ func (a *authed) testLastGrant(t *testing.T) {
 	}
 }
 
-// Each change copies all users and roles of a keyspace, while others wait. So they have a limit.
+// Every auth change copies all users and roles of a keyspace and blocks other commands, so their size is
+// limited.
 func TestRightsOfAKeyspaceAreLimited(t *testing.T) {
 	b := newMember(t, watch.Options{})
 	s, err := New(b, Options{Keyspaces: withInfo{oneKeyspace{b: b}, &state.KeyspaceInfo{}}, KeyspaceDomains: []string{"example.org"}})

@@ -23,8 +23,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 )
 
-// TestMain also looks for goroutines that nobody ends. Some tests run an etcd in this process. It has a
-// client for its locks, and does not always end the goroutines of that client.
+// TestMain also checks for leaked goroutines. Some tests embed an etcd, which does not always stop the
+// goroutines of its internal lock client.
 func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m,
 		goleak.IgnoreAnyFunction("go.etcd.io/etcd/server/v3/etcdserver/api/v3rpc.(*LeaseServer).LeaseKeepAlive"),
@@ -45,27 +45,26 @@ const (
 	testMember  = 0xa1
 )
 
-// member is a Backend of one member that applies what is proposed at once.
+// member is a single-member Backend that applies proposals immediately.
 type member struct {
 	m   *state.Machine
 	hub *watch.Hub
 
-	mu      sync.Mutex // the apply goroutine's place
+	mu      sync.Mutex // stands in for the apply goroutine
 	index   uint64
 	status  replica.Status
 	changed chan struct{}
-	// old: the member has not heard from the others since its start, until current is
-	// closed.
+	// old is set while the member has not caught up after its start, which ends when current is closed.
 	old     atomic.Bool
 	current chan struct{}
-	// fail is the error of proposals and read barriers; nil: they succeed.
+	// fail, if not nil, is returned by proposals and read barriers.
 	fail error
-	// hold makes proposals and read barriers wait until it is closed; nil: they don't wait.
+	// hold, if not nil, blocks proposals and read barriers until it is closed.
 	hold     chan struct{}
 	barriers int
-	// barred: linearizable reads need a ReadBarrier.
+	// needsBarrier makes linearizable reads require a ReadBarrier.
 	barred bool
-	// untilGone: read barriers wait until the caller gives up.
+	// blockUntilCanceled makes read barriers block until their context is canceled.
 	untilGone bool
 	bodies    [][]byte // of the commands applied
 }
@@ -127,7 +126,7 @@ func (b *member) Propose(ctx context.Context, c state.Command) (state.Result, ui
 	return r.Results[0], 5, nil
 }
 
-// mayWait ends the tests if the goroutine that reads a connection is about to wait.
+// assertMayBlock aborts the tests if an inline handler is about to block.
 func mayWait(ctx context.Context) {
 	if callOf(ctx).isInline() {
 		panic("an inline call waits")
@@ -275,7 +274,7 @@ func (b *member) setFail(err error) {
 	b.fail = err
 }
 
-// served is a member that serves a port, and a client of it.
+// testServer is a member that listens on a port, with a client connected to it.
 type served struct {
 	*member
 	s      *Server

@@ -13,14 +13,13 @@ import (
 	"metastore.io/metastore/server/store/watch"
 )
 
-// A client gives up its read before the read's barrier begins. Other reads that wait for the same
-// barrier are answered.
+// A client cancels its read before the read barrier starts. The other reads in the batch must still succeed.
 func TestReadBesideOneThatWasGivenUp(t *testing.T) {
 	s := serve(t, Options{}, watch.Options{})
 	s.mu.Lock()
 	s.barred, s.hold = true, make(chan struct{})
 	s.mu.Unlock()
-	conn, err := grpc.NewClient(s.addr, grpc.WithTransportCredentials(insecure.NewCredentials())) // it repeats nothing
+	conn, err := grpc.NewClient(s.addr, grpc.WithTransportCredentials(insecure.NewCredentials())) // a raw connection does not retry
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,7 +42,7 @@ func TestReadBesideOneThatWasGivenUp(t *testing.T) {
 		})
 	}
 	first := read(t.Context())
-	next(func(r *barredReads) bool { return r == nil }) // its barrier has begun
+	next(func(r *barredReads) bool { return r == nil }) // the read barrier has started
 	ctx, cancel := context.WithCancel(t.Context())
 	impatient := read(ctx)
 	next(func(r *barredReads) bool { return r != nil && len(r.reads) == 1 })

@@ -63,8 +63,8 @@ func (a *authed) holdLock(t *testing.T, root, user context.Context) (lock, campa
 	return lock, campaign
 }
 
-// A client can wait for a lock for longer than its token lives, even if users and roles change
-// meanwhile. A client that observes an election still hears of the next leader.
+// A client can wait for a lock beyond its token's lifetime, even if users and roles change meanwhile. An
+// election observer still learns of the next leader.
 func TestWaitersOutliveTheirTokens(t *testing.T) {
 	eachScheme(t, func(t *testing.T, a *authed, expire func()) {
 		user := a.as(t, "u", "secret")
@@ -95,7 +95,7 @@ func TestWaitersOutliveTheirTokens(t *testing.T) {
 	})
 }
 
-// If a user gets another password while a call waits for a lock, the call fails.
+// A pending Lock fails if its user's password changes.
 func TestWaitersAreStillTheUser(t *testing.T) {
 	eachScheme(t, func(t *testing.T, a *authed, expire func()) {
 		lock, campaign := a.holdLock(t, a.as(t, "root", "top-secret"), a.as(t, "u", "secret"))

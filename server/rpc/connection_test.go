@@ -16,8 +16,7 @@ import (
 	"metastore.io/metastore/server/store/watch"
 )
 
-// pingUntilAway pings without a pause until the server ends the connection, and returns the server's
-// reason.
+// pingUntilGoAway pings continuously until the server sends GOAWAY, and returns the reason.
 func pingUntilAway(t *testing.T, addr string) (code http2.ErrCode, text string) {
 	t.Helper()
 	conn, err := net.Dial("tcp", addr)
@@ -52,7 +51,7 @@ func pingUntilAway(t *testing.T, addr string) (code http2.ErrCode, text string) 
 	}
 }
 
-// If a client pings too often, its connection ends as in etcd.
+// A client that pings too often is disconnected, as in etcd.
 func TestTooManyPings(t *testing.T) {
 	etcd := startEtcd(t).Target()
 	mine := serve(t, Options{}, watch.Options{}).addr

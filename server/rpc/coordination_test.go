@@ -21,7 +21,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// script makes calls to a server, and writes down the answers.
+// script sends requests to a server and records the responses.
 type script struct {
 	t     *testing.T
 	ctx   context.Context
@@ -29,7 +29,7 @@ type script struct {
 	lines []string
 }
 
-// step writes down an answer, without the fields that differ between servers.
+// step records a response, without the fields that differ between servers.
 func (s *script) step(name string, m proto.Message, err error) {
 	s.t.Helper()
 	if err != nil {
@@ -80,7 +80,7 @@ func (s *script) awaitKeys(prefix, end string, n int64) {
 	}
 }
 
-// answer is the answer to a call that runs beside others.
+// asyncResult is the result of a concurrent RPC.
 type answer struct {
 	m   proto.Message
 	err error
@@ -141,7 +141,7 @@ func (s *script) locks() {
 	unlock("unlock nothing", "a/none")
 	unlock("unlock without a key", "")
 	now("lock without a name", lock(s.ctx, "", 0x11))
-	// The lease of a Lock ends while the Lock waits.
+	// The lease of a pending Lock is revoked.
 	lost := begin(lock(s.ctx, "a", 0x11))
 	s.awaitKeys("a/", "a0", 2)
 	s.revoke(0x11)
@@ -218,7 +218,7 @@ func (s *script) elections() {
 	observe("observe no more")
 }
 
-// Locks and elections give the same answers as those of a real etcd.
+// Locks and elections return the same responses as a real etcd.
 func TestSameCoordinationAsEtcd(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -242,7 +242,7 @@ func TestSameCoordinationAsEtcd(t *testing.T) {
 	}
 }
 
-// A lock has the permissions of its caller. Only users who may write its keys can get it.
+// Lock runs with its caller's permissions, so only users who may write the lock's keys can acquire it.
 func TestLocksAreJudged(t *testing.T) {
 	s := serve(t, Options{Auth: AuthOptions{BcryptCost: 4}}, watch.Options{})
 	ctx, c, lock := t.Context(), s.client, v3lockpb.NewLockClient(s.conn)
@@ -276,7 +276,7 @@ func TestLocksAreJudged(t *testing.T) {
 	}
 }
 
-// When a client gives up its Lock, nothing is left that other clients would wait for.
+// A canceled Lock leaves no key behind for other clients to wait on.
 func TestLockGivenUp(t *testing.T) {
 	s := serve(t, Options{}, watch.Options{})
 	c, steps := v3lockpb.NewLockClient(s.conn), &script{t: t, ctx: t.Context(), conn: s.conn}

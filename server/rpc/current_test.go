@@ -17,8 +17,8 @@ import (
 	"metastore.io/metastore/server/store/watch"
 )
 
-// After a start, a member's state may lack writes that the member had acknowledged. Until it has them,
-// calls wait. Only the header of Status says where the log ends.
+// After a restart, a member's state may lack writes that it had acknowledged, so RPCs wait until it has
+// caught up. Only the Status headers report the end of the log meanwhile.
 func TestNoAnswerFromAnOldState(t *testing.T) {
 	s := serve(t, Options{}, watch.Options{})
 	s.old.Store(true)

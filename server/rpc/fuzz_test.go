@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 )
 
-// gatewayPaths are the paths of calls that end by themselves.
+// gatewayPaths lists the gateway paths whose RPCs terminate on their own.
 var gatewayPaths = []string{
 	"/v3/kv/range", "/v3/kv/put", "/v3/kv/deleterange", "/v3/kv/txn", "/v3/kv/compaction",
 	"/v3/lease/grant", "/v3/lease/revoke", "/v3/lease/timetolive", "/v3/lease/leases", "/v3/lease/keepalive",
@@ -27,8 +27,8 @@ var gatewayPaths = []string{
 	"/v3/watch",
 }
 
-// FuzzGateway posts any JSON. The answer comes in time, and is JSON. An error has a gRPC code. The
-// server goes on serving.
+// FuzzGateway posts arbitrary JSON. The response must be timely and valid JSON, errors must have a gRPC code,
+// and the server must keep serving.
 func FuzzGateway(f *testing.F) {
 	for _, seed := range []struct{ path, body string }{
 		{"/v3/kv/put", `{"key":"Zm9v","value":"YmFy","lease":"0","prev_kv":true}`},

@@ -66,7 +66,7 @@ func withoutOwn(v any) any {
 	return m
 }
 
-// alike returns a JSON text without the fields that differ between servers.
+// normalizeJSON removes the fields that differ between servers from a JSON document.
 func alike(text string) string {
 	var v any
 	if err := json.Unmarshal([]byte(text), &v); err != nil {
@@ -79,8 +79,8 @@ func alike(text string) string {
 	return strings.Join(strings.Fields(strings.ReplaceAll(string(b), "\u00a0", " ")), " ")
 }
 
-// request returns the answer to a request in two forms: status, type and comparable text, and the text
-// as it came.
+// request returns the response in two forms: a comparable summary of status, content type and body, and the
+// raw body.
 func request(t *testing.T, method, url, token, body string) (answer, text string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -106,8 +106,7 @@ func request(t *testing.T, method, url, token, body string) (answer, text string
 
 const base64Users = `{"name":"root","password":"r"}`
 
-// The gateway answers valid and invalid requests as a real etcd does: with the same status, type and
-// JSON.
+// For valid and invalid requests, the gateway returns the same status, content type and JSON as a real etcd.
 func TestSameGatewayAsEtcd(t *testing.T) {
 	etcd := "http://" + startEtcd(t).Target()
 	mine := serveGateway(t, Options{Auth: AuthOptions{BcryptCost: 4}})
@@ -201,7 +200,7 @@ func TestSameGatewayAsEtcd(t *testing.T) {
 	post("/v3/kv/range", `{"key":"Zm9v"}`)
 }
 
-// Streams through websockets give the same answers as those of a real etcd.
+// Streams over WebSockets return the same responses as a real etcd.
 func TestSameWebsocketsAsEtcd(t *testing.T) {
 	etcd := "http://" + startEtcd(t).Target()
 	mine := serveGateway(t, Options{})

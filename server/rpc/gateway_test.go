@@ -19,8 +19,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 )
 
-// holding notes how many bytes are reserved while an answer is written, and whether another client
-// could reserve some, too.
+// budgetRecorder records how many bytes are reserved while a response is written, and whether another client
+// can still reserve memory.
 type holding struct {
 	*httptest.ResponseRecorder
 	b *budget.Budget
@@ -117,8 +117,8 @@ func TestGateway(t *testing.T) {
 	}
 }
 
-// A client may expect to be the user that its certificate names. The gateway does not pass that name
-// on, so it refuses the client.
+// A client may expect to be authenticated by its certificate's common name. The gateway does not forward that
+// name, so it rejects the client.
 func TestGatewayRefusesNamesOfCertificates(t *testing.T) {
 	named := &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{Subject: pkix.Name{CommonName: "root"}}}}}
 	nameless := &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{}}}}

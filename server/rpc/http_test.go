@@ -51,7 +51,7 @@ func TestSameHTTPAsEtcd(t *testing.T) {
 	}
 }
 
-// With StopOnDefrag, the health service answers NOT_SERVING during a Defragment.
+// With StopOnDefrag, the health service reports NOT_SERVING during a defragmentation.
 func TestHealthWhileDefragmenting(t *testing.T) {
 	for _, stop := range []bool{false, true} {
 		t.Run(fmt.Sprintf("stop=%v", stop), func(t *testing.T) {

@@ -154,7 +154,7 @@ func TestImportOutlivesItsToken(t *testing.T) {
 	}
 }
 
-// cutOff is a member that no longer hears from the leader that deletes abandoned imports.
+// partitionedMember cannot reach the leader that deletes abandoned imports.
 type cutOff struct {
 	*importing
 	filled int
@@ -170,8 +170,8 @@ func (c *cutOff) ProposeFor(context.Context, auth.Identity, *state.Keyspace, sta
 	return nil
 }
 
-// An import ends if its member no longer hears from the leader. Otherwise the leader could take the
-// import for abandoned, and delete the keyspace while it is still being filled.
+// An import fails if its member cannot reach the leader. Otherwise, the leader could consider the import
+// abandoned and delete the keyspace while it is being loaded.
 func TestImportEndsWhenCutOff(t *testing.T) {
 	i := newImporting(t)
 	file := i.file(t)
@@ -198,7 +198,7 @@ func (g *growing) ProposeFor(context.Context, auth.Identity, *state.Keyspace, st
 	return nil
 }
 
-// An import does not take its own parts for requests, also if another group applies them.
+// An import does not mistake its own batches for client activity, even if another group applies them.
 func TestImportIntoAnotherGroupMakesNoPauses(t *testing.T) {
 	i := newImporting(t)
 	file := i.file(t)
@@ -214,7 +214,8 @@ func TestImportIntoAnotherGroupMakesNoPauses(t *testing.T) {
 	})
 }
 
-// Imports through several members may each have found room. They end when the members are full.
+// Imports through several members may each have passed the quota check. They must fail once the members are
+// out of space.
 func TestImportEndsWithoutSpace(t *testing.T) {
 	i := newImporting(t)
 	file := i.file(t)
@@ -231,7 +232,7 @@ func TestImportEndsWithoutSpace(t *testing.T) {
 	}
 }
 
-// A tenant's restore ends before the members are full, and its client is told to try again.
+// A tenant's restore fails with a retryable error before the members are out of space.
 func TestOwnRestoreLeavesRoomForPuts(t *testing.T) {
 	i := newImporting(t)
 	file := i.file(t)

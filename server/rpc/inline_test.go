@@ -26,8 +26,8 @@ import (
 	"metastore.io/metastore/server/store/watch"
 )
 
-// Inline or on a goroutine of their own, calls get the same answers, and are counted and logged once.
-// Whether they begin inline does not depend on the log's level.
+// RPCs get the same responses inline as on their own goroutine, and are counted and logged once. The log
+// level does not affect whether they start inline.
 func TestInlineCallsAsOthers(t *testing.T) { testInlineCallsAsOthers(t, 1, 800) }
 
 func TestSoakInlineCallsAsOthers(t *testing.T) { testInlineCallsAsOthers(t, 2, 3000) }
@@ -123,7 +123,7 @@ func testInlineCallsAsOthers(t *testing.T, seed uint64, requestCount int) {
 	}
 }
 
-// countServed counts the calls that begin inline. It counts them before their clients get an answer.
+// countServed counts the RPCs that start inline, before their clients get a response.
 func countServed(o *grpcserver.Options, n *atomic.Int64) {
 	for method, prepare := range o.AtOnce {
 		o.AtOnce[method] = func(ctx context.Context) grpcserver.Answerer {
@@ -188,7 +188,7 @@ func TestReadsThatWaitForABarrier(t *testing.T) {
 	}
 }
 
-// When clients have given up all reads that wait for a ReadBarrier, the barrier ends, too.
+// A ReadBarrier is canceled once all reads that wait for it are canceled.
 func TestReadsThatNobodyWaitsFor(t *testing.T) {
 	s := serve(t, Options{}, watch.Options{})
 	s.mu.Lock()
@@ -215,8 +215,8 @@ func TestReadsThatNobodyWaitsFor(t *testing.T) {
 	}
 }
 
-// Requests whose checks or reads may take long get a goroutine from the start. Otherwise they would hold up
-// their connection, which may be the one of the HTTP gateway or of a proxy.
+// Requests that may be slow to validate or read get their own goroutine. Otherwise they would block their
+// connection, which may be shared by the gateway or a proxy.
 func TestLongWorkDoesNotBeginInline(t *testing.T) {
 	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("k")}}}
 	nested := &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: &pb.TxnRequest{}}}
@@ -237,7 +237,8 @@ func TestLongWorkDoesNotBeginInline(t *testing.T) {
 	}
 }
 
-// The alert for failed proposals has to see a write whose client gives up, also if the write is slow by then.
+// The alert for failed proposals must see a write that its client canceled, even if the write is slow by
+// then.
 func TestSlowWriteThatIsGivenUp(t *testing.T) {
 	s := serve(t, Options{WarnRequestAfter: time.Nanosecond}, watch.Options{})
 	hold := make(chan struct{})

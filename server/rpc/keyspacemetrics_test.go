@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Of thousands of keyspaces, only those that stand out get series of their own.
+// Of thousands of keyspaces, only the top-ranked ones get their own series.
 func TestKeyspacesThatStandOut(t *testing.T) {
 	var all []keyspaceUse
 	for i := range 3000 {

@@ -33,7 +33,7 @@ func (c catalogued) Keyspaces() []*state.Keyspace { return c.b.m.Keyspaces() }
 
 func (c catalogued) LastDeletion() uint64 { return c.b.m.LastDeletion() }
 
-// late is a member that calls before ahead of its next command. It stops after left commands.
+// racingMember calls before ahead of its next proposal, and stops after left proposals.
 type late struct {
 	*member
 	before func()
@@ -90,8 +90,8 @@ func testSettingsThatChangeAtOnce(t *testing.T, level state.Level, left int) {
 	}
 }
 
-// The revision does not show writes to other keyspaces or to users. Each of them changes the text in
-// the header of Status.
+// The default keyspace's revision reflects neither tenant writes nor auth changes. Each of them must change
+// the fingerprint in the Status header.
 func TestWrittenCoversAllKeyspaces(t *testing.T) {
 	b := newMember(t, watch.Options{})
 	s, err := New(b, Options{Keyspaces: catalogued{oneKeyspace{b: b}}})
@@ -156,7 +156,7 @@ func (g *ownGroup) ReadBarrier(ctx context.Context) error {
 	return g.member.ReadBarrier(ctx)
 }
 
-// inGroup are keyspaces that another group has than the first one.
+// inGroup is a catalog whose keyspaces are in a group other than the first.
 type inGroup struct {
 	catalogued
 	group Backend
@@ -164,8 +164,7 @@ type inGroup struct {
 
 func (i inGroup) In(*state.Keyspace) Backend { return i.group }
 
-// Whoever asks for a keyspace learns of all writes that were acknowledged before, and of every change
-// of its users.
+// Get reflects all previously acknowledged writes and auth changes of the keyspace.
 func TestGetCatchesUpWithTheKeyspace(t *testing.T) {
 	b := newMember(t, watch.Options{})
 	if _, err := b.FinishUpgrade(t.Context()); err != nil {

@@ -132,7 +132,7 @@ func txnOp(success, failure []*pb.RequestOp) *pb.RequestOp {
 
 func ops(o ...*pb.RequestOp) []*pb.RequestOp { return o }
 
-// TestBadRequests has etcd's answers to invalid requests.
+// TestBadRequests checks that invalid requests get etcd's errors.
 func TestBadRequests(t *testing.T) {
 	s := serve(t, Options{MaxTxnOps: 4, MaxRequestBytes: 1 << 16}, watch.Options{})
 	s.Propose(t.Context(), putCommand(t, "a", "v"))
@@ -244,8 +244,8 @@ func TestQuota(t *testing.T) {
 	must[*clientv3.PutResponse](t)(c.Put(ctx, "b", "small"))
 }
 
-// The goroutine that reads the connection serves small requests. If a request has to wait, it must not
-// hold up the calls behind it.
+// Small requests are served on the goroutine that reads the connection. One that has to wait must not block
+// the RPCs behind it.
 func TestNothingHoldsUpAConnection(t *testing.T) {
 	s := serve(t, Options{QuotaBytes: 1}, watch.Options{})
 	hold := make(chan struct{})
@@ -403,7 +403,7 @@ func TestRangeStreamIsOneRevision(t *testing.T) {
 	}
 }
 
-// The values that a transaction keeps count as if the request contained them.
+// Values that a transaction reuses through ignore_value count as if the request contained them.
 func TestKeptValuesCount(t *testing.T) {
 	s := serve(t, Options{MaxRequestBytes: 4 << 10}, watch.Options{})
 	keep := func(keys ...string) error {

@@ -111,8 +111,7 @@ func (s *script) maintenance() {
 	s.step("move leader to itself", moved, err)
 }
 
-// Every field of every answer of Maintenance is the same as from a real etcd, except for sizes,
-// positions in the log and IDs.
+// All Maintenance responses match a real etcd, except for sizes, log positions and IDs.
 func TestSameMaintenanceAsEtcd(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

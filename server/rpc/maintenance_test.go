@@ -15,7 +15,7 @@ import (
 	"metastore.io/metastore/server/store/watch"
 )
 
-// watched counts how often its status is read. Pacers read it to see whether others are served.
+// statusCounter counts the calls to Status, which pacers make to detect other activity.
 type watched struct {
 	*member
 	asked atomic.Int64

@@ -22,7 +22,7 @@ import (
 	"metastore.io/metastore/server/store/watch"
 )
 
-// stall asks for a range over a connection of its own, and never reads the answer.
+// stall requests a range on its own connection and never reads the response.
 func (s *served) stall(t *testing.T, ctx context.Context, method string, r *pb.RangeRequest) *grpc.ClientConn {
 	t.Helper()
 	conn, err := grpc.NewClient(s.addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -50,8 +50,8 @@ func (s *served) fill(t *testing.T, prefix string, n, sizeBytes int) {
 	}
 }
 
-// Clients that never read their responses hold a limited amount of memory. Others are served meanwhile.
-// The memory is free again when the clients have gone.
+// Clients that never read their responses hold a bounded amount of memory, and other clients are still
+// served. The memory is released when they disconnect.
 func TestStalledResponses(t *testing.T) {
 	const limit = 16 << 20
 	s := serve(t, Options{ResponsesBytes: limit}, watch.Options{})
@@ -131,14 +131,14 @@ func TestRecycledResponses(t *testing.T) {
 
 func eventually(t *testing.T, ok func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); !ok(); time.Sleep(time.Millisecond) { // between two looks
+	for deadline := time.Now().Add(20 * time.Second); !ok(); time.Sleep(time.Millisecond) { // polling interval
 		if time.Now().After(deadline) {
 			t.Fatal("not within 20 s")
 		}
 	}
 }
 
-// A response that is larger than the budget is refused with gRPC's error. As a stream, it is sent.
+// A response that exceeds the budget is rejected with gRPC's error, but can be streamed.
 func TestResponseTooLarge(t *testing.T) {
 	s := serve(t, Options{ResponsesBytes: 1}, watch.Options{}) // this becomes the minimum of 12 MiB
 	s.fill(t, "k", 80, 100<<10)
@@ -166,7 +166,7 @@ func TestResponseTooLarge(t *testing.T) {
 	if n != 80 {
 		t.Errorf("%d pairs came in chunks", n)
 	}
-	// The answer to a write may be larger.
+	// The response to a write may be larger.
 	if r, err := s.client.Delete(ctx, "k", clientv3.WithPrefix(), clientv3.WithPrevKV()); err != nil || len(r.PrevKvs) != 80 {
 		t.Errorf("delete: %v", err)
 	}

@@ -29,8 +29,8 @@ func (b *member) alarm(t *testing.T, action pb.AlarmRequest_AlarmAction) {
 	}
 }
 
-// During the alarm, requests that add data are refused before they are proposed, so they take no room
-// in the log. It does not matter which member raised the alarm. Requests that free room are served.
+// During the alarm, requests that add data are rejected before they are proposed, so they do not grow the
+// Raft log. It does not matter which member raised the alarm. Requests that free space are served.
 func TestRefusedPutsAreNotProposed(t *testing.T) {
 	s := serve(t, Options{}, watch.Options{})
 	ctx, c := t.Context(), s.client
@@ -78,7 +78,7 @@ func TestPutsToAStoreFullOfKeys(t *testing.T) {
 	must[*clientv3.TxnResponse](t)(c.Txn(ctx).Then(clientv3.OpDelete("a")).Commit())
 }
 
-// A client that grants more and more leases can't fill the memory. Puts go on.
+// A client cannot exhaust memory by granting leases, and puts still succeed.
 func TestTooManyLeases(t *testing.T) {
 	const quota = 512 << 10
 	s := serve(t, Options{QuotaBytes: quota}, watch.Options{})
@@ -104,7 +104,7 @@ func TestTooManyLeases(t *testing.T) {
 	must[*clientv3.LeaseGrantResponse](t)(c.Grant(ctx, 60))
 }
 
-// disarmed is a member that hears at its first read barrier that the alarm was cleared.
+// disarmed is a member that learns at its first read barrier that the alarm was disarmed.
 type disarmed struct {
 	*member
 	t *testing.T
@@ -115,7 +115,7 @@ func (d disarmed) ReadBarrier(ctx context.Context) error {
 	return d.member.ReadBarrier(ctx)
 }
 
-// A member may not have heard yet that the alarm was cleared. So it catches up before it refuses a put.
+// A member may not know yet that the alarm was disarmed, so it catches up before it rejects a put.
 func TestPutAfterTheAlarmWasTakenBack(t *testing.T) {
 	m := newMember(t, watch.Options{})
 	s, err := New(disarmed{m, t}, Options{})

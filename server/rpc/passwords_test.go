@@ -17,7 +17,7 @@ import (
 	"metastore.io/metastore/server/store/auth"
 )
 
-// A login waits while the member checks as many others as it can, or until the client gives up.
+// A login waits until a hashing slot is free or the client cancels.
 func TestLoginsWaitForTheirTurn(t *testing.T) {
 	a := serveAuthed(t, auth.Scheme{})
 	room := a.s.passwords.all
@@ -41,8 +41,8 @@ func TestLoginsWaitForTheirTurn(t *testing.T) {
 	}
 }
 
-// If a login has waited and its deadline is near, it is refused, so that another login gets the turn. A
-// login that need not wait is always checked.
+// A queued login that is close to its deadline is rejected, so that the next one gets the slot. A login that
+// does not queue always runs.
 func TestLoginsThatComeTooLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, hold := newPasswords(), make(chan struct{})
@@ -65,7 +65,7 @@ func TestLoginsThatComeTooLate(t *testing.T) {
 	})
 }
 
-// Many logins wait for a keyspace. A login to another keyspace still gets the next turn.
+// While many logins queue for one keyspace, a login to another keyspace still gets the next slot.
 func TestLoginsOfOneKeyspaceLeaveRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		busy, hold := newPasswords(), make(chan struct{})

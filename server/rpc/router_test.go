@@ -48,7 +48,7 @@ type endless struct {
 func (s endless) Context() context.Context { return s.ctx }
 func (endless) RecvMsg(any) error          { return nil }
 
-// A message whose turn would come after the deadline is not served.
+// A message that the rate limiter would delay past the deadline is not served.
 func TestMessagesBeyondTheDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		info := &state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: 1}}
@@ -64,7 +64,7 @@ func TestMessagesBeyondTheDeadline(t *testing.T) {
 	})
 }
 
-// When streams are given up, their messages give back the turns for which they waited.
+// Canceled streams refund the tokens of their waiting messages.
 func TestStreamsGiveTheirTurnsBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		info := &state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: 1}}

@@ -19,9 +19,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// A transaction that writes holds up all others while it looks at keys. So in a keyspace, it may compare
-// and list only a limited number of them. Counts and deletes are not limited, since they need not look
-// at each key.
+// A write transaction blocks all other commands while it scans keys, so a tenant may compare and read only a
+// limited number of them. Counts and deletes are not limited, because they need not visit each key.
 func TestTransactionsLookAtFewKeys(t *testing.T) {
 	b := newMember(t, watch.Options{})
 	s, err := New(b, Options{Keyspaces: withInfo{oneKeyspace{b: b}, &state.KeyspaceInfo{}}, KeyspaceDomains: []string{"example.org"}})
@@ -86,7 +85,7 @@ type withInfo struct {
 
 func (w withInfo) In(*state.Keyspace) Backend { return withSettings{w.b, w.info} }
 
-// The keys that a write looks at, and the size of its answer, count for the limits of its keyspace.
+// The keys that a write scans, and the size of its response, count toward its keyspace's rate limit.
 func TestKeyspacesPayForReadsOfWrites(t *testing.T) {
 	b := newMember(t, watch.Options{})
 	slow := &state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: 1}}

@@ -216,7 +216,7 @@ func TestMetrics(t *testing.T) {
 	}
 }
 
-// A call that its client gives up is counted as ended, even if it had no goroutine.
+// A canceled RPC is counted as handled, even if it ran inline.
 func TestMetricsOfCallsGivenUp(t *testing.T) {
 	s := serve(t, Options{}, watch.Options{})
 	hold := make(chan struct{})
@@ -237,7 +237,7 @@ func TestMetricsOfCallsGivenUp(t *testing.T) {
 	})
 }
 
-// A lease gets at least the shortest time to live, and the answer says so.
+// A lease gets at least the minimum TTL, and the response reports it.
 func TestShortestLease(t *testing.T) {
 	s := serve(t, Options{MinLeaseSeconds: 2}, watch.Options{})
 	for asked, want := range map[int64]int64{-1: 2, 0: 2, 1: 2, 2: 2, 3: 3} {

@@ -163,8 +163,7 @@ func (e *exported) Send(r *metastorepb.KeyspaceExportResponse) error {
 	return nil
 }
 
-// Backups of the cluster don't wait for the clients of a keyspace that save snapshots of it, nor for
-// each other.
+// Cluster backups wait neither for a tenant's own snapshots nor for each other.
 func TestExportBesideSnapshots(t *testing.T) {
 	b := newMember(t, watch.Options{})
 	s, err := New(b, Options{Keyspaces: oneKeyspace{b: b}})

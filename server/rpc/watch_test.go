@@ -122,7 +122,7 @@ func TestWatchProtocol(t *testing.T) {
 	w.send(cancelWatch(1))
 	w.want(0, &pb.WatchResponse{Header: at(5), WatchId: 1, Canceled: true})
 
-	// A client that has ended its side of the stream still gets its events.
+	// A client that has closed its send side still gets its events.
 	if err := w.CloseSend(); err != nil {
 		t.Fatal(err)
 	}
@@ -275,7 +275,7 @@ func TestWatchEndsWithTheServer(t *testing.T) {
 	}
 }
 
-// A watch ends when its user loses the right to it, before it sends another event. The stream goes on.
+// A watcher is canceled before its next event once its user loses read permission. The stream stays open.
 func TestWatchEndsWithItsRight(t *testing.T) {
 	a := serveAuthed(t, auth.Scheme{})
 	root := a.as(t, "root", "top-secret")
@@ -314,7 +314,7 @@ func TestWatchEndsWithItsRight(t *testing.T) {
 	put("b")
 	event("root", owner)
 	event("the user", user)
-	if err := failure(a.auth.RoleAdd(root, &pb.AuthRoleAddRequest{Name: "another"})); err != nil { // no right is lost
+	if err := failure(a.auth.RoleAdd(root, &pb.AuthRoleAddRequest{Name: "another"})); err != nil { // no permission is lost
 		t.Fatal(err)
 	}
 	put("b")
@@ -337,8 +337,8 @@ func TestWatchEndsWithItsRight(t *testing.T) {
 	event("the user", user)
 }
 
-// When users are switched on, a stream without a user ends. Its client may know a name and a password, and
-// goes on with them.
+// When authentication is enabled, a stream without a user ends. Its client may have a name and password, and
+// can resume with them.
 func TestWatchOfNobodyEnds(t *testing.T) {
 	a := serveAuthed(t, auth.Scheme{})
 	if err := failure(a.auth.AuthDisable(a.as(t, "root", "top-secret"), &pb.AuthDisableRequest{})); err != nil {

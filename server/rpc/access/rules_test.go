@@ -20,7 +20,7 @@ func TestQuotaOfKeyspaces(t *testing.T) {
 	}
 }
 
-// However large the answers before it were, a list waits for answerWait at most.
+// However large the earlier responses were, a range request waits at most maxResponseDelay.
 func TestDebtOfLargeAnswers(t *testing.T) {
 	r := NewRules(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: 2}}, 0, nil)
 	for _, c := range []struct {
@@ -39,7 +39,7 @@ func TestDebtOfLargeAnswers(t *testing.T) {
 	}
 }
 
-// When requests give up, in any order, a new request gets their turns.
+// When requests are canceled, in any order, a new request gets their tokens.
 func TestTurnsAreGivenBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := NewRules(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: 1}}, 0, nil)
@@ -63,7 +63,7 @@ func TestTurnsAreGivenBack(t *testing.T) {
 	})
 }
 
-// Each TLS handshake notes the authorities of its keyspace. If they are known, that allocates nothing.
+// Every TLS handshake records its keyspace's CAs, which must not allocate if they are already known.
 func TestKnownAuthoritiesCostNothing(t *testing.T) {
 	var all Authorities
 	a, b := map[string]bool{"a": true}, map[string]bool{"b": true}
@@ -77,7 +77,7 @@ func TestKnownAuthoritiesCostNothing(t *testing.T) {
 	}
 }
 
-// The turns of a request that was not served are free for the next one.
+// The tokens of a request that was not served are available to the next one.
 func TestReturnTurns(t *testing.T) {
 	r := NewRules(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: 20}}, 0, nil)
 	waits := func() bool {
@@ -96,8 +96,7 @@ func TestReturnTurns(t *testing.T) {
 	NewRules(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: -1}}, 0, nil).GiveBack(1) // no limit
 }
 
-// A stream has one message wait at a time. If messages had to queue behind all other requests, a client
-// could not renew its leases in time.
+// If stream messages queued behind unary requests, a client could not renew its leases in time.
 func TestMessagesDoNotQueueBehindRequests(t *testing.T) {
 	r := NewRules(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: 20}}, 0, nil)
 	for range 40 {
@@ -110,7 +109,7 @@ func TestMessagesDoNotQueueBehindRequests(t *testing.T) {
 	}
 }
 
-// A large request waits for all its turns, but gets them also under a low limit.
+// A large request waits for all its tokens, but gets them even under a low limit.
 func TestLargeRequestsTakeTheirTurns(t *testing.T) {
 	for perSecond, want := range map[int64]time.Duration{2000: 140 * time.Millisecond, 1: 0} {
 		r := NewRules(&state.KeyspaceInfo{Settings: state.KeyspaceSettings{RequestsPerSecond: perSecond}}, 0, nil)

@@ -11,7 +11,7 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// steady is an upload whose client sends a part after each pause, and never ends.
+// steadyUpload is an endless upload that sends one chunk after each pause.
 type steady struct {
 	upload
 	pause time.Duration
@@ -23,12 +23,12 @@ func (s steady) Recv() (*metastorepb.KeyspaceImportRequest, error) {
 	return &metastorepb.KeyspaceImportRequest{Blob: make([]byte, s.bytes)}, nil
 }
 
-// A client that sends a byte now and then must not keep the room of others for ever.
+// A client that trickles its upload must not occupy space indefinitely.
 func TestSlowUploadEnds(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		from  steady
-		after time.Duration // 0: it goes on
+		after time.Duration // 0 if the upload must not time out
 	}{
 		{"a pause", steady{pause: uploadPause + time.Second, bytes: 1}, uploadPause},
 		{"a byte now and then", steady{pause: 50 * time.Second, bytes: 1}, uploadGrace + 50*time.Second},
@@ -44,7 +44,7 @@ func TestSlowUploadEnds(t *testing.T) {
 			if took := time.Since(began); c.after == 0 && err != nil || c.after > 0 && (status.Code(err) != codes.DeadlineExceeded || took > c.after) {
 				t.Errorf("%s: %v after %v", c.name, err, took)
 			}
-			time.Sleep(2 * uploadPause) // the last call of Recv ends
+			time.Sleep(2 * uploadPause) // let the last Recv goroutine exit
 		})
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
-// Connections that give nothing back leave room for later ones.
+// Connections that never release memory leave some for later connections.
 func TestBudgetLeavesRoom(t *testing.T) {
 	b := New(1<<20, 1<<20, nil)
 	b.Wait = time.Nanosecond
@@ -30,7 +30,7 @@ func TestBudgetLeavesRoom(t *testing.T) {
 	}
 }
 
-// Many clients of a keyspace that do not read their answers leave room for other keyspaces.
+// Many clients of one keyspace that do not read their responses leave memory for other keyspaces.
 func TestKeyspaceLeavesRoom(t *testing.T) {
 	b := New(1<<20, 1<<20, nil)
 	b.Wait = time.Nanosecond
@@ -50,7 +50,7 @@ func TestKeyspaceLeavesRoom(t *testing.T) {
 	}
 }
 
-// Large lists that do not fit together are read one after the other. None fails.
+// Large ranges that do not fit together are read sequentially, and none fails.
 func TestLargeAnswersFinish(t *testing.T) {
 	const limit = 200 << 20
 	for _, tc := range []struct {
@@ -90,8 +90,8 @@ func TestLargeAnswersFinish(t *testing.T) {
 	}
 }
 
-// A client that does not take its first list cannot finish a second one. Its turn to read passes on, and
-// others get their lists.
+// A client that does not read its first response cannot finish a second one. It loses the token, so that
+// others can proceed.
 func TestSlowClientLosesItsTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(200<<20, 200<<20, nil)
@@ -114,7 +114,7 @@ func TestSlowClientLosesItsTurn(t *testing.T) {
 				t.Error("a connection got more than its share")
 			}
 		}()
-		time.Sleep(time.Second) // it waits for room
+		time.Sleep(time.Second) // it blocks on the budget
 		if _, err := list("other", 40<<20); err != nil {
 			t.Error(err)
 		}
@@ -122,7 +122,7 @@ func TestSlowClientLosesItsTurn(t *testing.T) {
 	})
 }
 
-// readList reads an answer in pieces of 64 KiB.
+// readList reserves a response in chunks of 64 KiB.
 func readList(ctx context.Context, b *Budget, keyspace uint32, conn string, size int) (*Reservation, error) {
 	d := b.ReservationOf(ctx, conn)
 	d.In(keyspace)
@@ -135,7 +135,8 @@ func readList(ctx context.Context, b *Budget, keyspace uint32, conn string, size
 	return d.HandOver(size), nil
 }
 
-// A keyspace with an unread answer cannot finish its next list. Other keyspaces do not wait until that list fails.
+// A keyspace with an unread response cannot finish its next range. Other keyspaces do not have to wait for
+// that range to fail.
 func TestKeyspaceLosesItsTurn(t *testing.T) {
 	for name, unreadBytes := range map[string]int{"the keyspace's share": 60 << 20, "the connection's share": 10 << 20} {
 		synctest.Test(t, func(t *testing.T) {
@@ -149,7 +150,7 @@ func TestKeyspaceLosesItsTurn(t *testing.T) {
 				_, err := readList(t.Context(), b, 1, "second", 72<<20)
 				second <- err
 			}()
-			synctest.Wait() // it has the turn, and waits for room
+			synctest.Wait() // it holds the token and blocks on the budget
 			began := time.Now()
 			other, err := readList(t.Context(), b, 2, "other", 20<<20)
 			if took := time.Since(began); err != nil || took > defaultWait/10 {
@@ -164,12 +165,12 @@ func TestKeyspaceLosesItsTurn(t *testing.T) {
 	}
 }
 
-// The waiting lists of one keyspace do not make the short lists of another one wait for the turn.
+// The blocked ranges of one keyspace do not make the short ranges of another wait for the token.
 func TestShortListNeedsNoTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(200<<20, 200<<20, nil)
 		reading := b.ReservationOf(t.Context(), "reading")
-		if err := errors.Join(reading.Grow(1<<20), reading.Grow(4<<20)); err != nil { // it has the turn
+		if err := errors.Join(reading.Grow(1<<20), reading.Grow(4<<20)); err != nil { // it holds the token
 			t.Fatal(err)
 		}
 		for i := range 20 {
@@ -183,8 +184,7 @@ func TestShortListNeedsNoTurn(t *testing.T) {
 	})
 }
 
-// A long list makes way for others' requests. A short list does not pause, nor does a list that is the
-// only request.
+// A long read yields to other requests. A short read is not paced, and neither is a read on an idle member.
 func TestLongListsPause(t *testing.T) {
 	for _, tc := range []struct {
 		pieces, others int

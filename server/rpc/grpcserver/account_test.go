@@ -55,7 +55,7 @@ func (c *conn) usageNow() usage {
 	return c.usage
 }
 
-// blockedCalls counts the calls that may not start yet, and those whose answer is not fully sent.
+// blockedCalls counts the RPCs that may not start yet, and those whose response is not fully sent.
 func (c *conn) blockedCalls() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -198,7 +198,7 @@ func TestRequestBytes(t *testing.T) {
 	}
 }
 
-// Many large requests of one client take turns, and all are served.
+// Many large requests from one client are received in turn, and all are served.
 func TestLargeRequestsAtOnce(t *testing.T) {
 	r := start(t, "transport")
 	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
@@ -248,7 +248,7 @@ func TestLargeRequestsWaitForHandlers(t *testing.T) {
 	}
 }
 
-// No new call starts while the client leaves too many answers unread.
+// No new RPC starts while the client leaves too many responses unread.
 func TestUnreadAnswers(t *testing.T) {
 	t.Run("read", func(t *testing.T) { testUnreadAnswers(t, false) })
 	t.Run("cancelled", func(t *testing.T) { testUnreadAnswers(t, true) })
@@ -288,7 +288,7 @@ func testUnreadAnswers(t *testing.T, cancelled bool) {
 	}
 }
 
-// A single large answer that the client has not read holds up none of its other calls.
+// A single large unread response does not block the client's other RPCs.
 func TestLargeUnreadAnswer(t *testing.T) {
 	r := startWith(t, func(o *Options) { o.MaxReceiveBytes = 2 * maxAnswerBytes })
 	w := dialRaw(t, r.addr)
@@ -370,17 +370,17 @@ func TestRememberedFieldsAreSmall(t *testing.T) {
 	}
 }
 
-// Many refusals in a row are written out before the server stops reading at unreadBytes.
+// Many consecutive rejections are written out before the server stops reading at pauseReadingBytes.
 func TestManyRefusalsInOnePacket(t *testing.T) {
 	r := start(t, "transport")
 	w := dialRaw(t, r.addr)
-	path := "/" + strings.Repeat("%", maxRefusalBytes) // the answer escapes each as three bytes
+	path := "/" + strings.Repeat("%", maxRefusalBytes) // the response escapes each as three bytes
 	var packet bytes.Buffer
 	framer, n := http2.NewFramer(&packet, nil), uint32(2*unreadBytes/maxRefusalBytes)
 	for i := range n {
 		w.must(framer.WriteHeaders(http2.HeadersFrameParam{StreamID: 2*i + 1, BlockFragment: w.fields(":path", path), EndHeaders: true, EndStream: true}))
 	}
-	go func() { _, _ = w.nc.Write(packet.Bytes()) }() // after an error, the answers below are missing
+	go func() { _, _ = w.nc.Write(packet.Bytes()) }() // an error shows up as missing responses below
 	for i := range n {
 		if heard := w.readReply(); heard != ":status=200 grpc-status=12" {
 			t.Fatalf("answer %d: %s", i, heard)

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// An Answerer answers the calls that it can, and the handler answers all others.
+// An InlineHandler serves the RPCs that it can, and the regular handler serves the rest.
 func TestCallsAnsweredAtOnce(t *testing.T) {
 	r := start(t, "transport")
 	said := metadata.AppendToOutgoingContext(t.Context(), "said", "x")
@@ -44,7 +44,7 @@ func TestCallsAnsweredAtOnce(t *testing.T) {
 	}
 }
 
-// A client whose window is closed gets the answer once it opens the window.
+// A client with a closed window gets the response once it opens the window.
 func TestAnswerWaitsForClientWindow(t *testing.T) {
 	w := dialRaw(t, start(t, "transport").addr, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0})
 	for i, key := range []string{"now", "later"} {
@@ -58,7 +58,7 @@ func TestAnswerWaitsForClientWindow(t *testing.T) {
 	}
 }
 
-// A Deferred may be answered after its connection has ended.
+// Respond may be called after the connection has closed.
 func TestAnswerAfterConnectionEnds(t *testing.T) {
 	calls := make(chan *Deferred)
 	r := startWith(t, func(o *Options) {
@@ -82,8 +82,8 @@ func TestAnswerAfterConnectionEnds(t *testing.T) {
 	eventually(t, "nothing is counted any more", func() bool { u := c.usageNow(); return u.abandoned == 0 && u.requestBytes == 0 })
 }
 
-// When the client gives up after a handler has taken over the call, the Forgetter must not end the call:
-// the handler counts until it returns. Forget may be called before or after Continue.
+// If the client cancels after Continue, the CancelListener must not end the RPC, because the handler counts
+// until it returns. NotifyOnCancel may be called before or after Continue.
 func TestGiveUpAfterHandler(t *testing.T) {
 	forget := func(d *Deferred) { d.Forget(forgetter(func() { d.Answer(nil, context.Canceled) })) }
 	t.Run("after", func(t *testing.T) { testGiveUpAfterHandler(t, forget, func(*Deferred) {}) })
@@ -111,7 +111,7 @@ func testGiveUpAfterHandler(t *testing.T, before, after func(*Deferred)) {
 	w.must(w.WriteData(1, true, emptyMessage))
 	<-began
 	w.must(w.WriteRSTStream(1, http2.ErrCodeCancel))
-	w.headers(3, false) // its answer shows that the server has handled the reset
+	w.headers(3, false) // its response shows that the server has handled the reset
 	w.must(w.WriteData(3, true, emptyMessage))
 	w.readReply()
 	c := r.onlyConn(t)
@@ -126,7 +126,7 @@ type forgetCount int
 
 func (n *forgetCount) Forgotten() { *n++ }
 
-// Forgotten is called once, even if the call ends at the same time as Forget is called.
+// OnCancel is called once, even if the RPC ends concurrently with NotifyOnCancel.
 func TestForgottenIsCalledOnce(t *testing.T) {
 	x := &stream{c: new(conn), closed: true}
 	var told forgetCount
@@ -137,8 +137,8 @@ func TestForgottenIsCalledOnce(t *testing.T) {
 	}
 }
 
-// Streams are used again after their answers. Each call still gets its own answer, also beside calls
-// that are given up.
+// Streams are recycled after their responses. Each RPC must still get its own response, even while others are
+// canceled.
 func TestLaterAnswersReachTheirCalls(t *testing.T) {
 	r := startWith(t, func(o *Options) {
 		o.AtOnce = map[string]AtOnce{pb.KV_DeleteRange_FullMethodName: func(context.Context) Answerer {

@@ -16,8 +16,8 @@ import (
 
 func dismissAll(s server) { s.(*Server).Dismiss(func(context.Context) bool { return true }) }
 
-// A unary call that has started still gets its answer, because it may have changed something. Streams
-// end, and the client continues over another connection.
+// A unary RPC that has started still gets its response, because it may have had an effect. Streams end, and
+// the client continues on a new connection.
 func TestDismissedCallsGetTheirAnswers(t *testing.T) {
 	r := start(t, "transport")
 	kv := pb.NewKVClient(r.conn)
@@ -50,7 +50,7 @@ func TestDismissedCallsGetTheirAnswers(t *testing.T) {
 	}
 }
 
-// A stream that is dismissed in the middle of a message ends like any other.
+// A stream that is cut off in the middle of a message ends like any other.
 func TestDismissedInAMessage(t *testing.T) {
 	r := start(t, "transport", grpc.WithStaticStreamWindowSize(65_535))
 	s, err := pb.NewMaintenanceClient(r.conn).Snapshot(t.Context(), &pb.SnapshotRequest{})
@@ -75,7 +75,7 @@ func TestDismissedInAMessage(t *testing.T) {
 	}
 }
 
-// A call that has not started is refused in a way that clients retry.
+// An RPC that has not started is refused, so that clients retry it.
 func TestDismissedBeforeItBegins(t *testing.T) {
 	r := start(t, "transport")
 	w := dialRaw(t, r.addr)

@@ -31,7 +31,7 @@ const (
 	maxReceiveBytes = 4 << 20
 )
 
-// echo serves etcd's API for the tests. Most methods answer with parts of their request.
+// echo serves etcd's API for the tests. Most methods echo parts of their request.
 type echo struct {
 	pb.UnimplementedKVServer
 	pb.UnimplementedWatchServer
@@ -40,7 +40,7 @@ type echo struct {
 	left           chan error    // Compact sends here why it has ended
 	release        chan struct{} // Defragment and Txn wait until it is closed
 	defragments    *atomic.Int64 // calls of Defragment that have started
-	answeredInline *atomic.Int64 // requests that Watch's AnswerAtOnce has answered
+	answeredInline *atomic.Int64 // requests that Watch's inline message handler has served
 }
 
 func (e echo) Txn(context.Context, *pb.TxnRequest) (*pb.TxnResponse, error) {
@@ -75,8 +75,8 @@ func (e echo) Compact(ctx context.Context, _ *pb.CompactionRequest) (*pb.Compact
 	return nil, ctx.Err()
 }
 
-// Watch answers each request with its key, and ends when the client ends the stream. Keys that begin
-// with "brief" need no handler if the server supports AnswerAtOnce.
+// Watch echoes the key of each request until the client closes the stream. Keys that start with "brief" are
+// served inline if the server supports it.
 func (e echo) Watch(s pb.Watch_WatchServer) error {
 	AnswerAtOnce(s.Context(), func(message, to []byte) ([]byte, bool) {
 		var brief pb.WatchRequest
@@ -115,7 +115,7 @@ func (echo) Snapshot(_ *pb.SnapshotRequest, s pb.Maintenance_SnapshotServer) err
 	return nil
 }
 
-// Defragment ignores its context, so it runs on when the client gives up.
+// Defragment ignores its context, so it keeps running after the client cancels.
 func (e echo) Defragment(context.Context, *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
 	e.defragments.Add(1)
 	<-e.release
@@ -157,16 +157,17 @@ func options() Options {
 	}
 }
 
-// DeleteRange answers with a count that only the handler uses.
+// DeleteRange responds with a count that identifies the regular handler.
 func (echo) DeleteRange(context.Context, *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
 	return &pb.DeleteRangeResponse{Deleted: handlerAnswer}, nil
 }
 
-// handlerAnswer is the count from DeleteRange's handler. deleteAtOnce answers with the key's length.
+// handlerDeleteCount is the count from DeleteRange's regular handler. deleteInline responds with the key's
+// length.
 const handlerAnswer = 1000
 
-// deleteAtOnce is the AtOnce of DeleteRange. The key selects the outcome. Calls without "said" in
-// their metadata go to the handler.
+// deleteInline is the InlineHandlerFactory for DeleteRange. The key selects the result. RPCs without "said"
+// in their metadata go to the regular handler.
 func deleteAtOnce(ctx context.Context) Answerer {
 	if md, _ := metadata.FromIncomingContext(ctx); len(md["said"]) == 0 {
 		return nil
@@ -204,7 +205,7 @@ func registerEcho(r grpc.ServiceRegistrar, e echo) {
 	pb.RegisterMaintenanceServer(r, e)
 }
 
-// running is a running server with a gRPC client.
+// testServer is a running server with a gRPC client.
 type running struct {
 	server
 	echo
@@ -263,7 +264,7 @@ func both(t *testing.T, test func(*testing.T, context.Context, *running), option
 	}
 }
 
-// forgetter lets a function be a Forgetter.
+// cancelListenerFunc adapts a function to CancelListener.
 type forgetter func()
 
 func (f forgetter) Forgotten() { f() }

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// LimitedListener accepts no more connections than its limit, and End closes them all.
+// LimitedListener accepts no more connections than its limit, and CloseAll closes them all.
 func TestLimitListener(t *testing.T) {
 	inner, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// After a change of HPACK's table, the same bytes mean other fields, and old heads are not used.
+// After the HPACK table changes, the same bytes mean other fields, so cached headers must not be used.
 func TestPackedHeadsFollowTheTable(t *testing.T) {
 	w := dialRaw(t, start(t, "transport").addr)
 	id, numbers := uint32(1), ""

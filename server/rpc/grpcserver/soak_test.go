@@ -27,8 +27,8 @@ var (
 	clumsySeed    = flag.Uint64("clumsy.seed", 0, "seed of the clumsy clients; 0: a new one for each run")
 )
 
-// Clumsy clients are slow, reset calls, ping, close half of a connection or send much at once. Other
-// clients still get all answers, and the server frees all that the clumsy ones have used.
+// Clumsy clients are slow, reset streams, ping, half-close connections or send bursts. Other clients must
+// still get all responses, and the server must free everything that the clumsy ones used.
 func TestClumsyClients(t *testing.T) {
 	seed := *clumsySeed
 	if seed == 0 {
@@ -107,7 +107,7 @@ func (r *running) leftBehind(t *testing.T) [3]int {
 	return [3]int{runtime.NumGoroutine() - len(w.idle), len(files), int(m.HeapAlloc)}
 }
 
-// behaveWell makes calls until stop ends, and checks each answer.
+// behaveWell sends RPCs until stop is done, and checks each response.
 func (r *running) behaveWell(t *testing.T, stop context.Context, rng *rand.Rand) {
 	t.Helper()
 	conn, err := grpc.NewClient(r.addr, grpc.WithTransportCredentials(insecure.NewCredentials()))

@@ -121,7 +121,7 @@ func (w *rawClient) nextData() []byte {
 	}
 }
 
-// A client that hangs up after its request still gets the answer.
+// A client that half-closes the connection after its request still gets the response.
 func TestAnswerAfterClientHangsUp(t *testing.T) {
 	r := start(t, "transport")
 	w := watchRaw(t, r.addr, r.echo)
@@ -143,7 +143,7 @@ func (l smallBuffers) Accept() (net.Conn, error) {
 	return c, c.(*net.TCPConn).SetWriteBuffer(4 << 10)
 }
 
-// The server keeps reading from a client that first sends all requests and then reads the answers.
+// The server keeps reading from a client that sends all its requests before it reads any response.
 func TestClientSendsBeforeItReads(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -279,7 +279,7 @@ func TestStop(t *testing.T) {
 	})
 }
 
-// Another goroutine may answer a call, and it learns when the client gives up.
+// Another goroutine may respond to an RPC, and is notified when the client cancels.
 func TestAnsweredLater(t *testing.T) {
 	later := make(chan *Deferred)
 	r := startWith(t, func(o *Options) {
@@ -335,8 +335,8 @@ func TestAnsweredLater(t *testing.T) {
 	}
 }
 
-// Answers come in the order of their requests, whether the reader or the handler gives them. A client
-// that does not read its answers cannot send without limit.
+// Responses keep the order of their requests, whether they are sent inline or by the handler. A client that
+// does not read its responses cannot send without limit.
 func TestAnsweredAtOnce(t *testing.T) {
 	both(t, func(t *testing.T, ctx context.Context, r *running) {
 		stream, err := pb.NewWatchClient(r.conn).Watch(ctx)

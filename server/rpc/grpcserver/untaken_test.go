@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 )
 
-// A call ends when its client takes nothing of the answer. That of a slow client does not, nor do
-// other calls of the connection.
+// An RPC is reset if its client stops reading the response. A slow client is not affected, and neither are
+// other RPCs on the connection.
 func TestUntakenAnswersEnd(t *testing.T) {
 	for _, slow := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) { testUntakenAnswer(t, slow) })
@@ -61,7 +61,7 @@ func testUntakenAnswer(t *testing.T, slow bool) {
 	}
 }
 
-// unsentBytes is how much of all answers waits for the client.
+// unsentBytes returns the total unsent size of all responses.
 func (c *conn) unsentBytes() (n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -71,7 +71,7 @@ func (c *conn) unsentBytes() (n int) {
 	return n
 }
 
-// A client that only sends is cut off, because its replies take memory.
+// A client that sends but never reads is disconnected, because the replies to it take memory.
 func TestOnlySendingClientEnds(t *testing.T) {
 	r := startWith(t, func(o *Options) { o.UntakenTime = 300 * time.Millisecond })
 	w := dialRaw(t, r.addr)
@@ -84,8 +84,8 @@ func TestOnlySendingClientEnds(t *testing.T) {
 	eventually(t, "the connection ends", func() bool { c.mu.Lock(); defer c.mu.Unlock(); return c.closed })
 }
 
-// A client may leave few small answers unread. With more, it has to read them before its next call
-// starts, if all clients together leave too many.
+// A client may always leave a few small responses unread. Beyond that, if all clients together exceed the
+// limit, it must read them before its next RPC starts.
 func TestSmallAnswersHaveALimitTogether(t *testing.T) {
 	const size = 8 << 10
 	const calls = 2 * fewAnswerBytes / size

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/net/http2"
 )
 
-// Requests that are not gRPC get the same answers as from Go's own HTTP server.
+// Requests that are not gRPC get the same responses as from Go's HTTP server.
 func TestHTTP(t *testing.T) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/echo", func(w http.ResponseWriter, r *http.Request) {

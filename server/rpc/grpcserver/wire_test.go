@@ -269,7 +269,7 @@ func TestUnreadRequestsStopTheClient(t *testing.T) {
 	w.must(err)
 	message := append(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(request))), request...)
 	sent := 0
-	for range 60 { // 900 kB; the handler cannot read on, because its answers wait for the client's window
+	for range 60 { // 900 kB; the handler stops reading because its responses wait for the client's window
 		if w.WriteData(1, false, message) != nil {
 			break
 		}

@@ -49,7 +49,7 @@ func newEndpoints(t *testing.T) (*Endpoints, *testMember) {
 	}), m
 }
 
-// ask returns the answer of a handler to a request.
+// doRequest returns a handler's response to a request.
 func ask(h http.Handler, method, target string, header map[string]string) *httptest.ResponseRecorder {
 	r := httptest.NewRequest(method, target, nil)
 	for k, v := range header {

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 )
 
-// An answer ends when its client takes nothing of it. A slow client gets all, and can use its
-// connection again later.
+// A response is aborted if its client stops reading. A slow client gets all of it, and can reuse its
+// connection later.
 func TestUntakenAnswersEnd(t *testing.T) { synctest.Test(t, testUntakenAnswersEnd) }
 
 func testUntakenAnswersEnd(t *testing.T) {
