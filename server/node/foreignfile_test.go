@@ -102,7 +102,7 @@ func TestOwnRestoreTakesOnlyWhatCallsCouldMake(t *testing.T) {
 	}{
 		{"users with many ranges", manyRanges(t), codes.ResourceExhausted, "users and roles"},
 		{"leases", manyLeases(), codes.ResourceExhausted, "1000 leases"},
-		{"the last revision", etcdBuckets{"meta": {"finishedCompactRev": []byte(number(math.MaxInt64) + "_" + number(0))}}, codes.InvalidArgument, "at revision 9223372036854775807"},
+		{"the last revision", etcdBuckets{"meta": {"finishedCompactRev": []byte(number(math.MaxInt64) + "_" + number(0))}}, codes.InvalidArgument, "revision 9223372036854775807 exceeds"},
 		{"a value that no request can have", etcdBuckets{"key": {number(2) + "_" + number(0): make([]byte, 3<<20)}}, codes.InvalidArgument, "too long"},
 	} {
 		r := &metastorepb.KeyspaceImportRequest{Restore: true, SkipHashCheck: true}

@@ -147,7 +147,7 @@ func TestDeletedKeyspaceEndsItsClients(t *testing.T) {
 		func() error { _, err := a.Get(ctx, "k", clientv3.WithSerializable()); return err },
 		func() error { _, err := a.Grant(ctx, 10); return err },
 	} {
-		if err := call(); status.Code(err) != codes.NotFound && !strings.Contains(fmt.Sprint(err), "there is no keyspace") {
+		if err := call(); status.Code(err) != codes.NotFound && !strings.Contains(fmt.Sprint(err), `keyspace "a" not found`) {
 			t.Errorf("a call in a deleted keyspace: %v", err)
 		}
 	}
@@ -192,7 +192,7 @@ func TestKeyspacesOverHTTP(t *testing.T) {
 			t.Errorf("%s answers %s", path, body)
 		}
 	}
-	if body := n.ask(t, "c."+keyspaceDomain, "/health", "", "", ""); !strings.Contains(body, `no keyspace "c"`) {
+	if body := n.ask(t, "c."+keyspaceDomain, "/health", "", "", ""); !strings.Contains(body, `keyspace "c" not found`) {
 		t.Errorf("a keyspace that there is not answers %s", body)
 	}
 }

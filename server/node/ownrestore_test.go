@@ -246,7 +246,7 @@ func TestOwnRestoreLeavesRevisions(t *testing.T) {
 		_, err := restoreAt(t.Context(), a, &metastorepb.KeyspaceImportRequest{Restore: true, SkipHashCheck: true}, file)
 		return err
 	}
-	if err := restore(compactedAt(t, 1<<48+1)); status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), "is at revision") {
+	if err := restore(compactedAt(t, 1<<48+1)); status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), "exceeds the maximum") {
 		t.Errorf("a revision that is too high: %v", err)
 	}
 	if err := restore(compactedAt(t, 1<<48)); err != nil {

@@ -70,7 +70,7 @@ func TestStalledSnapshotReleasesQuota(t *testing.T) {
 	putLarge(t, client, 44)
 	resume := stallSnapshot(t, n, "a."+keyspaceDomain)
 	deleteAndCompact(t, client)
-	until(t, "the snapshot is canceled", func() bool { return strings.Contains(logged(), "snapshot for a client canceled") })
+	until(t, "the snapshot is canceled", func() bool { return strings.Contains(logged(), "canceled snapshot stream to client") })
 	if _, err := resume(); status.Code(err) != codes.ResourceExhausted {
 		t.Errorf("the snapshot ended with %v", err)
 	}

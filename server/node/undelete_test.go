@@ -135,9 +135,9 @@ func TestUndeleteUnderAnotherName(t *testing.T) {
 	deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: "a"})
 	createKeyspaces(t, n, "a")
 	putIn(t, n, "a", "k", "second")
-	undelete(&metastorepb.KeyspaceUndeleteRequest{Name: "a"}, codes.AlreadyExists, "under another name")
+	undelete(&metastorepb.KeyspaceUndeleteRequest{Name: "a"}, codes.AlreadyExists, "under a different name")
 	undelete(&metastorepb.KeyspaceUndeleteRequest{Name: "a", NewName: "A"}, codes.InvalidArgument, "not valid")
-	undelete(&metastorepb.KeyspaceUndeleteRequest{Name: "b"}, codes.NotFound, `no deleted keyspace "b"`)
+	undelete(&metastorepb.KeyspaceUndeleteRequest{Name: "b"}, codes.NotFound, `soft-deleted keyspace "b" not found`)
 	undelete(&metastorepb.KeyspaceUndeleteRequest{Name: "a", NewName: "b"}, codes.OK, "")
 	for name, want := range map[string]string{"a": "second", "b": "first"} {
 		if got := valueIn(t, n, name, "k"); got != want {
@@ -146,7 +146,7 @@ func TestUndeleteUnderAnotherName(t *testing.T) {
 	}
 	deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: "b"})
 	deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: "a"})
-	undelete(&metastorepb.KeyspaceUndeleteRequest{Name: "b", NewName: "a"}, codes.FailedPrecondition, "never used")
+	undelete(&metastorepb.KeyspaceUndeleteRequest{Name: "b", NewName: "a"}, codes.FailedPrecondition, "never been used")
 	last := n.groups.Retired()[1]
 	for _, id := range []uint32{0, uint32(last.ID) + 1} { // the call may be a repeated one
 		if _, err := s.Delete(ctx, &metastorepb.KeyspaceDeleteRequest{Name: "a", Now: true, Id: id}); status.Code(err) != codes.NotFound || len(n.groups.Retired()) != 2 {

@@ -17,8 +17,8 @@ type Backend interface {
 	// Propose returns the result of a command once it is committed and applied. After an error, it is unknown
 	// whether the command takes effect.
 	Propose(ctx context.Context, c state.Command) (r state.Result, term uint64, err error)
-	// ProposeThen is the asynchronous form of Propose. receiver gets the outcome exactly once. The caller
-	// allocates w and can abandon the proposal with w.End.
+	// ProposeAsync is the asynchronous form of Propose. receiver gets the outcome exactly once. The caller
+	// allocates w and can abandon the proposal with w.Cancel.
 	ProposeThen(w *replica.Waiter, c state.Command, receiver replica.Receiver) error
 	// ReadBarrier blocks until Keyspace contains every write that any member acknowledged before the call.
 	ReadBarrier(ctx context.Context) error
@@ -27,10 +27,10 @@ type Backend interface {
 	// Keyspace returns the current state. Installing a Raft snapshot replaces the state, so call Keyspace
 	// once per request, after ReadBarrier.
 	Keyspace() *state.Keyspace
-	// Current reports whether Keyspace contains every write that this member has ever acknowledged. After a
+	// IsCaughtUp reports whether Keyspace contains every write that this member has ever acknowledged. After a
 	// restart, that takes a moment and requires a leader.
 	Current() bool
-	// BecomesCurrent returns a channel that is closed when Current becomes true.
+	// CaughtUp returns a channel that is closed when IsCaughtUp becomes true.
 	BecomesCurrent() <-chan struct{}
 	Hub() *watch.Hub
 	// Info returns the keyspace's catalog entry.
@@ -38,7 +38,7 @@ type Backend interface {
 	// Defragment releases unused space to the operating system.
 	Defragment() error
 	Status() replica.Status
-	// LogEnd returns the index and term of the last entry in this member's Raft log, committed or not.
+	// LastLogPosition returns the index and term of the last entry in this member's Raft log, committed or not.
 	LogEnd() (index, term uint64)
 	// ChangeMembers proposes a membership change and returns the member list once this member has applied it.
 	ChangeMembers(ctx context.Context, c state.MemberChange) ([]state.Member, error)
@@ -50,7 +50,7 @@ type Backend interface {
 	// RenewLease and LeaseRemaining are forwarded to the leader, whose clock decides when leases expire.
 	RenewLease(ctx context.Context, id lease.ID) (ttlSeconds int64, err error)
 	LeaseRemaining(ctx context.Context, id lease.ID) (time.Duration, error)
-	// RenewLeaseAtOnce is the non-blocking form of RenewLease. ok is false if the renewal would block.
+	// TryRenewLease is the non-blocking form of RenewLease. ok is false if the renewal would block.
 	RenewLeaseAtOnce(id lease.ID) (ttlSeconds int64, ok bool)
 	// LeaderChanged returns a channel that is closed when the leader changes.
 	LeaderChanged() <-chan struct{}
@@ -60,7 +60,7 @@ type Backend interface {
 // concurrent use.
 type Keyspaces interface {
 	admin.Catalog
-	// In returns the backend for a keyspace that is Ready.
+	// BackendFor returns the backend for a keyspace that is Ready.
 	In(k *state.Keyspace) Backend
 	// LastDeletion returns a value that changes whenever a keyspace is deleted, or 0 if none ever was.
 	LastDeletion() uint64

@@ -267,7 +267,7 @@ func (aborting) Delete(context.Context, auth.Identity, state.KeyspaceID) error {
 func TestImportAbortedByAnotherMember(t *testing.T) {
 	i := newImporting(t)
 	i.o.Keyspaces = aborting{i}
-	if err := i.upload(t.Context(), func() {}); status.Code(err) != codes.Aborted || strings.Contains(err.Error(), "all the same") {
+	if err := i.upload(t.Context(), func() {}); status.Code(err) != codes.Aborted || strings.Contains(err.Error(), "anyway") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -82,7 +82,7 @@ func TestBackupIsLoadedIntoAKeyspace(t *testing.T) {
 	wantRefused(t, failure.NotFound, "choose another one with --keyspace: default, 127", load("all", "--keyspace=other")...)
 	wantRefused(t, failure.NotFound, "there is no backup", load("none")...)
 	wantRefused(t, failure.InvalidArgument, "--etcd-snapshot", load("k.db", "--etcd-snapshot", "--keyspace=a")...)
-	wantRefused(t, failure.InvalidArgument, "the address of the default keyspace", "load", "all", "--from", dest, "--endpoints", admin, "--keyspace="+atAddress)
+	wantRefused(t, failure.InvalidArgument, "this endpoint serves the default keyspace", "load", "all", "--from", dest, "--endpoints", admin, "--keyspace="+atAddress)
 	archives, err := filepath.Glob(filepath.Join(dest, "all", "*.zst"))
 	if err != nil || len(archives) != 2 {
 		t.Fatal(archives, err)

@@ -162,24 +162,24 @@ func TestKeyspaceCommandsThatFail(t *testing.T) {
 		t.Fatal(err)
 	}
 	k.want("is ready", "create", "taken")
-	k.refuse(1, `there is a keyspace "taken" already`, "create", "taken")
-	k.refuse(1, `there is a keyspace "taken" already`, "import", "taken", file)
+	k.refuse(1, `keyspace "taken" already exists`, "create", "taken")
+	k.refuse(1, `keyspace "taken" already exists`, "import", "taken", file)
 	k.refuse(1, "Not_A_Name", "create", "Not_A_Name")
-	k.refuse(1, `there is no keyspace "x"`, "get", "x")
-	k.refuse(1, `there is no keyspace "x"`, "set", "x", "--watchers=5")
-	k.refuse(1, `there is no keyspace "x"`, "delete", "x")
-	k.refuse(1, `there is no keyspace "x"`, "restore", "x", file)
-	k.refuse(1, `there is no keyspace "x"`, "compact", "x")
-	k.refuse(1, `there is no keyspace "x"`, "disarm", "x")
+	k.refuse(1, `keyspace "x" not found`, "get", "x")
+	k.refuse(1, `keyspace "x" not found`, "set", "x", "--watchers=5")
+	k.refuse(1, `keyspace "x" not found`, "delete", "x")
+	k.refuse(1, `keyspace "x" not found`, "restore", "x", file)
+	k.refuse(1, `keyspace "x" not found`, "compact", "x")
+	k.refuse(1, `keyspace "x" not found`, "disarm", "x")
 	k.refuse(2, "at least one second", "create", "x", "--history=1ms")
-	k.refuse(1, `there is no keyspace "x"`, "export", "x", filepath.Join(t.TempDir(), "x.db"))
-	k.refuse(1, "the snapshot cannot be imported: the file is corrupt: its sha256", "import", "x", damaged)
-	k.refuse(1, "the snapshot cannot be imported", "import", "x", text)
+	k.refuse(1, `keyspace "x" not found`, "export", "x", filepath.Join(t.TempDir(), "x.db"))
+	k.refuse(1, "cannot import the snapshot: the file is corrupt: its sha256", "import", "x", damaged)
+	k.refuse(1, "cannot import the snapshot", "import", "x", text)
 	k.refuse(1, "quota", "import", "x", file, "--quota-bytes=1000")
 	k.refuse(2, "no such file", "import", "x", "missing.db")
 	k.refuse(2, "keyspace create NAME", "create")
 	k.refuse(2, "client-ca", "set", "taken", "--client-ca=missing.pem")
-	k.refuse(1, "certificates in PEM", "set", "taken", "--client-ca="+text)
+	k.refuse(1, "PEM-encoded certificates", "set", "taken", "--client-ca="+text)
 	if out, _, code := k.run("list"); code != 0 || strings.Count(out, "\n") != 2 {
 		t.Errorf("there are the keyspaces\n%s", out)
 	}
@@ -202,16 +202,16 @@ func TestUndeleteCommands(t *testing.T) {
 	if out, _, code := k.run("list"); code != 0 || strings.Count(out, "\n") != 1 {
 		t.Errorf("there are the keyspaces\n%s", out)
 	}
-	k.refuse(1, `no deleted keyspace "b"`, "undelete", "b")
-	k.refuse(1, `no deleted keyspace "a"`, "undelete", "a", "--id=7")
+	k.refuse(1, `soft-deleted keyspace "b" not found`, "undelete", "b")
+	k.refuse(1, `soft-deleted keyspace "a" not found`, "undelete", "a", "--id=7")
 	k.want("The keyspace b is back.", "undelete", "a", "--as=b")
 	if r, err := tenant(t, m, "b").Get(member.Within(t, time.Minute), "k"); err != nil || r.Count != 1 {
 		t.Errorf("it has %v, %v", r, err)
 	}
 	k.want("is deleted", "delete", "b")
-	k.refuse(1, "to end it, give its ID, 65536", "delete", "b", "--now")
+	k.refuse(1, "to purge it, specify its ID, 65536", "delete", "b", "--now")
 	k.want("The keyspace b is deleted.\n", "delete", "b", "--now", "--id=65536")
-	k.refuse(1, `no deleted keyspace "b"`, "undelete", "b")
+	k.refuse(1, `soft-deleted keyspace "b" not found`, "undelete", "b")
 }
 
 // Before a keyspace is deleted for good, the user reads why.

@@ -228,7 +228,7 @@ func TestHostName(t *testing.T) {
 		if _, err := runScenario(t, "put", "--endpoints="+addr, "--client="+client, "--count=10", "--host-name=a.stores.test"); err != nil {
 			t.Errorf("%s: %v", client, err)
 		}
-		if _, err := runScenario(t, "put", "--endpoints="+addr, "--client="+client, "--count=10", "--host-name=b.stores.test"); err == nil || !strings.Contains(err.Error(), `no keyspace "b"`) {
+		if _, err := runScenario(t, "put", "--endpoints="+addr, "--client="+client, "--count=10", "--host-name=b.stores.test"); err == nil || !strings.Contains(err.Error(), `keyspace "b" not found`) {
 			t.Errorf("%s: a keyspace that is not there: %v", client, err)
 		}
 	}
