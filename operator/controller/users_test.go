@@ -9,7 +9,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// groups are the names of the groups that an API server has.
+// groups is a fake discovery client that serves these API groups.
 type groups []string
 
 func (g groups) ServerGroups() (*metav1.APIGroupList, error) {

@@ -12,8 +12,7 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// guarded is a member that checks users: like the server, it answers only calls with a
-// token.
+// authServer is a fake member with authentication. Like the real server, it rejects requests without a token.
 type guarded struct {
 	pb.UnimplementedAuthServer
 	server
@@ -131,7 +130,7 @@ func TestUsers(t *testing.T) {
 	if v := look("new", "old"); v.ListErr != nil || v.Auth.Password != "new" {
 		t.Errorf("with the changed one: %+v", v)
 	}
-	g.set(true, "old") // somebody else changes it, and with it ends the token
+	g.set(true, "old") // another client changes the password, which invalidates the token
 	if v := look("new", "old"); v.ListErr != nil || v.Auth.Password != "old" {
 		t.Errorf("with the one of before: %+v", v)
 	}

@@ -15,17 +15,17 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// TestMain also looks for goroutines that nobody ends.
+// TestMain also checks for leaked goroutines.
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// server answers the calls that Etcd makes, as the test sets it up.
+// server is a configurable fake member for the RPCs that EtcdClient sends.
 type server struct {
 	pb.UnimplementedClusterServer
 	pb.UnimplementedMaintenanceServer
 	status  *pb.StatusResponse
 	members []*pb.Member
 	promote error
-	// defragment answers Defragment; nil hangs.
+	// defragment handles Defragment. If it is nil, the RPC hangs.
 	defragment error
 	hang       bool
 	added      chan *pb.MemberAddRequest
@@ -134,7 +134,7 @@ func TestLookCostsOneTimeoutHoweverManyMembersHang(t *testing.T) {
 	alive := serve(t, &server{status: answering(1, 10), members: []*pb.Member{{ID: 1}}})
 	began := time.Now()
 	v := NewEtcd(Options{}).Look(t.Context(), append(endpoints, alive))
-	if spent := time.Since(began); spent > 8*time.Second { // the five would take 10 s one after the other
+	if spent := time.Since(began); spent > 8*time.Second { // five sequential timeouts would take 10 s
 		t.Errorf("took %v", spent)
 	}
 	if len(v.Errs) != 6 || v.Status[alive].ID != 1 || v.ListErr != nil {
@@ -170,7 +170,7 @@ func TestNoEndpointIsAnError(t *testing.T) {
 	}
 }
 
-// A member of an older version does not tell what it has of other groups. That is not the same as having none.
+// An older member does not report the logs of other groups, which is not the same as having none.
 func TestOtherLogsOfOlderMembers(t *testing.T) {
 	if logs := otherLogs(metadata.Pairs(headerLogIndex, "31")); logs != nil {
 		t.Errorf("an older member has %v", logs)

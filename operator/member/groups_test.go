@@ -17,7 +17,7 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// spread is a member of a cluster with two Raft groups.
+// multiGroupServer is a fake member of a cluster with two Raft groups.
 type spread struct {
 	metastorepb.UnimplementedKeyspacesServer
 	metastorepb.UnimplementedGroupsServer
@@ -55,7 +55,7 @@ func (s *spread) Status(context.Context, *metastorepb.UpgradeStatusRequest) (*me
 	return &metastorepb.UpgradeStatusResponse{Level: 4, NewestLevel: s.newest, Members: []*metastorepb.MemberLevel{{Id: 7, Level: s.newest}}}, nil
 }
 
-// serve answers calls and requests for metrics at one address, as members do.
+// serve serves gRPC and metrics on one address, as members do.
 func (s *spread) serve(t *testing.T) string {
 	calls := grpc.NewServer()
 	metastorepb.RegisterKeyspacesServer(calls, spreadKeyspaces{s})

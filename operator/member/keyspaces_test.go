@@ -18,11 +18,11 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// hosting is a member that has keyspaces.
+// keyspaceServer is a fake member that hosts keyspaces.
 type hosting struct {
 	metastorepb.UnimplementedKeyspacesServer
 	mu sync.Mutex
-	// all are the keyspaces by name, and changes the settings of all requests, in order.
+	// all holds the keyspaces by name, and changes the settings of every request, in order.
 	all     map[string]*metastorepb.Keyspace
 	changes []*metastorepb.KeyspaceSettings
 	// deleted and listErr are part of the response to List.
@@ -80,7 +80,8 @@ func (h *hosting) List(context.Context, *metastorepb.KeyspaceListRequest) (*meta
 	return &metastorepb.KeyspaceListResponse{Keyspaces: slices.Collect(maps.Values(h.all)), Deleted: h.deleted}, h.listErr
 }
 
-// ErrNoKeyspace makes the operator create an empty keyspace, so it requires proof that none is recoverable.
+// ErrKeyspaceNotFound makes the operator create an empty keyspace, so it requires proof that none is
+// recoverable.
 func TestMissingKeyspaceMayBeRecoverable(t *testing.T) {
 	many := slices.Repeat([]*metastorepb.DeletedKeyspace{{Name: strings.Repeat("b", 63)}}, 70_000) // above gRPC's default limit
 	for name, c := range map[string]struct {
@@ -128,7 +129,7 @@ func TestKeyspaces(t *testing.T) {
 		t.Errorf("before it is there: %v", err)
 	}
 	settings := KeyspaceSettings{QuotaBytes: 100, ClientCA: []byte("authority")}
-	for range 2 { // the second time, it is there already
+	for range 2 { // the second time, the keyspace already exists
 		if err := e.CreateKeyspace(t.Context(), endpoint, "a", settings); err != nil {
 			t.Fatal(err)
 		}
@@ -149,7 +150,7 @@ func TestKeyspaces(t *testing.T) {
 	five, hundred := int64(5), int64(100)
 	for i, want := range []*metastorepb.KeyspaceSettings{
 		{QuotaBytes: &hundred, ClientCa: []byte("authority")},
-		{Watchers: &five, ClientCa: []byte{}}, // what stays is left out; an empty authority takes it away
+		{Watchers: &five, ClientCa: []byte{}}, // unchanged settings are omitted; an empty CA bundle removes the CA
 	} {
 		if i >= len(h.changes) || !proto.Equal(h.changes[i], want) {
 			t.Errorf("change %d of %v is not %v", i, h.changes, want)

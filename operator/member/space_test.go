@@ -11,8 +11,7 @@ import (
 	grpcstatus "google.golang.org/grpc/status"
 )
 
-// A member that was reached goes on by itself after the time limit. If it was not
-// reached, the call has failed.
+// A member that was reached continues after the timeout. If it was not reached, the call has failed.
 func TestCallsThatRunOutOfTime(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -38,7 +37,7 @@ func TestCallsThatRunOutOfTime(t *testing.T) {
 	}
 }
 
-// Client and member have the same deadline. The member may be the first to end the call.
+// The client and the member have the same deadline, so the member may fail the RPC first.
 func TestMemberEndsTheCall(t *testing.T) {
 	ended := serve(t, &server{defragment: grpcstatus.Error(codes.DeadlineExceeded, "stream terminated by RST_STREAM")})
 	if err := NewEtcd(Options{}).Defragment(t.Context(), ended); err != nil {

@@ -103,8 +103,8 @@ func TestBadPairsAreExplained(t *testing.T) {
 	}
 }
 
-// story publishes until nothing changes, with a little more than a Spread between the steps.
-// It describes the members' certificates in each step.
+// rotationSteps calls Publish until nothing changes, with slightly more than PropagationDelay between calls.
+// It returns a description of the members' certificates after each step.
 func story(t *testing.T, p Published, source Pair, at time.Time, names map[string]string) []string {
 	t.Helper()
 	var out []string
@@ -163,7 +163,7 @@ func TestAnotherAuthorityComesInThreeSteps(t *testing.T) {
 			}
 		})
 	}
-	// The steps that could cut somebody off wait.
+	// The steps that could lock out a peer must wait.
 	trusting, _ := Publish(Published{Pair: first}, second, lifetimes, now)
 	if _, changed := Publish(trusting, second, lifetimes, now.Add(59*time.Second)); changed {
 		t.Error("a certificate is shown that not all can trust yet")
@@ -173,8 +173,8 @@ func TestAnotherAuthorityComesInThreeSteps(t *testing.T) {
 	}
 }
 
-// Certificates are renewed when a third of their time is left. So one with a quarter
-// left is reported, but never earlier than two weeks before its end.
+// Certificates are renewed with a third of their lifetime remaining. One with a quarter remaining is
+// reported, but never earlier than two weeks before it expires.
 func TestEndingIsAShareOfTheLifetime(t *testing.T) {
 	ca := authority(t, "a")
 	short := issue(t, ca, both)
@@ -188,7 +188,7 @@ func TestEndingIsAShareOfTheLifetime(t *testing.T) {
 		want bool
 	}{
 		{short.Cert, 0, false},
-		{short.Cert, 61 * time.Hour, false}, // due, and renewed at the next look
+		{short.Cert, 61 * time.Hour, false}, // due, and renewed in the next reconcile
 		{short.Cert, 67 * time.Hour, false},
 		{short.Cert, 68 * time.Hour, true},
 		{short.Cert, 91 * time.Hour, true},
@@ -202,7 +202,7 @@ func TestEndingIsAShareOfTheLifetime(t *testing.T) {
 	}
 }
 
-// Bundles that people write may end without the end of a line, or hold none at all.
+// A handwritten bundle may lack the final newline, or contain no certificate at all.
 func TestBundlesAreJoinedWhateverTheirEnds(t *testing.T) {
 	a, b := authority(t, "a"), authority(t, "b")
 	cut := bytes.TrimSpace(a.Cert)
@@ -221,8 +221,7 @@ func TestBundlesAreJoinedWhateverTheirEnds(t *testing.T) {
 	}
 }
 
-// An authority may be signed by another one. The certificates in between are in
-// tls.crt, as cert-manager writes it.
+// A CA may be signed by another CA. The intermediates are in tls.crt, as cert-manager writes them.
 func TestAChainIsFollowed(t *testing.T) {
 	root := certifier(t, nil)
 	between := certifier(t, &root)
@@ -237,8 +236,7 @@ func TestAChainIsFollowed(t *testing.T) {
 	}
 }
 
-// certifier makes an authority that may sign other authorities. It is signed by another
-// authority, or by itself.
+// newChainCA creates a CA that may sign other CAs. It is signed by the given CA, or self-signed.
 func certifier(t *testing.T, by *Pair) Pair {
 	t.Helper()
 	key, serial, err := newKey()

@@ -28,7 +28,7 @@ func TestArchitecturesWithAnImage(t *testing.T) {
 	}
 }
 
-// Jobs may run where the members do, even if the cluster is older than this rule.
+// Jobs may run on the same architectures as the members, even if the cluster predates this rule.
 func TestJobsRunBesideTheMembers(t *testing.T) {
 	c := one()
 	c.Status.ClusterID = "c1"
@@ -55,13 +55,13 @@ func TestPodsRunOnlyWhereThereIsAnImage(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		user v1alpha1.PodSpecOverlay
-		// want has the keys of the labels that each term asks for.
+		// want lists the label keys that each term requires.
 		want [][]string
 	}{
 		{"no wish", v1alpha1.PodSpecOverlay{}, [][]string{{corev1.LabelArchStable}}},
 		{"a label of nodes", v1alpha1.PodSpecOverlay{NodeSelector: map[string]string{"disk": "ssd"}}, [][]string{{corev1.LabelArchStable}}},
 		{"no terms for nodes", v1alpha1.PodSpecOverlay{Affinity: &corev1.Affinity{}}, [][]string{{corev1.LabelArchStable}}},
-		// One of the terms is enough for a node, and an empty one matches none.
+		// A node has to match only one term, and an empty term matches no node.
 		{
 			"several terms", v1alpha1.PodSpecOverlay{Affinity: requires(label("disk"), byName, corev1.NodeSelectorTerm{})},
 			[][]string{{"disk", corev1.LabelArchStable}, {corev1.LabelArchStable}, nil},

@@ -91,7 +91,7 @@ func TestBackupOfKeyspace(t *testing.T) {
 	}
 }
 
-// An artifact keeps its path once the status or a Job has it.
+// An artifact keeps its path once the status or a Job has recorded it.
 func TestArtifactsStay(t *testing.T) {
 	b := backupOf("one", "b", v1alpha1.BackupSettings{Destination: toBucket()})
 	if got, want := TakenArtifact(TakeJob(b, one(), "image", UsersOfOperator, nil, Members{}, 60)), BackupArtifact(b); got != want {

@@ -94,7 +94,7 @@ func full() *v1alpha1.MetaStoreCluster {
 	})
 }
 
-// secure has TLS at both ends, and clients that show certificates.
+// secure enables client and peer TLS, and requires client certificates.
 func secure() *v1alpha1.MetaStoreCluster {
 	c := memory()
 	c.Name = "secure"
@@ -119,7 +119,7 @@ func TestGoldenSecure(t *testing.T) {
 		b.WithModes(turning).Members(midway, v1alpha1.TLSModes{}, turning))
 }
 
-// With keyspaces and required TLS, the members have an authority for administrators. Backups show its certificate.
+// With keyspaces and required TLS, the members trust an admin CA, and backups present its certificate.
 func TestGoldenAdministrators(t *testing.T) {
 	c := secure()
 	c.Name, c.Spec.Keyspaces = "tenants", &v1alpha1.KeyspacesSpec{}

@@ -26,7 +26,7 @@ func TestKeyspaceNamesNeverMeet(t *testing.T) {
 		}
 		seen[name] = object
 	}
-	// A change of the rule would make existing objects lose their data.
+	// Changing the naming rule would disconnect existing objects from their data.
 	if got := resources.KeyspaceName("tenants", "blue"); got != "tenants-blue-kgohuq7iqjbxh57s" {
 		t.Errorf("tenants/blue has the keyspace %s", got)
 	}
@@ -45,7 +45,7 @@ func TestKeyspaceDomains(t *testing.T) {
 	if got := resources.KeyspaceDomains(c, "kube.test"); !slices.Equal(got, want) {
 		t.Errorf("the domains are %v, want %v", got, want)
 	}
-	// With one of these, the operator itself would get to keyspaces instead of members.
+	// With one of these domains, the operator's own requests would be routed to keyspaces instead of members.
 	if got, want := resources.UnusableDomains(c, "kube.test"), []string{"kube.test", "apps.svc", "store-peers.apps.svc.kube.test"}; !slices.Equal(got, want) {
 		t.Errorf("the unusable domains are %v, want %v", got, want)
 	}

@@ -15,7 +15,7 @@ import (
 
 // The tests in this file check the operator's objects against the rules of platforms.
 
-// podsOf are all kinds of pods that the operator makes for a cluster, by name. seed is the
+// allPodSpecs returns every kind of pod that the operator creates for a cluster, by name. seed is the
 // security context of a running member.
 func podsOf(t *testing.T, c *v1alpha1.MetaStoreCluster, users Users, seed *corev1.PodSecurityContext) map[string]corev1.PodSpec {
 	t.Helper()
@@ -36,14 +36,14 @@ func podsOf(t *testing.T, c *v1alpha1.MetaStoreCluster, users Users, seed *corev
 	return out
 }
 
-// openShift returns the security context that OpenShift's restricted-v2 gives to pods: users
-// from the range of the namespace, and its SELinux label.
+// openShift returns the security context that OpenShift's restricted-v2 assigns to pods: IDs from the
+// namespace's range, and the namespace's SELinux label.
 func openShift() *corev1.PodSecurityContext {
 	return &corev1.PodSecurityContext{FSGroup: ptr[int64](1000650000), SELinuxOptions: &corev1.SELinuxOptions{Level: "s0:c26,c5"}}
 }
 
-// refusedByOpenShift names the rule of the security context constraint restricted-v2 that a
-// pod breaks; empty: none.
+// openShiftViolation returns the rule of the restricted-v2 security context constraint that a pod violates,
+// or "".
 func refusedByOpenShift(p corev1.PodSpec) string {
 	s, namespace := p.SecurityContext, openShift()
 	kinds := 0
@@ -85,8 +85,8 @@ func TestOpenShiftAdmitsEveryPod(t *testing.T) {
 	}
 }
 
-// A cluster may have been admitted to OpenShift with the operator's users, by another constraint,
-// or with users that its spec names.
+// OpenShift may have admitted a cluster with the operator's IDs under another constraint, or with IDs from
+// its spec.
 func TestRunningMembersKeepTheirUsers(t *testing.T) {
 	named := one()
 	named.Spec.PodTemplate = &v1alpha1.PodTemplateOverlay{Spec: &v1alpha1.PodSpecOverlay{
@@ -107,8 +107,7 @@ func TestRunningMembersKeepTheirUsers(t *testing.T) {
 	}
 }
 
-// AKS Automatic refuses two Services with the same selector and port, and containers without
-// probes.
+// AKS Automatic rejects two Services with the same selector and port, and containers without probes.
 func TestAKSAutomaticAdmitsEveryObject(t *testing.T) {
 	b := builder(t, memory())
 	clients, peers := b.ClientService().Spec, b.PeerService().Spec
@@ -144,7 +143,7 @@ func TestServicesSelectMembersOfOlderOperators(t *testing.T) {
 	}
 }
 
-// On EKS, a service account can have a role. Its pods then get temporary keys, which a key from a
+// On EKS, a service account can have an IAM role. Its pods then get temporary credentials, which a key from a
 // Secret would override.
 func TestABucketCanBeOpenedByARole(t *testing.T) {
 	to := toBucket()
@@ -166,9 +165,8 @@ func TestABucketCanBeOpenedByARole(t *testing.T) {
 	}
 }
 
-// With SELinux, each starting pod relabels its volumes. So Jobs that use the same claim at the
-// same time need the same label. Read-only volumes are not relabelled, and would stay
-// unreadable.
+// With SELinux, each starting pod relabels its volumes, so Jobs that use a PVC concurrently need the same
+// label. Read-only volumes are not relabeled, and would stay unreadable.
 func TestJobsShareAClaimWithSELinux(t *testing.T) {
 	for name, pod := range podsOf(t, one(), UsersOfOperator, nil) {
 		for _, v := range pod.Volumes {

@@ -10,7 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 )
 
-// TestOnlyMembersReachThePeerPort asks the policy as a network does, also as one that takes
+// TestOnlyMembersReachThePeerPort evaluates the policy as a network plugin would, including one that honors
 // only the first port of a range.
 func TestOnlyMembersReachThePeerPort(t *testing.T) {
 	member, stranger, backup := SelectorLabels("memory"), map[string]string{"app": "web"}, SelectorLabels("memory")
@@ -60,7 +60,7 @@ func TestClientsFromReachAllOtherPorts(t *testing.T) {
 	}
 }
 
-// admits says whether a policy lets a pod of the same namespace reach a port of a member.
+// allows reports whether a policy lets a pod in the same namespace reach a port of a member.
 func admits(p *networkingv1.NetworkPolicy, from map[string]string, protocol corev1.Protocol, port int32, ranges bool) bool {
 	return slices.ContainsFunc(p.Spec.Ingress, func(r networkingv1.NetworkPolicyIngressRule) bool {
 		known := len(r.From) == 0 || slices.ContainsFunc(r.From, func(peer networkingv1.NetworkPolicyPeer) bool {

@@ -15,14 +15,14 @@ import (
 
 var seed = []MemberConfig{{Ordinal: 0, NewCluster: true, Peers: []int{0}}}
 
-// planned lists the fields that only the planner reads, and TLS. (autoGrow also decides about
-// a quota that is left out.) The TLS modes are handed in, see TestGoldenSecure, and the
-// controller reads the sources of certificates. Admits serves allowedNamespaces, and
-// the controller of keyspaces the limits.
+// planned lists the fields that the builder does not read directly: those for the planner, and TLS. (autoGrow
+// also affects the default quota.) The TLS modes are passed in, see TestGoldenSecure, and the controller
+// reads the certificate sources. AllowsNamespace handles allowedNamespaces, and the keyspace controller
+// handles the limits.
 var planned = []string{".keyspaces.allowedNamespaces", ".keyspaces.limits", ".keyspaces.maxGroups", ".replicas", ".storage.autoGrow", ".tls", ".auth", ".repair", ".update", ".paused", ".hibernated", ".deletionPolicy", ".deletionBackup", ".bootstrap"}
 
-// TestEveryFieldIsServed changes each field of the full spec by itself and asks for a
-// change in the objects: without one, the field would have no effect.
+// TestEveryFieldHasAnEffect changes each field of the full spec in turn, and expects the built objects to
+// change.
 func TestEveryFieldIsServed(t *testing.T) {
 	base := objects(t, builder(t, full()), 5, seed)
 	var walk func(path string, at func(*v1alpha1.MetaStoreCluster) reflect.Value)
@@ -57,7 +57,7 @@ func jsonName(f reflect.StructField) string {
 	return name
 }
 
-// change gives the value another one of its kind.
+// mutateValue sets v to a different value of the same type.
 func change(t *testing.T, v reflect.Value) {
 	t.Helper()
 	if q, ok := v.Addr().Interface().(*resource.Quantity); ok {

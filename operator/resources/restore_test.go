@@ -29,7 +29,7 @@ func TestGoldenRestore(t *testing.T) {
 		one.SeedClaim(map[string]string{"mark": "m"}))
 }
 
-// The node of the first member may have no more room than for that member.
+// The first member's node may have no spare capacity beyond that member.
 func TestJobsThatRunBesideMembersAreSmall(t *testing.T) {
 	c := full()
 	c.Spec.Resources = &v1alpha1.MemberResources{
@@ -47,7 +47,7 @@ func TestJobsThatRunBesideMembersAreSmall(t *testing.T) {
 		}
 	}
 	large := []*batchv1.Job{jobs.Fill("fill", Source{}, Filling{}), jobs.Undo("undo")}
-	jobs.LikeMember = true // smaller ones were refused
+	jobs.LikeMember = true // smaller requests were rejected
 	for _, job := range append(large, jobs.Verify("verify", Source{}), jobs.Finish("finish", nil)) {
 		if got := job.Spec.Template.Spec.Containers[0].Resources; len(got.Requests) != 2 || len(got.Limits) != 2 {
 			t.Errorf("%s has %+v", job.Name, got)
@@ -103,7 +103,7 @@ func TestTheKubeletDoesNotExpandAFileName(t *testing.T) {
 	}
 }
 
-// A restore in place keeps the cluster's feature level, so that an upgrade can still be rolled back.
+// An in-place restore keeps the cluster's feature level, so that an upgrade can still be rolled back.
 func TestRestoreKeepsFeatureLevel(t *testing.T) {
 	for name, tc := range map[string]struct {
 		mode     v1alpha1.RestoreMode

@@ -168,8 +168,8 @@ func TestAnUpgradeLowersNoQuota(t *testing.T) {
 	s := spec(v1alpha1.EngineRocksDB, "1Gi", "", "")
 	for _, tc := range []struct{ had, want string }{
 		{"0", "341Mi"}, {"300Mi", "341Mi"},
-		{"512Mi", "512Mi"}, // half, as it was once
-		{"900Mi", "341Mi"}, // the spec named one, and does not any more
+		{"512Mi", "512Mi"}, // half of the volume, the former default
+		{"900Mi", "341Mi"}, // the spec used to set a quota
 	} {
 		if got := Keep(s, bytesOf(tc.had).Value(), bytesOf("341Mi").Value()); got != bytesOf(tc.want).Value() {
 			t.Errorf("had %s: %s, want %s", tc.had, sized(got), tc.want)

@@ -14,7 +14,7 @@ import (
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 )
 
-// free is a lock without a holder.
+// unheldLock is a lock without a holder.
 type free struct{ resourcelock.Interface }
 
 func (free) Identity() string { return "team-a-metastore-operator-6c5d-xk2p9_1" }

@@ -15,7 +15,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// scene is a backup of the available cluster x, and the other objects in its namespace.
+// fixture is a backup of the available cluster x, with the other objects in its namespace.
 type scene struct {
 	spec    v1alpha1.MetaStoreBackupSpec
 	cluster *v1alpha1.MetaStoreCluster

@@ -15,7 +15,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// podsOnly is an API server that has nothing but pods.
+// podsOnly is a fake API server that holds only pods.
 type podsOnly struct {
 	client.Client
 	pods []corev1.Pod
@@ -30,8 +30,8 @@ func (p podsOnly) Get(_ context.Context, key client.ObjectKey, _ client.Object, 
 	return apierrors.NewNotFound(schema.GroupResource{}, key.Name)
 }
 
-// While members restart one after the other, some ask for the certificate of administrators, and others do not
-// know it. A Job with it finds a member among the first ones.
+// During a rolling restart, some members require the admin certificate while others do not trust it yet. A
+// Job that presents it can use any of the former.
 func TestBackupsShowTheCertificateOfAdministrators(t *testing.T) {
 	pod := func(name string, annotations map[string]string) corev1.Pod {
 		return corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: annotations}}

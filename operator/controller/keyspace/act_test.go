@@ -15,8 +15,8 @@ import (
 	"metastore.io/metastore/operator/plan/keyspace"
 )
 
-// The operator stops for a while if somebody undoes its changes of a Secret again and again. Writes that
-// have failed are no such sign.
+// The operator backs off if its changes to a Secret keep being reverted. Failed writes must not count toward
+// that limit.
 func TestFailedWritesOfASecretDoNotCount(t *testing.T) {
 	refused := errors.New("the quota of the namespace is reached")
 	r := &Reconciler{Client: fake.NewClientBuilder().WithScheme(runtime.NewScheme()).WithInterceptorFuncs(interceptor.Funcs{

@@ -14,8 +14,7 @@ import (
 	"metastore.io/metastore/operator/member"
 )
 
-// What was found out before a cluster changed does not count after the change, also if a pass was
-// just finding it out.
+// A change to a cluster invalidates its cached connection, including one whose lookup is still in flight.
 func TestConnectionsAreForgottenWhenTheClusterChanges(t *testing.T) {
 	now, lookups, during := time.Unix(1000, 0), 0, func() {}
 	r := &Reconciler{

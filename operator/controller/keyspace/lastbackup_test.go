@@ -18,7 +18,7 @@ import (
 	"metastore.io/metastore/operator/plan/keyspace"
 )
 
-// withObjects is a reconciler whose API server has these objects.
+// withObjects returns a reconciler whose fake API server holds these objects.
 func withObjects(t *testing.T, objects ...client.Object) *Reconciler {
 	t.Helper()
 	scheme := runtime.NewScheme()
@@ -32,7 +32,8 @@ func withObjects(t *testing.T, objects ...client.Object) *Reconciler {
 	return &Reconciler{Client: c, Live: c}
 }
 
-// deletedWithBackup is an object with the policy BackupThenDelete that is being deleted.
+// deletedWithBackup returns the observation of an object with the BackupThenDelete policy that is being
+// deleted.
 func deletedWithBackup(present member.Keyspace) *observation {
 	deleted := metav1.NewTime(time.Unix(1000, 0))
 	o := &observation{now: deleted.Time, object: &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Namespace: "tenants", Name: "blue", UID: "one", DeletionTimestamp: &deleted}}}
@@ -41,14 +42,14 @@ func deletedWithBackup(present member.Keyspace) *observation {
 	return o
 }
 
-// Keys are never deleted without a backup, also if the object has never opened its keyspace.
+// Keys are never deleted without a backup, even if the object never had credentials for its keyspace.
 func TestNoBackupWithoutTheSecret(t *testing.T) {
 	keys := member.Keyspace{Revision: 9, UsersRevision: 2, Keys: 3}
 	for _, c := range []struct {
 		name      string
 		bootstrap bool
 		present   member.Keyspace
-		// owner is the UID of the Secret's owner; empty: there is no Secret.
+		// owner is the UID of the Secret's owner, or empty if there is no Secret.
 		owner types.UID
 		want  string
 	}{
@@ -77,7 +78,7 @@ func TestNoBackupWithoutTheSecret(t *testing.T) {
 	}
 }
 
-// Clients may go on writing for ever, but backups are not taken for ever.
+// Clients may keep writing forever, but the number of final backups is limited.
 func TestLastOfManyBackups(t *testing.T) {
 	r := withObjects(t, newSecret(deletedWithBackup(member.Keyspace{})))
 	for n := 1; n <= maxLastBackups; n++ {

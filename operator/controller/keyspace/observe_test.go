@@ -12,7 +12,8 @@ import (
 	"metastore.io/metastore/operator/plan/keyspace"
 )
 
-// Nobody asks the members, let alone writes to them, while their cluster has other things to do.
+// The members are neither queried nor written to while their cluster is unavailable, being restored or being
+// deleted.
 func TestClustersThatAreNotAsked(t *testing.T) {
 	scheme := runtime.NewScheme()
 	if err := v1alpha1.AddToScheme(scheme); err != nil {

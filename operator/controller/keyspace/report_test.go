@@ -28,7 +28,7 @@ func TestIsolated(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		mode    v1alpha1.TLSMode
-		open    bool // the keyspace has no authority
+		open    bool // the keyspace has no client CA
 		cluster changes
 		want    string
 	}{
@@ -58,8 +58,8 @@ func TestIsolated(t *testing.T) {
 	}
 }
 
-// A keyspace closes for good once all members have TLS. Until they require it, one that was open
-// stays so.
+// A keyspace requires client certificates once all members require TLS. Until then, an open keyspace stays
+// open.
 func TestAKeyspaceClosesWithoutCuttingClientsOff(t *testing.T) {
 	open, shut := &member.Keyspace{}, &member.Keyspace{Settings: member.KeyspaceSettings{ClientCA: []byte("authority")}}
 	for _, c := range []struct {
@@ -79,7 +79,7 @@ func TestAKeyspaceClosesWithoutCuttingClientsOff(t *testing.T) {
 	}
 }
 
-// Whatever is lost of a cluster with TLS, its keyspaces are not opened.
+// Losing the certificates of a TLS cluster must not open its keyspaces.
 func TestMissingCertificatesOpenNothing(t *testing.T) {
 	for _, c := range []struct {
 		wanted, have v1alpha1.TLSMode
@@ -117,7 +117,7 @@ func TestSizesAreReportedInSteps(t *testing.T) {
 	}
 }
 
-// A further domain is told once all members know it.
+// An additional domain is published once all members are configured with it.
 func TestEndpoints(t *testing.T) {
 	o := &observation{object: &v1alpha1.MetaStoreKeyspace{}, cluster: &v1alpha1.MetaStoreCluster{}, access: keyspace.Access{Endpoint: "https://a.x-keyspaces.ns.svc:2379"}}
 	o.world.Name = "a"

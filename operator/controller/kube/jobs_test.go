@@ -10,7 +10,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 )
 
-// EKS has no default storage class. The scheduler says only that a claim is not bound.
+// EKS has no default StorageClass. The scheduler reports only that a PVC is unbound.
 func TestAJobSaysThatItsClaimHasNoClass(t *testing.T) {
 	job := &batchv1.Job{ObjectMeta: metav1.ObjectMeta{Namespace: "apps", Name: "take", UID: "1"}}
 	yes, class := true, "gp3"

@@ -27,8 +27,8 @@ func wantedSet(image string) *appsv1.StatefulSet {
 	return Stamp(resources.For(cluster, image, v1alpha1.EffectiveTuning{}).StatefulSet(1))
 }
 
-// written is a StatefulSet as the operator has applied it and somebody else has
-// changed it since, with the owners that the API server would note.
+// appliedThenChanged returns a StatefulSet that the operator has applied and another client has then changed,
+// with the managedFields that the API server would record.
 func written(t *testing.T, change func(*appsv1.StatefulSet)) *appsv1.StatefulSet {
 	t.Helper()
 	wanted := wantedSet("image:1")
@@ -64,7 +64,7 @@ func TestAnObjectDiffersWhenItOrAnOwnedFieldHasChanged(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		change func(*appsv1.StatefulSet)
-		// lost is the field that has another owner now; empty for none.
+		// lost is the field that now has another owner, or empty.
 		lost string
 	}{
 		{"nobody has touched it", nil, ""},

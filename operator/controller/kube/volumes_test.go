@@ -11,7 +11,7 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// The operator's clock is behind here, so that the backup ends before it has begun.
+// The operator's clock is behind in this test, so the backup appears to finish before it started.
 func TestABackupIsLostWithItsClaim(t *testing.T) {
 	began := metav1.NewTime(time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC))
 	ended := metav1.NewTime(began.Add(-time.Hour))

@@ -100,14 +100,14 @@ func TestEachGapStartsOneBackup(t *testing.T) {
 	}
 	c.w.Now = c.w.Now.Add(time.Minute)
 	c.settle()
-	c.w.Backups = nil // somebody deletes them
+	c.w.Backups = nil // the user deletes the backups
 	c.settle()
 	if want := []string{"gap-20260301120000", "gap-20260301120001"}; !slices.Equal(c.made, want) {
 		t.Errorf("made %v, want %v", c.made, want)
 	}
 }
 
-// gaps finds a gap each minute.
+// gaps reports a new gap in the archive every minute.
 func (c *clock) gaps(minutes int) {
 	for range minutes {
 		c.w.Now = c.w.Now.Add(time.Minute)

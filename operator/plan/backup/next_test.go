@@ -18,7 +18,7 @@ const (
 	otherThing  = `{"ok":false,"reason":"AlreadyExists","message":"there is something else"}`
 )
 
-// world is the world of a backup that was requested the given time ago.
+// stateAtAge returns the state of a backup that was created the given time ago.
 func world(age time.Duration) World {
 	return World{Now: epoch.Add(age), CreatedAt: epoch, Deadline: time.Hour, Limits: DefaultLimits()}
 }
@@ -51,7 +51,7 @@ func complete(j *Job)    { j.Complete = true }
 func terminating(j *Job) { j.Terminating = true }
 func stuck(j *Job)       { j.TroubleReason, j.Trouble = "Unschedulable", "no node has room" }
 
-// told writes a decision in the notation of the cases below.
+// formatDecision renders a decision in the notation of the test cases.
 func told(w World, d Decision) string {
 	out := []string{}
 	for _, part := range []string{string(d.Action), string(d.Outcome), d.Reason} {
@@ -200,7 +200,8 @@ func expect(t *testing.T, w World, want, says string) {
 	}
 }
 
-// TestEveryBackupEnds runs the clock on worlds in which nothing ever happens.
+// TestEveryBackupFinishes advances the clock on states that never change, and expects each backup to reach an
+// outcome.
 func TestEveryBackupEnds(t *testing.T) {
 	for name, set := range map[string]func(*World){
 		"nothing runs":          func(w *World) { w.Take = job(stuck) },

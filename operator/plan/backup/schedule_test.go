@@ -9,11 +9,11 @@ import (
 	"time"
 )
 
-// clock is a schedule under a clock that the test moves.
+// scheduleSim simulates a schedule under a clock that the test advances.
 type clock struct {
 	t *testing.T
 	w ScheduleWorld
-	// takes is how long a backup takes; made backups end at ends.
+	// duration is how long each backup takes, and finishAt is when each created backup finishes.
 	takes time.Duration
 	ends  map[string]time.Time
 	fails bool
@@ -41,7 +41,7 @@ func at(t *testing.T, text string) time.Time {
 	return out
 }
 
-// settle takes steps until there is nothing to do, and returns the last decision.
+// settle executes steps until there is nothing to do, and returns the last decision.
 func (c *clock) settle() ScheduleDecision {
 	for range 1000 {
 		for i := range c.w.Backups {
@@ -70,8 +70,7 @@ func (c *clock) settle() ScheduleDecision {
 	return ScheduleDecision{}
 }
 
-// until moves the clock on to end. It stops whenever the schedule asks to be woken, or a backup
-// ends.
+// until advances the clock to end, and reconciles at each requeue time and whenever a backup finishes.
 func (c *clock) until(end string) {
 	c.t.Helper()
 	last := at(c.t, end)
@@ -116,8 +115,8 @@ func TestScheduleAtMonthEnds(t *testing.T) {
 	c.expect("202802291200")
 }
 
-// TestScheduleAcrossClockChanges pins what the API promises: a time that does not
-// exist on a day is left out, one that exists twice counts twice.
+// TestScheduleAcrossDSTChanges pins the documented behavior: a local time that does not exist on a day is
+// skipped, and one that occurs twice fires twice.
 func TestScheduleAcrossClockChanges(t *testing.T) {
 	c := newClock(t, "30 2 * * *", "Europe/Berlin", "2026-03-27T12:00:00Z")
 	c.until("2026-03-30T12:00:00Z")
@@ -127,14 +126,14 @@ func TestScheduleAcrossClockChanges(t *testing.T) {
 	c.expect("202610250030", "202610250130", "202610260130") // on the 25th from 3 to 2
 	c = newClock(t, "0 * * * *", "Europe/Berlin", "2026-03-28T23:30:00Z")
 	c.until("2026-03-29T03:00:00Z")
-	c.expect("202603290000", "202603290100", "202603290200", "202603290300") // every hour, whatever it is called
+	c.expect("202603290000", "202603290100", "202603290200", "202603290300") // every hour, regardless of the local time
 }
 
 func TestScheduleCatchesUpOnce(t *testing.T) {
 	c := newClock(t, "* * * * *", "", "2026-01-01T00:00:00Z")
 	c.until("2026-01-01T00:02:00Z")
 	c.expect("202601010001", "202601010002")
-	c.w.Now = at(t, "2027-01-01T00:00:30Z") // the operator was away for a year
+	c.w.Now = at(t, "2027-01-01T00:00:30Z") // the operator was down for a year
 	c.settle()
 	c.expect("202701010000")
 }
@@ -154,10 +153,10 @@ func TestScheduleWhenTheClockJumps(t *testing.T) {
 	c := newClock(t, "0 * * * *", "", "2026-01-01T00:30:00Z")
 	c.until("2026-01-01T03:00:00Z")
 	c.expect("202601010100", "202601010200", "202601010300")
-	c.w.Now = at(t, "2026-01-01T01:10:00Z") // the clock goes back, and no backup is made twice
+	c.w.Now = at(t, "2026-01-01T01:10:00Z") // the clock goes back, and no backup is created twice
 	c.until("2026-01-01T03:30:00Z")
 	c.expect()
-	c.w.Now = at(t, "2036-01-01T00:00:00Z") // ten years on, and back again
+	c.w.Now = at(t, "2036-01-01T00:00:00Z") // ten years ahead, and back again
 	c.settle()
 	c.expect("203601010000")
 	c.w.Now = at(t, "2026-01-01T03:40:00Z")
@@ -197,7 +196,7 @@ func TestScheduleConcurrency(t *testing.T) {
 	c := newClock(t, "*/10 * * * *", "", "2026-01-01T00:05:00Z")
 	c.takes = 25 * time.Minute
 	c.until("2026-01-01T01:00:00Z")
-	c.expect("202601010010", "202601010030", "202601010100") // the second begins at :35, the third at once
+	c.expect("202601010010", "202601010030", "202601010100") // the second starts at :35, the third immediately
 	c = newClock(t, "*/10 * * * *", "", "2026-01-01T00:05:00Z")
 	c.w.Replace, c.takes = true, 25*time.Minute
 	c.until("2026-01-01T00:30:00Z")
@@ -213,7 +212,7 @@ func TestScheduleSurvivesALostStatus(t *testing.T) {
 	c.expect()
 }
 
-// names of the complete backups that are left.
+// remaining returns the names of the complete backups that still exist.
 func (c *clock) left() []string {
 	var out []string
 	for _, m := range c.w.newestFirst(Complete) {
@@ -273,8 +272,8 @@ func TestRetentionDaysAreLocal(t *testing.T) {
 	}
 }
 
-// TestRetentionAfterAClockJump: backups from the future neither push out new ones nor go
-// themselves, and the schedule does not count as current because of them.
+// TestRetentionAfterAClockJump checks that backups dated in the future neither displace new ones nor are
+// pruned, and do not make the schedule count as current.
 func TestRetentionAfterAClockJump(t *testing.T) {
 	c := newClock(t, "0 * * * *", "", "2026-01-01T00:30:00Z")
 	c.w.Retention = &Retention{KeepLast: 2}
@@ -292,8 +291,8 @@ func TestRetentionAfterAClockJump(t *testing.T) {
 	}
 }
 
-// A lost cluster is made anew and is empty, and its schedule goes on. The last backup of the lost
-// one stays until somebody deletes it, and the schedule says so.
+// A lost cluster is recreated empty, and its schedule continues. The last backup of the lost cluster is kept
+// until the user deletes it, and the schedule reports this.
 func TestRetentionAfterALostCluster(t *testing.T) {
 	c := newClock(t, "0 3 * * *", "", "2026-01-01T00:00:00Z")
 	c.w.Retention, c.cluster = &Retention{KeepLast: 3}, "lost"
@@ -323,8 +322,8 @@ func TestFailedBackupsAreBounded(t *testing.T) {
 	}
 }
 
-// TestLastGoodBackupStays tries schedules under random retentions, failures and
-// clocks that jump; from the first complete backup on there always is one.
+// TestLastGoodBackupIsKept runs schedules with random retention, failures and clock jumps. Once a backup has
+// completed, a complete backup must always exist.
 func TestLastGoodBackupStays(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -373,7 +372,7 @@ func TestCurrency(t *testing.T) {
 		}
 	}
 	expect("2026-01-01T02:00:00Z", "NotDueYet", false, false)
-	expect("2026-01-01T03:30:00Z", "NotDueYet", false, false) // it may be under way
+	expect("2026-01-01T03:30:00Z", "NotDueYet", false, false) // the backup may still be running
 	expect("2026-01-01T04:00:00Z", "BackupMissing", true, false)
 	c.until("2026-01-01T05:00:00Z")
 	expect("2026-01-01T05:00:00Z", "Current", true, true)
@@ -389,8 +388,8 @@ func TestCurrency(t *testing.T) {
 	expect("2026-01-02T05:00:00Z", "Suspended", false, false)
 }
 
-// The newest backup of each earlier cluster stays, but a cluster that is restored each day does not
-// fill the destination with them.
+// The newest backup of each previous cluster is kept, but a cluster that is restored daily must not fill the
+// destination with them.
 func TestBackupsOfEarlierClustersAreFew(t *testing.T) {
 	c := newClock(t, "0 0 * * *", "", "2026-01-01T12:00:00Z")
 	c.w.Retention = &Retention{KeepLast: 1}

@@ -17,17 +17,17 @@ var (
 
 const url = "https://a.x-keyspaces.ns.svc:2379"
 
-// opened is a Secret and its keyspace, as the operator looks after both.
+// fixture models a keyspace and its Secret as the operator reconciles them.
 type opened struct {
 	t       *testing.T
 	members []byte
 	secret  map[string][]byte
-	// trusted are the authorities that the keyspace trusts.
+	// trusted is the CA bundle that the keyspace trusts.
 	trusted []byte
 }
 
-// look makes one pass. Between the two writes, the client has the new Secret, and the keyspace has
-// its old settings.
+// reconcile simulates one reconcile. Between its two writes, the client has the new Secret while the keyspace
+// still has its old settings.
 func (o *opened) look(now time.Time) Access {
 	o.t.Helper()
 	a, err := ReadAccess(o.secret).Renewed("a", url, o.members, o.trusted, lifetimes, now)
@@ -45,7 +45,7 @@ func (o *opened) look(now time.Time) Access {
 	return a
 }
 
-// opens says that the keyspace accepts a client's certificate.
+// accepts reports whether the keyspace accepts a client certificate.
 func (o *opened) opens(client pki.Pair, now time.Time) bool {
 	client.CA = o.trusted
 	return pki.Judge(client, nil, forClient, now) == nil
@@ -84,8 +84,8 @@ func TestTheSecretHasWhatClientsExpect(t *testing.T) {
 	}
 }
 
-// A client that takes each new Secret at once always gets in, and so does one that still has the
-// certificate of a month ago, and one that signs its own certificates.
+// Three kinds of client must always be accepted: one that reloads the Secret immediately, one with a
+// month-old certificate, and one that signs its own certificates.
 func TestCertificatesAreRenewedInTime(t *testing.T) {
 	o := &opened{t: t, members: authority(t, "members").Cert}
 	first := o.look(start)

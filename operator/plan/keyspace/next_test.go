@@ -90,7 +90,7 @@ func TestNext(t *testing.T) {
 	}
 }
 
-// Nobody waits for a backup that does not come.
+// The message must not promise a backup that will not be taken.
 func TestMessagesAboutFurtherBackups(t *testing.T) {
 	for last, want := range map[bool]string{
 		false: "; stop all clients; another backup starts within ten minutes, or immediately if you delete that MetaStoreBackup; ",
@@ -106,7 +106,7 @@ func TestMessagesAboutFurtherBackups(t *testing.T) {
 	}
 }
 
-// Nobody is told to raise a quota that the cluster does not let rise.
+// The message must not advise raising a quota that is at the cluster's limit.
 func TestMessagesNameTheLimitsOfTheCluster(t *testing.T) {
 	for want, w := range map[string]World{
 		"Clients can connect to the keyspace with Secret s; the cluster's limits cap it at watchers 1 instead of 2": {SecretName: "s", Lowered: "watchers 1 instead of 2", Present: &member.Keyspace{}},

@@ -14,23 +14,22 @@ import (
 
 var restoreSeeds = flag.Int("restore.seeds", 2000, "how many random restores to try")
 
-// volume is the first member's volume. It describes the data dir, and counts the clients'
-// writes to the restored data.
+// volume models the first member's volume: its data directory, and the number of client writes to the
+// restored data.
 type volume struct {
 	restored, before bool
 	writes           int
 }
 
-// realm is a cluster with a restore. Pods come and go, the operator is away for a while, and
-// people delete the restore.
+// simulation models a cluster during a restore. Pods come and go, the operator is sometimes down, and users
+// delete the restore.
 type realm struct {
 	random *rand.Rand
 	w      World
 	disk   *volume
-	// pod says that the first member has a pod. broken says that it cannot serve the restored
-	// data.
+	// pod is true if the first member has a pod. broken is true if the member cannot serve the restored data.
 	pod, broken bool
-	// asked says that a person has given up what was written to the restored data.
+	// discardRequested is true if the user has agreed to lose the writes to the restored data.
 	asked bool
 	log   []string
 }
@@ -49,7 +48,7 @@ func newRealm(seed uint64) *realm {
 
 func (r *realm) chance(oneIn int) bool { return r.random.IntN(oneIn) == 0 }
 
-// live lets time pass for the cluster, its clients and the people.
+// advance simulates one step of the cluster, its clients and its users.
 func (r *realm) live() {
 	r.w.Now = r.w.Now.Add(time.Duration(r.random.IntN(700)) * time.Second)
 	c, m := r.w.Cluster, r.w.Mark
@@ -62,10 +61,10 @@ func (r *realm) live() {
 		return
 	}
 	if r.chance(20) {
-		clear(r.w.Jobs) // somebody cleans up, or deletes the restore in the foreground
+		clear(r.w.Jobs) // the user cleans up, or deletes the restore in the foreground
 	}
 	if r.w.Mode == v1alpha1.RestoreNewCluster && r.chance(10) {
-		r.broken = true // after it has served, perhaps
+		r.broken = true // possibly after it has served
 	}
 	if m != nil && m.Phase == plan.RestoreStopping {
 		r.pod, m.Phase = false, plan.RestoreStopped
@@ -93,7 +92,7 @@ func (r *realm) live() {
 	}
 }
 
-// take carries out a decision, and describes the data that are lost by it.
+// execute applies a decision, and describes any data that is lost as a result.
 func (r *realm) take(d Decision) string {
 	r.log = append(r.log, fmt.Sprintf("%s %s %s: %s", d.Action, d.Task, d.Outcome, d.Reason))
 	r.w.Finished = r.w.Finished || d.Outcome != Open
@@ -144,16 +143,16 @@ func (r *realm) take(d Decision) string {
 	return ""
 }
 
-// TestNoRestoreLosesData plays random restores. The rule of operator/plan/cluster/lastcopy.go counts
-// the copies of other members, and a restored member is alone. So restores have their own
-// rule: writes to the restored data are lost only if a person has asked for the old data.
+// TestNoRestoreLosesData simulates random restores. The cluster planner's last-copy rule counts the copies on
+// other members, but a restored member is alone. So restores have their own invariant: writes to the restored
+// data are lost only if the user has asked for a rollback.
 func TestNoRestoreLosesData(t *testing.T) {
 	ended := 0
 	for seed := range uint64(*restoreSeeds) {
 		r := newRealm(seed)
 		for range 60 {
 			if r.live(); r.chance(4) {
-				continue // the operator is away
+				continue // the operator is down
 			}
 			if loss := r.take(Next(r.w)); loss != "" {
 				t.Fatalf("seed %d, %s: %s\n%s", seed, r.w.Mode, loss, strings.Join(r.log, "\n"))

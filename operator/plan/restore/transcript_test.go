@@ -13,9 +13,8 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
-// TestTranscripts runs every case of testdata: comments say what it shows, the
-// lines below next are the world in the notation of parse, and after ---- stands
-// the decision. With -rewrite the present decisions are written there.
+// TestTranscripts runs every case in testdata. The lines after "next" are the state in the notation of parse,
+// and the expected decision follows "----". With -rewrite, the test updates the expected decisions.
 func TestTranscripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, file string) {
 		datadriven.RunTest(t, file, func(t *testing.T, d *datadriven.TestData) string {
