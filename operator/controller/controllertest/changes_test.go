@@ -3,6 +3,7 @@ package controllertest
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	. "github.com/onsi/ginkgo/v2"
@@ -340,7 +341,13 @@ var _ = Describe("A restore to a moment", func() {
 		f.archives()
 		f.create(1, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Keyspaces = &v1alpha1.KeyspacesSpec{} })
 		f.awaitReady()
+		f.records.blocked.Lock()
+		unblock := sync.OnceFunc(f.records.blocked.Unlock)
+		defer unblock()
 		f.restore(v1alpha1.RestoreInPlace, ofSchedule(nil))
+		Eventually(f.records.attempted.Load).WithTimeout(patience).Should(BeTrue())
+		Expect(f.restored().Status.CompletedAt).To(BeNil(), "a backup taken now would lack the restore record")
+		unblock()
 		f.awaitRestore(v1alpha1.ConditionComplete)
 		Expect(f.restored().Status.Revision).To(BeNumerically(">", membersKeyspaceRevision))
 

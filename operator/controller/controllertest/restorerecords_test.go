@@ -3,6 +3,7 @@ package controllertest
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 
 	. "github.com/onsi/ginkgo/v2"
 	corev1 "k8s.io/api/core/v1"
@@ -11,7 +12,13 @@ import (
 )
 
 // fakeRecords keeps restore records in memory.
-type fakeRecords struct{ sync.Map }
+type fakeRecords struct {
+	sync.Map
+	// blocked holds up writes while a spec has it locked.
+	blocked sync.Mutex
+	// attempted is set when the first write arrives.
+	attempted atomic.Bool
+}
 
 func (r *fakeRecords) HasRestore(_ context.Context, _ []string, keyspace, request string) (bool, error) {
 	_, found := r.Load([2]string{keyspace, request})
@@ -19,6 +26,9 @@ func (r *fakeRecords) HasRestore(_ context.Context, _ []string, keyspace, reques
 }
 
 func (r *fakeRecords) RecordRestore(_ context.Context, _ []string, keyspace, request string) error {
+	r.attempted.Store(true)
+	r.blocked.Lock()
+	defer r.blocked.Unlock()
 	r.Store([2]string{keyspace, request}, true)
 	return nil
 }

@@ -99,6 +99,9 @@ func (r *Reconciler) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Resu
 	}
 	d := restore.Next(o.world)
 	actErr := r.act(ctx, o, d)
+	if d.Outcome == restore.Complete && hasRecord(object) {
+		r.recordBeforeCompletion(ctx, object)
+	}
 	if err := r.report(ctx, o, d, actErr); err != nil {
 		return ctrl.Result{}, fmt.Errorf("update status: %w", err)
 	}

@@ -67,7 +67,7 @@ func (r *Reconciler) observeKeyspaceRecord(ctx context.Context, o *observation) 
 // ensureRecord records a finished restore, and schedules the next check. This also covers restores that
 // finished under an older operator, which wrote no records.
 func (r *Reconciler) keepRecord(ctx context.Context, object *v1alpha1.MetaStoreRestore) (ctrl.Result, error) {
-	if mode := object.Spec.Mode; mode != v1alpha1.RestoreKeyspace && mode != v1alpha1.RestoreInPlace {
+	if !hasRecord(object) {
 		return ctrl.Result{}, nil
 	}
 	if failed := meta.FindStatusCondition(object.Status.Conditions, v1alpha1.ConditionFailed); failed != nil && failed.Reason != "CarriedOut" {
@@ -89,14 +89,36 @@ func (r *Reconciler) keepRecord(ctx context.Context, object *v1alpha1.MetaStoreR
 	if !isListed(object, claims) {
 		return ctrl.Result{RequeueAfter: recordInterval}, nil
 	}
-	to, err := r.Connect(ctx, c)
-	if err != nil {
-		return ctrl.Result{}, fmt.Errorf("connect to MetaStoreCluster %s: %w", c.Name, err)
-	}
-	if err := r.Records(to.Credentials).RecordRestore(ctx, to.Endpoints, recordedAs(object), cluster.RestoreRequest(object)); err != nil {
+	if err := r.writeRecord(ctx, c, object); err != nil {
 		return ctrl.Result{}, err
 	}
 	return ctrl.Result{RequeueAfter: recordInterval}, nil
+}
+
+// recordBeforeCompletion records a restore that is about to be reported as complete, so that a backup taken
+// right after it contains the record. A failure does not delay the completion, because the data are restored
+// and ensureRecord retries.
+func (r *Reconciler) recordBeforeCompletion(ctx context.Context, object *v1alpha1.MetaStoreRestore) {
+	c, err := r.restoredCluster(ctx, object)
+	if c != nil {
+		err = r.writeRecord(ctx, c, object)
+	}
+	if err != nil {
+		ctrl.LoggerFrom(ctx).Error(err, "Failed to record the restore in the cluster; will retry")
+	}
+}
+
+func (r *Reconciler) writeRecord(ctx context.Context, c *v1alpha1.MetaStoreCluster, object *v1alpha1.MetaStoreRestore) error {
+	conn, err := r.Connect(ctx, c)
+	if err != nil {
+		return fmt.Errorf("connect to MetaStoreCluster %s: %w", c.Name, err)
+	}
+	return r.Records(conn.Credentials).RecordRestore(ctx, conn.Endpoints, recordedAs(object), cluster.RestoreRequest(object))
+}
+
+// hasRecord reports whether restores of this mode are recorded.
+func hasRecord(r *v1alpha1.MetaStoreRestore) bool {
+	return r.Spec.Mode == v1alpha1.RestoreKeyspace || r.Spec.Mode == v1alpha1.RestoreInPlace
 }
 
 // restoredCluster returns the cluster of a restore if it has keyspaces, or nil. The cluster comes from the
