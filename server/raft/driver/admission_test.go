@@ -9,8 +9,8 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// A newcomer gives no vote in a term in which it may have voted before it lost its data, also
-// after another start.
+// An admitted member never votes in a term in which it may have voted before it lost its data, even after a
+// restart.
 func TestNewcomerGivesNoSecondVote(t *testing.T) {
 	for _, term := range []uint64{4, 5, 6} {
 		c := newHost(t, memdisk.New(1), 1, 1, 2, 3).c

@@ -9,13 +9,12 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// A follower that does not get to applying takes no more of the log than its volume has room for,
-// and goes on later. Entries that are not committed count for nothing, since applying them may need
-// the next message.
+// A follower whose apply is blocked accepts no more entries than fit on its volume, and resumes later.
+// Uncommitted entries do not count, because applying them may depend on the next message.
 func TestFollowerWithAFullBacklogTakesNoEntries(t *testing.T) {
 	const valueBytes, values = 1 << 10, 60
 	from := newHost(t, memdisk.New(2), 9, 1)
-	from.c.SnapshotEntries = 1000 // its log stays complete
+	from.c.SnapshotEntries = 1000 // its log is never truncated
 	from.Start(&nobody{}, nil)
 	for range values {
 		if r, _, err := from.Propose(t.Context(), putValue(t, "k", make([]byte, valueBytes))); err != nil || r.Err != nil {
@@ -44,7 +43,7 @@ func TestFollowerWithAFullBacklogTakesNoEntries(t *testing.T) {
 		}
 	}
 	leader, self, term := uint64(2), uint64(1), entries[len(entries)-1].GetTerm()
-	// send sends the entry after the log's last one, and what is committed.
+	// send sends the next entry and the commit index.
 	send := func(committed uint64) {
 		last := h.log.LastIndex()
 		lastTerm, err := h.log.Term(last)
@@ -81,7 +80,7 @@ func TestFollowerWithAFullBacklogTakesNoEntries(t *testing.T) {
 		_, err := m.ApplyTurn()
 		applied <- err
 	}()
-	for isApplied := false; !isApplied; time.Sleep(time.Millisecond) { // it waits for a flush
+	for isApplied := false; !isApplied; time.Sleep(time.Millisecond) { // apply is waiting for a flush
 		select {
 		case err := <-applied:
 			check(err)

@@ -12,7 +12,7 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// busyLog is a log whose disk hangs while another group appends.
+// busyLog is a WAL whose disk is stalled in another group's append.
 type busyLog struct {
 	Log
 	hangs atomic.Bool
@@ -33,7 +33,7 @@ func (l *busyLog) TryAppend(writes []wal.Write) (bool, error) {
 	return l.Log.TryAppend(writes)
 }
 
-// answers passes on what a member sends.
+// capturingPeers is a transport that passes sent messages to the test.
 type answers struct {
 	nobody
 	sent chan *raftpb.Message
@@ -45,8 +45,8 @@ func (a *answers) Send(messages []*raftpb.Message) {
 	}
 }
 
-// A member answers heartbeats, also with a new commit index, while an append of another group
-// hangs.
+// A member responds to heartbeats, even those with a new commit index, while another group's append is
+// stalled.
 func TestHeartbeatsWhileAnotherGroupAppends(t *testing.T) {
 	h := newHost(t, memdisk.New(1), 1, 1, 2)
 	l := &busyLog{Log: h.c.Log, goOn: make(chan struct{})}

@@ -85,7 +85,7 @@ type Applier interface {
 // Events receives the watch events of the default keyspace. *watch.Hub implements it.
 type Events interface {
 	Publish(revisions []state.RevisionEvents)
-	// WantsPrevs reports whether upcoming events must include the previous key-value pair.
+	// NeedsPrevKV reports whether upcoming events must include the previous key-value pair.
 	WantsPrevs() bool
 	// Reset is called after a snapshot has replaced the keys.
 	Reset(keys watch.Source)

@@ -23,10 +23,10 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// TestMain also looks for goroutines that nobody ends.
+// TestMain also checks for leaked goroutines.
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// nobody is the transport of a member that is alone.
+// noPeers is the transport of a member that cannot reach any peer.
 type nobody struct{ sent atomic.Int64 }
 
 func (*nobody) SetPeers(map[uint64][]string) {}
@@ -45,21 +45,21 @@ func (*nobody) Connected(uint64) time.Time { return time.Time{} }
 
 func (*nobody) Members(context.Context) (map[uint64][]string, error) { return nil, replica.ErrStopped }
 
-// newHost makes the host of member 1 on a disk. members are all members of its cluster.
-// Without them, it joins others and has no state yet.
+// newDriver creates the driver of member 1 on a disk. members lists all members of the cluster. If it is
+// empty, the member is joining and has no state yet.
 func newHost(t *testing.T, d *memdisk.FS, incarnation uint64, members ...uint64) *Host {
 	t.Helper()
 	return newHostWith(t, memory.Opener{FS: d}, d, incarnation, members...)
 }
 
-// newHostWith is newHost with another engine.
+// newDriverWithEngine is newDriver with a custom engine.
 func newHostWith(t *testing.T, opener engine.Opener, d *memdisk.FS, incarnation uint64, members ...uint64) *Host {
 	t.Helper()
 	l, err := wal.Open(wal.Options{FS: d, Dir: "/log", SegmentSizeBytes: 64 << 10})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = l.Close() }) // a failed log says so
+	t.Cleanup(func() { _ = l.Close() }) // a failed WAL returns its error here
 	engines, e, err := replica.OpenEngines(d, "/engine", opener)
 	if err != nil {
 		t.Fatal(err)
@@ -68,7 +68,7 @@ func newHostWith(t *testing.T, opener engine.Opener, d *memdisk.FS, incarnation 
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = m.Close() }) // nothing is to be kept
+	t.Cleanup(func() { _ = m.Close() }) // nothing needs to be persisted
 	if index, _ := m.Applied(); index == 0 && len(members) > 0 {
 		var first []state.Member
 		for _, id := range members {
@@ -108,8 +108,8 @@ func putValue(t *testing.T, key string, value []byte) state.Command {
 	return state.Command{Kind: state.KindPut, Body: body}
 }
 
-// A host that works, flushes and shortens its log can be closed, and another one goes
-// on from there.
+// A driver that is writing, flushing and truncating its log can be closed, and a new driver resumes from its
+// state.
 func TestCloseEndsAll(t *testing.T) {
 	d := memdisk.New(1)
 	for run := range uint64(3) {
@@ -154,7 +154,7 @@ func TestWithoutStateItIsALearner(t *testing.T) {
 	}
 }
 
-// When the host closes, callers that wait for a leader get an error.
+// Closing the driver fails the requests that are waiting for a leader.
 func TestCloseEndsWaiters(t *testing.T) {
 	p := &nobody{}
 	h := newHost(t, memdisk.New(1), 1, 1, 2, 3)
@@ -165,7 +165,7 @@ func TestCloseEndsWaiters(t *testing.T) {
 		failed <- err
 	}()
 	go func() { failed <- h.ReadBarrier(t.Context()) }()
-	for p.sent.Load() == 0 { // until it asks for votes
+	for p.sent.Load() == 0 { // until it campaigns
 		select {
 		case <-t.Context().Done():
 			t.Fatal("it never asks for votes")
@@ -180,12 +180,12 @@ func TestCloseEndsWaiters(t *testing.T) {
 	}
 }
 
-// hearing has the replies that a receiver got.
+// replyRecorder is a Receiver that passes replies to the test.
 type hearing chan replica.Reply
 
 func (c hearing) Receive(r replica.Reply) { c <- r }
 
-// The receiver of a proposal hears the outcome once.
+// The receiver of an asynchronous proposal gets exactly one reply.
 func TestProposeThen(t *testing.T) {
 	propose := func(h *Host) (heard hearing, giveUp func(error)) {
 		t.Helper()
@@ -201,7 +201,7 @@ func TestProposeThen(t *testing.T) {
 	if o := <-heard; o.Err != nil || o.Result.Err != nil || o.Result.Response == nil {
 		t.Errorf("alone: got %+v", o)
 	}
-	giveUp(context.Canceled) // too late to matter
+	giveUp(context.Canceled) // too late to have an effect
 	alone.Close()
 	if err := alone.ProposeThen(new(replica.Waiter), put(t, "k"), nil); !errors.Is(err, replica.ErrStopped) {
 		t.Errorf("a closed host: %v", err)
@@ -237,7 +237,7 @@ func TestProposeThen(t *testing.T) {
 	}
 }
 
-// Each of several proposals ends when it has waited for the timeout, and not before.
+// Each of several proposals fails after the request timeout, and not earlier.
 func TestOverdueProposals(t *testing.T) {
 	lost := newHost(t, memdisk.New(1), 1, 1, 2, 3)
 	const timeout = 60 * time.Millisecond
@@ -263,7 +263,7 @@ func TestOverdueProposals(t *testing.T) {
 	}
 }
 
-// A client's reset may get lost. Its proposal must not take effect long after its deadline.
+// A client's cancellation may be lost. Its proposal must not take effect long after its deadline.
 func TestProposalEndsAtItsDeadline(t *testing.T) {
 	lost := newHost(t, memdisk.New(1), 1, 1, 2, 3)
 	lost.c.RequestTimeout = 20 * time.Second
@@ -278,7 +278,7 @@ func TestProposalEndsAtItsDeadline(t *testing.T) {
 	}
 }
 
-// A log that fails stops the host, which says why.
+// A WAL failure stops the driver, and Err returns the cause.
 func TestFailedLogStopsAll(t *testing.T) {
 	d := memdisk.New(1)
 	h := newHost(t, d, 1, 1)

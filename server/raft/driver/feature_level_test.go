@@ -8,11 +8,11 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// A member that marked its data for a level which it does not know could not start any more.
+// A member that prepared for an unsupported feature level could no longer start on its own data.
 func TestPrepareOnlyForKnownLevels(t *testing.T) {
 	var prepared []state.Level
 	h := &Host{c: Config{PrepareLevel: func(l state.Level) error { prepared = append(prepared, l); return nil }}}
-	for level, want := range map[state.Level]string{0: "", state.NewestLevel: "", state.NewestLevel + 1: "is not known here"} {
+	for level, want := range map[state.Level]string{0: "", state.NewestLevel: "", state.NewestLevel + 1: "is not supported by this member"} {
 		body, err := json.Marshal(levelRequest{Prepare: level})
 		if err != nil {
 			t.Fatal(err)

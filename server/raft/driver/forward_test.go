@@ -13,7 +13,7 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// silentLeader is a transport to other members. Member 2 takes requests and never answers.
+// unresponsiveLeader is a transport on which member 2 accepts requests but never responds.
 type silentLeader struct {
 	nobody
 	asked chan uint64
@@ -28,7 +28,7 @@ func (s *silentLeader) Call(ctx context.Context, to uint64, _ string, _ []byte) 
 	return []byte(`{"ttl_millis":9000}`), nil
 }
 
-// A renewal that an old leader does not answer goes on to the next one.
+// A lease renewal to which the old leader does not respond is retried on the new leader.
 func TestRenewalGoesToTheNextLeader(t *testing.T) {
 	h := newHost(t, memdisk.New(1), 1, 1, 2, 3)
 	s := &silentLeader{asked: make(chan uint64, 100)}
@@ -65,8 +65,8 @@ func TestRenewalGoesToTheNextLeader(t *testing.T) {
 	}
 }
 
-// A membership change that a leader did, but could not confirm, is no failure when the next leader
-// refuses to do it again.
+// A membership change that a leader applied but could not confirm succeeds, although the next leader rejects
+// the retry.
 func TestRepeatedMemberChange(t *testing.T) {
 	h := newHost(t, memdisk.New(1), 1, 1)
 	h.Start(&nobody{}, nil)

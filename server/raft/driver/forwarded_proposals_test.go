@@ -11,7 +11,7 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// unconnected is a transport that has no connection for the first proposals.
+// disconnectedPeers is a transport that has no connection for the first proposals.
 type unconnected struct {
 	nobody
 	host      *Host
@@ -32,14 +32,13 @@ func (u *unconnected) Send(messages []*raftpb.Message) {
 	}
 }
 
-// A follower's proposal leaves when the leader can be reached, also when it could
-// not be at first.
+// A follower's proposal is forwarded once the leader becomes reachable.
 func TestForwardedProposalsWaitForAConnection(t *testing.T) {
 	h := newHost(t, memdisk.New(1), 1, 1, 2)
 	u := &unconnected{host: h, refusals: 3, proposals: make(chan *raftpb.Message, 10)}
 	h.Start(u, nil)
 	defer h.Close()
-	go func() { _, _, _ = h.Propose(t.Context(), put(t, "k")) }() // it ends with the host
+	go func() { _, _, _ = h.Propose(t.Context(), put(t, "k")) }() // returns when the driver stops
 	lead := func() {
 		h.Receive(&raftpb.Message{
 			Type: raftpb.MsgHeartbeat.Enum(), From: proto.Uint64(2), To: proto.Uint64(1), Term: proto.Uint64(2), Commit: proto.Uint64(0),

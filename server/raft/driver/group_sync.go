@@ -32,7 +32,7 @@ type following struct {
 	waiter *replica.Waiter
 	ticks  int
 	// synced holds the versions of both catalogs at the last check that found nothing to do. It is not
-	// updated while the leader's copy of the first group is behind the group's DisplacedAt, because the
+	// updated while the leader's copy of the first group is behind the group's PlacementFence, because the
 	// leader may still have to create a keyspace once it has caught up.
 	settled catalogs
 	// reads are pending linearizable reads in the other groups. Once they succeed, this member's view of
@@ -238,7 +238,7 @@ func (h *Host) nextMoveStep(home, own *state.Machine) (c state.Command, any bool
 			return state.AbandonKeyspace(i.ID), true // the member that ran the move has stopped
 		case i.Frozen != 0 && (home.Deleted(i.Frozen) || i.Frozen != i.ID && home.FindRetired(i.Frozen) != nil):
 			// The target is deleted, or soft-deleted after forcing a new cluster (see
-			// state.Machine.GoOnWith). A keyspace that is being deleted has its own ID in Frozen, and stays
+			// state.Machine.ReconcileGroups). A keyspace that is being deleted has its own ID in Frozen, and stays
 			// frozen.
 			return state.FreezeKeyspace(i.ID, i.Frozen, false), true
 		}

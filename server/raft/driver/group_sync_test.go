@@ -8,8 +8,8 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// A group may know a newer state of the first group than its leader does. The leader then places no keyspace. Once
-// it has caught up, it does, even if the catalogue has not changed since.
+// A group may reflect a newer state of the first group than its leader has applied. The leader then creates
+// no keyspace until it has caught up, and does so afterwards even if the catalog has not changed.
 func TestALaggingLeaderPlacesAKeyspaceLater(t *testing.T) {
 	h := newHost(t, memdisk.New(1), 1, 1)
 	home := h.Machine()
@@ -28,7 +28,8 @@ func TestALaggingLeaderPlacesAKeyspaceLater(t *testing.T) {
 	}
 }
 
-// After --force-new-cluster, the target of a move can count as deleted. Its keyspace takes writes again.
+// After --force-new-cluster, the target of a move may be soft-deleted. The source must then accept writes
+// again.
 func TestAFreezeEndsWhenItsTargetIsRetired(t *testing.T) {
 	h := newHost(t, memdisk.New(1), 1, 1)
 	home := h.Machine()
@@ -49,7 +50,7 @@ func TestAFreezeEndsWhenItsTargetIsRetired(t *testing.T) {
 	if c, any := other.nextMoveStep(home, other.Machine()); !any || c.Kind != state.KindKeyspaceFreeze {
 		t.Errorf("the freeze does not end: the leader proposes %v, %t", c.Kind, any)
 	}
-	// A keyspace that is being deleted is frozen for itself, and stays so.
+	// A keyspace that is being deleted has its own ID in Frozen, and stays frozen.
 	applyNext(t, other.Machine(), state.FreezeKeyspace(one.ID(), target, false), state.FreezeKeyspace(one.ID(), one.ID(), true))
 	applyNext(t, home, state.RetireKeyspace(one.ID(), 1, time.Now()))
 	if c, any := other.nextMoveStep(home, other.Machine()); any {

@@ -12,7 +12,7 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// A hash of many keys ends with its context: a member that stops does not wait for it.
+// Hashing many keys stops when the context is canceled, so that it does not delay a shutdown.
 func TestHashEndsWithItsContext(t *testing.T) {
 	h := newHost(t, memdisk.New(1), 1, 1)
 	defer h.Close()
@@ -37,8 +37,8 @@ func TestHashEndsWithItsContext(t *testing.T) {
 	}
 }
 
-// slowHash is a transport to members that take long for a hash, and answer other questions unless
-// they are silent.
+// slowHashPeers is a transport to members that are slow at hashing, and respond to other requests unless they
+// are unresponsive.
 type slowHash struct {
 	nobody
 	takes  time.Duration
@@ -57,7 +57,7 @@ func (s *slowHash) Call(ctx context.Context, _ uint64, kind string, _ []byte) ([
 	}
 }
 
-// A peer may need longer for its hash than requests may take.
+// A peer's hash may take longer than the request timeout.
 func TestHashOfManyKeys(t *testing.T) {
 	h := newHost(t, memdisk.New(1), 1, 1)
 	defer h.Close()

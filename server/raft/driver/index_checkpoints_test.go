@@ -13,7 +13,7 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// A running member writes images of its index, which agree with the rows.
+// A running member writes index checkpoints that are consistent with its rows.
 func TestImagesOfARunningMember(t *testing.T) {
 	h := newHost(t, memdisk.New(1), 1, 1)
 	h.c.MinImageKeys = 1
@@ -44,8 +44,8 @@ func TestImagesOfARunningMember(t *testing.T) {
 	}
 }
 
-// newHostWithImages returns a stopped host with a few keys, which writes an image at each flush. flush
-// does that, and tells whether there is an image.
+// newDriverWithCheckpoints returns a stopped driver with a few keys that writes a checkpoint at every flush.
+// flush flushes it, and reports whether a checkpoint exists.
 func newHostWithImages(t *testing.T, d *memdisk.FS) (h *Host, flush func() (hasImage bool)) {
 	t.Helper()
 	h = newHost(t, d, 1, 1)
@@ -59,7 +59,7 @@ func newHostWithImages(t *testing.T, d *memdisk.FS) (h *Host, flush func() (hasI
 	h.c.MinImageKeys = 1
 	flush = func() bool {
 		t.Helper()
-		h.images.next = time.Time{} // it need not rest
+		h.images.next = time.Time{} // skip the cooldown
 		if err := h.flush(); err != nil {
 			t.Fatal(err)
 		}
@@ -80,8 +80,8 @@ func hasImage(t *testing.T, h *Host) bool {
 	return image != nil && image.Close() == nil
 }
 
-// A member whose volume has no room for images removes the last one before it flushes. It writes
-// another one as soon as there is room.
+// A member without space for checkpoints removes the last one before it flushes, and writes a new one as soon
+// as there is space.
 func TestImageIsRemovedForRoom(t *testing.T) {
 	h, flush := newHostWithImages(t, memdisk.New(1))
 	for _, hasRoom := range []bool{false, false, true} {
@@ -92,8 +92,8 @@ func TestImageIsRemovedForRoom(t *testing.T) {
 	}
 }
 
-// A snapshot gets the room of the image that it makes useless. If the snapshot is not installed, the
-// next flush writes another image.
+// An incoming snapshot gets the space of the checkpoint that it makes obsolete. If the snapshot is not
+// installed, the next flush writes a new checkpoint.
 func TestImageIsRemovedForASnapshot(t *testing.T) {
 	h, flush := newHostWithImages(t, memdisk.New(1))
 	h.bigWrites.check = func(int64) error {
@@ -115,14 +115,14 @@ func TestImageIsRemovedForASnapshot(t *testing.T) {
 	}
 }
 
-// If an image cannot be written, the last one stays, unless a compaction has made it useless: the next
-// image may need its room.
+// If a checkpoint cannot be written, the previous one is kept, unless a compaction has invalidated it: the
+// new checkpoint may need its space.
 func TestUselessImageIsRemoved(t *testing.T) {
 	d := memdisk.New(1)
 	h, flush := newHostWithImages(t, d)
 	failedImage := func() (hasImage bool) {
 		t.Helper()
-		h.images.machine = nil // another one is due
+		h.images.machine = nil // make a new checkpoint due
 		d.FailSync(0)
 		return flush()
 	}

@@ -31,7 +31,7 @@ type site struct {
 	// termBase is state.KeyspaceInfo.TermBase.
 	termBase uint64
 	// lastState is the most recent state that was seen. It serves requests after the keyspace was deleted
-	// from this group. Once the keyspace is deleted from all groups, it is reduced to state.Keyspace.Remains.
+	// from this group. Once the keyspace is deleted from all groups, it is reduced to state.Keyspace.DeletedStub.
 	last atomic.Pointer[state.Keyspace]
 }
 

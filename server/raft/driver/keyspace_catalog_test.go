@@ -13,7 +13,7 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// A caller that waits for a keyspace finds it even if it moves meanwhile and its old place is gone.
+// A caller that waits for a keyspace finds it even if it moves concurrently and its source is deleted.
 func TestSettleFollowsAMove(t *testing.T) {
 	h := newHost(t, memdisk.New(1), 1, 1)
 	h.Start(&nobody{}, nil)
@@ -27,7 +27,7 @@ func TestSettleFollowsAMove(t *testing.T) {
 	do(state.AddGroup(2))
 	do(state.CreateKeyspaceIn(2, "one", state.KeyspaceSettings{}, false))
 	old := h.Machine().Find("one")
-	h.c.Groups.moves.begin(old.ID()) // or the leader gives the move up
+	h.c.Groups.moves.begin(old.ID()) // otherwise the leader aborts the move
 	do(state.MoveKeyspace(old.ID(), state.FirstGroup))
 	target := h.Machine().Target(old.ID()).ID()
 	do(state.OpenKeyspace(target))
@@ -42,7 +42,7 @@ func TestSettleFollowsAMove(t *testing.T) {
 	}
 }
 
-// lateApplier applies nothing while mu is locked.
+// blockableApplier applies nothing while mu is locked.
 type lateApplier struct {
 	Applier
 	mu *sync.Mutex
@@ -54,7 +54,7 @@ func (a lateApplier) Apply(e *replica.Apply) (replica.Applied, error) {
 	return a.Applier.Apply(e)
 }
 
-// A member that lags notes the newest revision of a keyspace, too, when it deletes the keyspace.
+// Even a lagging member records a keyspace's latest revision when it deletes the keyspace.
 func TestDeleteNotesTheNewestRevision(t *testing.T) {
 	h := newHost(t, memdisk.New(1), 1, 1)
 	var late sync.Mutex
@@ -77,7 +77,7 @@ func TestDeleteNotesTheNewestRevision(t *testing.T) {
 		time.Sleep(time.Millisecond)
 	}
 	go func() { done <- groups.Delete(t.Context(), by, k.ID()) }()
-	time.Sleep(20 * time.Millisecond) // it looks at the old state, or waits
+	time.Sleep(20 * time.Millisecond) // the deletion either reads the stale state or waits
 	late.Unlock()
 	if err := errors.Join(<-done, <-done); err != nil {
 		t.Fatal(err)
@@ -87,7 +87,7 @@ func TestDeleteNotesTheNewestRevision(t *testing.T) {
 	}
 }
 
-// A member does not delete a keyspace before it has the group, and so the keyspace's newest revision.
+// A member does not delete a keyspace until it has opened its group, and so knows its latest revision.
 func TestDeleteWaitsForTheGroup(t *testing.T) {
 	h := newHost(t, memdisk.New(1), 1, 1)
 	h.Start(&nobody{}, nil)

@@ -17,7 +17,7 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// newHostOfTwoGroups returns the first group's host of a member that also has a second group.
+// newDriverWithSecondGroup returns the first group's driver of a member that also has a second group.
 func newHostOfTwoGroups(t *testing.T) *Host {
 	t.Helper()
 	h := newHost(t, memdisk.New(1), 1, 1)
@@ -43,7 +43,7 @@ func newHostOfTwoGroups(t *testing.T) *Host {
 	return h
 }
 
-// newHostOf makes the host of another group for the member of h.
+// newGroupDriver creates the driver of another group on the same member.
 func newHostOf(t *testing.T, h *Host, i state.GroupInfo) (*Host, error) {
 	d := memdisk.New(2)
 	engines, e, err := replica.OpenEngines(d, "/engine", memory.Opener{FS: d})
@@ -54,7 +54,7 @@ func newHostOf(t *testing.T, h *Host, i state.GroupInfo) (*Host, error) {
 	if err != nil {
 		return nil, err
 	}
-	t.Cleanup(func() { _ = m.Close() }) // nothing is to be kept
+	t.Cleanup(func() { _ = m.Close() }) // nothing needs to be persisted
 	c := h.c
 	c.Group, c.Engines, c.Machine, c.Hub, c.Events = i.ID, engines, m, watch.NewHub(m.KV(), watch.Options{}), nil
 	start := state.First
@@ -68,8 +68,8 @@ func newHostOf(t *testing.T, h *Host, i state.GroupInfo) (*Host, error) {
 	return New(c)
 }
 
-// A member may hear that a keyspace is back before it has told the keyspace's group of the deletion. The
-// keyspace then stays.
+// A member may apply an undelete before it has propagated the deletion to the keyspace's group. The keyspace
+// must survive.
 func TestLateDeletionSparesAKeyspaceThatIsBack(t *testing.T) {
 	h := newHostOfTwoGroups(t)
 	groups, by := h.c.Groups, auth.Identity{}
@@ -104,7 +104,8 @@ func TestLateDeletionSparesAKeyspaceThatIsBack(t *testing.T) {
 	}
 }
 
-// After a day, the cluster deletes the data. A clock that was wrong for a moment does not end the day.
+// A soft-deleted keyspace is purged after its retention. A clock that is briefly wrong does not shorten the
+// retention.
 func TestDeletedKeyspacesEnd(t *testing.T) {
 	h := newHost(t, memdisk.New(1), 1, 1)
 	clock := &hurried{}
@@ -137,7 +138,8 @@ func TestDeletedKeyspacesEnd(t *testing.T) {
 	}
 }
 
-// A keyspace whose deletion was dated a year ahead ends after a day, too, even if others are deleted every day.
+// A deletion with a timestamp a year in the future also expires after the retention, even if other keyspaces
+// are deleted every day.
 func TestADeletionThatWasDatedAheadEnds(t *testing.T) {
 	h := newHost(t, memdisk.New(1), 1, 1)
 	clock := &hurried{}
@@ -165,8 +167,8 @@ func TestADeletionThatWasDatedAheadEnds(t *testing.T) {
 	}
 }
 
-// The leader may see a keyspace only after it was deleted and has come back. The clocks of its leases, which
-// the deletion has stopped, start anew.
+// The leader may first see a keyspace after it was deleted and undeleted. It must restart lease expiry, which
+// the deletion stopped.
 func TestLeaseClocksStartAfterAnUndelete(t *testing.T) {
 	h := newHost(t, memdisk.New(1), 1, 1)
 	h.Start(&nobody{}, nil)
@@ -186,15 +188,15 @@ func TestLeaseClocksStartAfterAnUndelete(t *testing.T) {
 		runs(name)
 		h.Machine().Find("one").Leases().Demote() // as a deletion does
 	}
-	if err := h.do(t.Context(), state.CreateKeyspace("three", state.KeyspaceSettings{}, false)); err != nil { // the leader looks again
+	if err := h.do(t.Context(), state.CreateKeyspace("three", state.KeyspaceSettings{}, false)); err != nil { // makes the leader check the catalog again
 		t.Fatal(err)
 	}
 	runs("three")
 	runs("one")
 }
 
-// A deletion may be decided while the keyspace is imported, and be applied when clients have used it. It
-// then has to be decided again: otherwise their revisions are forgotten, and the keyspace cannot come back.
+// A deletion may be proposed during an import, and be applied after clients have used the keyspace. It must
+// then be retried; otherwise their revisions would not be recorded, and the keyspace could not be undeleted.
 func TestDeletionOfAnImportThatEnds(t *testing.T) {
 	h := newHostOfTwoGroups(t)
 	groups, by := h.c.Groups, auth.Identity{}

@@ -11,8 +11,8 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// asked is the transport to a peer that always gives the same answer. If that is empty,
-// the peer gives none.
+// fixedResponsePeers is a transport to a peer that always returns the same response, or does not respond if
+// that is empty.
 type asked struct {
 	nobody
 	answer string
@@ -25,7 +25,7 @@ func (a *asked) Call(context.Context, uint64, string, []byte) ([]byte, error) {
 	return []byte(a.answer), nil
 }
 
-// shifted is a clock that a test sets forward.
+// offsetClock is a clock that a test can set forward.
 type shifted struct {
 	systemRuntime
 	by atomic.Int64
@@ -33,11 +33,11 @@ type shifted struct {
 
 func (s *shifted) Now() time.Time { return time.Now().Add(time.Duration(s.by.Load())) }
 
-// A keyspace is deleted once no member can be importing it any more.
+// An unfinished import is deleted once no member can be running it.
 func TestAbandonImports(t *testing.T) {
 	for name, c := range map[string]struct {
 		answer string
-		// atOnce and later say whether the keyspace is deleted then.
+		// atOnce and later say whether the keyspace is deleted immediately, and after the grace period.
 		atOnce, later bool
 	}{
 		"nobody imports it":              {`["another"]`, true, true},

@@ -6,12 +6,11 @@ import (
 	"testing"
 )
 
-// A copy goes on while its keyspace is in use until little is left. It is given up if it does not
-// get there.
+// An online copy continues until little remains, and is aborted if it does not converge.
 func TestCopyRounds(t *testing.T) {
 	const mib = 1 << 20
 	for name, c := range map[string]struct {
-		// next is how much is written while a round copies some bytes in a share of the time.
+		// next returns how much is written while a round copies the given bytes at the given duty cycle.
 		next   func(bytes int, share float64) int
 		rounds int
 		err    error
@@ -41,7 +40,7 @@ func TestCopyRounds(t *testing.T) {
 	}
 }
 
-// A member that stops does not wait for a command that would end its move.
+// A member that is stopping does not wait for the command that would abort its move.
 func TestStopDuringAMove(t *testing.T) {
 	f := freeze(t)
 	m := &move{g: f.c.Groups, source: f.one, target: f.Machine().Target(f.one.ID())}

@@ -17,8 +17,8 @@ type outcome chan replica.Reply
 
 func (o outcome) Receive(r replica.Reply) { o <- r }
 
-// A member may pass on the tokens of a keyspace's old place several times. That brings back no login
-// from before a new password.
+// A member may transfer the tokens of a move's source several times. That must not revive a token from before
+// a password change.
 func TestTokensPassedOnAgain(t *testing.T) {
 	h := newHost(t, memdisk.New(1), 1, 1)
 	h.Start(&nobody{}, nil)
@@ -58,7 +58,7 @@ func TestTokensPassedOnAgain(t *testing.T) {
 	}
 }
 
-// frozen has a host with a keyspace that is about to move.
+// frozenFixture is a driver with a keyspace that is frozen for a move.
 type frozen struct {
 	*Host
 	t      *testing.T
@@ -66,7 +66,7 @@ type frozen struct {
 	target state.KeyspaceID
 }
 
-// freeze makes the keyspace, carries out commands in it, and freezes it.
+// freeze creates the keyspace, applies commands to it, and freezes it.
 func freeze(t *testing.T, before ...state.Command) frozen {
 	t.Helper()
 	h := newHost(t, memdisk.New(1), 1, 1)
@@ -80,7 +80,7 @@ func freeze(t *testing.T, before ...state.Command) frozen {
 		c.Keyspace = f.one.ID()
 		f.must(c)
 	}
-	h.c.Groups.moves.begin(f.one.ID()) // or the leader gives the move up
+	h.c.Groups.moves.begin(f.one.ID()) // otherwise the leader aborts the move
 	f.must(state.MoveKeyspace(f.one.ID(), 2))
 	f.target = h.Machine().Target(f.one.ID()).ID()
 	f.must(state.FreezeKeyspace(f.one.ID(), f.target, true))
@@ -99,8 +99,8 @@ func (f frozen) giveUp() {
 	f.must(state.FreezeKeyspace(f.one.ID(), f.target, false))
 }
 
-// A command that waits for the end of a move is dropped once its client has given up. Otherwise
-// it could come over a newer one.
+// A command that waits for a move is dropped once its client has canceled. Otherwise it could overwrite a
+// newer write.
 func TestNoCommandAfterAMoveForWhoGaveUp(t *testing.T) {
 	f := freeze(t)
 	var w replica.Waiter
@@ -108,7 +108,7 @@ func TestNoCommandAfterAMoveForWhoGaveUp(t *testing.T) {
 	if err := f.InKeyspace(f.one).ProposeThen(&w, put(t, "k"), got); err != nil {
 		t.Fatal(err)
 	}
-	if err := f.ReadBarrier(t.Context()); err != nil { // it was refused
+	if err := f.ReadBarrier(t.Context()); err != nil { // the command has been rejected by now
 		t.Fatal(err)
 	}
 	time.Sleep(20 * time.Millisecond)
@@ -119,15 +119,15 @@ func TestNoCommandAfterAMoveForWhoGaveUp(t *testing.T) {
 	}
 }
 
-// While a keyspace is about to move, nobody can renew its leases. If the move is given up, each
-// lease gets its whole time again.
+// The leases of a frozen keyspace cannot be renewed. If the move is aborted, each lease gets its full TTL
+// again.
 func TestLeasesOutliveAMoveThatIsGivenUp(t *testing.T) {
 	grant, err := proto.Marshal(&pb.LeaseGrantRequest{ID: 7, TTL: 2})
 	if err != nil {
 		t.Fatal(err)
 	}
 	f := freeze(t, state.Command{Kind: state.KindLeaseGrant, Body: grant})
-	time.Sleep(2200 * time.Millisecond) // longer than the lease has
+	time.Sleep(2200 * time.Millisecond) // longer than the TTL
 	f.giveUp()
 	for end := time.Now().Add(30 * time.Second); !f.one.Leases().IsPrimary(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {

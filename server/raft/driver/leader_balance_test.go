@@ -14,12 +14,12 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// connected is answers with peers that have been connected for long.
+// connectedPeers is capturingPeers whose peers have been connected for a long time.
 type connected struct{ *answers }
 
 func (connected) Connected(uint64) time.Time { return time.Unix(1, 0) }
 
-// agree is the answer of a peer that votes for this member and stores all that it sends.
+// acknowledge returns the response of a peer that votes for this member and stores all its entries.
 func agree(q *raftpb.Message) *raftpb.Message {
 	r := &raftpb.Message{From: q.To, To: q.From, Term: q.Term}
 	switch q.GetType() {
@@ -35,17 +35,17 @@ func agree(q *raftpb.Message) *raftpb.Message {
 	return r
 }
 
-// A leader gives one of its groups away, but not to a member that has applied nothing lately. That
-// one would give it back. Members of older versions do not say what they have applied. A member
-// that leaves gets no group either: it would commit its own removal, and leave no leader behind.
+// A leader transfers one of its groups, but not to a member whose apply is stalled, which would transfer it
+// back. Older versions do not report their applied index. A leaving member gets no group either, because it
+// would commit its own removal and leave the group without a leader.
 func TestSpreadingAvoidsWhoHangsOrLeaves(t *testing.T) {
 	const hangs, unknown = 1, 0
-	const elected = 2 // the index of the election's entry
+	const elected = 2 // the index of the new leader's first entry
 	for _, c := range []struct {
 		name    string
 		applied map[uint64]uint64
-		leaves  uint64 // 0: nobody
-		want    uint64 // 0: nobody
+		leaves  uint64 // 0 for none
+		want    uint64 // 0 for none
 	}{
 		{"all older", map[uint64]uint64{2: unknown, 3: unknown}, 0, 2},
 		{"one hangs", map[uint64]uint64{2: hangs, 3: unknown}, 0, 3},
@@ -85,7 +85,7 @@ func TestSpreadingAvoidsWhoHangsOrLeaves(t *testing.T) {
 			}
 			var next uint64
 			for range 5 * h.c.ElectionTicks {
-				h.spreadFrom = elected // the last look saw it
+				h.spreadFrom = elected // as seen by the previous check
 				work(m1)
 				work(m)
 				for len(a.sent) > 0 {
@@ -118,7 +118,7 @@ func TestSpreadingAvoidsWhoHangsOrLeaves(t *testing.T) {
 	}
 }
 
-// letLeave adds a learner to a cluster of one, and says that it is to leave. work does a turn.
+// addLeavingLearner adds a learner to a single-member cluster, and marks it as leaving. work runs one step.
 func letLeave(t *testing.T, h *Host, id uint64, work func()) {
 	t.Helper()
 	until := func(done func() bool) {

@@ -15,7 +15,7 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// hurried is a clock that a test can advance.
+// advanceableClock is a clock that a test can advance.
 type hurried struct {
 	systemRuntime
 	ahead atomic.Int64
@@ -23,7 +23,7 @@ type hurried struct {
 
 func (r *hurried) Now() time.Time { return time.Now().Add(time.Duration(r.ahead.Load())) }
 
-// hangingApplier applies nothing from hang until goOn is closed.
+// stallingApplier blocks in the next Apply after hang is set, until goOn is closed.
 type hangingApplier struct {
 	Applier
 	hang        atomic.Bool
@@ -38,8 +38,8 @@ func (a *hangingApplier) Apply(entries *replica.Apply) (replica.Applied, error) 
 	return a.Applier.Apply(entries)
 }
 
-// While applying entries hangs, nobody can renew a lease. So none expires, and each has as much
-// time left afterwards as before.
+// While apply is stalled, no lease can be renewed. So no lease expires, and each has the same TTL left
+// afterwards.
 func TestLeasesWaitWhileApplyingHangs(t *testing.T) {
 	const ttl = 5
 	h := newHost(t, memdisk.New(1), 1, 1)
@@ -66,7 +66,7 @@ func TestLeasesWaitWhileApplyingHangs(t *testing.T) {
 	}()
 	<-a.hangs
 	clock.ahead.Add(int64(10 * ttl * time.Second))
-	time.Sleep(10 * h.c.TickInterval) // the leader looks for expired leases at each tick
+	time.Sleep(10 * h.c.TickInterval) // the leader checks for expired leases on every tick
 	close(a.goOn)
 	if err := <-written; err != nil {
 		t.Fatal(err)
@@ -75,7 +75,7 @@ func TestLeasesWaitWhileApplyingHangs(t *testing.T) {
 		t.Errorf("the lease has %v left, %v", left, err)
 	}
 	for end := time.Now().Add(30 * time.Second); h.Machine().Leases().Len() > 0; {
-		// More time in one turn would look like a process that was stopped.
+		// A larger jump in one step would look like a suspended process.
 		turn := make(chan struct{})
 		h.inbox.do(func(*replica.Replica) error {
 			clock.ahead.Add(int64(50 * time.Millisecond))
@@ -89,10 +89,10 @@ func TestLeasesWaitWhileApplyingHangs(t *testing.T) {
 	}
 }
 
-// A client hears that its lease has expired when the lease is gone, and not while its keys are there.
+// A client is told that its lease has expired only after the lease and its keys are deleted.
 func TestExpiredLeaseIsGoneWhenItsClientHears(t *testing.T) {
 	h := newHost(t, memdisk.New(1), 1, 1)
-	h.c.TickInterval = 200 * time.Millisecond // the leader looks for expired leases at each tick
+	h.c.TickInterval = 200 * time.Millisecond // the leader checks for expired leases on every tick
 	h.Start(&nobody{}, nil)
 	defer h.Close()
 	grant, err := proto.Marshal(&pb.LeaseGrantRequest{ID: 7, TTL: 1})
@@ -105,7 +105,7 @@ func TestExpiredLeaseIsGoneWhenItsClientHears(t *testing.T) {
 	for left := time.Second; left > 0 && err == nil; {
 		left, err = h.LeaseRemaining(t.Context(), 7)
 	}
-	time.Sleep(2 * time.Millisecond) // what is left was rounded down
+	time.Sleep(2 * time.Millisecond) // the remaining TTL was rounded down
 	if _, err := h.RenewLease(t.Context(), 7); !errors.Is(err, lease.ErrNotFound) {
 		t.Errorf("renewing it: %v", err)
 	}

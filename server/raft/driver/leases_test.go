@@ -10,7 +10,7 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// expiring counts the leases of each keyspace that are to be revoked.
+// expiryCounter counts the expired leases of each keyspace.
 type expiring struct {
 	Unobserved
 	leases map[state.KeyspaceID]int
@@ -18,7 +18,7 @@ type expiring struct {
 
 func (e expiring) Expiring(in state.KeyspaceID, _ uint64, ids []lease.ID) { e.leases[in] += len(ids) }
 
-// However many leases of one keyspace expire, they don't hold up the leases of others.
+// Mass expiry of leases in one keyspace does not delay expiry in the others.
 func TestLeasesExpireInTurn(t *testing.T) {
 	h := newHost(t, memdisk.New(1), 1, 1)
 	seen := expiring{leases: map[state.KeyspaceID]int{}}

@@ -13,8 +13,8 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// The log of a host with limits holds no more bytes than they say, although a dump of
-// its engine is larger; without them it grows with the dump.
+// With limits, the log stays within them even if the memory engine's snapshot is larger. Without limits, it
+// grows with the snapshot.
 func TestLogIsBoundedInBytes(t *testing.T) {
 	const valueBytes, values = 1 << 10, 200
 	largest := func(limits LogLimits) (most int64) {
@@ -32,7 +32,7 @@ func TestLogIsBoundedInBytes(t *testing.T) {
 		return most
 	}
 	limits := LogLimits{FlushBytes: 4 * valueBytes, CatchUpBytes: 4 * valueBytes, MaxUnflushedBytes: 16 * valueBytes}
-	// Beside what is not flushed lies what followers may ask for, and one entry on its way.
+	// The log holds the unflushed entries, those retained for followers, and one entry in flight.
 	if got, want := largest(limits), limits.CatchUpBytes+limits.MaxUnflushedBytes+3*valueBytes; got > want {
 		t.Errorf("the log grew to %d bytes, want at most %d", got, want)
 	}
@@ -42,7 +42,7 @@ func TestLogIsBoundedInBytes(t *testing.T) {
 	}
 }
 
-// watchedLog calls compacting before the log is shortened.
+// watchedLog calls compacting before the log is truncated.
 type watchedLog struct {
 	Log
 	compacting func()
@@ -53,7 +53,7 @@ func (l watchedLog) Compact(id wal.GroupID, index uint64) error {
 	return l.Log.Compact(id, index)
 }
 
-// Applying that waits for a flush goes on only after the log was shortened.
+// An apply that waits for a flush resumes only after the log was truncated.
 func TestApplyingWaitsForAShorterLog(t *testing.T) {
 	h := newHost(t, memdisk.New(1), 1, 1)
 	h.c.SnapshotEntries = 1000 // no flush is due
@@ -80,8 +80,8 @@ func TestApplyingWaitsForAShorterLog(t *testing.T) {
 	<-flushed
 }
 
-// A host that starts drops from the log what the engine holds, before anything else: the
-// process before it may have ended between a flush and that, for want of room.
+// At startup, a driver first truncates the entries that are durable in the engine: the previous process may
+// have run out of space between a flush and the truncation.
 func TestStartShortensTheLog(t *testing.T) {
 	d := memdisk.New(1)
 	h := newHost(t, d, 1, 1)
@@ -106,8 +106,8 @@ func TestStartShortensTheLog(t *testing.T) {
 	}
 }
 
-// A snapshot is installed before the log begins anew after it. In between, the log lacks the
-// entries up to the snapshot, and is not shortened.
+// A snapshot is installed before the log is reset. In between, the log ends before the applied index and must
+// not be truncated.
 func TestLogBehindTheStateIsNotShortened(t *testing.T) {
 	h := newHost(t, memdisk.New(1), 1, 1, 2, 3)
 	h.c.CatchUpEntries = 1
@@ -116,7 +116,7 @@ func TestLogBehindTheStateIsNotShortened(t *testing.T) {
 	}
 }
 
-// If applying waits, a flush is due, however little the log has since the last one.
+// If apply is waiting, a flush is due however little the log has grown.
 func TestFlushIsDueWhereApplyingWaits(t *testing.T) {
 	h := newHost(t, memdisk.New(1), 1, 1)
 	h.retention.Limits.MaxUnflushedBytes = 100
@@ -129,8 +129,7 @@ func TestFlushIsDueWhereApplyingWaits(t *testing.T) {
 	}
 }
 
-// A quiet member flushes after less than a busy one: a start after a crash then has little to
-// replay.
+// An idle member flushes sooner than a busy one, so that a restart after a crash has little to replay.
 func TestAQuietMemberFlushesEarlier(t *testing.T) {
 	h := newHost(t, memdisk.New(1), 1, 1)
 	u, now := &h.retention, time.Now()

@@ -16,7 +16,7 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// agreeing is a peer that agrees to everything, but does not count as connected.
+// acknowledgingPeers is a transport whose peers acknowledge everything, but do not count as connected.
 type agreeing struct {
 	nobody
 	to *Host
@@ -28,8 +28,8 @@ func (a *agreeing) Send(messages []*raftpb.Message) {
 	}
 }
 
-// A leader of several groups is not marked as leaving while nobody can take over. The other voter
-// may be about to leave, too, and then nobody could lead either removal.
+// With multiple groups, a leader is not marked as leaving while it has no transfer candidate. The other voter
+// may be leaving too, and then no member could lead either removal.
 func TestLeaderWithoutSuccessorStays(t *testing.T) {
 	h := newHost(t, memdisk.New(1), 1, 1, 2)
 	h.Start(&agreeing{to: h}, nil)
@@ -65,7 +65,7 @@ func (l *slowLearner) Send(messages []*raftpb.Message) {
 	}
 }
 
-// A promotion waits for a learner whose acknowledgment is on its way, but not for one that stays behind.
+// A promotion waits for a learner whose acknowledgment is in flight, but not for one that stays behind.
 func TestPromotionWaitsForLearner(t *testing.T) {
 	h := newHost(t, memdisk.New(1), 1, 1)
 	peer := &slowLearner{agreeing: agreeing{to: h}}

@@ -11,8 +11,8 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// A heartbeat is late when two intervals passed since the last one, while this
-// member led.
+// A heartbeat is late if more than two intervals have passed since the previous one, and this member was the
+// leader throughout.
 func TestLateHeartbeats(t *testing.T) {
 	const interval = 100 * time.Millisecond
 	l := heartbeatClock{interval: interval}
@@ -23,12 +23,12 @@ func TestLateHeartbeats(t *testing.T) {
 		by    time.Duration
 		late  bool
 	}{
-		{interval, true, 0, false}, // the first has no one before it
+		{interval, true, 0, false}, // the first has no predecessor
 		{interval, true, 0, false},
 		{2 * interval, true, interval, false},
 		{3 * interval, true, 2 * interval, true},
 		{9 * interval, false, 0, false},
-		{9 * interval, true, 0, false}, // the first as leader again
+		{9 * interval, true, 0, false}, // the first after regaining leadership
 		{5 * interval, true, 4 * interval, true},
 	} {
 		now = now.Add(c.after)
@@ -39,7 +39,7 @@ func TestLateHeartbeats(t *testing.T) {
 	}
 }
 
-// sweepDiary writes down the steps of compactions.
+// compactionRecorder records the steps of compactions.
 type sweepDiary struct {
 	Unobserved
 	rows  []uint64
@@ -53,7 +53,7 @@ func (d *sweepDiary) SweepEnded(took time.Duration) {
 	}
 }
 
-// Steps that remove nothing are no pauses, and a compaction ends once.
+// Steps that remove no rows are not reported as pauses, and a compaction finishes exactly once.
 func TestSweepClock(t *testing.T) {
 	d := &sweepDiary{}
 	c := sweepClock{o: d, logger: slog.New(slog.DiscardHandler)}
@@ -71,9 +71,9 @@ func TestSweepClock(t *testing.T) {
 	}
 }
 
-// A read that nobody waits for any more has failed.
+// A canceled read counts as failed.
 func TestFailedReads(t *testing.T) {
-	h := newHost(t, memdisk.New(1), 1, 1, 2) // without the other there is no leader
+	h := newHost(t, memdisk.New(1), 1, 1, 2) // no leader without the second member
 	h.Start(&nobody{}, nil)
 	t.Cleanup(h.Close)
 	ctx, cancel := context.WithCancel(t.Context())

@@ -10,7 +10,7 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// movedClock is a clock that a test moves.
+// manualClock is a clock that a test sets.
 type movedClock struct {
 	systemRuntime
 	now time.Time
@@ -31,7 +31,7 @@ func TestNoOldProposalsAfterAPause(t *testing.T) {
 	receive := func(kind raftpb.MessageType, from, term uint64, entries ...*raftpb.Entry) {
 		h.Receive(&raftpb.Message{Type: kind.Enum(), From: &from, To: proto.Uint64(1), Term: &term, Entries: entries})
 	}
-	// turn returns the entries that are passed on in a turn.
+	// turn runs one step, and returns the entries that were forwarded.
 	turn := func() (data string) {
 		t.Helper()
 		if err := m.RaftTurn(false); err != nil {

@@ -16,7 +16,7 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// hangingReads opens engines on a volume that reads nothing for some time.
+// stallingReadsOpener opens engines whose scans can be stalled.
 type hangingReads struct {
 	engine.Opener
 	hang atomic.Bool
@@ -40,7 +40,7 @@ func (e hangingEngine) ScanStep(s engine.Space, from, to []byte, maxRows int, fn
 	return e.Engine.ScanStep(s, from, to, maxRows, fn)
 }
 
-// Clients do not wait for the reads that come before rows are removed.
+// Writes do not wait for the scans that precede the removal of rows.
 func TestPutsWhileReadsHang(t *testing.T) {
 	for name, remove := range map[string]func(h *Host) state.Command{
 		"compaction": func(*Host) state.Command {

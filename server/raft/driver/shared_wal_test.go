@@ -10,8 +10,8 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// A group that has kept much of the log for a member, and then gets no more writes, gives way when
-// another group needs the volume.
+// A group that retains much of the WAL for a follower and then becomes idle releases it when another group
+// needs the space.
 func TestIdleGroupGivesWayOnAFullVolume(t *testing.T) {
 	const valueBytes, mostBytes = 1 << 10, 2 << 20
 	h := newHost(t, memdisk.New(1), 1, 1)
@@ -51,7 +51,7 @@ func TestIdleGroupGivesWayOnAFullVolume(t *testing.T) {
 	}
 }
 
-// The next append frees the space of removed entries. Until then, a group removes no more.
+// The space of truncated entries is reclaimed by the next append. Until then, a group truncates no further.
 func TestLogGivesUpNoMoreThanNeeded(t *testing.T) {
 	const valueBytes = 1 << 10
 	h := newHost(t, memdisk.New(1), 1, 1)
@@ -71,12 +71,12 @@ func TestLogGivesUpNoMoreThanNeeded(t *testing.T) {
 	}
 	write(100)
 	h.Close()
-	if err := h.flush(); err != nil { // the member's own flushes may have come late
+	if err := h.flush(); err != nil { // the member's own flushes may have lagged
 		t.Fatal(err)
 	}
 	index, term := uint64(1), uint64(1)
 	other := wal.Write{Group: 2, Entries: []*raftpb.Entry{{Index: &index, Term: &term}}}
-	if err := h.c.Log.Append([]wal.Write{other}); err != nil { // frees what the last flush has given up
+	if err := h.c.Log.Append([]wal.Write{other}); err != nil { // reclaims what the last flush truncated
 		t.Fatal(err)
 	}
 	h.c.LogRoom = func() int64 { return -50 * valueBytes }

@@ -16,8 +16,8 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// receiveSnapshot lets a new member receive the snapshot of another one with some keys, before any
-// other message. It returns the snapshot's index.
+// receiveSnapshot delivers another member's snapshot with a few keys to a new member, before any other
+// message. It returns the snapshot's index.
 func receiveSnapshot(t *testing.T, h *Host) uint64 {
 	t.Helper()
 	m, stream := snapshotFor(t, h)
@@ -52,7 +52,7 @@ func snapshotFor(t *testing.T, h *Host) (*raftpb.Message, io.Reader) {
 	return replica.SnapshotMessage(m, snap.Index, snap.Term, snap.ConfState), &stream
 }
 
-// unreadable opens engines whose keys cannot be read once they are flushed. onRead is called before
+// unreadableOpener opens engines whose keys cannot be read once they are flushed. onRead is called before
 // each attempt.
 type unreadable struct {
 	memory.Opener
@@ -85,8 +85,8 @@ func (e *unreadableEngine) Scan(s engine.Space, from, to []byte, fn func(key, va
 	return e.Engine.Scan(s, from, to, fn)
 }
 
-// installUnreadable lets a member receive a snapshot that it cannot open, and starts it again after
-// that. It returns the snapshot's index.
+// installUnreadable delivers a snapshot that the member cannot open, and then restarts the member. It returns
+// the snapshot's index.
 func installUnreadable(t *testing.T, d *memdisk.FS, onRead func(), members ...uint64) (restarted *Host, index uint64) {
 	t.Helper()
 	h := newHostWith(t, unreadable{memory.Opener{FS: d}, onRead}, d, 1, members...)
@@ -102,8 +102,8 @@ func installUnreadable(t *testing.T, d *memdisk.FS, onRead func(), members ...ui
 	return newHost(t, d, 2), index
 }
 
-// While a snapshot is installed, there are two indexes in memory. If the process does not survive
-// that, the next start goes on with the snapshot.
+// Two indexes are in memory while a snapshot is installed. If the process is killed then, the next startup
+// uses the snapshot.
 func TestSnapshotIsKeptIfItsIndexDoesNotFitBesideTheOldOne(t *testing.T) {
 	d := memdisk.New(1)
 	killed := func() { d.CrashAfter(0) }
@@ -116,7 +116,7 @@ func TestSnapshotIsKeptIfItsIndexDoesNotFitBesideTheOldOne(t *testing.T) {
 	}
 }
 
-// A member keeps its state if it cannot open the one that it received.
+// A member keeps its state if it cannot open the snapshot that it received.
 func TestStateIsKeptIfItsReplacementCannotBeOpened(t *testing.T) {
 	h, index := installUnreadable(t, memdisk.New(1), func() {}, 1, 2, 3)
 	if applied, _ := h.Machine().Applied(); applied == 0 || applied >= index {
@@ -124,7 +124,7 @@ func TestStateIsKeptIfItsReplacementCannotBeOpened(t *testing.T) {
 	}
 }
 
-// undeletable is a disk on which the first engine cannot be removed.
+// undeletableFS is a file system on which the first engine cannot be removed.
 type undeletable struct{ *memdisk.FS }
 
 func (d undeletable) RemoveAll(name string) error {
@@ -134,7 +134,7 @@ func (d undeletable) RemoveAll(name string) error {
 	return d.FS.RemoveAll(name)
 }
 
-// A member goes on although the data that a snapshot has replaced cannot be removed.
+// A member keeps running even if the engine that a snapshot replaced cannot be removed.
 func TestReplacedStateThatStaysStopsNobody(t *testing.T) {
 	d := memdisk.New(1)
 	h := newHost(t, d, 1)

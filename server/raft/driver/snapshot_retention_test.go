@@ -16,8 +16,8 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// While a member catches up after a snapshot, the log keeps more than CatchUpBytes, as long as
-// the volume has room. Without room it is as short as ever.
+// While a member catches up after a snapshot, the log retains more than CatchUpBytes as long as the volume
+// has space. On a full volume it is truncated as usual.
 func TestLogKeepsWhatFollowsASnapshot(t *testing.T) {
 	const valueBytes, limitBytes = 1 << 10, 8 << 10
 	h := newHost(t, memdisk.New(1), 1, 1)
@@ -55,8 +55,7 @@ func TestLogKeepsWhatFollowsASnapshot(t *testing.T) {
 	}
 }
 
-// A member counts as caught up by bytes, too: a few large entries are more than the log keeps
-// for members that keep up by themselves.
+// Lag is also measured in bytes: a few large entries can exceed what the log retains for ordinary followers.
 func TestLargeEntriesAreKeptUntilTheMemberIsNear(t *testing.T) {
 	h := newHost(t, memdisk.New(1), 1, 1)
 	h.c.SnapshotEntries, h.c.CatchUpEntries = 1000, 5000
@@ -74,7 +73,7 @@ func TestLargeEntriesAreKeptUntilTheMemberIsNear(t *testing.T) {
 	}
 }
 
-// refusing is the transport to members without room for a snapshot.
+// snapshotRejectingPeers is a transport to members that have no space for a snapshot.
 type refusing struct {
 	nobody
 	tries atomic.Int64
@@ -85,8 +84,8 @@ func (r *refusing) SendSnapshot(context.Context, *raftpb.Message, func(io.Writer
 	return errors.New("the volume has no room for a snapshot")
 }
 
-// A member without room for a snapshot is not sent another one at once, although raft asks for it
-// at each heartbeat.
+// A snapshot that a member rejected for lack of space is not resent immediately, although Raft requests it on
+// every heartbeat.
 func TestSnapshotWithoutRoomIsNotSentAtOnce(t *testing.T) {
 	h, peers := newHost(t, memdisk.New(1), 1, 1, 2, 3), &refusing{}
 	h.Start(peers, nil)

@@ -13,12 +13,12 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// A leader that was deposed sends no more of its snapshot, which nobody would install.
+// A deposed leader stops sending its snapshot, which would never be installed.
 func TestSnapshotOfADeposedLeaderEnds(t *testing.T) {
 	h := newHost(t, memdisk.New(1), 1, 1)
 	h.Start(&nobody{}, nil)
 	defer h.Close()
-	if err := h.ReadBarrier(t.Context()); err != nil { // it leads
+	if err := h.ReadBarrier(t.Context()); err != nil { // it is the leader now
 		t.Fatal(err)
 	}
 	term := h.Status().Term
@@ -37,8 +37,8 @@ func TestSnapshotOfADeposedLeaderEnds(t *testing.T) {
 	}
 }
 
-// A snapshot ends where its volume has no room for more of it. An engine that keeps its
-// rows in memory needs room for all of them at the end.
+// Receiving a snapshot fails when the volume runs out of space. The memory engine needs space for all rows at
+// the end.
 func TestSnapshotEndsWithoutRoom(t *testing.T) {
 	full := errors.New("full")
 	for _, late := range []bool{false, true} {
@@ -48,7 +48,7 @@ func TestSnapshotEndsWithoutRoom(t *testing.T) {
 				return full
 			}
 			if !late {
-				free -= n // it is written
+				free -= n // these bytes are on disk now
 			}
 			return nil
 		}}

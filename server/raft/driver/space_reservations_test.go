@@ -30,9 +30,9 @@ func (e *observedFlushEngine) Flush() error {
 	return e.Engine.Flush()
 }
 
-// A flush and a received snapshot do not count on the same free room. The snapshot is refused while a
-// flush takes the room. A flush is left out until the snapshot has replaced the old data or is
-// removed, and applying does not wait for it.
+// A flush and an incoming snapshot never count on the same free space. The snapshot is rejected while a flush
+// needs the space. A flush is skipped until the snapshot is installed or removed, and apply does not wait for
+// it.
 func TestFlushAndSnapshotShareTheRoom(t *testing.T) {
 	d, flushing := memdisk.New(1), func() {}
 	h := newHostWith(t, observedFlush{memory.Opener{FS: d}, &flushing}, d, 1, 1)
@@ -44,7 +44,7 @@ func TestFlushAndSnapshotShareTheRoom(t *testing.T) {
 		}
 	}
 	h.Close()
-	if err := h.flush(); err != nil { // from now on, it knows the size of a dump
+	if err := h.flush(); err != nil { // now the driver knows the size of a flush
 		t.Fatal(err)
 	}
 
@@ -83,9 +83,9 @@ func TestFlushAndSnapshotShareTheRoom(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = imp.Abandon() }() // nothing is to be kept
+	defer func() { _ = imp.Abandon() }() // nothing needs to be persisted
 	countFlush := func() { flushes++ }
-	flushing = func() { // the end of a snapshot writes all of it
+	flushing = func() { // the final flush writes the whole snapshot
 		flushing = countFlush
 		flush("while the snapshot is stored", 0)
 	}
@@ -105,7 +105,7 @@ func TestFlushAndSnapshotShareTheRoom(t *testing.T) {
 	flush("after the snapshot", 1)
 }
 
-// Flushes need no room for a snapshot that is installed, or that raft did not take.
+// A snapshot's reservation is released once the snapshot is installed or ignored by Raft.
 func TestRoomOfASnapshotIsFreeInTheEnd(t *testing.T) {
 	h := newHost(t, memdisk.New(1), 1)
 	checks := make(chan int64, 100)

@@ -7,8 +7,8 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// If a snapshot replaces the state of a keyspace while its first watcher arrives, the watcher
-// gets the events of the new state.
+// If a snapshot replaces a keyspace's state while its first watcher is being registered, the watcher gets the
+// events of the new state.
 func TestAHubBeginsWithTheNewestState(t *testing.T) {
 	with := func(puts int) (*Host, *state.Keyspace) {
 		h := newHost(t, memdisk.New(1), 1, 1)
@@ -39,7 +39,8 @@ func TestAHubBeginsWithTheNewestState(t *testing.T) {
 	}
 }
 
-// Settings may come with a snapshot, whose state has seen as many changes as the one before.
+// A snapshot may change keyspace settings although its state has the same catalog change count as the old
+// one.
 func TestASnapshotChangesKeyspaces(t *testing.T) {
 	h, other := newHost(t, memdisk.New(1), 1, 1), newHost(t, memdisk.New(2), 1, 1)
 	g := h.c.Groups

@@ -7,11 +7,11 @@ import (
 	"testing"
 )
 
-// Calls that come in bursts use the connections of the last burst.
+// A burst of requests reuses the connections of the previous burst.
 func TestBurstsOfCallsKeepTheirConnections(t *testing.T) {
 	const calls = 50
 	var connections sync.Map
-	var burst sync.WaitGroup // its calls are answered together, so that each needs a connection
+	var burst sync.WaitGroup // all requests of a burst complete together, so each needs its own connection
 	mux := http.NewServeMux()
 	mux.HandleFunc(pathCall, func(_ http.ResponseWriter, r *http.Request) {
 		connections.Store(r.RemoteAddr, nil)

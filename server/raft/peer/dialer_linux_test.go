@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// All connections to peers come from the address that the configuration names.
+// All connections to peers use the configured source address.
 func TestConnectionsComeFromAnAddress(t *testing.T) {
 	type call struct{ path, from string }
 	calls := make(chan call, 100)
@@ -17,14 +17,14 @@ func TestConnectionsComeFromAnAddress(t *testing.T) {
 		calls <- call{r.URL.Path, from}
 	}))
 	defer b.Close()
-	dialer := Dialer{From: net.IPv4(127, 0, 0, 9)} // Linux has all of 127.0.0.0/8
+	dialer := Dialer{From: net.IPv4(127, 0, 0, 9)} // Linux routes all of 127.0.0.0/8 to loopback
 	a := New(Config{ID: 1, Dialer: dialer, Handler: &side{}, Logger: slog.New(slog.DiscardHandler)})
 	defer a.Close()
 	a.SetPeers(map[uint64][]string{2: {b.URL}})
 	if _, err := a.Call(t.Context(), 2, "kind", nil); err != nil {
 		t.Error(err)
 	}
-	_, _ = FetchCluster(t.Context(), dialer, []string{b.URL}) // b is no real member
+	_, _ = FetchCluster(t.Context(), dialer, []string{b.URL}) // b is not a real member
 	missing := map[string]bool{pathRaft: true, pathCall + "kind": true, PathMembers: true}
 	for len(missing) > 0 {
 		c := <-calls

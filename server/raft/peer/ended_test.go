@@ -9,8 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// A member learns that a peer's process has ended only after it has handled all messages of
-// that peer.
+// A peer's exit is reported only after all its messages were handled.
 func TestProcessEnds(t *testing.T) {
 	a, b := pair(t)
 	const last = 500
@@ -22,7 +21,7 @@ func TestProcessEnds(t *testing.T) {
 	waitFor(t, "word of the end", func() bool { return slices.Equal(b.heardEnded(), []uint64{1}) })
 }
 
-// Connections end while both processes live, as when a proxy between them is restarted.
+// Connections close while both processes are alive, as when a proxy between them restarts.
 func TestOnlyConnectionsEnd(t *testing.T) {
 	a, b := pair(t)
 	for range 5 {
@@ -33,7 +32,7 @@ func TestOnlyConnectionsEnd(t *testing.T) {
 			return !a.Connected(2).IsZero() && a.Connected(2) != was && !b.Connected(1).IsZero() && a.hears(2) && b.hears(1)
 		})
 	}
-	// If the second connection of a peer replaces the first, nothing has ended either.
+	// A peer's second connection replacing its first is not an exit either.
 	was := b.streams()[0]
 	a.SetPeers(map[uint64][]string{2: {strings.Replace(b.url, "127.0.0.1", "localhost", 1)}})
 	waitFor(t, "the second connection alone", func() bool { now := b.streams(); return len(now) == 1 && now[0] != was })
@@ -47,11 +46,11 @@ func TestOnlyConnectionsEnd(t *testing.T) {
 	}
 }
 
-// A peer's connections have ended, and it accepts a new one without an answer: its process
-// may hang, or a proxy may stand before it.
+// A peer's connections have closed, and it accepts a new one without responding. Its process may be hung or
+// behind a proxy, so no exit is reported.
 func TestNoWordOfTheEnd(t *testing.T) {
 	a, b := pair(t)
-	// A listener at a's address that only accepts takes the place of a.
+	// Replace a with a listener that only accepts connections.
 	_ = a.server.Close()
 	l, err := net.Listen("tcp", strings.TrimPrefix(a.url, "http://"))
 	if err != nil {
@@ -64,9 +63,9 @@ func TestNoWordOfTheEnd(t *testing.T) {
 			accepted <- c
 		}
 	}()
-	a.cut() // b connects again
+	a.cut() // b reconnects
 	silent := <-accepted
-	a.Close() // the connection from a ends, too
+	a.Close() // also closes the connection from a
 	waitFor(t, "the end of the connection from a", func() bool { return !b.hears(1) })
 	if ended := b.heardEnded(); len(ended) > 0 {
 		t.Errorf("heard that %v ended, but it is silent", ended)
@@ -81,20 +80,20 @@ func pair(t *testing.T) (a, b *side) {
 	a, b = newSide(t, 1, 7), newSide(t, 2, 7)
 	a.knows(b)
 	b.knows(a)
-	// One side may hear the other before that one knows that it is connected, and may send.
+	// One side may receive from the other before that one knows that it is connected and may send.
 	waitFor(t, "the connections", func() bool {
 		return !a.Connected(2).IsZero() && !b.Connected(1).IsZero() && a.hears(2) && b.hears(1)
 	})
 	return a, b
 }
 
-// end does what the operating system does at the end of a process.
+// exit closes the member's sockets, as the operating system does when a process exits.
 func (s *side) end() {
 	_ = s.server.Close()
 	s.Close()
 }
 
-// cut ends the connections that the member has accepted.
+// closeInbound closes the connections that the member has accepted.
 func (s *side) cut() {
 	for _, c := range s.streams() {
 		_ = c.Close()

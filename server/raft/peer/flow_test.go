@@ -17,7 +17,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// slowConn writes pieces of 64 KiB, each of which takes a quarter of a second.
+// slowConn writes chunks of 64 KiB, each of which takes a quarter of a second.
 type slowConn struct {
 	net.Conn
 	deadline time.Time
@@ -71,7 +71,7 @@ func TestLargeMessageOverASlowLink(t *testing.T) {
 	})
 }
 
-// A member that stops does not wait until everything has left over a slow link.
+// A member that is stopping does not wait for a large write on a slow link.
 func TestStopDuringALargeWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
@@ -86,7 +86,7 @@ func TestStopDuringALargeWrite(t *testing.T) {
 	})
 }
 
-// A single request may be larger than the queue. Messages after it have to wait until it has left.
+// A single message may exceed the queue's byte limit. Later messages have to wait until it is sent.
 func TestMessageLargerThanTheQueue(t *testing.T) {
 	s := &sender{id: 2, since: time.Now(), wake: make(chan struct{}, 1)}
 	large := message{state.FirstGroup, &raftpb.Message{Type: raftpb.MsgApp.Enum(), Context: make([]byte, maxQueueBytes+1)}}

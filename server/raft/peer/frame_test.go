@@ -37,14 +37,14 @@ func TestFrames(t *testing.T) {
 			t.Fatalf("a keepalive gave %v, %v", m, err)
 		}
 	}
-	for i, m := range got { // also once others were read
+	for i, m := range got { // still intact after later frames were read
 		if !proto.Equal(m, sample(uint64(i))) {
 			t.Errorf("message %d is %v", i, m)
 		}
 	}
 }
 
-// No changed bit of a frame goes unseen.
+// Every bit flip in a frame is detected.
 func TestFrameDamage(t *testing.T) {
 	whole, err := appendFrame(nil, 9, sample(1))
 	if err != nil {
@@ -82,8 +82,7 @@ func FuzzReadFrame(f *testing.F) {
 	})
 }
 
-// The message before a snapshot names the voters, so a single flipped bit in it must be
-// noticed.
+// The snapshot header lists the voters, so any bit flip in it must be detected.
 func TestLeadDamage(t *testing.T) {
 	kind, index := raftpb.MsgSnap, uint64(7)
 	m := &raftpb.Message{Type: &kind, Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
@@ -99,7 +98,7 @@ func TestLeadDamage(t *testing.T) {
 	}
 	for bit := range len(announcement) * 8 {
 		announcement[bit/8] ^= 1 << (bit % 8)
-		// A digit in capitals is the same digit.
+		// Hexadecimal digits are case-insensitive.
 		if got, err := readAnnouncement(bytes.NewReader(announcement)); err == nil && !proto.Equal(got, m) {
 			t.Fatalf("bit %d: got %v", bit, got)
 		}

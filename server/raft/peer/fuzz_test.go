@@ -55,9 +55,8 @@ func FuzzStream(f *testing.F) {
 	})
 }
 
-// FuzzReadLead: if the beginning of a snapshot's stream is accepted, it is a snapshot
-// message, and stays the same when it is written and read again. The bytes after it are not
-// read.
+// FuzzReadLead checks that an accepted snapshot header contains a MsgSnap and round-trips, and that the bytes
+// after it are not consumed.
 func FuzzReadLead(f *testing.F) {
 	snap := &raftpb.Message{Type: raftpb.MsgSnap.Enum(), To: proto.Uint64(2), Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: proto.Uint64(5)}}}
 	f.Add(append(announcement(f, snap), "MSSNAP"...))
@@ -81,7 +80,7 @@ func FuzzReadLead(f *testing.F) {
 	})
 }
 
-// announcement returns the bytes that a sender writes before a snapshot.
+// snapshotHeader returns the bytes that a sender writes before a snapshot.
 func announcement(t testing.TB, m *raftpb.Message) []byte {
 	t.Helper()
 	b, err := appendAnnouncement(nil, m)

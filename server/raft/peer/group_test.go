@@ -11,13 +11,13 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Two groups share a connection, and each gets what is its own.
+// Two groups share a connection, and each receives only its own messages.
 func TestGroupsShareAConnection(t *testing.T) {
 	a, b := newSide(t, 1, 7), newSide(t, 2, 7)
 	b.second = &side{received: make(chan *raftpb.Message, 1000)}
 	a.knows(b)
 	waitFor(t, "the connection", func() bool { return !a.Connected(2).IsZero() })
-	a.In(3).Send([]*raftpb.Message{heartbeat(1, 2, 3)}) // b does not have this group: nothing breaks
+	a.In(3).Send([]*raftpb.Message{heartbeat(1, 2, 3)}) // b does not have this group, which is harmless
 	a.In(2).Send([]*raftpb.Message{heartbeat(1, 2, 22)})
 	a.Send([]*raftpb.Message{heartbeat(1, 2, 11)})
 	for _, want := range []struct {
@@ -57,8 +57,8 @@ func TestGroupsShareAConnection(t *testing.T) {
 	}
 }
 
-// Only the group whose message is dropped hears of it: with all groups, a peer that is down would
-// cost the square of their number.
+// Only the group whose message is dropped is notified. Otherwise the cost of an unreachable peer would be
+// quadratic in the number of groups.
 func TestOtherGroupsDoNotHearOfADroppedMessage(t *testing.T) {
 	a := newSide(t, 1, 7)
 	a.second = &side{}

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// A member that joins does not wait for a peer that never answers.
+// A joining member does not wait for a peer that never responds.
 func TestFetchClusterAsksAllAtOnce(t *testing.T) {
 	silent := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
 	defer silent.Close()

@@ -17,14 +17,14 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// stoppedConn is the connection of a process that was stopped: it reads what has come
-// meanwhile, and notices no deadline.
+// suspendedConn is the connection of a process that was suspended: it reads what arrived in the meantime, and
+// ignores deadlines.
 type stoppedConn struct{ net.Conn }
 
 func (stoppedConn) SetReadDeadline(time.Time) error { return nil }
 
-// Proposals that a slow link cannot carry in time come back: their clients have given up by
-// then. Other messages are sent at any age.
+// Proposals that a slow link cannot send in time are handed back, since their clients have timed out by then.
+// Other messages never expire.
 func TestLateProposalsComeBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &side{}
@@ -71,7 +71,7 @@ func TestLateProposalsComeBack(t *testing.T) {
 	})
 }
 
-// A process that goes on after a long stop receives nothing of what has waited for it.
+// A process that resumes after a long suspension discards the messages that arrived in the meantime.
 func TestNoMessagesFromLongAgo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &side{received: make(chan *raftpb.Message, 10)}

@@ -10,7 +10,7 @@ import (
 	"metastore.io/metastore/hack/test/freeport"
 )
 
-// lines is a log that a test reads while it is written.
+// logBuffer is a log that a test can read while it is being written.
 type lines struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -33,14 +33,14 @@ func (l *lines) has(all ...string) bool {
 	return true
 }
 
-// A cluster that does not form finds the reason in its log.
+// The log explains why a cluster does not form.
 func TestLogSaysWhyAPeerIsOutOfReach(t *testing.T) {
-	t.Parallel() // The log entry appears only after reportAfter.
+	t.Parallel() // the log line appears only after outageLogDelay
 	stranger, own := newSide(t, 2, 0xb), newSide(t, 1, 0xa)
 	var log lines
 	own.c.Logger = slog.New(slog.NewTextHandler(&log, nil))
 	own.SetPeers(map[uint64][]string{2: {stranger.url}, 3: {"http://" + freeport.On("127.0.0.1")}})
 	waitFor(t, "the reasons in the log", func() bool {
-		return log.has("this is cluster b, not a", "--initial-cluster-token", "connection refused", "peer URLs are right")
+		return log.has("this is cluster b, not a", "--initial-cluster-token", "connection refused", "peer URLs are correct")
 	})
 }

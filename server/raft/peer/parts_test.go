@@ -14,8 +14,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// The handler hears of a large message while its parts arrive, and of nothing while there are only
-// keepalives and small messages.
+// The handler is notified while a large message is arriving, but not for keepalives and small messages.
 func TestPartsOfALargeMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &side{received: make(chan *raftpb.Message, 1)}

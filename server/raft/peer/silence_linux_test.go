@@ -14,8 +14,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// A receiver may need long to store a snapshot that it has read. The sender waits for that, but
-// not for a receiver whose machine has lost its power.
+// A receiver may take a long time to store a snapshot that it has read. The sender waits for that, but not
+// for a receiver whose machine has lost power.
 func TestReceiverIsSilentAfterTheLastByte(t *testing.T) {
 	t.Parallel()
 	const silence = 2 * time.Second
@@ -72,8 +72,7 @@ func serveSnapshots(t *testing.T, store func(conn net.Conn, ended <-chan struct{
 	return "http://" + l.Addr().String()
 }
 
-// vanish makes the kernel drop all that arrives on a connection, so that it acknowledges
-// nothing.
+// blackhole makes the kernel drop all incoming packets of a connection, so that it acknowledges nothing.
 func vanish(t *testing.T, conn net.Conn) {
 	raw, err := conn.(*net.TCPConn).SyscallConn()
 	if err != nil {

@@ -23,9 +23,9 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// side is one member's transport behind a real listener.
+// testMember is one member's transport behind a real listener.
 type side struct {
-	// second receives what is for the second group; nil: there is none.
+	// second handles the second group, and is nil if there is none.
 	second *side
 	*Transport
 	url      string
@@ -62,7 +62,7 @@ func (s *side) Call(_ context.Context, kind string, body []byte) ([]byte, error)
 	return fmt.Appendf(nil, "%s(%s)", kind, body), nil
 }
 
-// Group implements Handler: the second group, where there is one, is another side.
+// Group implements Handler. The second group, if there is one, is another testMember.
 func (s *side) Group(id state.GroupID) GroupHandler {
 	switch {
 	case id == state.FirstGroup:
@@ -167,7 +167,7 @@ func waitFor(t *testing.T, what string, ok func() bool) {
 		if time.Now().After(deadline) {
 			t.Fatalf("waited in vain: %s", what)
 		}
-		time.Sleep(5 * time.Millisecond) // between two looks
+		time.Sleep(5 * time.Millisecond) // poll interval
 	}
 }
 
@@ -175,8 +175,8 @@ func heartbeat(from, to, commit uint64) *raftpb.Message {
 	return &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &from, To: &to, Commit: &commit}
 }
 
-// Peers can also be reached through Unix sockets. The URL may have an absolute path or, as
-// with etcd, the socket's name in the place of a host.
+// Peers are also reachable through Unix sockets. The URL may have an absolute path or, as in etcd, the
+// socket's name in place of a host.
 func TestPeersOnSockets(t *testing.T) {
 	t.Chdir(t.TempDir())
 	a := newSide(t, 1, 7)
@@ -236,7 +236,7 @@ func TestSnapshotAndCall(t *testing.T) {
 	if err != nil || b.snapshot != content {
 		t.Fatalf("%d bytes came, %v", len(b.snapshot), err)
 	}
-	// A snapshot whose sender fails halfway must not look complete.
+	// Requests from another cluster or from a removed member are rejected.
 	if err := a.SendSnapshot(ctx, m, func(io.Writer) error { return errors.New("disk gone") }); err == nil {
 		t.Fatal("a snapshot that failed counts as sent")
 	}
@@ -306,7 +306,7 @@ func TestRefusedOlderMemberIsReported(t *testing.T) {
 	})
 }
 
-// A peer that comes back is connected to again, and what is sent then arrives.
+// A peer that comes back is reconnected, and then receives messages again.
 func TestReconnect(t *testing.T) {
 	a, b := newSide(t, 1, 7), newSide(t, 2, 7)
 	a.knows(b)

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// alsoAt serves a side at another address, too, and gives its URL.
+// alsoAt also serves the member at a second address, and returns that URL.
 func (s *side) alsoAt(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -26,7 +26,7 @@ func (s *side) alsoAt(t *testing.T) string {
 // because forwarded proposals are sent only once.
 func TestAnotherURLLosesNothing(t *testing.T) {
 	a, b := newSide(t, 1, 7), newSide(t, 2, 7)
-	a.handOver = time.Minute // a connection may take long on a busy machine
+	a.handOver = time.Minute // connecting may be slow on a busy machine
 	urls := []string{b.alsoAt(t), b.url}
 	a.knows(b)
 	waitFor(t, "the connection", func() bool { return !a.Connected(2).IsZero() })
@@ -38,7 +38,7 @@ func TestAnotherURLLosesNothing(t *testing.T) {
 		sent[i] = true
 		a.Send([]*raftpb.Message{heartbeat(1, 2, i)})
 		if i%10 == 0 {
-			time.Sleep(time.Millisecond) // so that both connections carry some
+			time.Sleep(time.Millisecond) // so that both connections carry messages
 		}
 	}
 	for len(sent) > 0 {
@@ -56,8 +56,7 @@ func TestAnotherURLLosesNothing(t *testing.T) {
 	})
 }
 
-// URLs that lead nowhere show as a lost connection, not later than an election
-// would notice.
+// Unreachable new URLs show up as a lost connection, no later than an election would notice.
 func TestAnotherURLThatLeadsNowhere(t *testing.T) {
 	a, b := newSide(t, 1, 7), newSide(t, 2, 7)
 	a.knows(b)
@@ -75,8 +74,7 @@ func TestAnotherURLThatLeadsNowhere(t *testing.T) {
 	waitFor(t, "the way back", func() bool { return !a.Connected(2).IsZero() })
 }
 
-// Messages that raft does not send again come back when there is no connection for
-// them.
+// Proposals, which Raft does not resend, are handed back when there is no connection.
 func TestUnsentProposalsComeBack(t *testing.T) {
 	a := newSide(t, 1, 7)
 	a.SetPeers(map[uint64][]string{2: {"http://127.0.0.1:1"}})

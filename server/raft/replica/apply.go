@@ -27,7 +27,7 @@ type Events interface {
 	// Publish receives the events of each revision of the default keyspace exactly once and in order, after
 	// the revision is readable (invariant 5 in ARCHITECTURE.md).
 	Publish([]state.RevisionEvents)
-	// WantsPrevs reports whether upcoming events must include the previous key-value pair.
+	// NeedsPrevKV reports whether upcoming events must include the previous key-value pair.
 	WantsPrevs() bool
 	// PublishKeyspaces receives the events of all other keyspaces, and the keyspaces that were deleted.
 	PublishOthers(events []state.KeyspaceEvents, deleted []*state.Keyspace)

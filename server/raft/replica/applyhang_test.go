@@ -16,8 +16,8 @@ func (g *group) put(by *Replica) {
 	g.settle()
 }
 
-// A leader that applies nothing hands over to the member that has applied most. It does not
-// lead again once it goes on.
+// A leader whose apply is stalled transfers leadership to the member that has applied the most, and does not
+// regain it when it resumes.
 func TestLeaderWhoseApplyingHangsHandsOver(t *testing.T) {
 	for _, n := range []int{3, 5} {
 		t.Run(fmt.Sprintf("%d members", n), func(t *testing.T) {
@@ -26,7 +26,7 @@ func TestLeaderWhoseApplyingHangsHandsOver(t *testing.T) {
 			old, second, last := g.members[0], g.members[1], g.members[n-1]
 			g.slow[old] = true
 			g.put(last)
-			for _, r := range g.members[1 : n-1] { // they have applied what hangs at the leader
+			for _, r := range g.members[1 : n-1] { // they have applied what is stalled on the leader
 				g.slow[r] = true
 			}
 			g.put(last)
@@ -46,8 +46,8 @@ func TestLeaderWhoseApplyingHangsHandsOver(t *testing.T) {
 	}
 }
 
-// If an entry takes long on all members, no other leader would do better. It does not matter
-// who is done first, or that the leader began with older entries.
+// If an entry is slow on all members, no other leader would do better. It does not matter who finishes first,
+// or that the leader started with older entries.
 func TestLeaderStaysWhileAllApplySlowly(t *testing.T) {
 	g := newGroup(t, 3)
 	g.startApplying()
@@ -59,7 +59,7 @@ func TestLeaderStaysWhileAllApplySlowly(t *testing.T) {
 		for _, r := range g.members {
 			g.slow[r] = true
 		}
-		g.put(leader) // this one takes long
+		g.put(leader) // this entry is slow
 		g.tick(30)
 		for i := range g.members {
 			g.slow[g.members[(round+i)%3]] = false
@@ -71,7 +71,7 @@ func TestLeaderStaysWhileAllApplySlowly(t *testing.T) {
 	}
 }
 
-// Members of older versions do not say what they have applied. The leader does not guess.
+// Older versions do not report their applied index, and the leader does not guess it.
 func TestLeaderStaysWhereNobodyTellsWhatIsApplied(t *testing.T) {
 	g := newGroup(t, 3)
 	g.startApplying()
@@ -88,14 +88,14 @@ func TestLeaderStaysWhereNobodyTellsWhatIsApplied(t *testing.T) {
 	}
 }
 
-// During an attempt to hand over raft takes no writes. Vain attempts become rare.
+// Raft accepts no writes during a leadership transfer, so failed attempts back off.
 func TestLeaderTriesToHandOverLessAndLess(t *testing.T) {
 	g := newGroup(t, 3)
 	g.startApplying()
 	leader, able, other := g.members[0], g.members[1], g.members[2]
 	g.slow[leader], g.slow[other] = true, true
 	g.put(other)
-	g.tick(3) // able tells that it has applied this
+	g.tick(3) // able reports that it has applied this
 	g.hanging[able] = nil
 	g.put(other)
 	trying, ticks := 0, 320

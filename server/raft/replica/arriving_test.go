@@ -6,8 +6,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// While a large message arrives for many election timeouts, a follower keeps its leader and answers
-// it, and a leader goes on to lead.
+// While a large message takes many election timeouts to arrive, a follower keeps its leader and responds to
+// it, and a leader does not step down.
 func TestLargeMessageCountsAsHeartbeat(t *testing.T) {
 	for _, arrives := range []bool{true, false} {
 		follower := newReplicaWith(t, func(c *Config) { c.ID = 2 }, 1, 2, 3)

@@ -20,9 +20,8 @@ func addLearner(t *testing.T, r *Replica, id uint64) *Waiter {
 	return w
 }
 
-// leadAlone starts a group with a single member, which becomes the leader. inLog makes it
-// write its log, and returns the number of membership changes in the log. apply makes it apply
-// the committed entries.
+// startSoleLeader starts a single-member group and elects its leader. inLog writes the log and returns the
+// number of membership changes in it. apply applies the committed entries.
 func leadAlone(t *testing.T, change func(*Config)) (r *Replica, inLog func() (changes int), apply func()) {
 	t.Helper()
 	r, log := newReplicaAndLog(t, change, 1)
@@ -67,8 +66,8 @@ func leadAlone(t *testing.T, change func(*Config)) (r *Replica, inLog func() (ch
 	return r, inLog, apply
 }
 
-// Raft drops a membership change without a word while an earlier one, or an entry from before the
-// election, is not applied. Such a change waits.
+// Raft silently drops a membership change while an earlier one, or an entry from an earlier term, is not
+// applied. Such a change must stay queued.
 func TestChangesWaitUntilRaftTakesThem(t *testing.T) {
 	r, inLog, apply := leadAlone(t, func(*Config) {})
 	addLearner(t, r, 2)
@@ -84,8 +83,8 @@ func TestChangesWaitUntilRaftTakesThem(t *testing.T) {
 	}
 }
 
-// Raft refuses a membership change while too many bytes are not applied. It then silently
-// drops the next change, because it believes that the refused one is under way.
+// Raft rejects a membership change while too many bytes are unapplied. It then silently drops the next
+// change, because it considers the rejected one pending.
 func TestChangeThatWasRefusedForItsSize(t *testing.T) {
 	r, inLog, apply := leadAlone(t, func(c *Config) { c.MaxPendingBytes = 10 })
 	apply()
@@ -108,7 +107,7 @@ func TestChangeThatWasRefusedForItsSize(t *testing.T) {
 	}
 }
 
-// Another leader might silently drop the change, so the proposer has to ask that leader itself.
+// The leader might silently drop a forwarded change, so the caller has to send the request to the leader.
 func TestFollowerRefusesChanges(t *testing.T) {
 	r := followerOf2(t)
 	w := addLearner(t, r, 4)
@@ -125,8 +124,8 @@ func TestFollowerRefusesChanges(t *testing.T) {
 	}
 }
 
-// A snapshot that arrives while an older membership change is being applied is refused: raft would
-// make that change to the members of the snapshot.
+// A snapshot that arrives while an older membership change is being applied is dropped, because Raft would
+// apply that change to the snapshot's membership.
 func TestSnapshotDuringAChange(t *testing.T) {
 	leader, term, index := uint64(1), uint64(2), uint64(4)
 	r, log := newReplicaAndLog(t, func(c *Config) { c.ID = 2 }, 1, 2, 3)

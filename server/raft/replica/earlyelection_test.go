@@ -8,8 +8,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// When the leader's process has ended, the followers campaign one after the other, until
-// there is a new leader. They begin with a pre-vote.
+// When the leader's process has exited, the followers campaign in order, starting with a pre-vote, until
+// there is a new leader.
 func TestEarlyElection(t *testing.T) {
 	r := newReplicaWith(t, func(c *Config) { c.ID, c.PreVote = 3, true }, 1, 2, 3, 4)
 	asks := func() (n int) {
@@ -33,7 +33,7 @@ func TestEarlyElection(t *testing.T) {
 	if n := asks(); n != 0 || r.Status().Leader != 0 {
 		t.Fatalf("before its turn: %d asked, leader %d", n, r.Status().Leader)
 	}
-	for tick := 1; tick < 10; tick++ { // then raft's own election timeout may end
+	for tick := 1; tick < 10; tick++ { // after that, Raft's own election timeout may expire
 		r.Tick()
 		want := 0
 		if tick == 1 || tick == 1+campaignTicks+1 || tick == 1+2*(campaignTicks+1) {
@@ -53,8 +53,8 @@ func TestEarlyElection(t *testing.T) {
 	}
 }
 
-// A leader that asks for votes has stepped down. Followers that have heard from it a moment ago do
-// not wait for an election timeout: other signs of life from it could put that off for ever.
+// A leader that requests votes has stepped down. Followers that heard from it recently do not wait for an
+// election timeout, which its other messages could postpone forever.
 func TestFormerLeaderAsksForVotes(t *testing.T) {
 	r := newReplicaWith(t, func(c *Config) { c.ID, c.PreVote = 2, true }, 1, 2, 3)
 	hear(t, r, 1, 2)
@@ -79,7 +79,7 @@ func TestFormerLeaderAsksForVotes(t *testing.T) {
 	}
 }
 
-// hear lets a replica hear a leader.
+// followLeader delivers a leader's heartbeat to a replica.
 func hear(t *testing.T, r *Replica, leader, term uint64) {
 	t.Helper()
 	if err := r.Step(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &leader, To: &r.id, Term: &term}); err != nil {
@@ -98,9 +98,9 @@ func end(t *testing.T, r *Replica, id uint64) {
 	}
 }
 
-// On a busy machine a message may take longer than a tick, and the followers do not hear of
-// the leader's end at the same time. They still agree on a new one soon. Split votes would
-// take several election timeouts of 10 ticks.
+// On a busy machine a message may take longer than a tick, and the followers detect the leader's exit at
+// different times. They still elect a new leader quickly, whereas split votes would take several election
+// timeouts of 10 ticks.
 func TestEarlyElectionWithSlowMessages(t *testing.T) {
 	const elections, limit = 20, 20
 	for _, voters := range [][]uint64{{1, 2, 3}, {1, 2, 3, 4, 5}, {1, 2, 3, 4, 5, 6, 7}} {
@@ -116,8 +116,8 @@ func TestEarlyElectionWithSlowMessages(t *testing.T) {
 	}
 }
 
-// electAfterEnd ends the process of the first voter, which leads, and returns after how many
-// ticks the others follow a new leader. A message takes up to two ticks.
+// electAfterExit terminates the first voter, which is the leader, and returns the number of ticks until the
+// others follow a new leader. A message takes up to two ticks.
 func electAfterEnd(t *testing.T, voters []uint64, random *rand.Rand) (ticks int) {
 	type letter struct {
 		*raftpb.Message
@@ -163,8 +163,8 @@ func electAfterEnd(t *testing.T, voters []uint64, random *rand.Rand) (ticks int)
 	return ticks
 }
 
-// The first candidate may lack the last entries. A follower that has them then campaigns at
-// once, without waiting for its turn.
+// The first candidate may lack the last entries. A follower that has them then campaigns immediately, without
+// waiting for its turn.
 func TestEarlyElectionWithALongerLog(t *testing.T) {
 	g := newGroup(t, 3)
 	g.cut[g.members[1]] = true
@@ -182,7 +182,7 @@ func TestEarlyElectionWithALongerLog(t *testing.T) {
 	}
 }
 
-// A leader may end right after its election. Its own request for votes then counts no more.
+// A leader may exit right after its election. Its own earlier pre-vote request must then be ignored.
 func TestEarlyElectionAfterAnElection(t *testing.T) {
 	g := newGroup(t, 3)
 	g.cut[g.members[0]] = true
@@ -195,8 +195,8 @@ func TestEarlyElectionAfterAnElection(t *testing.T) {
 	}
 }
 
-// Disks may take longer for a vote than the members wait between two attempts. The candidate
-// then does not begin again, since it would never get enough votes.
+// Persisting a vote may take longer than the interval between campaigns. The candidate must not start over,
+// or it would never collect enough votes.
 func TestEarlyElectionWithSlowDisks(t *testing.T) {
 	g := newGroup(t, 3)
 	two, three := g.members[1], g.members[2]
@@ -219,8 +219,7 @@ func TestEarlyElectionWithSlowDisks(t *testing.T) {
 	}
 }
 
-// Without a pre-vote, a follower that is the only one to lose its connection would
-// depose a working leader.
+// Without pre-vote, a follower that alone loses its connection would depose a healthy leader.
 func TestNoEarlyElectionWithoutPreVote(t *testing.T) {
 	r := newReplica(t, 1, 2, 3)
 	one, two := uint64(1), uint64(2)

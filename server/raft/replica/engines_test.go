@@ -34,8 +34,8 @@ func marked(t *testing.T, e engine.Engine) string {
 	return string(v)
 }
 
-// An import takes effect at Adopt and not earlier, even if the process ends at that moment.
-// The next start removes the other engine.
+// An import takes effect at Activate and not earlier, even if the process crashes at that moment. The next
+// startup removes the other engine.
 func TestEnginesImport(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "engine")
 	opener := memory.Opener{FS: disk.OS()}
@@ -77,8 +77,8 @@ func TestEnginesImport(t *testing.T) {
 	}
 }
 
-// ownFolderOnly is a disk for an engine that syncs only its own folder. The memory
-// engine would also sync the folder above when it opens.
+// ownDirOnlyFS simulates an engine that syncs only its own directory. The memory engine would also sync the
+// parent directory when it opens.
 type ownFolderOnly struct{ *memdisk.FS }
 
 func (f ownFolderOnly) SyncDir(dir string) error {
@@ -138,9 +138,8 @@ func TestEnginesRefuseADamagedCurrent(t *testing.T) {
 	}
 }
 
-// A process that is stopped in Adopt, between the renaming of CURRENT and the
-// sync of its folder, may find the new engine at the next start. From then on it
-// stays in use, also when the power fails.
+// A process that is killed in Activate, between renaming CURRENT and syncing its directory, may find the new
+// engine at the next startup. From then on that engine stays current, even after a power failure.
 func TestEnginesCutOffAdoptStays(t *testing.T) {
 	for seed := range uint64(30) {
 		f := memdisk.New(seed)
@@ -155,7 +154,7 @@ func TestEnginesCutOffAdoptStays(t *testing.T) {
 			t.Fatal(err)
 		}
 		mark(t, imp.Engine, "new")
-		f.FailSync(2) // the folder, the content of CURRENT, the folder again
+		f.FailSync(2) // the directory, the content of CURRENT, the directory again
 		if err := imp.Adopt(); err == nil {
 			t.Fatal("the last sync of Adopt succeeds, so that this tests nothing")
 		}
@@ -175,15 +174,15 @@ func TestEnginesCutOffAdoptStays(t *testing.T) {
 	}
 }
 
-// undeletable is a disk on which no folder can be removed.
+// undeletableFS is a file system on which no directory can be removed.
 type undeletable struct{ *memdisk.FS }
 
 var errBusy = errors.New("device or resource busy")
 
 func (undeletable) RemoveAll(string) error { return errBusy }
 
-// A member starts although it cannot remove the data of an unfinished import. The next import does not
-// mix with them.
+// A member starts even if it cannot remove an incomplete import, and the next import does not reuse that
+// directory.
 func TestEnginesOpenBesideAnImportThatStays(t *testing.T) {
 	f := memdisk.New(1)
 	opener := memory.Opener{FS: f}

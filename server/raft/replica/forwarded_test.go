@@ -11,7 +11,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// follower is a replica that forwards its proposals to member 2, which leads in term 2.
+// follower is a replica that forwards its proposals to member 2, the leader of term 2.
 type follower struct {
 	*Replica
 	t *testing.T
@@ -23,7 +23,7 @@ func newFollower(t *testing.T) follower {
 	return f
 }
 
-// forward proposes a command, and returns the entry that leaves for the leader.
+// forward proposes a command, and returns the entry that is forwarded to the leader.
 func (f follower) forward(body string) (*Waiter, *raftpb.Entry) {
 	f.t.Helper()
 	w, err := f.Proposals.Add(put(body))
@@ -39,7 +39,7 @@ func (f follower) forward(body string) (*Waiter, *raftpb.Entry) {
 	return nil, nil
 }
 
-// hearLog has the follower append entries from index 4 on, which a leader sends.
+// appendFromLeader delivers a leader's entries, starting at index 4, to the follower.
 func (f follower) hearLog(leader, term uint64, entries ...*raftpb.Entry) {
 	f.t.Helper()
 	for i, e := range entries {
@@ -54,7 +54,7 @@ func (f follower) hearLog(leader, term uint64, entries ...*raftpb.Entry) {
 	sent(f.t, f.Replica)
 }
 
-// wantLost wants that exactly these waiters were told of the lost connection.
+// wantLost checks that exactly these waiters failed with ErrConnectionLost.
 func (f follower) wantLost(all []*Waiter, lost ...*Waiter) {
 	f.t.Helper()
 	for i, w := range all {
@@ -71,8 +71,8 @@ func (f follower) wantLost(all []*Waiter, lost ...*Waiter) {
 	}
 }
 
-// The connection to the leader ends while entries are on their way. Those that are missing
-// in the log before a later entry are lost.
+// The connection to the leader closes while proposals are in flight. Those that are missing from the log
+// before a later entry are lost.
 func TestForwardedProposalsAreLost(t *testing.T) {
 	f := newFollower(t)
 	arrived, a := f.forward("arrived")
@@ -88,7 +88,7 @@ func TestForwardedProposalsAreLost(t *testing.T) {
 	f.wantLost(all, lost)
 }
 
-// The same holds if another leader's first entry comes.
+// Proposals are also known to be lost when a new leader's first entry arrives.
 func TestForwardedProposalsAreLostWithTheLeader(t *testing.T) {
 	f := newFollower(t)
 	arrived, a := f.forward("arrived")
@@ -98,7 +98,7 @@ func TestForwardedProposalsAreLostWithTheLeader(t *testing.T) {
 	f.wantLost([]*Waiter{arrived, lost})
 	f.hearLog(3, 3, &raftpb.Entry{})
 	f.wantLost([]*Waiter{arrived, lost}, lost)
-	// The new leader has replaced the entry that had arrived. So it is proposed again.
+	// The new leader has overwritten the entry that had arrived, so it is proposed again.
 	if !f.Proposals.superseded(4) {
 		t.Fatal("not superseded")
 	}
@@ -114,7 +114,7 @@ func TestForwardedProposalsAreLostWithTheLeader(t *testing.T) {
 	t.Error("it is not proposed again")
 }
 
-// If no later entry comes, the proposal waits a little for the leader's log.
+// If no later entry arrives, the proposal fails after a few ticks.
 func TestForwardedProposalsAreLostInSilence(t *testing.T) {
 	f := newFollower(t)
 	lost, _ := f.forward("lost")
@@ -127,8 +127,7 @@ func TestForwardedProposalsAreLostInSilence(t *testing.T) {
 	f.wantLost([]*Waiter{lost}, lost)
 }
 
-// If the connection to another follower ends, no proposals are in doubt, even if the leader is
-// slow.
+// Losing the connection to another follower puts no proposal in doubt, even if the leader is slow.
 func TestForwardedProposalsOutliveOtherConnections(t *testing.T) {
 	f := newFollower(t)
 	w, _ := f.forward("a")
@@ -140,8 +139,8 @@ func TestForwardedProposalsOutliveOtherConnections(t *testing.T) {
 	f.wantLost([]*Waiter{w})
 }
 
-// A leader hands over and then stops, as when it is removed or upgraded. Only what was sent to it
-// is in doubt. Proposals for the new leader outlive a slow leader and another change of the leader.
+// A leader transfers leadership and then stops, as in a removal or an upgrade. Only what was sent to it is in
+// doubt. Proposals for the new leader survive a slow leader and another leader change.
 func TestProposalsForTheNewLeaderOutliveTheOldOne(t *testing.T) {
 	for name, goOn := range map[string]func(follower){
 		"the new leader is slow": func(f follower) {
@@ -164,7 +163,7 @@ func TestProposalsForTheNewLeaderOutliveTheOldOne(t *testing.T) {
 	}
 }
 
-// A proposal may leave for the new leader in the turn in which this member hears of it.
+// A proposal may be sent to the new leader in the same step in which this member learns of it.
 func TestFirstProposalForTheNewLeaderOutlivesTheOldOne(t *testing.T) {
 	f := newFollower(t)
 	heartbeat(t, f.Replica, 3, 3)
@@ -174,8 +173,8 @@ func TestFirstProposalForTheNewLeaderOutlivesTheOldOne(t *testing.T) {
 	f.wantLost([]*Waiter{w})
 }
 
-// The old leader has passed a proposal on, so it comes after the new leader's first entry. It is not
-// lost if it is in the same append.
+// The old leader has forwarded a proposal, so it follows the new leader's first entry. It is not lost if it
+// is in the same append.
 func TestProposalsThatWerePassedOnAreNotLost(t *testing.T) {
 	f := newFollower(t)
 	passed, p := f.forward("passed on")

@@ -47,7 +47,7 @@ func rowsOf(t testing.TB, e engine.Reader) (rows []string) {
 	return rows
 }
 
-// stream is a snapshot with rows of both spaces, and of keyspaces.
+// sampleSnapshot returns a snapshot with rows of both spaces and of keyspaces.
 func stream(t testing.TB) (b []byte, rows []string) {
 	t.Helper()
 	e := fuzzEngine(t)
@@ -67,8 +67,7 @@ func stream(t testing.TB) (b []byte, rows []string) {
 	return out.Bytes(), rowsOf(t, e)
 }
 
-// FuzzSnapshotDamage changes up to four bytes of a snapshot, or cuts it: none of
-// that is taken.
+// FuzzSnapshotDamage corrupts up to four bytes of a snapshot or truncates it, which must always be detected.
 func FuzzSnapshotDamage(f *testing.F) {
 	good, rows := stream(f)
 	f.Add(uint32(0), uint32(0), uint32(0))
@@ -97,7 +96,7 @@ func FuzzSnapshotDamage(f *testing.F) {
 	})
 }
 
-// sealedStream is a stream with one block, whose checksums are right.
+// singleBlockSnapshot returns a snapshot with one block and valid checksums.
 func sealedStream(payload []byte, rows uint64) []byte {
 	h := append([]byte(snapshotMagic), snapshotVersion)
 	h = binary.BigEndian.AppendUint32(h, uint32(fuzzGroup))
@@ -116,8 +115,8 @@ func sealedStream(payload []byte, rows uint64) []byte {
 	return binary.BigEndian.AppendUint32(b, sums)
 }
 
-// FuzzSnapshotBlock reads any block under checksums that are right. An accepted block has only
-// rows of the group and its keyspaces, and is accepted again when it is sent on.
+// FuzzSnapshotBlock reads arbitrary blocks with valid checksums. An accepted block has only rows of the group
+// and its keyspaces, and is accepted again after re-encoding.
 func FuzzSnapshotBlock(f *testing.F) {
 	row := func(s engine.Space, key, value string) []byte {
 		w := &snapshotWriter{}
@@ -157,7 +156,7 @@ func FuzzSnapshotBlock(f *testing.F) {
 	})
 }
 
-// FuzzReadSnapshot reads anything.
+// FuzzReadSnapshot reads arbitrary input.
 func FuzzReadSnapshot(f *testing.F) {
 	good, _ := stream(f)
 	f.Add(good)
@@ -205,7 +204,7 @@ func FuzzDecodeEntry(f *testing.F) {
 	})
 }
 
-// FuzzCurrent: any content of CURRENT is either a number that can be written again, or
+// FuzzCurrent checks that any content of CURRENT either is a number that round-trips or is reported as
 // corrupt.
 func FuzzCurrent(f *testing.F) {
 	f.Add([]byte("1\n"))

@@ -11,25 +11,25 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// group has members whose messages arrive at once, and whose disks can hang.
+// testGroup is a Raft group whose messages arrive instantly, and whose disks can be stalled.
 type group struct {
 	t       *testing.T
 	members []*Replica
 	logs    map[*Replica]*wal.Log
-	// hanging has the appends of members whose disks hang; a missing member has a good disk.
+	// hanging holds the pending appends of the members whose disks are stalled.
 	hanging map[*Replica][]*Append
-	// appliers apply what is committed, except on members in slow. Those keep it in applies.
-	// Without appliers nothing is applied.
+	// appliers apply committed entries, except on the members in slow, which queue them in applies. Without
+	// appliers nothing is applied.
 	appliers map[*Replica]*Applier
 	slow     map[*Replica]bool
 	applies  map[*Replica][]*Apply
-	// cut has members that nobody can reach.
+	// cut is the set of partitioned members.
 	cut map[*Replica]bool
-	// seen is called for each message that arrives.
+	// seen is called for each delivered message.
 	seen func(m *raftpb.Message)
 }
 
-// newGroup makes members 1 to n, of which 1 leads.
+// newGroup creates members 1 to n, with member 1 as the leader.
 func newGroup(t *testing.T, n int) *group {
 	t.Helper()
 	g := &group{t: t, logs: map[*Replica]*wal.Log{}, hanging: map[*Replica][]*Append{}, applies: map[*Replica][]*Apply{}, cut: map[*Replica]bool{}, seen: func(*raftpb.Message) {}}
@@ -51,7 +51,7 @@ func newGroup(t *testing.T, n int) *group {
 	return g
 }
 
-// noEvents is interested in nothing.
+// noEvents discards all events.
 type noEvents struct{}
 
 func (noEvents) Publish([]state.RevisionEvents)                          {}
@@ -59,7 +59,7 @@ func (noEvents) WantsPrevs() bool                                        { retur
 func (noEvents) PublishOthers([]state.KeyspaceEvents, []*state.Keyspace) {}
 func (noEvents) OtherWantsPrevs(state.KeyspaceID) bool                   { return false }
 
-// startApplying has the members apply what is committed.
+// startApplying makes the members apply committed entries.
 func (g *group) startApplying() {
 	g.t.Helper()
 	g.appliers, g.slow = map[*Replica]*Applier{}, map[*Replica]bool{}
@@ -69,7 +69,7 @@ func (g *group) startApplying() {
 	g.settle()
 }
 
-// apply applies what a member has to apply, and tells whether that was anything.
+// apply applies a member's queued entries, and reports whether there were any.
 func (g *group) apply(r *Replica) bool {
 	g.t.Helper()
 	if g.appliers == nil || g.slow[r] || len(g.applies[r]) == 0 {
@@ -88,7 +88,7 @@ func (g *group) apply(r *Replica) bool {
 	return true
 }
 
-// settle works until nobody has anything to do.
+// settle runs the group until no member has work left.
 func (g *group) settle() {
 	g.t.Helper()
 	for busy := true; busy; {
@@ -143,7 +143,7 @@ func (g *group) deliver(messages []*raftpb.Message) {
 	}
 }
 
-// goOn ends the hang of a disk.
+// resumeDisk ends a member's disk stall.
 func (g *group) goOn(r *Replica) {
 	g.t.Helper()
 	queue := g.hanging[r]
@@ -154,7 +154,7 @@ func (g *group) goOn(r *Replica) {
 	g.settle()
 }
 
-// tick lets some time pass.
+// tick advances the clocks of all members.
 func (g *group) tick(ticks int) {
 	g.t.Helper()
 	for range ticks {
@@ -165,7 +165,7 @@ func (g *group) tick(ticks int) {
 	}
 }
 
-// leaders are the IDs of the members that lead.
+// leaders returns the IDs of the members that consider themselves the leader.
 func (g *group) leaders() (ids []uint64) {
 	for _, r := range g.members {
 		if r.Status().IsLeader() {

@@ -8,8 +8,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// A leader whose disk hangs hands over within two election timeouts, whoever writes. It
-// leads no more until its disk goes on, and nobody's term has to grow for its return.
+// A leader with a stalled disk transfers leadership within two election timeouts, whichever member is
+// writing. It does not lead again until its disk resumes, and rejoins without a term change.
 func TestLeaderWithHangingDiskHandsOver(t *testing.T) {
 	for _, n := range []int{3, 5, 7} {
 		for _, writer := range []string{"the leader", "a follower"} {
@@ -51,8 +51,8 @@ func TestLeaderWithHangingDiskHandsOver(t *testing.T) {
 	}
 }
 
-// The disk of the leader may be so slow that others always write again before it is done. The
-// leader's own commands have their turn nevertheless.
+// The leader's disk may be so slow that other members always propose again before an append completes. The
+// leader's own commands must not starve.
 func TestLeaderProposesBesideOthers(t *testing.T) {
 	g := newGroup(t, 3)
 	leader, other := g.members[0], g.members[1]
@@ -78,7 +78,7 @@ func TestLeaderProposesBesideOthers(t *testing.T) {
 	}
 }
 
-// The append that hangs may be one without an entry, for which commands wait.
+// The stalled append that commands are waiting for may contain no entry.
 func TestLeaderWithHangingDiskAndNoEntry(t *testing.T) {
 	g := newGroup(t, 3)
 	old := g.members[0]
@@ -94,7 +94,7 @@ func TestLeaderWithHangingDiskAndNoEntry(t *testing.T) {
 	}
 }
 
-// Somebody may just have given the leadership to a member that can't be reached.
+// A leadership transfer to an unreachable member may already be in progress.
 func TestLeaderWithHangingDiskAfterAVainTransfer(t *testing.T) {
 	g := newGroup(t, 5)
 	old := g.members[0]
@@ -108,8 +108,8 @@ func TestLeaderWithHangingDiskAfterAVainTransfer(t *testing.T) {
 	}
 }
 
-// If no majority can write, nobody would lead any better, and reads need a leader. A
-// leader that has lost its majority steps down in the usual way.
+// If no majority can write, no other leader would do better, and reads need a leader. A leader that has lost
+// its quorum steps down as usual.
 func TestLeaderStaysWithoutAMajorityOfDisks(t *testing.T) {
 	g := newGroup(t, 3)
 	for _, r := range g.members[:2] {
@@ -130,7 +130,7 @@ func TestLeaderStaysWithoutAMajorityOfDisks(t *testing.T) {
 	}
 }
 
-// A disk that takes long for each append goes on, and so does its leader.
+// A slow disk still makes progress, so its member stays the leader.
 func TestLeaderWithSlowDiskStays(t *testing.T) {
 	g := newGroup(t, 3)
 	old := g.members[0]
@@ -147,7 +147,7 @@ func TestLeaderWithSlowDiskStays(t *testing.T) {
 	}
 }
 
-// A follower whose disk hangs asks nobody for votes.
+// A follower with a stalled disk does not campaign.
 func TestNoCampaignWhileTheDiskHangs(t *testing.T) {
 	g := newGroup(t, 5)
 	last := g.members[4]

@@ -15,17 +15,17 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// seen holds facts about a keyspace, so that requests ask for keys and revisions that exist.
+// keyspaceFacts describes a keyspace, so that requests can target keys and revisions that exist.
 type seen struct {
 	id             state.KeyspaceID
 	rev, compacted int64
 	authRevision   uint64
 	authEnabled    bool
-	// filling: an import is writing to it.
+	// filling is set while an import is writing to the keyspace.
 	filling bool
 }
 
-// look notes what all keyspaces have now. The next requests are for the default one.
+// observe records the current state of all keyspaces, and selects the default keyspace for the next requests.
 func (g *requests) look(m *state.Machine) {
 	g.all = g.all[:0]
 	for _, k := range keyspacesOf(m) {
@@ -45,7 +45,7 @@ func keyspacesOf(m *state.Machine) []*state.Keyspace {
 	return append([]*state.Keyspace{m.Keyspace}, m.Keyspaces()...)
 }
 
-// choose chooses the keyspace for the next requests, mostly the default one.
+// choose selects the keyspace for the next requests, usually the default one.
 func (g *requests) choose() {
 	g.seen = g.all[0]
 	if g.oneIn(3) {
@@ -67,7 +67,7 @@ func (g *requests) keyspaceCommand() state.Command {
 	switch n := g.rng.IntN(20); {
 	case n < 8 && g.group != state.FirstGroup:
 		g.home += g.rng.Uint64N(3)
-		g.placed++ // an ID never comes back
+		g.placed++ // an ID is never reused
 		id := state.KeyspaceID(engine.FirstKeyspace) + g.placed
 		return g.place(g.home-g.rng.Uint64N(min(g.home, 1)+1), &state.KeyspaceInfo{ID: id, Name: name, Filling: g.oneIn(2)})
 	case n < 8:
@@ -95,7 +95,7 @@ func (g *requests) keyspaceCommand() state.Command {
 	return state.DeleteKeyspace(id)
 }
 
-// displace is the command that deletes a keyspace for good. It notes the index of the deletion.
+// displace returns the command that permanently deletes a keyspace, and records the index of the deletion.
 func (g *requests) displace(id state.KeyspaceID) state.Command {
 	g.home++
 	if g.deletedAt[id] == 0 {
@@ -104,8 +104,8 @@ func (g *requests) displace(id state.KeyspaceID) state.Command {
 	return state.DisplaceKeyspace(g.home, id)
 }
 
-// place is the command that makes a keyspace in this group. For a deleted keyspace it names an index
-// before the deletion, as a leader with an old state would.
+// place returns the command that creates a keyspace in this group. For a deleted keyspace it uses an index
+// before the deletion, as a leader with a stale state would.
 func (g *requests) place(at uint64, i *state.KeyspaceInfo) state.Command {
 	if deleted := g.deletedAt[i.ID]; deleted != 0 {
 		at = min(at, deleted-1)
@@ -113,10 +113,10 @@ func (g *requests) place(at uint64, i *state.KeyspaceInfo) state.Command {
 	return state.PlaceKeyspace(at, i)
 }
 
-// retireCommand deletes a keyspace that can come back, or brings one back.
+// retireCommand soft-deletes or undeletes a keyspace.
 func (g *requests) retireCommand(id state.KeyspaceID) state.Command {
 	if g.oneIn(2) {
-		// The retired ones are not in g.all.
+		// Soft-deleted keyspaces are not in g.all.
 		id = state.KeyspaceID(engine.FirstKeyspace) + state.KeyspaceID(g.rng.IntN(20))
 		i := &state.KeyspaceInfo{ID: id, Name: fmt.Sprintf("t%d", g.rng.IntN(9))}
 		if g.group != state.FirstGroup {
@@ -130,7 +130,7 @@ func (g *requests) retireCommand(id state.KeyspaceID) state.Command {
 	return state.RetireKeyspace(id, g.rng.Int64N(9), time.UnixMilli(g.rng.Int64N(9)))
 }
 
-// moveCommand is a command of a move between groups.
+// moveCommand returns one of the commands of a keyspace move.
 func (g *requests) moveCommand(id state.KeyspaceID) state.Command {
 	target := g.all[len(g.all)-1].id // the newest one may be the copy of a move
 	if g.group != state.FirstGroup {
@@ -167,7 +167,7 @@ func (g *requests) contents(id state.KeyspaceID) (f state.Filling) {
 		}
 		value, err := proto.Marshal(kv)
 		if err != nil {
-			panic(err) // nothing here is invalid
+			panic(err) // the input is always valid
 		}
 		key := append(binary.BigEndian.AppendUint64(nil, uint64(rev)), '_')
 		f.Revisions = append(f.Revisions, mvcc.Row{Key: binary.BigEndian.AppendUint64(key, 0), Value: value})

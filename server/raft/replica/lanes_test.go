@@ -59,7 +59,7 @@ func TestKeyspacesTakeTurns(t *testing.T) {
 	}
 }
 
-// TestKeyspaceCannotFillTheQueue: one keyspace is refused while others still get in.
+// One keyspace's proposals are rejected at its limit while other keyspaces can still propose.
 func TestKeyspaceCannotFillTheQueue(t *testing.T) {
 	p := NewProposals(state.Origin{Member: 1, Incarnation: 1})
 	p.limitBytes = 8000
@@ -80,8 +80,7 @@ func TestKeyspaceCannotFillTheQueue(t *testing.T) {
 	}
 }
 
-// TestRefusedCommandsGoFirst: an entry that raft refused is proposed again before newer
-// commands.
+// An entry that Raft dropped is proposed again before newer commands.
 func TestRefusedCommandsGoFirst(t *testing.T) {
 	p := NewProposals(state.Origin{Member: 1, Incarnation: 1})
 	addCommand(t, p, loud, 1)

@@ -20,7 +20,7 @@ type revision struct {
 	rev int64
 }
 
-// inBoth returns a keyspace of both sides; ok is false where it cannot be used.
+// inBoth returns a keyspace on both sides. ok is false if it is not usable.
 func (r *metamorphic) inBoth(id state.KeyspaceID) (both [2]*state.Keyspace, ok bool) {
 	var usable [2]bool
 	for i, s := range r.sides {
@@ -33,7 +33,7 @@ func (r *metamorphic) inBoth(id state.KeyspaceID) (both [2]*state.Keyspace, ok b
 	return both, usable[0]
 }
 
-// compareCatalogs wants the same keyspaces, and the same bytes in each.
+// compareCatalogs checks that both sides have the same keyspaces, with the same contents.
 func (r *metamorphic) compareCatalogs() {
 	var texts [2]string
 	for i, s := range r.sides {
@@ -68,9 +68,9 @@ func sameAnswer[Q, A proto.Message](r *metamorphic, q Q, ask func(*state.Keyspac
 	}
 }
 
-// compareHashKV wants the same hash. For revisions up to the compacted one, a member
-// only has hashes that it remembers from before, until it restarts. Two of them can be
-// compared if they cover the same rows.
+// compareHashKV checks that both sides have the same hash. For revisions up to the compacted one, a member
+// has only the hashes that it cached since its last restart. Two of those are comparable if they cover the
+// same rows.
 func (r *metamorphic) compareHashKV(id state.KeyspaceID, rev int64) {
 	in, ok := r.inBoth(id)
 	if !ok {
@@ -98,7 +98,7 @@ func (r *metamorphic) compareHashKV(id state.KeyspaceID, rev int64) {
 	}
 }
 
-// compareStates wants the same bytes, once background work is done.
+// compareStates checks that both sides have identical rows once background work is done.
 func (r *metamorphic) compareStates() {
 	r.compareHashKV(state.DefaultKeyspace, 0)
 	var hashes [2]uint32
@@ -123,7 +123,7 @@ func (r *metamorphic) compareStates() {
 	}
 }
 
-// answered wants an entry to have the same answers, whoever applies it, and whenever.
+// checkResults checks that an entry has the same results on whichever side and whenever it is applied.
 func (r *metamorphic) answered(l *logged, got state.EntryResult) {
 	h := fnv.New64a()
 	fmt.Fprint(h, got.Change.Applied, got.Change.Err)
@@ -153,7 +153,7 @@ func (r *metamorphic) answered(l *logged, got state.EntryResult) {
 	}
 }
 
-// published wants the same events of a revision, likewise.
+// checkEvents checks that a revision has the same events on whichever side and whenever it is applied.
 func (r *metamorphic) published(in state.KeyspaceID, e state.RevisionEvents) {
 	if len(e.Deletions) > 0 { // its events are in the rows, which the hashes cover
 		r.deletions++

@@ -22,7 +22,7 @@ var (
 	metamorphicSeed = flag.Uint64("metamorphic.seed", 0, "its seed; 0 is a new one")
 )
 
-// metamorphicGroup is the group that a run plays: the first one, which knows all keyspaces, or
+// metamorphicGroup returns the group that a run simulates: either the first, which has the catalog, or
 // another one.
 func metamorphicGroup(seed uint64) state.GroupID {
 	if seed%2 == 0 {
@@ -31,10 +31,10 @@ func metamorphicGroup(seed uint64) state.GroupID {
 	return 5
 }
 
-// TestMetamorphic gives the same commands and reads to two members, one with the memory engine
-// and one with RocksDB. Each has its own batches, flushes, restarts, crashes, settings,
-// snapshots and background work, and one writes its deletes in steps. All answers, events and
-// hashes have to be the same. If RocksDB is not built in, both members use the memory engine.
+// TestMetamorphic runs the same commands and reads on two members, one with the memory engine and one with
+// RocksDB. Each has its own batching, flushes, restarts, crashes, settings, snapshots and background work,
+// and one deletes ranges incrementally. All responses, events and hashes must be equal. If RocksDB is not
+// built in, both members use the memory engine.
 func TestMetamorphic(t *testing.T) {
 	seed := *metamorphicSeed
 	if seed == 0 {
@@ -61,20 +61,20 @@ func TestMetamorphic(t *testing.T) {
 		r.hashes, r.compactions, r.flushes, r.restarts, r.crashes, r.installs, time.Since(began).Round(time.Millisecond))
 }
 
-// digest stands for an answer.
+// digest is the hash of a response.
 type digest uint64
 
-// metamorphic is one run.
+// metamorphic is one run of TestMetamorphic.
 type metamorphic struct {
 	t    *testing.T
 	seed uint64
 	gen  *requests
-	// fate decides what happens beside the operations.
+	// fate is the random source for everything other than the operations.
 	fate  *rand.Rand
 	sides [2]*side
 
-	// log holds the entries after the index logStart, up to index, with the
-	// answers that the first side gave. events has the events of each revision.
+	// log holds the entries after logStart up to index, with the results from the first side that applied
+	// them. events holds the events of each revision.
 	log      []logged
 	logStart uint64
 	index    uint64
@@ -97,11 +97,11 @@ type side struct {
 	dir     string
 	engines *Engines
 	machine *state.Machine
-	// durable is the index up to which it is flushed.
+	// durable is the index up to which the engine is flushed.
 	durable uint64
 }
 
-// anyRocks opens RocksDB with other settings each time.
+// randomRocksDB opens RocksDB with different settings each time.
 type anyRocks struct{ rng *rand.Rand }
 
 func (anyRocks) Name() string { return "rocksdb" }
@@ -148,13 +148,13 @@ func newMetamorphic(t *testing.T, seed uint64) *metamorphic {
 	return r
 }
 
-// failf ends the run with what replays it.
+// failf fails the run, and prints how to reproduce it.
 func (r *metamorphic) failf(format string, args ...any) {
 	r.t.Helper()
 	r.t.Fatalf("seed %d, operation %d: %s", r.seed, r.ops, fmt.Sprintf(format, args...))
 }
 
-// must ends the run at an error.
+// must fails the run on an error.
 func (r *metamorphic) must(err error) {
 	if err != nil {
 		r.t.Helper()
@@ -191,7 +191,7 @@ func (r *metamorphic) chunk() {
 	r.somethingElse()
 }
 
-// somethingElse does a random thing to a member, such as a restart or a flush.
+// disturb performs a random action on a member, such as a restart or a flush.
 func (r *metamorphic) somethingElse() {
 	s := r.sides[r.fate.IntN(2)]
 	switch n := r.fate.IntN(400); {
@@ -220,7 +220,7 @@ func (r *metamorphic) somethingElse() {
 	r.trim()
 }
 
-// trim forgets the log that no side would replay.
+// trim discards the entries that neither side would replay.
 func (r *metamorphic) trim() {
 	for _, s := range r.sides {
 		if len(r.log) > 6000 && s.durable < r.index {
@@ -232,7 +232,7 @@ func (r *metamorphic) trim() {
 	r.logStart = upTo
 }
 
-// read asks both sides the same.
+// read runs the same read on both sides.
 func (r *metamorphic) read() {
 	r.ops++
 	r.reads++
@@ -303,7 +303,7 @@ func (s *side) reopen() {
 	}
 }
 
-// install replaces the state by a snapshot of another side or its own.
+// install replaces the state with a snapshot of the other side or of itself.
 func (s *side) install(from *side) {
 	s.run.installs++
 	snap, err := from.machine.Snapshot()
@@ -322,7 +322,7 @@ func (s *side) install(from *side) {
 	s.durable = index
 }
 
-// catchUp applies the log from where the machine is, in batches of its own.
+// catchUp applies the log from the side's applied index, in its own batches.
 func (s *side) catchUp() {
 	index, _ := s.machine.Applied()
 	for todo := s.run.log[index-s.run.logStart:]; len(todo) > 0; {

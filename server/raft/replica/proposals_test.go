@@ -74,9 +74,8 @@ func entryWith(data []byte, index uint64) *raftpb.Entry {
 	return &raftpb.Entry{Term: &term, Index: &index, Data: data}
 }
 
-// This member's log had an entry at an index, but another one was applied there: the
-// entry is proposed again. An entry whose index is unknown is not, since it may still
-// be committed.
+// If a different entry is applied at the index where this member's log had a proposal, that proposal is
+// requeued. A proposal whose index is unknown is not, because it may still be committed.
 func TestProposalsSuperseded(t *testing.T) {
 	p := NewProposals(state.Origin{Member: 1, Incarnation: 1})
 	if _, err := p.Add(put("placed")); err != nil {
@@ -151,8 +150,7 @@ func TestProposalsLimit(t *testing.T) {
 	}
 }
 
-// Entries that got lost on the way to a leader, and commands that nobody waits
-// for any more, take no place for ever.
+// Entries that were lost on the way to the leader, and abandoned commands, do not leak memory.
 func TestForgottenProposalsLeaveNothing(t *testing.T) {
 	p := NewProposals(state.Origin{Member: 1, Incarnation: 1})
 	var waiters []*Waiter
@@ -176,7 +174,7 @@ func TestForgottenProposalsLeaveNothing(t *testing.T) {
 	}
 	p.resolve(p.origin, seq, func(int) Reply { t.Error("a forgotten proposal is replied to"); return Reply{} })
 
-	// Without a leader no entry is taken.
+	// Without a leader, no entry is proposed.
 	kept, err := p.Add(put("kept"))
 	if err != nil {
 		t.Fatal(err)

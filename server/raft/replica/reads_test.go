@@ -89,8 +89,8 @@ func TestReadsAtAnIndex(t *testing.T) {
 	}
 }
 
-// A leader that is the only voter serves reads at once, if it has applied everything that
-// others may know to be committed.
+// A leader that is the only voter serves reads immediately, once it has applied everything that others may
+// know to be committed.
 func TestReadsOfALeaderAlone(t *testing.T) {
 	r := NewReads(state.Origin{Member: 1, Incarnation: 1}, 5)
 	r.setLeadsAlone(true, 5)
@@ -121,7 +121,7 @@ func TestReadsIgnoreOtherAnswers(t *testing.T) {
 	r := NewReads(state.Origin{Member: 1, Incarnation: 2}, 5)
 	c := add(t, r)
 	own := r.start(false)
-	r.confirm(old, 5) // an answer to an earlier run
+	r.confirm(old, 5) // a response to an earlier run
 	if served(c) {
 		t.Fatal("a read was served by an answer that is not its own")
 	}
@@ -131,7 +131,7 @@ func TestReadsIgnoreOtherAnswers(t *testing.T) {
 	}
 }
 
-// If the leader is far away, each round is repeated before its answer comes.
+// If the leader is far away, each round is retried before its response arrives.
 func TestLateAnswerToRepeatedRound(t *testing.T) {
 	r := NewReads(state.Origin{Member: 1, Incarnation: 1}, 5)
 	first := add(t, r)
@@ -151,8 +151,7 @@ func TestLateAnswerToRepeatedRound(t *testing.T) {
 	}
 }
 
-// Reads that gave up while there was no leader take no place for ever, and the
-// others are served.
+// Reads that were abandoned while there was no leader do not leak memory, and the other reads are served.
 func TestForgottenReadsLeaveNothing(t *testing.T) {
 	r := NewReads(state.Origin{Member: 1, Incarnation: 1}, 5)
 	first := add(t, r)
@@ -171,8 +170,7 @@ func TestForgottenReadsLeaveNothing(t *testing.T) {
 	}
 }
 
-// Reads that gave up while nothing was applied take no place until the disk goes on, and the
-// others are served.
+// Reads that were abandoned while the disk was stalled do not accumulate, and the other reads are served.
 func TestForgottenReadsOfAHangingDisk(t *testing.T) {
 	r := NewReads(state.Origin{Member: 1, Incarnation: 1}, 5)
 	kept := add(t, r)
@@ -190,7 +188,7 @@ func TestForgottenReadsOfAHangingDisk(t *testing.T) {
 	}
 }
 
-// A round that has to be asked again is slow; the next one is not.
+// A retried round is counted as slow, and the next one is not.
 func TestSlowReads(t *testing.T) {
 	r := NewReads(state.Origin{Member: 1, Incarnation: 1}, 5)
 	add(t, r)
@@ -206,8 +204,8 @@ func TestSlowReads(t *testing.T) {
 	}
 }
 
-// Reads that began under the last leader go on with the next one as soon as that has committed
-// an entry. They need not wait until they are asked again.
+// Reads that started under the previous leader are served by the new one as soon as it has committed an
+// entry, without waiting for a retry.
 func TestReadsGoOnWithTheNextLeader(t *testing.T) {
 	g := newGroup(t, 3)
 	g.cut[g.members[0]] = true

@@ -35,8 +35,8 @@ func appendOne(t *testing.T, f *memdisk.FS, data string) *wal.Log {
 	return log
 }
 
-// A member whose engine has gone, with the log still there, does not begin anew
-// under its old identity (invariant 8).
+// A member that has lost its engine but still has its WAL does not start afresh under its old identity
+// (invariant 8).
 func TestRecoverRefusesALogWithoutState(t *testing.T) {
 	f := memdisk.New(1)
 	log := appendOne(t, f, "x")
@@ -53,8 +53,7 @@ func TestRecoverRefusesALogWithoutState(t *testing.T) {
 	}
 }
 
-// If raft cannot read an entry, the member gets the error with file and offset, whatever raft
-// itself does.
+// If Raft cannot read an entry, the member reports the file and offset, however Raft itself reacts.
 func TestDamageOfAReadEntryIsTold(t *testing.T) {
 	f := memdisk.New(1)
 	log := appendOne(t, f, "the data of entry 1")
@@ -83,7 +82,7 @@ func TestDamageOfAReadEntryIsTold(t *testing.T) {
 	}
 }
 
-// A log whose records all verify and that no raft can have written is found.
+// CheckLog detects a log whose checksums are valid, but that Raft cannot have written.
 func TestCheckLog(t *testing.T) {
 	one := uint64(1)
 	entry := func(index, term uint64, data string) *raftpb.Entry {

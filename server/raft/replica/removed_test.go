@@ -13,8 +13,8 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// newReplica makes member 1, with a log of entries 2 and 3 and an engine of its own
-// that knows the voters and has applied neither.
+// newReplica creates member 1 with entries 2 and 3 in its log, and an engine that knows the voters and has
+// applied neither entry.
 func newReplica(t *testing.T, voters ...uint64) *Replica {
 	t.Helper()
 	return newReplicaWith(t, func(*Config) {}, voters...)
@@ -72,7 +72,7 @@ func newReplicaAndLog(t *testing.T, change func(*Config), voters ...uint64) (*Re
 	return r, log
 }
 
-// works does all work that there is, and returns its appends.
+// drainReady handles all pending work, and returns the appends.
 func works(r *Replica) (appends []*Append) {
 	for {
 		w, ok := r.Ready()
@@ -85,8 +85,7 @@ func works(r *Replica) (appends []*Append) {
 	}
 }
 
-// A leader may be removed while an append is under way. It is no failure that the
-// append then ends.
+// A leader may be removed while an append is pending. Completing that append is not an error.
 func TestAppendDoneAfterRemoval(t *testing.T) {
 	r := newReplica(t, 1, 2)
 	if err := r.Campaign(); err != nil {

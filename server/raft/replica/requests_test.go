@@ -14,20 +14,21 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// requests makes commands and reads that often concern the same things: some thousand keys in
-// folders, few leases, users and roles, and revisions that exist.
+// requestGenerator generates commands and reads that often conflict: a few thousand keys under common
+// prefixes, a few leases, users and roles, and revisions that exist.
 type requests struct {
 	rng   *rand.Rand
 	group state.GroupID
-	// seen is about the keyspace that the next requests are for. all has all keyspaces.
+	// The embedded facts describe the keyspace for the next requests, and all describes every keyspace.
 	seen
 	all []seen
-	// filled is the newest revision that a keyspace was filled with.
+	// filled is the highest revision that was imported into a keyspace.
 	filled int64
-	// home is the applied index of the first group, and placed how many keyspaces it has placed.
+	// home is the applied index of the first group, and placed is the number of keyspaces that it has
+	// assigned.
 	home   uint64
 	placed state.KeyspaceID
-	// deletedAt has the index of the first group at which it has deleted a keyspace for good.
+	// deletedAt holds the first group's index at which each keyspace was permanently deleted.
 	deletedAt map[state.KeyspaceID]uint64
 }
 
@@ -40,12 +41,12 @@ func (g *requests) key() []byte {
 	case 1:
 		return fmt.Appendf(nil, "d%d", g.rng.IntN(40))
 	case 2, 3, 4, 5:
-		return fmt.Appendf(nil, "d%d/k%04d", g.rng.IntN(40), g.rng.IntN(2000)) // one among very many
+		return fmt.Appendf(nil, "d%d/k%04d", g.rng.IntN(40), g.rng.IntN(2000)) // one of very many keys
 	}
 	return fmt.Appendf(nil, "d%d/k%d", g.rng.IntN(40), g.rng.IntN(30))
 }
 
-// span is a key, a folder or all from a key on.
+// span returns a single key, a prefix, or an open-ended range.
 func (g *requests) span() (key, end []byte) {
 	key = g.key()
 	switch g.rng.IntN(12) {
@@ -81,7 +82,7 @@ func (g *requests) value() []byte {
 
 func (g *requests) lease() int64 { return int64(g.rng.IntN(12)) - 2 }
 
-// revision is mostly one that can be read.
+// revision returns a revision that is usually readable.
 func (g *requests) revision() int64 {
 	if g.oneIn(10) {
 		return g.compacted - 5 + g.rng.Int64N(max(g.rev-g.compacted, 0)+20)
@@ -116,7 +117,7 @@ func (g *requests) entry(index uint64) state.Entry {
 	return e
 }
 
-// identity is root's mostly, and sometimes one whose time is over.
+// identity usually returns root, and sometimes an outdated identity.
 func (g *requests) identity() auth.Identity {
 	if !g.authEnabled && !g.oneIn(50) {
 		return auth.Identity{}
@@ -153,7 +154,7 @@ func (g *requests) command(term uint64) state.Command {
 	case n < 971:
 		on, kind := pb.AlarmRequest_DEACTIVATE, pb.AlarmType(1+g.rng.IntN(2))
 		if g.oneIn(10) && (kind == pb.AlarmType_NOSPACE || g.oneIn(4)) {
-			on = pb.AlarmRequest_ACTIVATE // the other one lets nothing through
+			on = pb.AlarmRequest_ACTIVATE // the other alarm would reject every request
 		}
 		return encode(state.KindAlarm, &pb.AlarmRequest{Action: on, Alarm: kind, MemberID: 10})
 	case n < 976:
@@ -199,7 +200,7 @@ func (g *requests) authCommand() state.Command {
 func encode(k state.Kind, m proto.Message) state.Command {
 	body, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
 	if err != nil {
-		panic(err) // nothing here is invalid
+		panic(err) // the input is always valid
 	}
 	return state.Command{Kind: k, Body: body}
 }
@@ -221,7 +222,7 @@ func (g *requests) put() *pb.PutRequest {
 func (g *requests) delete() *pb.DeleteRangeRequest {
 	r := &pb.DeleteRangeRequest{PrevKv: g.oneIn(3)}
 	if r.Key, r.RangeEnd = g.span(); string(r.RangeEnd) == "\x00" && !g.oneIn(50) {
-		r.RangeEnd = nil // all at once only now and then
+		r.RangeEnd = nil // delete whole ranges only occasionally
 	}
 	return r
 }

@@ -19,7 +19,7 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// stoppedMember is the storage of a member that stops and starts again.
+// restartableMember is the storage of a member that is stopped and restarted.
 type stoppedMember struct {
 	t       *testing.T
 	disk    *memdisk.FS
@@ -27,8 +27,8 @@ type stoppedMember struct {
 	engines *Engines
 	engine  engine.Engine
 	machine *state.Machine
-	// flushed is the index that is durable in the engine. image is the argument of OnImage at
-	// the last start; errNotAsked: it was not called.
+	// flushed is the index that is durable in the engine. image is the outcome of loading the index
+	// checkpoint at the last startup, or errNotAsked if none was reported.
 	flushed uint64
 	image   error
 }
@@ -92,8 +92,8 @@ func (r *stoppedMember) prepareRestart() error {
 
 func (r *stoppedMember) close() error { return errors.Join(r.machine.Close(), r.log.Close()) }
 
-// A member that was stopped in order starts with the image of its index and an empty log.
-// The image is also used when the engine has got more rows since.
+// After a graceful shutdown, a member starts from its index checkpoint with an empty log. The checkpoint is
+// also used if rows were added to the engine since.
 func TestPrepareRestart(t *testing.T) {
 	r := &stoppedMember{t: t, disk: memdisk.New(1)}
 	r.open()
@@ -114,7 +114,7 @@ func TestPrepareRestart(t *testing.T) {
 
 	r.open()
 	r.put("c")
-	if err := errors.Join(r.prepareRestart(), r.close()); err != nil { // hardly worth it
+	if err := errors.Join(r.prepareRestart(), r.close()); err != nil { // too little to gain
 		t.Fatal(err)
 	}
 	r.open()
@@ -133,8 +133,8 @@ func TestPrepareRestart(t *testing.T) {
 	}
 }
 
-// Where the volume has no room for an image beside the next flush, there is none: neither the last
-// one nor a new one. The state is flushed all the same.
+// If the volume has no space for a checkpoint in addition to the next flush, the previous checkpoint is
+// removed and no new one is written. The engine is still flushed.
 func TestImageGivesWayToAFlush(t *testing.T) {
 	r := &stoppedMember{t: t, disk: memdisk.New(1)}
 	r.open()
@@ -164,7 +164,7 @@ func TestImageGivesWayToAFlush(t *testing.T) {
 	}
 }
 
-// An image is given up once the volume has no more room for it. The last one stays.
+// Writing a checkpoint is aborted when the volume runs out of space, and the previous checkpoint is kept.
 func TestImageEndsWithoutRoom(t *testing.T) {
 	r := &stoppedMember{t: t, disk: memdisk.New(1)}
 	r.open()
@@ -195,7 +195,7 @@ func TestImageEndsWithoutRoom(t *testing.T) {
 	}
 }
 
-// A member that has flushed and written an image just before it stops still has its log.
+// A member that flushed and wrote a checkpoint just before stopping still has a log to truncate.
 func TestStopShortensTheLogAfterAFlush(t *testing.T) {
 	r := &stoppedMember{t: t, disk: memdisk.New(1)}
 	r.open()
@@ -217,8 +217,7 @@ func TestStopShortensTheLogAfterAFlush(t *testing.T) {
 	}
 }
 
-// At whatever operation on the disk the power fails, the next start finds everything that
-// was stored.
+// After a power failure at any disk operation, the next startup finds everything that was stored.
 func TestPowerCutWhilePreparingRestart(t *testing.T) {
 	for cut := 0; ; cut++ {
 		r := &stoppedMember{t: t, disk: memdisk.New(uint64(cut))}
@@ -252,7 +251,7 @@ func TestPowerCutWhilePreparingRestart(t *testing.T) {
 	}
 }
 
-// manyKeys are enough for PrepareRestart to do its work again.
+// manyKeys are enough to make PrepareRestart flush again.
 var manyKeys = func() (keys []string) {
 	for i := range 1600 {
 		keys = append(keys, fmt.Sprintf("key/%04d", i%50))

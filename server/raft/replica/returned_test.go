@@ -9,7 +9,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// followerOf2 is member 1 of a group that 2 leads.
+// followerOf2 returns member 1 of a group whose leader is member 2.
 func followerOf2(t *testing.T) *Replica {
 	t.Helper()
 	r := newReplica(t, 1, 2, 3)
@@ -17,7 +17,7 @@ func followerOf2(t *testing.T) *Replica {
 	return r
 }
 
-// heartbeat has a member get a leader's heartbeat, and do nothing with it yet.
+// heartbeat delivers a leader's heartbeat without processing the resulting work.
 func heartbeat(t *testing.T, r *Replica, leader, term uint64) {
 	t.Helper()
 	if err := r.Step(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: &leader, To: &r.id, Term: &term}); err != nil {
@@ -25,7 +25,7 @@ func heartbeat(t *testing.T, r *Replica, leader, term uint64) {
 	}
 }
 
-// forwarded has the entries that a member forwards now.
+// forwarded returns the entries that a member forwards now.
 func forwarded(t *testing.T, r *Replica) (entries []*raftpb.Entry) {
 	t.Helper()
 	for _, m := range sent(t, r) {
@@ -36,7 +36,7 @@ func forwarded(t *testing.T, r *Replica) (entries []*raftpb.Entry) {
 	return entries
 }
 
-// bodies are the commands in entries.
+// bodies returns the bodies of the commands in entries.
 func bodies(t *testing.T, entries []*raftpb.Entry) (all []string) {
 	t.Helper()
 	for _, e := range entries {
@@ -70,9 +70,8 @@ func propose(t *testing.T, r *Replica, bodies ...string) (waiters []*Waiter) {
 	return waiters
 }
 
-// A follower that hears its leader, but cannot connect to it, proposes its clients' commands
-// again and again, in their order. It drops a command once the client has given up, also if
-// others in the same entry go on to wait.
+// A follower that hears from its leader but cannot connect to it keeps retrying its clients' commands, in
+// order. It drops a command once its client has canceled, even if others in the same entry are still waiting.
 func TestUnsentCommandsOfWhoGaveUpAreDropped(t *testing.T) {
 	r := followerOf2(t)
 	w := propose(t, r, "a", "b")
@@ -94,8 +93,7 @@ func TestUnsentCommandsOfWhoGaveUpAreDropped(t *testing.T) {
 	wantBodies(t, forwarded(t, r), "b", "c")
 }
 
-// While a follower cannot reach its leader, it does not encode all waiting commands again at
-// each tick.
+// While a follower cannot reach its leader, it does not re-encode all queued commands on every tick.
 func TestOneEntryATickWithoutAConnection(t *testing.T) {
 	r := followerOf2(t)
 	const entries = 5
@@ -123,8 +121,8 @@ func TestOneEntryATickWithoutAConnection(t *testing.T) {
 	offered(entries - 1)
 }
 
-// A member that refuses entries of another one, since it does not lead any more or not yet,
-// passes them on to the next leader, but only for a short time.
+// A member that drops forwarded entries because it is not the leader forwards them to the next leader, but
+// only for a short time.
 func TestRefusedEntriesAreDroppedAfterAWhile(t *testing.T) {
 	other := NewProposals(state.Origin{Member: 3, Incarnation: 1})
 	from := uint64(3)
@@ -154,7 +152,7 @@ func TestRefusedEntriesAreDroppedAfterAWhile(t *testing.T) {
 	}
 }
 
-// After a pause, commands wait until this member has heard which clients gave up.
+// After a pause, commands are held back until this member has learned which clients have canceled.
 func TestCommandsWaitAfterAPause(t *testing.T) {
 	r := followerOf2(t)
 	w := propose(t, r, "a", "b")
@@ -169,7 +167,7 @@ func TestCommandsWaitAfterAPause(t *testing.T) {
 	wantBodies(t, forwarded(t, r), "b")
 }
 
-// A leader keeps one refused entry of others whatever its size.
+// A leader keeps at least one dropped entry from other members, whatever its size.
 func TestLargeRefusedEntryIsKept(t *testing.T) {
 	r := followerOf2(t)
 	r.Proposals.limitBytes = 10

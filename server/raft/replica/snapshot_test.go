@@ -77,7 +77,7 @@ func TestSnapshotRoundTrip(t *testing.T) {
 	}
 }
 
-// Any damaged or missing byte is found before the snapshot counts as received.
+// Any corrupt or missing byte is detected before the snapshot is accepted.
 func TestSnapshotDamage(t *testing.T) {
 	from := openEngine(t)
 	fill(t, from, 40)

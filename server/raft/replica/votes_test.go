@@ -8,9 +8,8 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// A candidate asks for votes when its term and its own vote are durable.
-// The others' votes could make it a leader before, and a power failure then have
-// it lead twice in one term.
+// A candidate requests votes only once its term and its own vote are durable. Otherwise the other votes could
+// elect it, and after a power failure it could lead twice in one term.
 func TestVotesAreAskedForInADurableTerm(t *testing.T) {
 	r := newReplica(t, 1, 2)
 	if err := r.Campaign(); err != nil {
@@ -51,8 +50,8 @@ func TestVotesAreAskedForInADurableTerm(t *testing.T) {
 	}
 }
 
-// A removed member votes for the only voter that is left, although its own log is
-// longer. If it was not removed, or if more voters are left, it compares the logs.
+// A removed member votes for the only remaining voter even if its own log is longer. If it was not removed,
+// or more voters remain, it compares the logs as usual.
 func TestTheOnlyVoterIsElected(t *testing.T) {
 	for name, c := range map[string]struct {
 		voters  []uint64
@@ -85,7 +84,7 @@ func TestTheOnlyVoterIsElected(t *testing.T) {
 	}
 }
 
-// sent does all work except applying, and returns the messages that leave.
+// sent handles all work except applying, and returns the outgoing messages.
 func sent(t *testing.T, r *Replica) (messages []*raftpb.Message) {
 	t.Helper()
 	for w, ok := r.Ready(); ok; w, ok = r.Ready() {

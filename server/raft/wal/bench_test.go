@@ -11,7 +11,7 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// BenchmarkAppend measures an Append with its sync, on the disk of the temporary folder.
+// BenchmarkAppend measures an Append including its fsync, on the disk of the temporary directory.
 func BenchmarkAppend(b *testing.B) {
 	for _, count := range []int{1, 64} {
 		for _, dataBytes := range []int{256, 4096} {
@@ -47,7 +47,7 @@ func BenchmarkAppend(b *testing.B) {
 	}
 }
 
-// BenchmarkOpen is the time of a first start.
+// BenchmarkOpen measures the creation of a new WAL.
 func BenchmarkOpen(b *testing.B) {
 	for b.Loop() {
 		l, err := Open(Options{FS: disk.OS(), Dir: b.TempDir()})

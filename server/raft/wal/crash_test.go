@@ -13,7 +13,7 @@ import (
 
 // model holds the state of one group that the log must not lose.
 type model struct {
-	hard      hardState // newest
+	hard      hardState // the latest
 	reset     Position  // where entries start; compaction does not move it
 	compacted uint64
 	entries   []*raftpb.Entry
@@ -36,8 +36,8 @@ func (m *model) applyTo(w Write) model {
 	return c
 }
 
-// accepts says how the recovered content breaks the promise, "" if it keeps it.
-// Compaction and the commit index may have fallen back.
+// violation describes how the recovered content violates the durability guarantee, or returns "" if it does
+// not. The compacted index and the commit index may be older than the model's.
 func (m *model) accepts(c content) string {
 	switch at := c.compacted.Index; {
 	case at < m.reset.Index || at > m.compacted:
@@ -52,7 +52,7 @@ func (m *model) accepts(c content) string {
 	return sameEntries(c.entries, m.entries[c.compacted.Index-m.reset.Index:])
 }
 
-// crashRun drives a log, a disk that crashes and a model from one seed.
+// crashRun drives a WAL, a crashing disk and a model from one seed.
 type crashRun struct {
 	t      *testing.T
 	rng    *rand.Rand
@@ -95,7 +95,7 @@ func (r *crashRun) step() {
 		r.check(nil)
 	case p < 17:
 		if err := r.l.Close(); err != nil {
-			r.failed(err) // a fault that was set earlier
+			r.failed(err) // a fault that was injected earlier
 		}
 		r.reopen(nil)
 	case p < 20:
@@ -129,7 +129,7 @@ func (r *crashRun) append() {
 	r.models = after
 }
 
-// write makes a random change that raft might make. Raft never replaces compacted entries.
+// write generates a random change that Raft might make. Raft never overwrites compacted entries.
 func (r *crashRun) write(m *model) (w Write) {
 	if r.rng.IntN(25) == 0 {
 		at := m.last() + uint64(r.rng.IntN(5))
@@ -171,8 +171,8 @@ func (r *crashRun) failed(err error) {
 	}
 }
 
-// crash ends the process, with the machine or alone, and recovers. after holds the models as
-// they would be after the interrupted append.
+// crash simulates a process crash or a power failure, and recovers. after holds the models as they would be
+// after the interrupted append.
 func (r *crashRun) crash(after *[3]model) {
 	if errors.Is(r.l.failed(), memdisk.ErrCrashed) || r.rng.IntN(2) == 0 {
 		r.d.Crash()
@@ -186,7 +186,7 @@ func (r *crashRun) reopen(after *[3]model) {
 		r.d.CrashAfter(r.rng.IntN(6))
 		_, err := Open(testOptions(r.d))
 		if err == nil {
-			break // nobody uses it; it ends with the crash
+			break // unused, and discarded by the crash
 		}
 		r.failed(err)
 		r.d.Crash()
@@ -200,7 +200,7 @@ func (r *crashRun) reopen(after *[3]model) {
 	r.adopt()
 }
 
-// check compares the log with the models, or else with after.
+// check compares the log with the models or, failing that, with after.
 func (r *crashRun) check(after *[3]model) {
 	r.t.Helper()
 	diff := r.diff(&r.models)
@@ -234,7 +234,7 @@ func (r *crashRun) diff(models *[3]model) string {
 	return ""
 }
 
-// adopt takes over what may fall back in a crash.
+// syncModels updates the models with the values that a crash may roll back.
 func (r *crashRun) adopt() {
 	for g := range r.models {
 		c, err := contentOf(r.l.Group(GroupID(g)))
@@ -243,8 +243,8 @@ func (r *crashRun) adopt() {
 	}
 }
 
-// Each single flipped bit of a log is detected, or has no effect. After a power failure, the
-// mark behind the last append may be missing. Then recovery may also drop that append.
+// Every single bit flip in a log is either detected or harmless. After a power failure, the mark after the
+// last append may be missing, and recovery may then also drop that append.
 func TestBitFlips(t *testing.T) {
 	for _, end := range []string{"closed", "killed", "power failed"} {
 		t.Run(end, func(t *testing.T) {
@@ -308,15 +308,14 @@ func sameContents(a, b [2]content) bool {
 	return true
 }
 
-// A process that ends between the renaming of a new segment and the sync of the
-// folder finds the segment at its next start, appends to it and answers. A power
-// cut must not take its name then.
+// A process that is killed between renaming a new segment and syncing the directory finds the segment at its
+// next startup, and acknowledges appends to it. A power failure must not lose the segment's name then.
 func TestNewSegmentOfACutOffAppendStays(t *testing.T) {
 	for seed := range uint64(30) {
 		d := newDisk(t, seed)
 		l := mustOpen(t, testOptions(d))
 		must(t, l.Append([]Write{{Group: 1, Entries: run(1, 1, 3, 1000)}}))
-		d.FailSync(1) // the new segment's header, the folder
+		d.FailSync(1) // the new segment's header, then the directory
 		if err := l.Append([]Write{{Group: 1, Entries: run(4, 1, 1, 2000)}}); err == nil {
 			t.Fatal("the sync of the folder succeeds, so that this tests nothing")
 		}

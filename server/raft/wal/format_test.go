@@ -13,7 +13,7 @@ import (
 
 var update = flag.Bool("update", false, "write testdata anew")
 
-// resum makes a changed segment header verify.
+// fixHeaderChecksum recomputes the checksum of a modified segment header.
 func resum(b []byte) {
 	binary.LittleEndian.PutUint32(b[crcField:], crc32.Checksum(b[:crcField], castagnoli))
 }
@@ -72,7 +72,7 @@ func TestEntrySize(t *testing.T) {
 	}
 }
 
-// The encoder writes again exactly what the decoder accepts.
+// Everything that the decoder accepts re-encodes to the same bytes.
 func FuzzDecodeRecord(f *testing.F) {
 	for i, c := range testChanges() {
 		f.Add(appendRecord(nil, 0, 0, uint64(i), true, &c))

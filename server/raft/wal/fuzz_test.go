@@ -13,8 +13,7 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// damageLog makes a log of some segments. If it was closed, its end is sealed.
-// Otherwise it is as a crash leaves it.
+// damageLog creates a log of several segments, which is either closed and sealed or left as by a crash.
 func damageLog(f *testing.F, closed bool) (d *memdisk.FS, whole, torn content) {
 	f.Helper()
 	d = newDisk(f, 1)
@@ -34,8 +33,8 @@ func damageLog(f *testing.F, closed bool) (d *memdisk.FS, whole, torn content) {
 	return d, whole, torn
 }
 
-// FuzzDamage changes up to four bytes of a log. The log then opens with all appends, or is
-// reported as corrupt. It may open without the last append if that was not sealed.
+// FuzzDamage corrupts up to four bytes of a log. The log must then open with all appends, or be reported as
+// corrupt. It may lose the last append if that was not sealed.
 func FuzzDamage(f *testing.F) {
 	f.Add(uint16(0), uint32(0), uint32(1), true)
 	f.Add(uint16(0), uint32(segmentHeaderBytes), uint32(1<<31), false)
@@ -92,10 +91,9 @@ func sameContent(got, want content) string {
 	return sameEntries(got.entries, want.entries)
 }
 
-// replaySegment makes a segment of the records in script, with checksums that are right. In
-// script, a record has four bytes for its kind, flags, group and payload length, and then the
-// payload. small: no checkpoint claims so many entries that there would be no memory for many
-// runs.
+// replaySegment builds a segment with valid checksums from the records in script. Each record in script has
+// four bytes for its kind, flags, group and payload length, followed by the payload. small is false if a
+// checkpoint claims so many entries that repeated runs would exhaust memory.
 func replaySegment(script []byte) (b []byte, small bool) {
 	h := segmentHeader{seq: 1, epoch: epochOf(5, 1), firstAppend: 1}
 	b, small = h.encode(), true
@@ -114,7 +112,7 @@ func replaySegment(script []byte) (b []byte, small bool) {
 	return append(b, make([]byte, 256)...), small
 }
 
-// appendRaw appends a record with any payload.
+// appendRaw appends a record with an arbitrary payload.
 func appendRaw(dst []byte, kind recordType, flags uint8, group GroupID, number, epoch uint64, payload []byte) []byte {
 	start := len(dst)
 	c := change{kind: recordMark, group: group}
@@ -129,7 +127,7 @@ func appendRaw(dst []byte, kind recordType, flags uint8, group GroupID, number, 
 	return dst
 }
 
-// scriptOf is the script that gives the changes.
+// scriptOf returns the script that produces the given records.
 func scriptOf(changes ...change) (script []byte) {
 	for _, c := range changes {
 		r := appendRecord(nil, 0, 0, 1, true, &c)
@@ -140,8 +138,8 @@ func scriptOf(changes ...change) (script []byte) {
 	return script
 }
 
-// FuzzReplay opens logs whose records verify, but may say anything. If a log opens, all
-// of it can be read, and is there again at the next start.
+// FuzzReplay opens logs whose records have valid checksums but arbitrary content. If a log opens, all of it
+// must be readable, and unchanged after reopening.
 func FuzzReplay(f *testing.F) {
 	hs := &hardState{5, 6, 2}
 	f.Add(scriptOf(
@@ -191,7 +189,7 @@ func FuzzReplay(f *testing.F) {
 	})
 }
 
-// FuzzSegmentHeader: the encoder writes again exactly what the decoder accepts.
+// FuzzSegmentHeader checks that every header that the decoder accepts re-encodes to the same bytes.
 func FuzzSegmentHeader(f *testing.F) {
 	f.Add(segmentHeader{seq: 1, epoch: epochOf(5, 1), firstAppend: 9}.encode(), false)
 	f.Add(make([]byte, segmentHeaderBytes), true)
@@ -207,7 +205,7 @@ func FuzzSegmentHeader(f *testing.F) {
 		if err != nil || again != h {
 			t.Fatalf("%x gives %+v, and that %+v: %v", b, h, again, err)
 		}
-		// Zeros that a later version may fill are not looked at.
+		// Reserved bytes, which a later version may use, are ignored.
 		for _, part := range [][2]int{{0, 12}, {16, 40}} {
 			if !bytes.Equal(h.encode()[part[0]:part[1]], b[part[0]:part[1]]) {
 				t.Fatalf("%x encodes to %x", b, h.encode())
@@ -219,7 +217,7 @@ func FuzzSegmentHeader(f *testing.F) {
 // putLength writes the length of a record's payload.
 func putLength(record []byte, n int) { binary.LittleEndian.PutUint32(record[4:], uint32(n)) }
 
-// resumRecord makes a changed record, the last of its buffer, verify.
+// fixRecordChecksum recomputes the checksum of a modified record, which must be the last in its buffer.
 func resumRecord(record []byte, epoch uint64) {
 	binary.LittleEndian.PutUint32(record, crc32.Update(epochCRC(epoch), castagnoli, record[4:]))
 }

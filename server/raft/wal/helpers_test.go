@@ -17,7 +17,7 @@ import (
 
 const testDir = "/data/wal"
 
-// newDisk returns a disk with the parent folder of the log.
+// newDisk returns a file system that contains the WAL's parent directory.
 func newDisk(t testing.TB, seed uint64) *memdisk.FS {
 	t.Helper()
 	d := memdisk.New(seed)
@@ -48,7 +48,7 @@ func entry(index, term uint64, data string) *raftpb.Entry {
 	return &raftpb.Entry{Index: &index, Term: &term, Data: []byte(data)}
 }
 
-// run makes count entries from first on, with data that tells them apart.
+// makeEntries returns count entries starting at index first, each with distinct data.
 func run(first, term uint64, count, dataBytes int) []*raftpb.Entry {
 	entries := make([]*raftpb.Entry, count)
 	for i := range entries {
@@ -62,7 +62,7 @@ func hard(term, vote, commit uint64) *raftpb.HardState {
 	return &raftpb.HardState{Term: &term, Vote: &vote, Commit: &commit}
 }
 
-// content is all that a reader can see of a group.
+// content is everything that a reader can observe of a group.
 type content struct {
 	hard      hardState
 	compacted Position
@@ -93,7 +93,7 @@ func mustContent(t testing.TB, g *Group) content {
 	return c
 }
 
-// sameEntries describes the first difference of two runs; "" if there is none.
+// diffEntries describes the first difference between two lists of entries, or returns "" if they are equal.
 func sameEntries(got, want []*raftpb.Entry) string {
 	if len(got) != len(want) {
 		return fmt.Sprintf("%d entries, want %d", len(got), len(want))

@@ -39,8 +39,8 @@ func TestEmptyLog(t *testing.T) {
 	}
 }
 
-// Entries and Term agree with raft's own storage for all bounds, from cache
-// and disk, also after a suffix was replaced and a prefix compacted.
+// Entries and Term agree with raft.MemoryStorage for all bounds, from the cache and from disk, including
+// after a suffix was overwritten and a prefix compacted.
 func TestReadsAgreeWithRaftsMemoryStorage(t *testing.T) {
 	for _, cacheBytes := range []int64{1, 400, 1 << 20} {
 		t.Run(fmt.Sprint(cacheBytes), func(t *testing.T) {
@@ -93,7 +93,7 @@ func compareReads(t *testing.T, g *Group, want *raft.MemoryStorage) {
 			for _, maxBytes := range []uint64{0, 1, 40, 90, 350, 700, math.MaxUint64} {
 				entries, err := g.Entries(lo, hi, maxBytes)
 				if lo == hi && err == nil {
-					continue // raft never asks; its storage does not allow it
+					continue // Raft never requests this, and MemoryStorage does not allow it
 				}
 				wanted, wantErr := want.Entries(lo, hi, maxBytes)
 				if diff := sameEntries(entries, wanted); diff != "" || !errors.Is(err, wantErr) {
@@ -159,7 +159,7 @@ func TestBytesSince(t *testing.T) {
 	}
 }
 
-// Compact frees segments at the next Append; two are kept and used again.
+// Compact reclaims segments at the next Append, and two of them are reused.
 func TestCompactRecyclesSegments(t *testing.T) {
 	d := newDisk(t, 1)
 	l := mustOpen(t, testOptions(d))
@@ -189,7 +189,7 @@ func TestCompactRecyclesSegments(t *testing.T) {
 	if spares != maxSpares || len(names) > spares+3 || l.SizeBytes() > 3*4096 {
 		t.Fatalf("%d bytes in %v", l.SizeBytes(), names)
 	}
-	must(t, l.Compact(1, 250-51)) // readers lose them at once
+	must(t, l.Compact(1, 250-51)) // hidden from readers immediately
 	if l.Group(1).FirstIndex() != 200 {
 		t.Fatalf("first index %d", l.Group(1).FirstIndex())
 	}
@@ -202,8 +202,7 @@ func TestCompactRecyclesSegments(t *testing.T) {
 	wantEntries(t, l.Group(1), run(200, 1, 2, 500))
 }
 
-// An append that is larger than a segment has one of its own, which is not
-// kept for reuse.
+// An append that is larger than a segment gets its own segment, which is not reused.
 func TestOversizedAppend(t *testing.T) {
 	d := newDisk(t, 1)
 	l := mustOpen(t, testOptions(d))
@@ -225,8 +224,7 @@ func TestOversizedAppend(t *testing.T) {
 	}
 }
 
-// A log that is opened gives back the room of its spare files at once: the volume may have
-// none left.
+// Open removes the spare files immediately, because the volume may be full.
 func TestOpenDropsSpares(t *testing.T) {
 	d := newDisk(t, 1)
 	l := mustOpen(t, testOptions(d))
@@ -249,8 +247,8 @@ func TestOpenDropsSpares(t *testing.T) {
 	}
 }
 
-// A long segment of an earlier run is used up, so that a log goes on where the volume has
-// no room for another file.
+// An oversized segment from an earlier run is filled up, so that the WAL keeps working on a volume without
+// space for another file.
 func TestLongSegmentIsUsedUp(t *testing.T) {
 	d := newDisk(t, 1)
 	o := testOptions(d)
@@ -303,8 +301,8 @@ func TestFailuresPoison(t *testing.T) {
 	}
 }
 
-// A process whose sync failed ends; the next one finds the append in the page
-// cache and must not trust it to be on the disk.
+// A process exits after a failed fsync. The next one finds the append in the page cache, and must not assume
+// that it is on disk.
 func TestRecoveryWritesTheLastAppendAgain(t *testing.T) {
 	d := newDisk(t, 1)
 	l := mustOpen(t, testOptions(d))

@@ -11,15 +11,15 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// appended is the place of an append that a test has written.
+// appendLocation is the location of an append that a test has written.
 type appended struct {
 	seg        string
 	start, end int64
 	records    []int64 // offsets
 }
 
-// writeLog makes a log of count appends, each with a run of entries for group
-// 1 and one for group 2, and leaves it as a kill would.
+// writeLog creates a log of count appends, each with entries for groups 1 and 2, and leaves it as a killed
+// process would.
 func writeLog(t testing.TB, d disk.FS, count int) []appended {
 	t.Helper()
 	l := mustOpen(t, testOptions(d))
@@ -36,7 +36,7 @@ func writeLog(t testing.TB, d disk.FS, count int) []appended {
 	return all
 }
 
-// removeMark erases the mark behind the last append. A power failure can have the same effect.
+// removeMark erases the mark after the last append, as a power failure can.
 func removeMark(t *testing.T, d *memdisk.FS, last appended) {
 	t.Helper()
 	overwrite(t, d, last.seg, last.end, make([]byte, recordHeaderBytes))
@@ -46,8 +46,8 @@ func TestRecovery(t *testing.T) {
 	const count = 14 // two segments and a part of the third
 	type testCase struct {
 		damage func(t *testing.T, d *memdisk.FS, a []appended)
-		lost   int    // appends that recovery cuts
-		want   string // in the error, which wraps ErrCorrupt; "": none
+		lost   int    // the number of appends that recovery drops
+		want   string // a substring of the error, which wraps ErrCorrupt; empty for success
 	}
 	last := count - 1
 	flipAt := func(d *memdisk.FS, a appended, offset int64) error { return d.FlipBit(a.seg, offset*8) }
@@ -165,8 +165,8 @@ func TestRecovery(t *testing.T) {
 	}
 }
 
-// checkWritable wants the first count appends of writeLog, and that the log
-// goes on from there, also after a crash.
+// checkWritable checks that the log has the first count appends of writeLog, and that further appends survive
+// a crash.
 func checkWritable(t *testing.T, d *memdisk.FS, l *Log, count int) {
 	t.Helper()
 	n := uint64(count)
@@ -179,14 +179,14 @@ func checkWritable(t *testing.T, d *memdisk.FS, l *Log, count int) {
 	wantEntries(t, l.Group(2), run(1, 1, 2*count, 100))
 }
 
-// The remains of a torn append must not complete the append that is written
-// in its place: both have records of the same length at the same offsets.
+// The remains of a torn append must not complete the append that overwrites it, even if both have records of
+// the same length at the same offsets.
 func TestTornAppendDoesNotMixWithTheNext(t *testing.T) {
 	d := newDisk(t, 1)
 	a := writeLog(t, d, 3)
 	torn := a[2]
 	removeMark(t, d, torn)
-	must(t, d.FlipBit(torn.seg, (torn.records[0]+60)*8)) // its second record verifies
+	must(t, d.FlipBit(torn.seg, (torn.records[0]+60)*8)) // its second record stays valid
 	l := mustOpen(t, testOptions(d))
 	b := make([]byte, recordHeaderBytes)
 	_, err := l.tail().file.ReadAt(b, torn.records[1])
@@ -197,8 +197,7 @@ func TestTornAppendDoesNotMixWithTheNext(t *testing.T) {
 	wantEntries(t, l.Group(2), run(1, 1, 4, 100))
 }
 
-// A recycled file is full of records that were valid once, at the offsets
-// where the next ones are expected.
+// A recycled file is full of formerly valid records, at the offsets where new records are expected.
 func TestStaleRecordsNeverReplay(t *testing.T) {
 	d := newDisk(t, 1)
 	l := mustOpen(t, testOptions(d))
@@ -232,8 +231,7 @@ func TestStaleRecordsNeverReplay(t *testing.T) {
 	}
 }
 
-// A record that verifies under another epoch, or whose append has another
-// number, is as good as none, wherever it lies.
+// A record with another epoch or an unexpected append number is ignored, wherever it is.
 func TestForeignRecordsNeverReplay(t *testing.T) {
 	tests := map[string]struct {
 		seqOff, numberOff uint64
@@ -261,8 +259,8 @@ func TestForeignRecordsNeverReplay(t *testing.T) {
 	}
 }
 
-// Testdata holds a log of format 1, closed; every later version must open it. Run with -update
-// to write a log of the current format.
+// testdata holds a closed log of format 1, which every later version must open. Run with -update to write a
+// log in the current format.
 func TestGolden(t *testing.T) {
 	dir := filepath.Join("testdata", fmt.Sprintf("v%d", formatVersion))
 	if *update {
@@ -308,7 +306,7 @@ func TestUnknownFormat(t *testing.T) {
 	b[8] = formatVersion + 1
 	resum(b)
 	overwrite(t, d, l.tail().name, 0, b)
-	if _, err := Open(testOptions(d)); err == nil || !strings.Contains(err.Error(), "format 2 is not known") {
+	if _, err := Open(testOptions(d)); err == nil || !strings.Contains(err.Error(), "format 2 is not supported") {
 		t.Fatalf("error %v", err)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// slowSyncs counts the syncs of the log, each of which takes a while.
+// slowSyncs counts the WAL's syncs and delays each of them.
 type slowSyncs struct{ n atomic.Int32 }
 
 func (s *slowSyncs) Appended(int, time.Duration, time.Duration) {
@@ -20,8 +20,8 @@ func (s *slowSyncs) Appended(int, time.Duration, time.Duration) {
 	time.Sleep(5 * time.Millisecond)
 }
 
-// Appends of several groups that come while the disk is busy share one sync. After a crash,
-// all of them are there.
+// Appends of several groups that arrive while the disk is busy share one fsync, and all of them survive a
+// crash.
 func TestGroupsShareSyncs(t *testing.T) {
 	const groups, each = 8, 10
 	fs, syncs := memdisk.New(1), &slowSyncs{}
@@ -63,7 +63,7 @@ func TestGroupsShareSyncs(t *testing.T) {
 	}
 }
 
-// hangingDisk makes an append wait until the test lets it go on.
+// stalledDisk blocks an append until the test releases it.
 type hangingDisk struct{ begun, goOn chan struct{} }
 
 func (h hangingDisk) Appended(int, time.Duration, time.Duration) {
@@ -71,7 +71,7 @@ func (h hangingDisk) Appended(int, time.Duration, time.Duration) {
 	<-h.goOn
 }
 
-// TryAppend does not wait for a disk that hangs.
+// TryAppend does not wait for a stalled disk.
 func TestTryAppendDoesNotWait(t *testing.T) {
 	disk := hangingDisk{make(chan struct{}, 10), make(chan struct{}, 10)}
 	disk.goOn <- struct{}{} // for Open
@@ -105,7 +105,7 @@ func TestTryAppendDoesNotWait(t *testing.T) {
 	}
 }
 
-// HoldsLog is true for quiet groups whose last entries keep old segments from being freed.
+// PinsSegments is true for idle groups whose last entries keep old segments from being reclaimed.
 func TestQuietGroupsHoldTheLog(t *testing.T) {
 	l, err := Open(Options{FS: memdisk.New(1), Dir: "log", SegmentSizeBytes: 8 << 10})
 	if err != nil {

@@ -60,8 +60,8 @@ func TestNewcomer(t *testing.T) {
 	}
 }
 
-// A member that was empty when it answered had no entry that the newcomer could have
-// forgotten, also if it has one now.
+// A member that was empty when it responded had no entry that the new member could have forgotten, even if it
+// has entries now.
 func TestNewcomerRemembersAnswers(t *testing.T) {
 	n := NewDecider(5)
 	n.Record(2, Response{Empty: true, Term: 1})

@@ -8,8 +8,8 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Each voter is a letter: h healthy, c connected only a moment ago, d down,
-// u never started. The target of a removal is the first.
+// Each voter is a letter: h healthy, c only just connected, d down, u never started. A removal targets the
+// first voter.
 func TestReconfigRules(t *testing.T) {
 	for _, tc := range []struct {
 		kind   state.MemberChangeKind
@@ -52,7 +52,7 @@ func TestReconfigRules(t *testing.T) {
 	}
 }
 
-// The removal of a learner, or of a member that nobody knows, touches no quorum.
+// Removing a learner or an unknown member does not affect the quorum.
 func TestReconfigOfOthersIsFree(t *testing.T) {
 	if err := CheckStrictReconfig(state.Remove, 9, []Voter{{ID: 1, Started: true}}); err != nil {
 		t.Fatal(err)

@@ -7,7 +7,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// A group follows a change of the members without losing the quorum that it can keep.
+// A group follows a membership change without needlessly risking its quorum.
 func TestNewMembersOfAGroup(t *testing.T) {
 	const old, newcomer = 3, 4
 	voters := []state.Member{{ID: 1}, {ID: 2}, {ID: old}, {ID: newcomer}}

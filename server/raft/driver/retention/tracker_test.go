@@ -6,8 +6,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// A flush is due after many entries, and after few that are large: the log keeps
-// them until then.
+// A flush is due after many entries, or after a few large ones, since the log retains them until then.
 func TestFlushIsDueByEntriesAndByBytes(t *testing.T) {
 	var u Tracker
 	u.Init(1, Limits{})
@@ -28,7 +27,7 @@ func TestFlushIsDueByEntriesAndByBytes(t *testing.T) {
 	}
 }
 
-// Applying waits for a flush if too much is not durable, and for no other reason.
+// Apply waits for a flush if too much is unflushed, and for no other reason.
 func TestApplyingWaitsForAFlush(t *testing.T) {
 	var u Tracker
 	u.Init(1, Limits{MaxUnflushedBytes: 100})

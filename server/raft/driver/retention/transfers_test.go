@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// The log keeps the entries after a snapshot that is being sent. Later it keeps the entries
-// that the receiving member has not stored yet, until the member has caught up or is lost.
+// The log retains the entries after a snapshot that is being sent. Afterwards it retains those that the
+// follower has not stored yet, until the follower has caught up or the transfer has failed.
 func TestLogWaitsForSnapshots(t *testing.T) {
 	var u Tracker
 	u.Init(1, Limits{})
@@ -55,7 +55,7 @@ func TestLogWaitsForSnapshots(t *testing.T) {
 	step("said once", 1990, 1990, map[uint64]uint64{2: 3, 3: 3})
 }
 
-// A member that went away after its snapshot is waited for, but not for ever.
+// Entries are retained for a member that disconnects after its snapshot, but not forever.
 func TestLogForgetsMembersThatStayAway(t *testing.T) {
 	var u Tracker
 	u.Init(1, Limits{})
@@ -72,7 +72,7 @@ func TestLogForgetsMembersThatStayAway(t *testing.T) {
 		t.Error("a member that is there is forgotten")
 	}
 	there = false
-	if !look(2*awayTime) || !look(10*time.Minute) { // as long as a start may take
+	if !look(2*awayTime) || !look(10*time.Minute) { // as long as a startup may take
 		t.Error("a member that has just gone is forgotten")
 	}
 	there = true
@@ -83,8 +83,7 @@ func TestLogForgetsMembersThatStayAway(t *testing.T) {
 	}
 }
 
-// A failed snapshot is sent again after a pause, which grows up to a limit. Other members do
-// not wait.
+// A failed snapshot is retried with a backoff that grows up to a limit. Other members are not delayed.
 func TestPausesBetweenSnapshotsInVain(t *testing.T) {
 	var u Tracker
 	u.Init(1, Limits{})
@@ -113,7 +112,7 @@ func TestPausesBetweenSnapshotsInVain(t *testing.T) {
 		}
 	}
 
-	// A snapshot that arrives without helping the member counts as a failure, too.
+	// A snapshot that arrives but does not let the member catch up also counts as a failure.
 	u.BeginTransfer(2)
 	u.EndTransfer(2, nil, now, time.Minute)
 	u.transfers[2] = transfer{state: transferDone, index: 5, dropped: true}
@@ -129,7 +128,7 @@ func TestPausesBetweenSnapshotsInVain(t *testing.T) {
 		t.Errorf("after a snapshot that has helped, the first pause is %s", pause)
 	}
 
-	// After a short try, the next one comes soon.
+	// After a short attempt, the backoff stays short.
 	for range 10 {
 		u.BeginTransfer(3)
 		pause = u.EndTransfer(3, full, now, 2*time.Second)
