@@ -181,7 +181,7 @@ func TestMissingGroupsAreExplained(t *testing.T) {
 	}
 	nodes := startReady(t, configs[:2]...)
 	until(t, "the log says who is missing", func() bool {
-		return strings.Contains(logged(), "failed to add the missing Raft groups") && strings.Contains(logged(), "does not answer")
+		return strings.Contains(logged(), "failed to add the missing Raft groups") && strings.Contains(logged(), "does not respond")
 	})
 	startReady(t, configs[2])
 	until(t, "there are two groups", func() bool { return len(nodes[0].groups.All()) == 2 })

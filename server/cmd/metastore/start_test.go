@@ -151,7 +151,7 @@ func TestDataDir(t *testing.T) {
 			if err := os.WriteFile(filepath.Join(m.Dir, "engine", "CURRENT"), []byte("first\n"), 0o600); err != nil {
 				t.Fatal(err)
 			}
-		}, exit.Corrupt, "not the number of an engine"},
+		}, exit.Corrupt, "instead of an engine number"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()

@@ -94,3 +94,32 @@ func TestRepeatedMemberChange(t *testing.T) {
 		}
 	}
 }
+
+// Members of different versions match these errors by their text, so the texts are part of the peer protocol.
+func TestWireErrorTextsAreStable(t *testing.T) {
+	for _, text := range []string{
+		"group not found",
+		"keyspace not found",
+		"lease not found",
+		"membership: ID exists",
+		"membership: ID not found",
+		"membership: ID removed",
+		"membership: can only promote a learner member",
+		"membership: cannot remove the last voter",
+		"membership: peerURL exists",
+		"membership: too many learner members in cluster",
+		"not enough space for a copy of the keyspace; raise the members' quota, delete data, or purge deleted keyspaces",
+		"replica: learner is not in sync with the leader",
+		"replica: no leader",
+		"replica: not enough started members",
+		"replica: request timed out",
+		"replica: stopped",
+		"replica: too many requests",
+		"replica: unhealthy cluster",
+		"the keyspace is moving",
+	} {
+		if err := (callAnswer{Error: text}).err(); errors.Is(err, errForwarded) {
+			t.Errorf("the error %q from a peer is no longer recognized", text)
+		}
+	}
+}

@@ -21,7 +21,8 @@ type bigWrites struct {
 	flush, snapshots int64
 }
 
-var errFlushNeedsRoom = errors.New("not enough free space on the volume for a snapshot during an engine flush; the leader will resend the snapshot")
+var errFlushNeedsRoom = errors.New("the volume has too little free space for a snapshot during an engine flush; " +
+	"the leader will resend the snapshot")
 
 // checkSnapshot returns an error if the volume lacks the free space for that many more bytes of a snapshot. A
 // running flush counts in full, because it is unknown how much of it is already written.

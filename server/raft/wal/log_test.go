@@ -272,10 +272,10 @@ func TestFailuresPoison(t *testing.T) {
 		want  string
 	}{
 		"sync fails":       {func(d *memdisk.FS) { d.FailSync(0) }, Write{Group: 1, Entries: run(1, 1, 1, 10)}, "input/output"},
-		"disk is full":     {func(d *memdisk.FS) { d.SetCapacity(5000) }, Write{Group: 1, Entries: run(2, 1, 1, 3000)}, "make log segment /data/wal/00000000000000000002.log of 4096 bytes"},
-		"gap":              {func(*memdisk.FS) {}, Write{Group: 1, Entries: run(3, 1, 1, 10)}, "do not continue"},
-		"not contiguous":   {func(*memdisk.FS) {}, Write{Group: 1, Entries: []*raftpb.Entry{entry(2, 1, ""), entry(4, 1, "")}}, "entry 4 where 3 belongs"},
-		"before the first": {func(*memdisk.FS) {}, Write{Group: 1, Reset: &Position{5, 5}, Entries: run(5, 1, 1, 1)}, "do not continue"},
+		"disk is full":     {func(d *memdisk.FS) { d.SetCapacity(5000) }, Write{Group: 1, Entries: run(2, 1, 1, 3000)}, "create log segment /data/wal/00000000000000000002.log of 4096 bytes"},
+		"gap":              {func(*memdisk.FS) {}, Write{Group: 1, Entries: run(3, 1, 1, 10)}, "are not contiguous"},
+		"not contiguous":   {func(*memdisk.FS) {}, Write{Group: 1, Entries: []*raftpb.Entry{entry(2, 1, ""), entry(4, 1, "")}}, "found entry 4 where entry 3 was expected"},
+		"before the first": {func(*memdisk.FS) {}, Write{Group: 1, Reset: &Position{5, 5}, Entries: run(5, 1, 1, 1)}, "are not contiguous"},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
