@@ -18,36 +18,36 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// The archive with the keyspaces beside the default one is a tar file. Each keyspace has two
-// files there, in this order:
+// The non-default keyspaces of a backup are stored in one tar file. Each keyspace has two entries, in this
+// order:
 //
-//	KEYSPACE/keyspace.json   a keyspace
-//	KEYSPACE/snapshot.db     its snapshot, which metastore keyspace import takes, too
+//	KEYSPACE/keyspace.json   a keyspaceEntry
+//	KEYSPACE/snapshot.db     its snapshot, in the format that "metastore keyspace import" accepts
 const (
 	infoFile     = "keyspace.json"
 	maxInfoBytes = 16 << 20
-	// tarBytes is larger than the headers of both files.
+	// tarOverheadBytes is an upper bound for the tar headers of both entries.
 	tarBytes = 8 << 10
 )
 
-// keyspace describes a keyspace in the archive.
+// keyspaceEntry describes a keyspace in the tar file.
 type keyspace struct {
 	Name              string `json:"name"`
 	ID                uint32 `json:"id"`
 	QuotaBytes        int64  `json:"quotaBytes"`
 	RequestsPerSecond int64  `json:"requestsPerSecond"`
 	Watchers          int64  `json:"watchers"`
-	// ClientCA has certificates in PEM.
+	// ClientCA is a PEM-encoded CA bundle.
 	ClientCA        string `json:"clientCA"`
 	HistorySeconds  int64  `json:"historySeconds,omitempty"`
 	Revision        int64  `json:"revision"`
 	CompactRevision int64  `json:"compactRevision"`
 
-	// file is the path of the snapshot on this machine.
+	// file is the local path of the extracted snapshot, or empty if it was not extracted.
 	file string
 }
 
-// pack adds the keyspace to an archive.
+// writeTo appends the keyspace's description and snapshot to a tar file.
 func (k *keyspace) pack(to *tar.Writer, snapshot *incoming) error {
 	b, err := json.Marshal(k)
 	if err == nil {
@@ -65,25 +65,26 @@ func (k *keyspace) pack(to *tar.Writer, snapshot *incoming) error {
 	return err
 }
 
-// unpackKeyspaces unpacks the keyspaces of a backup into a new folder.
+// extractKeyspaces extracts all non-default keyspaces of a backup into a new directory.
 func unpackKeyspaces(ctx context.Context, s destination.Store, m *Manifest, keys []age.Identity, dir string) (all []keyspace, err error) {
 	return unpackSome(ctx, s, m, keys, dir, func(string) bool { return true })
 }
 
-// unpackSome reads all keyspaces of a backup, and unpacks those whose names are wanted.
+// extractSelectedKeyspaces reads and verifies all non-default keyspaces of a backup, and extracts those for
+// which wanted returns true.
 func unpackSome(ctx context.Context, s destination.Store, m *Manifest, keys []age.Identity, dir string, wanted func(name string) bool) (all []keyspace, err error) {
 	if m.Keyspaces.Count == 0 {
 		return nil, nil
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, failure.LocalIO("make a folder", err)
+		return nil, failure.LocalIO("create directory", err)
 	}
 	archive, w := io.Pipe()
 	done := make(chan error)
 	go func() {
 		var err error
 		all, err = extract(archive, dir, wanted)
-		// Read the rest, too: a damaged archive is reported before other errors.
+		// Drain the pipe, so that a checksum mismatch is detected and takes precedence over other errors.
 		_, _ = io.Copy(io.Discard, archive)
 		done <- err
 	}()
@@ -96,12 +97,13 @@ func unpackSome(ctx context.Context, s destination.Store, m *Manifest, keys []ag
 		return nil, err
 	}
 	if len(all) != m.Keyspaces.Count {
-		return nil, failure.Errorf(failure.Corrupt, "%s has %d keyspaces, its manifest says %d", m.keyspaces().name, len(all), m.Keyspaces.Count)
+		return nil, failure.Errorf(failure.Corrupt, "%s contains %d keyspaces, but the manifest lists %d", m.keyspaces().name, len(all), m.Keyspaces.Count)
 	}
 	return all, nil
 }
 
-// extract writes the wanted snapshots in an archive to files in dir. The other keyspaces have no file.
+// extractTar returns all keyspaces in a tar file, and writes the snapshots of the wanted ones to files in
+// dir.
 func extract(r io.Reader, dir string, wanted func(name string) bool) (all []keyspace, err error) {
 	for archive := tar.NewReader(r); ; {
 		var k keyspace
@@ -118,7 +120,7 @@ func extract(r io.Reader, dir string, wanted func(name string) bool) (all []keys
 			return nil, damagedArchive(err)
 		}
 		if h, err := archive.Next(); err != nil || h.Name != k.Name+"/"+snapshotFile {
-			return nil, damagedArchive(fmt.Errorf("the snapshot of %s is missing: %w", k.Name, err))
+			return nil, damagedArchive(fmt.Errorf("the snapshot of keyspace %s is missing: %w", k.Name, err))
 		}
 		if !wanted(k.Name) {
 			all = append(all, k)
@@ -127,21 +129,21 @@ func extract(r io.Reader, dir string, wanted func(name string) bool) (all []keys
 		k.file = filepath.Join(dir, k.Name+".db")
 		f, err := os.OpenFile(k.file, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 		if err != nil {
-			return nil, failure.LocalIO("make a file", err)
+			return nil, failure.LocalIO("create file", err)
 		}
 		_, err = io.Copy(f, archive)
 		if err := errors.Join(err, f.Close()); err != nil {
-			return nil, failure.LocalIO("write the snapshot of "+k.Name, err)
+			return nil, failure.LocalIO("write the snapshot of keyspace "+k.Name, err)
 		}
 		all = append(all, k)
 	}
 }
 
 func damagedArchive(err error) error {
-	return failure.Errorf(failure.Corrupt, "the archive of keyspaces is not readable: %w", err)
+	return failure.Errorf(failure.Corrupt, "cannot read the keyspace archive: %w", err)
 }
 
-// restored describes the keyspaces as they are after a restore.
+// toRestoredKeyspaces converts tar entries to the input of storage.Restore.
 func restored(all []keyspace) []storage.RestoredKeyspace {
 	out := make([]storage.RestoredKeyspace, len(all))
 	for i, k := range all {

@@ -16,14 +16,14 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// FollowOptions say whose changes are stored, and where.
+// ArchiverOptions configures the archiver: which cluster it reads, and where it writes the change archive.
 type FollowOptions struct {
 	Name    string
 	To      destination.Location
 	Members Members
 	Codec   Codec
-	// Every is the time between two segments, Keep how long a moment can be restored, and FullEvery the time between
-	// two copies of all keys.
+	// FlushInterval is the time between two segments, Retention the length of the recovery window, and
+	// BaseInterval the time between two base snapshots.
 	Every, Keep, FullEvery time.Duration
 	Logger                 *slog.Logger
 }
@@ -60,11 +60,11 @@ func (o FollowOptions) config() (pitr.Config, error) {
 func (o FollowOptions) checkTimes() error {
 	switch {
 	case o.Every < pitr.MinFlushInterval || o.Every > pitr.MaxFlushInterval:
-		return failure.Errorf(failure.InvalidArgument, "--every=%s is not valid: %s to %s is allowed", o.Every, pitr.MinFlushInterval, pitr.MaxFlushInterval)
+		return failure.Errorf(failure.InvalidArgument, "invalid --every=%s: must be between %s and %s", o.Every, pitr.MinFlushInterval, pitr.MaxFlushInterval)
 	case o.Keep < o.Every:
-		return failure.Errorf(failure.InvalidArgument, "--keep=%s is not valid: --every or more is allowed, such as 48h", o.Keep)
+		return failure.Errorf(failure.InvalidArgument, "invalid --keep=%s: must be at least as long as --every, for example 48h", o.Keep)
 	case o.FullEvery < o.Every:
-		return failure.Errorf(failure.InvalidArgument, "--full-every=%s is not valid: --every or more is allowed, such as 24h", o.FullEvery)
+		return failure.Errorf(failure.InvalidArgument, "invalid --full-every=%s: must be at least as long as --every, for example 24h", o.FullEvery)
 	}
 	return nil
 }
@@ -75,14 +75,14 @@ const readTimeout = 10 * time.Second
 // changeSource implements pitr.Source. It reads from one member until a request fails.
 type changeSource struct {
 	cluster *cluster
-	// source is nil while no member is selected.
+	// member is nil while no member is selected.
 	source *source
 }
 
-// ask makes the next request. After a failure, another member gets the next one.
+// Read implements pitr.Source. After a failure, the next request goes to another member.
 func (c *changeSource) Read(ctx context.Context, request *metastorepb.ChangesRequest) (*metastorepb.ChangesResponse, error) {
 	if c.source == nil {
-		if config, err := c.cluster.members.TLS.ClientConfig(); err == nil { // the members may have another authority by now
+		if config, err := c.cluster.members.TLS.ClientConfig(); err == nil { // reload the CA bundle, which may have been rotated
 			c.cluster.tls = config
 		}
 		s, err := c.cluster.nextRound(ctx)
@@ -102,14 +102,14 @@ func (c *changeSource) Read(ctx context.Context, request *metastorepb.ChangesReq
 	c.cluster.failed[endpoint] = true
 	c.Close()
 	if status.Code(err) == codes.Unimplemented {
-		return nil, failure.Errorf(failure.Unreachable, "%s does not tell its changes: it runs etcd, or an older version", endpoint)
+		return nil, failure.Errorf(failure.Unreachable, "%s does not serve a change feed: it runs etcd or an older version of MetaStore", endpoint)
 	}
 	return nil, failure.Errorf(memberReason(err), "%s: %w", endpoint, err)
 }
 
 func (c *changeSource) Close() {
 	if c.source != nil {
-		_ = c.source.client.Close() // its error would change nothing
+		_ = c.source.client.Close() // a close error does not affect the result
 		c.source = nil
 	}
 }

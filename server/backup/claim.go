@@ -13,26 +13,25 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// claimPrefix begins the name of a claim, which ends with the ID of a cluster.
+// lockPrefix, followed by a cluster ID, is the file name of a name lock.
 const claimPrefix = "taking-"
 
-// claim reserves the name of the backup, so that two clusters that use the same name at the
-// same time do not mix their objects.
+// acquireNameLock reserves the backup's name, so that two clusters that use the same name concurrently do not
+// mix their objects.
 //
-// Not every storage has locks or conditional writes. So each cluster first stores a claim, and
-// then looks for others. If two clusters use the same name, at least one of them finds the
-// claim or the manifest of the other, and gives way. Both may do so. The claim of a process
-// that was killed stays: it holds up other clusters, but not its own.
+// Not every object store has locks or conditional writes, so each cluster first writes its own lock file and
+// then looks for others. If two clusters use the same name, at least one of them sees the other's lock or
+// manifest and aborts; both may do so. The lock of a killed process remains, and blocks other clusters but
+// not its own.
 //
-// So two processes of the same cluster can take the same backup, for example when a Job replaces a
-// pod whose node does not answer. The later process writes itself into the claim. The earlier one
-// reads the claim before each object becomes visible, and gives way. But one of its requests may
-// still arrive much later. So the later process gives its objects names of their own. It removes
-// the earlier one's objects, since they may fill the destination. The claim proves which files these
-// are, see ownership.
+// Two processes of the same cluster can therefore take the same backup, for example when a Job replaces a pod
+// on an unresponsive node. The later process writes its own ID into the lock. The earlier process rereads the
+// lock before each object becomes visible, and aborts. One of its requests may still arrive much later, so
+// the later process uses different object names. The later process also deletes the earlier one's objects,
+// because they could fill the destination. The lock proves which files those are; see ownership.
 //
-// If a retention policy protects the claim of an earlier process, the later one goes on with that
-// claim and removes nothing. Both may then finish, and one of them has made the backup.
+// If a retention policy prevents overwriting the earlier lock, the later process continues under that lock
+// and deletes nothing. Both processes may then finish, and the backup is that of one of them.
 func (t *taker) claim(ctx context.Context) error {
 	id := rand.Text()
 	earlier, err := t.to.Files(ctx, t.o.Name)
@@ -40,13 +39,13 @@ func (t *taker) claim(ctx context.Context) error {
 		return err
 	}
 	t.claimed = path.Join(t.o.Name, claimPrefix+t.m.ClusterID)
-	if t.replaced, err = t.claimedBy(ctx); err != nil { // the list may not show it yet
+	if t.replaced, err = t.claimedBy(ctx); err != nil { // read the lock directly: the listing may be stale
 		return err
 	}
 	t.late = t.replaced != ""
 	var own ownership
 	own.addMarker(t.replaced)
-	next := own // leftovers stay ours if this process is killed before it has removed them
+	next := own // keep the old reservations, in case this process is killed before it deletes those files
 	if t.late || len(earlier) > 0 {
 		t.m.Attempt = id
 	} else {
@@ -74,7 +73,7 @@ func (t *taker) claim(ctx context.Context) error {
 		err = t.removeEarlier(ctx, earlier, own)
 	}
 	if err != nil {
-		t.o.Logger.Warn("what an earlier process has stored stays until the backup is deleted", "error", err)
+		t.o.Logger.Warn("could not delete the files of an earlier attempt; they remain until the backup is deleted", "error", err)
 	}
 	return nil
 }
@@ -83,8 +82,8 @@ func (t *taker) storeClaim(ctx context.Context) error {
 	return t.to.Put(ctx, t.claimed, bytes.NewReader([]byte(t.process)), maxManifestBytes)
 }
 
-// makeRoom removes what earlier processes have left if the destination is too full for a claim. It
-// removes their claim first. If such a process still runs, it notices this and gives way.
+// freeSpaceForLock deletes the files of earlier attempts when the destination is too full to write the name
+// lock. It deletes their lock first, so that an earlier process that is still running notices and aborts.
 func (t *taker) makeRoom(ctx context.Context, earlier []string, own ownership) error {
 	if err := t.checkAlone(earlier); err != nil {
 		return err
@@ -96,34 +95,35 @@ func (t *taker) makeRoom(ctx context.Context, earlier []string, own ownership) e
 	return t.removeEarlier(ctx, earlier, own)
 }
 
-// checkAlone returns an error if there is a backup, or a claim of another cluster.
+// checkNoConflict returns an error if files contains a manifest or another cluster's name lock.
 func (t *taker) checkAlone(files []string) error {
 	for _, file := range files {
 		if file == manifestFile {
-			return failure.Errorf(failure.AlreadyExists, "there is a backup %q in %s meanwhile", t.o.Name, t.to)
+			return failure.Errorf(failure.AlreadyExists, "backup %q was created in %s by another process in the meantime", t.o.Name, t.to)
 		}
 		if other, ok := strings.CutPrefix(file, claimPrefix); ok && other != t.m.ClusterID && claimPattern.MatchString(file) {
-			return failure.Errorf(failure.AlreadyExists, "cluster %s has begun a backup %q in %s: take this one with another name or prefix, or delete that one if nobody makes it any more",
+			return failure.Errorf(failure.AlreadyExists, "cluster %s has already started backup %q in %s: use another name or prefix, "+
+				"or delete that backup if it is no longer running",
 				other, t.o.Name, t.to)
 		}
 	}
 	return nil
 }
 
-// claimedBy returns the content of the claim, empty if there is none.
+// readLock returns the content of the name lock, or "" if the lock does not exist.
 func (t *taker) claimedBy(ctx context.Context) (string, error) {
 	return readMarker(ctx, t.to, t.claimed)
 }
 
-// mayGoOn tells whether this process may continue with this content of the claim. It may continue
-// if it wrote the content itself, or if it has replaced that content: some storages refuse to
-// replace an object, or return the old one for a while.
+// holdsLock reports whether this process may continue, given the content of the name lock. It may continue if
+// it wrote that content, or if that is the content it tried to replace: some object stores refuse to
+// overwrite an object, or return the old version for a while.
 func (t *taker) mayGoOn(by string) bool {
 	return by == t.process || by != "" && by == t.replaced
 }
 
-// checkClaim returns an error if this process may not go on: another one takes the backup, has
-// taken it, or has deleted it.
+// checkLock returns an error if this process has lost the name lock, because another process is taking, has
+// completed, or has deleted the backup.
 func (t *taker) checkClaim(ctx context.Context) error {
 	by, err := t.claimedBy(ctx)
 	if err != nil || t.mayGoOn(by) {
@@ -132,11 +132,11 @@ func (t *taker) checkClaim(ctx context.Context) error {
 	if _, err := t.existing(ctx); err != nil {
 		return err
 	}
-	return failure.Errorf(failure.Failed, "another process has begun to take or to delete the backup %q in %s: this one gives way", t.o.Name, t.to)
+	return failure.Errorf(failure.Failed, "aborting because another process has started to take or delete backup %q in %s", t.o.Name, t.to)
 }
 
-// checkStored is called before an object becomes visible. It returns an error also if there is a
-// complete backup, whose objects must stay.
+// checkBeforePublish is called just before an object becomes visible. In addition to checking the lock, it
+// fails if a complete backup exists, whose objects must not be overwritten.
 func (t *taker) checkStored(ctx context.Context) error {
 	if err := t.checkClaim(ctx); err != nil {
 		return err
@@ -148,7 +148,8 @@ func (t *taker) checkStored(ctx context.Context) error {
 	return nil
 }
 
-// storeReceipt is called before an object without an attempt ID becomes visible, see ownership.
+// writeReceipt records the checksum of an object without an attempt ID, before the object becomes visible;
+// see ownership.
 func (t *taker) storeReceipt(ctx context.Context, object, sha256 string) error {
 	receipt := path.Join(t.o.Name, receiptPrefix+sha256)
 	if t.m.Attempt != "" || slices.Contains(t.receipts, receipt) {
@@ -158,7 +159,8 @@ func (t *taker) storeReceipt(ctx context.Context, object, sha256 string) error {
 	return t.to.Put(ctx, receipt, strings.NewReader(t.process), maxManifestBytes)
 }
 
-// guardedReader asks check at its end. If that fails, the store drops what it has read.
+// guardedReader calls check when r reaches EOF, and returns the error of check instead of EOF. The
+// destination then discards the upload.
 type guardedReader struct {
 	r     io.Reader
 	check func() error
@@ -174,7 +176,8 @@ func (g *guardedReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// unclaim removes the claim, unless it is the proof for files that an earlier process has left.
+// releaseNameLock deletes the name lock, unless the lock is still needed to prove ownership of files left by
+// an earlier process.
 func (t *taker) unclaim(ctx context.Context) error {
 	if t.claimed == "" {
 		return nil
@@ -194,10 +197,11 @@ func (t *taker) unclaim(ctx context.Context) error {
 	return t.to.Delete(ctx, t.claimed)
 }
 
-// checkClaims returns an error unless an incomplete backup has the claim of the cluster and no other one.
+// checkLockOwner returns an error unless an incomplete backup has a name lock of the given cluster, and of no
+// other cluster.
 func checkClaims(claims []string, clusterID string) error {
 	if len(claims) == 0 {
-		return failure.Errorf(failure.WrongCluster, "nobody knows which cluster made what is stored: it has neither a manifest nor a claim")
+		return failure.Errorf(failure.WrongCluster, "cannot determine which cluster wrote these files: there is neither a manifest nor a name lock")
 	}
 	for _, file := range claims {
 		if err := failure.CheckCluster(strings.TrimPrefix(file, claimPrefix), clusterID); err != nil {

@@ -19,18 +19,18 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// Codec says how snapshots are compressed and encrypted.
+// Codec configures the compression and encryption of a backup or change archive.
 type Codec struct {
-	// Compression is "zstd" or "none"; restores take it from the manifest.
+	// Compression is "zstd" or "none". Restores ignore it and use the manifest.
 	Compression string
-	// RecipientsFile has the age recipients for which a backup is encrypted, one per
-	// line. IdentityFile has the age identities that can decrypt it. Either may be empty.
+	// RecipientsFile lists the age recipients to encrypt to, one per line. IdentityFile contains the age
+	// identities for decryption. Either may be empty.
 	RecipientsFile, IdentityFile string
 }
 
 func (c Codec) validate() error {
 	if c.Compression != CompressionZstd && c.Compression != CompressionNone {
-		return failure.Errorf(failure.InvalidArgument, "--compression=%s is not valid: zstd or none is allowed", c.Compression)
+		return failure.Errorf(failure.InvalidArgument, "invalid --compression=%s: must be zstd or none", c.Compression)
 	}
 	return nil
 }
@@ -45,7 +45,7 @@ func (c Codec) recipients() ([]age.Recipient, error) {
 	}
 	all, err := age.ParseRecipients(bytes.NewReader(b))
 	if err != nil {
-		return nil, failure.Errorf(failure.InvalidArgument, "--age-recipients-file=%s is not valid: %w", c.RecipientsFile, err)
+		return nil, failure.Errorf(failure.InvalidArgument, "invalid --age-recipients-file=%s: %w", c.RecipientsFile, err)
 	}
 	return all, nil
 }
@@ -60,12 +60,12 @@ func (c Codec) identities() ([]age.Identity, error) {
 	}
 	all, err := age.ParseIdentities(bytes.NewReader(b))
 	if err != nil {
-		return nil, failure.Errorf(failure.InvalidArgument, "--age-identity-file=%s is not valid: %w", c.IdentityFile, err)
+		return nil, failure.Errorf(failure.InvalidArgument, "invalid --age-identity-file=%s: %w", c.IdentityFile, err)
 	}
 	return all, nil
 }
 
-// digest is a reader that computes the length and the SHA-256 of what is read through it.
+// digestReader computes the length and SHA-256 of the data that is read through it.
 type digest struct {
 	r     io.Reader
 	sum   hash.Hash
@@ -82,13 +82,13 @@ func (d *digest) Read(b []byte) (int, error) {
 }
 
 const (
-	// copyTo copies in pieces of pieceBytes, with pieces buffers.
+	// digestReader.copyTo uses chunkBuffers buffers of chunkBytes each.
 	pieceBytes = 1 << 20
 	pieces     = 4
 )
 
-// copyTo copies the rest to w. Meanwhile a goroutine hashes the pieces that are written.
-// Several buffers let the two run without waiting for each other after each piece.
+// copyTo copies the remaining data to w, while a separate goroutine hashes the chunks already written.
+// Multiple buffers keep the two from waiting for each other after every chunk.
 func (d *digest) copyTo(w io.Writer) error {
 	written, spare := make(chan []byte, pieces), make(chan []byte, pieces)
 	for range pieces {
@@ -125,7 +125,8 @@ func (d *digest) copyTo(w io.Writer) error {
 
 func (d *digest) hex() string { return hex.EncodeToString(d.sum.Sum(nil)) }
 
-// piped is a stream that a goroutine writes. Close ends the goroutine and waits for it.
+// producerPipe is the read end of a pipe that a goroutine writes to. Close stops the goroutine and waits for
+// it.
 type piped struct {
 	*io.PipeReader
 	done chan struct{}
@@ -137,7 +138,7 @@ func (p *piped) Close() error {
 	return err
 }
 
-// pipe returns a stream of what write writes.
+// newProducerPipe runs write in a goroutine and returns a reader of its output.
 func pipe(write func(io.Writer) error) io.ReadCloser {
 	pr, pw := io.Pipe()
 	p := &piped{PipeReader: pr, done: make(chan struct{})}
@@ -153,27 +154,27 @@ func pipe(write func(io.Writer) error) io.ReadCloser {
 	return p
 }
 
-// encode returns the compressed and then encrypted contents of r.
+// encode returns a reader of the contents of r, compressed and then encrypted.
 func encode(r io.Reader, compression string, to []age.Recipient) io.ReadCloser {
 	return pipe(func(w io.Writer) error { return codec.Encode(w, r, compression, to) })
 }
 
-// checkKeys returns an error if the backup is encrypted and there is no key.
+// checkIdentities returns an error if the backup is encrypted and no age identity was provided.
 func checkKeys(m *Manifest, keys []age.Identity) error {
 	if m.Encryption == EncryptionAge && len(keys) == 0 {
-		return failure.Errorf(failure.WrongKey, "backup %q is encrypted: give --age-identity-file", m.Name)
+		return failure.Errorf(failure.WrongKey, "backup %q is encrypted: specify --age-identity-file", m.Name)
 	}
 	return nil
 }
 
-// unpack decodes an object of a backup and writes it to w. If it returns nil, every
-// byte matches the manifest; otherwise what it has written must not be used.
+// readObject downloads and decodes an object of a backup, and writes the result to w. A nil error means that
+// sizes and checksums match the manifest. After an error, the output must be discarded.
 func unpack(ctx context.Context, s destination.Store, m *Manifest, o object, keys []age.Identity, w io.Writer) error {
 	r, err := openObject(ctx, s, m, o)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = r.Close() }() // only read from
+	defer func() { _ = r.Close() }() // read-only
 	source := destination.NewSourceReader(ctx, r)
 	stored := newDigest(source)
 	target := &targetWriter{w: w}
@@ -184,39 +185,39 @@ func unpack(ctx context.Context, s destination.Store, m *Manifest, o object, key
 	case source.Err != nil:
 		return failure.WithReason(failure.Unreachable, fmt.Errorf("read %s: %w", o.name, source.Err))
 	}
-	// Read the rest too, for the sum of the stored bytes. If that does not match the
-	// manifest, the backup is damaged, whatever error the decoders have returned.
+	// Drain the stream to complete the checksum of the stored bytes. A mismatch with the manifest means
+	// corruption, and takes precedence over any decoder error.
 	if _, drained := io.Copy(io.Discard, stored); drained != nil {
 		return failure.WithReason(failure.Unreachable, fmt.Errorf("read %s: %w", o.name, drained))
 	}
 	if sum := stored.hex(); stored.bytes != o.storedBytes || sum != o.storedSHA256 {
-		return failure.Errorf(failure.Corrupt, "%s is damaged: its sha256 is %s, its manifest says %s", o.name, sum, o.storedSHA256)
+		return failure.Errorf(failure.Corrupt, "%s is corrupt: its SHA-256 is %s, but the manifest has %s", o.name, sum, o.storedSHA256)
 	}
 	var noKey *age.NoIdentityMatchError
 	if errors.As(err, &noKey) {
-		return failure.Errorf(failure.WrongKey, "backup %q: no identity of --age-identity-file is one of its recipients'", m.Name)
+		return failure.Errorf(failure.WrongKey, "cannot decrypt backup %q: no identity in --age-identity-file matches its recipients", m.Name)
 	}
 	if err != nil {
-		return failure.Errorf(failure.Corrupt, "%s cannot be read: %w", o.name, err)
+		return failure.Errorf(failure.Corrupt, "cannot decode %s: %w", o.name, err)
 	}
 	if plain.bytes != o.bytes || plain.hex() != o.sha256 {
-		return failure.Errorf(failure.Corrupt, "%s has the sha256 %s when it is decoded, its manifest says %s", o.name, plain.hex(), o.sha256)
+		return failure.Errorf(failure.Corrupt, "%s is corrupt: its SHA-256 after decoding is %s, but the manifest has %s", o.name, plain.hex(), o.sha256)
 	}
 	return nil
 }
 
-// openObject opens an object of a backup. Its size must match the manifest.
+// openObject opens an object of a backup and checks its size against the manifest.
 func openObject(ctx context.Context, s destination.Store, m *Manifest, o object) (io.ReadCloser, error) {
 	r, size, err := s.Open(ctx, o.name)
 	if failure.ReasonOf(err) == failure.NotFound {
-		return nil, failure.Errorf(failure.Corrupt, "backup %q lacks its object %s", m.Name, o.name)
+		return nil, failure.Errorf(failure.Corrupt, "backup %q is missing object %s", m.Name, o.name)
 	}
 	if err != nil {
 		return nil, err
 	}
 	if size != o.storedBytes {
 		_ = r.Close() // nothing was read
-		return nil, failure.Errorf(failure.Corrupt, "%s has %d bytes, its manifest says %d", o.name, size, o.storedBytes)
+		return nil, failure.Errorf(failure.Corrupt, "%s has %d bytes, but the manifest lists %d", o.name, size, o.storedBytes)
 	}
 	return r, nil
 }
@@ -226,13 +227,14 @@ func decodeAll(stored io.Reader, m *Manifest, o object, keys []age.Identity, w i
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = r.Close() }() // ends the decoder only
-	// One byte more than in the manifest is enough to find that the contents are too long.
+	defer func() { _ = r.Close() }() // only releases the decoder
+	// Reading one byte more than the manifest lists is enough to detect excess data.
 	plain := newDigest(io.LimitReader(r, o.bytes+1))
 	return plain, plain.copyTo(w)
 }
 
-// targetWriter remembers the error of the writer, to tell it from an error of the reader.
+// targetWriter records the error of the underlying writer, so that the caller can distinguish a write error
+// from a read error.
 type targetWriter struct {
 	w   io.Writer
 	err error
@@ -246,7 +248,7 @@ func (t *targetWriter) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// copyBare copies an object that has no manifest to w.
+// copyRaw copies a raw snapshot file, which has no manifest, to w.
 func copyBare(ctx context.Context, r io.Reader, w io.Writer) error {
 	source, target := destination.NewSourceReader(ctx, r), &targetWriter{w: w}
 	_, err := io.CopyBuffer(target, source, make([]byte, codec.BufferBytes))

@@ -12,16 +12,16 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// completeTimeout is how long the last step of a backup may take. Kubernetes waits for more than
-// five minutes before it replaces a pod whose node is silent. So the old pod sends no manifest
-// after its successor has begun. A manifest that it has sent before may still arrive. Storage with
-// conditional writes refuses it then. In other storage, the objects that it describes are still
-// there; see removeEarlier.
+// commitTimeout limits the commit step of a backup. Kubernetes waits more than five minutes before it
+// replaces a pod on an unresponsive node, so the old pod never starts uploading a manifest after its
+// replacement has started. An upload that started earlier may still arrive. An object store with conditional
+// writes rejects it. In other object stores, the objects that this manifest describes still exist; see
+// deleteEarlierAttempts.
 const completeTimeout = 2 * time.Minute
 
-// complete stores the manifest. Nobody reads the backup before that, and from then on it may be the
-// only copy of the data. So it checks before and afterwards that all objects are there: somebody
-// may have deleted the backup at the same time.
+// commit writes the manifest, which makes the backup visible. From then on, the backup may be the only copy
+// of the data. commit therefore checks both before and after that all objects exist, in case the backup is
+// being deleted concurrently.
 func (t *taker) complete(ctx context.Context) error {
 	t.m.Format = t.m.format()
 	b, err := t.m.encode()
@@ -37,18 +37,18 @@ func (t *taker) complete(ctx context.Context) error {
 		return errors.Join(err, t.to.Delete(ctx, t.m.lastStep()))
 	}
 	if err := checkObjects(ctx, t.to, &t.m); err != nil {
-		return fmt.Errorf("before the backup is complete: %w", err)
+		return fmt.Errorf("check the objects before writing the manifest: %w", err)
 	}
 	manifest := path.Join(t.o.Name, manifestFile)
 	err = t.to.Put(ctx, manifest, bytes.NewReader(b), int64(len(b)))
 	if err == nil {
 		if lost := checkObjects(ctx, t.to, &t.m); failure.ReasonOf(lost) == failure.Corrupt {
-			return errors.Join(failure.Errorf(failure.Failed, "the backup was deleted meanwhile: %w", lost), t.to.Delete(ctx, manifest))
+			return errors.Join(failure.Errorf(failure.Failed, "the backup was deleted while it was being taken: %w", lost), t.to.Delete(ctx, manifest))
 		}
 		return nil
 	}
 	t.unanswered = failure.ReasonOf(err) == failure.Unreachable || ctx.Err() != nil
-	if failure.ReasonOf(err) == failure.AlreadyExists { // it may be this one: the answer to a first request was lost
+	if failure.ReasonOf(err) == failure.AlreadyExists { // the manifest may be ours, if the response to an earlier request was lost
 		if m, _ := readManifest(ctx, t.to, t.o.Name, ""); m != nil && m.Sum == t.m.Sum {
 			return nil
 		}
@@ -56,8 +56,7 @@ func (t *taker) complete(ctx context.Context) error {
 	return err
 }
 
-// checkObjects returns an error if an object of a backup is missing, or if its size does not
-// match the manifest.
+// checkObjects returns an error if an object of a backup is missing or its size differs from the manifest.
 func checkObjects(ctx context.Context, s destination.Store, m *Manifest) error {
 	for _, o := range m.objects() {
 		r, err := openObject(ctx, s, m, o)

@@ -14,8 +14,8 @@ import (
 	"metastore.io/metastore/server/store/etcdsnap"
 )
 
-// decompress returns the path of the uncompressed form of a user's snapshot file. If the file is
-// compressed, that is a copy in the directory that tempDir returns.
+// decompress returns the path of an uncompressed version of a user-supplied snapshot file. If the file is
+// compressed, decompress writes a copy to the directory that tempDir returns.
 func decompress(ctx context.Context, file string, tempDir func() (string, error)) (string, error) {
 	source, err := etcdsnap.OpenSource(file)
 	if errors.Is(err, etcdsnap.ErrBehindWAL) {
@@ -24,7 +24,7 @@ func decompress(ctx context.Context, file string, tempDir func() (string, error)
 	if err != nil {
 		return "", failure.SnapshotFile(err)
 	}
-	defer func() { _ = source.Close() }() // only read from
+	defer func() { _ = source.Close() }() // read-only
 	if source.Compression == "" {
 		return file, nil
 	}
@@ -34,7 +34,7 @@ func decompress(ctx context.Context, file string, tempDir func() (string, error)
 	}
 	f, err := os.OpenFile(filepath.Join(dir, "decompressed.db"), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
-		return "", failure.LocalIO("create a file", err)
+		return "", failure.LocalIO("create file", err)
 	}
 	target := &targetWriter{w: f}
 	_, err = io.CopyBuffer(target, destination.NewSourceReader(ctx, source), make([]byte, codec.BufferBytes))
@@ -44,7 +44,7 @@ func decompress(ctx context.Context, file string, tempDir func() (string, error)
 	return f.Name(), errors.Join(err, f.Close())
 }
 
-// nameSource makes an error about a temporary copy name the user's source instead.
+// replaceTempPath rewrites an error about a temporary copy so that it names the user's source instead.
 func nameSource(err error, temp string, from destination.Store, name string) error {
 	if err == nil || !strings.Contains(err.Error(), temp+":") {
 		return err

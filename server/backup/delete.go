@@ -13,9 +13,9 @@ import (
 	"metastore.io/metastore/server/backup/pitr"
 )
 
-// Delete removes stored changes, or a backup, complete or not. It need not exist. If clusterID is not empty, only a
-// backup of that cluster is removed. Files that are not provably ours stay. It may be repeated after an
-// interruption.
+// Delete deletes a change archive, or a complete or incomplete backup. It is not an error if neither exists.
+// If clusterID is not empty, only a backup of that cluster is deleted. Files that MetaStore did not provably
+// write are kept. Delete can be retried after an interruption.
 func Delete(ctx context.Context, name string, from destination.Location, clusterID string) error {
 	if err := errors.Join(checkSourceName(name), checkClusterID(clusterID)); err != nil {
 		return err
@@ -24,7 +24,7 @@ func Delete(ctx context.Context, name string, from destination.Location, cluster
 	if err != nil {
 		return err
 	}
-	if clusterID == "" { // changes may be of several clusters
+	if clusterID == "" { // a change archive can span several clusters
 		if err := s.Check(ctx, true); err != nil {
 			return err
 		}
@@ -35,8 +35,8 @@ func Delete(ctx context.Context, name string, from destination.Location, cluster
 	return remove(ctx, s, name, clusterID)
 }
 
-// DeleteIncomplete removes what an incomplete backup has left. If the backup is complete, it stays, and
-// the reason of the error is AlreadyExists.
+// DeleteIncomplete deletes the files of an incomplete backup. If the backup is complete, it is kept and
+// DeleteIncomplete fails with AlreadyExists.
 func DeleteIncomplete(ctx context.Context, name string, from destination.Location, clusterID string) error {
 	if err := errors.Join(checkSourceName(name), checkClusterID(clusterID)); err != nil {
 		return err
@@ -48,7 +48,7 @@ func DeleteIncomplete(ctx context.Context, name string, from destination.Locatio
 	manifest, _, err := s.Open(ctx, path.Join(name, manifestFile))
 	if err == nil {
 		_ = manifest.Close() // nothing was read
-		return failure.Errorf(failure.AlreadyExists, "the backup %q in %s is complete", name, s)
+		return failure.Errorf(failure.AlreadyExists, "backup %q in %s is complete and was not deleted", name, s)
 	}
 	if failure.ReasonOf(err) != failure.NotFound {
 		return err
@@ -56,8 +56,8 @@ func DeleteIncomplete(ctx context.Context, name string, from destination.Locatio
 	return remove(ctx, s, name, clusterID)
 }
 
-// remove deletes the files of a backup that are provably ours. The proof is deleted last, so that an
-// interrupted deletion can be repeated.
+// deleteBackup deletes the files of a backup that MetaStore provably wrote. The proof of ownership is deleted
+// last, so that an interrupted deletion can be retried.
 func remove(ctx context.Context, s destination.Store, name, clusterID string) error {
 	if err := s.Check(ctx, true); err != nil {
 		return err
@@ -76,7 +76,7 @@ func remove(ctx context.Context, s destination.Store, name, clusterID string) er
 	if err := removeObjects(ctx, s, name, files, own.owns); err != nil {
 		return err
 	}
-	for _, file := range append([]string{manifestFile}, claims...) { // a process may have completed the backup meanwhile
+	for _, file := range append([]string{manifestFile}, claims...) { // another process may have written a manifest in the meantime
 		if err := s.Delete(ctx, path.Join(name, file)); err != nil {
 			return err
 		}
@@ -84,11 +84,12 @@ func remove(ctx context.Context, s destination.Store, name, clusterID string) er
 	return nil
 }
 
-// beginDeletion finds out which files are ours, and returns the claims among them. The reason of its error
-// is WrongCluster if they may belong to another cluster than clusterID.
+// beginDeletion determines which files belong to the backup, and returns the name locks among them. It fails
+// with WrongCluster if the files may belong to a cluster other than clusterID.
 //
-// It replaces the manifest of a complete backup by a claim, which hides the backup and still proves who
-// owns the objects. If the destination does not accept the claim, the manifest stays as the proof.
+// For a complete backup, beginDeletion replaces the manifest with a name lock, which hides the backup but
+// still proves ownership of its objects. If the destination rejects the lock, the manifest remains as the
+// proof.
 func beginDeletion(ctx context.Context, s destination.Store, name, clusterID string) (own ownership, claims []string, err error) {
 	m, missing := readManifest(ctx, s, name, clusterID)
 	switch reason := failure.ReasonOf(missing); {
@@ -96,7 +97,7 @@ func beginDeletion(ctx context.Context, s destination.Store, name, clusterID str
 		if clusterID != "" {
 			reason = failure.WrongCluster
 		}
-		return own, nil, failure.Errorf(reason, "nothing is deleted, because the files of %q in %s cannot be identified without a valid manifest: %w", name, s, missing)
+		return own, nil, failure.Errorf(reason, "nothing was deleted: cannot identify the files of %q in %s without a valid manifest: %w", name, s, missing)
 	case missing != nil && reason != failure.NotFound:
 		return own, nil, missing
 	}
@@ -118,7 +119,7 @@ func beginDeletion(ctx context.Context, s destination.Store, name, clusterID str
 		own.proven = append(own.proven, path.Base(o.name))
 	}
 	claim := claimPrefix + m.ClusterID
-	content := own.marker("deleted", rand.Text()) // a process that began after an earlier deletion has to notice this one
+	content := own.marker("deleted", rand.Text()) // a new ID, so that a process started after an earlier deletion notices this one
 	err = s.Put(ctx, path.Join(name, claim), bytes.NewReader([]byte(content)), maxManifestBytes)
 	if reason := failure.ReasonOf(err); reason == failure.DestinationFull || reason == failure.AccessDenied {
 		return own, claims, nil

@@ -1,36 +1,36 @@
-// Package backup takes backups of a running cluster, verifies them, makes data dirs from them,
-// and loads them into running keyspaces. For point-in-time recovery, it also writes a change archive
-// (follow.go, layout.go), and does the same with any point in that (moments.go, revisions.go).
+// Package backup takes backups of a running cluster, verifies them, restores data directories from them, and
+// loads them into running keyspaces. Verify, restore and load also accept a point in a change archive; see
+// package pitr. Objects are stored through package destination. Only cmd/metastore uses this package.
 //
-// Backups are in a folder or in S3-compatible storage. Only cmd/metastore calls the package.
+// # Guarantees
 //
-// A backup is visible only when it is complete. A backup whose bytes have changed is refused
-// before a restore touches anything. A restore that is interrupted at any point leaves either the
-// old data dir or the new one.
+// A backup is visible only once it is complete. A corrupt backup is rejected before a restore modifies
+// anything. A restore that is interrupted at any point leaves either the old or the new data directory.
+//
+// Keyspaces are backed up sequentially. Each keyspace is consistent, but different keyspaces can be from
+// different points in time.
+//
+// # Layout
 //
 // A backup NAME consists of these objects at its destination:
 //
-//	NAME/snapshot.db[.zst][.age]     the file of etcdfile, compressed, then encrypted
-//	NAME/keyspaces.tar[.zst][.age]   the keyspaces beside the default one, see archive.go;
-//	                                 missing where there are none
-//	NAME/taking-CLUSTER              a claim to the name, while the cluster with this ID takes
-//	                                 the backup, see claim.go
-//	NAME/completing                  says that the manifest may come at any time, see leftovers.go
-//	NAME/manifest.json               a Manifest, written last: without it there is no backup
+//	NAME/snapshot.db[.zst][.age]     the default keyspace as an etcd snapshot, compressed, then encrypted
+//	NAME/keyspaces.tar[.zst][.age]   the other keyspaces, if any; see keyspace_tar.go
+//	NAME/taking-CLUSTER              the name lock, held while that cluster takes the backup; see name_lock.go
+//	NAME/completing                  the commit marker: the manifest may arrive at any time; see cleanup.go
+//	NAME/manifest.json               the Manifest, written last; without it, the backup does not exist
 //
-// A claim lists the names that it reserves, see ownership.go. Nothing is deleted that a claim or the
-// manifest does not cover.
+// A name lock lists the file names that it reserves; see ownership.go. Only files covered by a name lock or
+// the manifest are ever deleted.
 //
-// If the directory was not empty, snapshot.db, keyspaces.tar and completing are
-// followed by "-" and the Attempt of the manifest. Versions that know only formats 1 and 2 derive
-// the names of the objects from the backup's, so other names need a new format.
+// If the directory was not empty when the backup started, "-" and Manifest.Attempt are appended to
+// snapshot.db, keyspaces.tar and completing. Versions that support only formats 1 and 2 derive the object
+// names from the backup's name, so these names require format 3.
 //
-// The memory that a backup needs does not depend on its size. Bytes are copied through fixed
-// buffers. A snapshot goes from the member to the destination while the member sends it. Nothing
-// of it is visible there before its SHA-256 was checked, which comes last. A database that has to
-// be opened, as for a restore test, is first copied to a file in a scratch folder. So is a
-// snapshot from etcd or an older version, see incoming.go.
+// # Resource use
 //
-// Keyspaces are saved one after the other: each is consistent in itself, but two of them can
-// be of different times.
+// Memory use does not depend on the size of the backup, because all data is copied through fixed buffers. A
+// snapshot is streamed from the member to the destination, and becomes visible there only after its trailing
+// SHA-256 has been verified. A database that must be opened, for example for a restore test, is first copied
+// to a scratch directory. So is a snapshot from etcd or from an older version; see snapshot_stream.go.
 package backup

@@ -16,43 +16,42 @@ import (
 	"metastore.io/metastore/server/store/etcdsnap"
 )
 
-// headerSnapshot is the header in which members of MetaStore describe their snapshots.
+// snapshotHeader is the gRPC header in which a MetaStore member sends the metadata of a snapshot.
 const headerSnapshot = "metastore-snapshot"
 
-// incoming is a snapshot while a member sends it. So a backup needs no room on this machine,
-// unless file is set.
+// snapshotStream reads a snapshot while a member sends it, so that a backup needs no local disk space unless
+// the snapshot is spooled.
 type incoming struct {
 	etcdsnap.Contents
-	// sizeBytes is the size of the whole snapshot: a database, and its SHA-256.
+	// sizeBytes is the total size of the snapshot: the database plus its SHA-256.
 	sizeBytes int64
 
 	receive receiver
-	// unread is the rest of the last received part.
+	// unread is the unconsumed part of the last chunk.
 	unread []byte
-	// leftBytes is how much of the database is still to be received, and sum the SHA-256 of what
-	// was received.
+	// remainingBytes is the number of database bytes not yet received. sum hashes the bytes received so far.
 	leftBytes int64
 	sum       hash.Hash
-	// sentSum is the checksum that the member has sent after the database.
+	// trailerSum is the checksum that the member sends after the database.
 	sentSum []byte
-	// file is a copy on this machine; nil if there is none.
+	// spoolFile is a local copy of the snapshot, or nil if the snapshot is streamed.
 	file *os.File
 }
 
-// receiver returns the next part of a snapshot, and how many bytes of the database follow it.
+// chunkReceiver returns the next chunk of a snapshot and the number of database bytes that follow it.
 type receiver func() (part []byte, remaining uint64, err error)
 
-// memberError says that a member has not sent what it should. A destination that returns it is
-// not to blame, and another member may do better.
+// memberError marks an error caused by the source member. It passes through Store.Put without being
+// attributed to the destination, and a retry with another member may succeed.
 type memberError struct{ error }
 
 func (m memberError) Unwrap() error { return m.error }
 
-var errIncomplete = errors.New("it has sent an incomplete snapshot")
+var errIncomplete = errors.New("the member sent an incomplete snapshot")
 
-// receiveSnapshot returns once the snapshot has begun. Etcd and older versions do not say what
-// a snapshot holds, so theirs is first copied to a file of the given name. The caller closes
-// the result.
+// receiveSnapshot returns after the first chunk has arrived. etcd and older MetaStore versions send no
+// snapshot metadata, so their snapshots are first spooled to the named file and inspected there. The caller
+// must close the result.
 func receiveSnapshot(header func() (metadata.MD, error), receive receiver, file string) (*incoming, error) {
 	part, remaining, err := receive()
 	if errors.Is(err, io.EOF) {
@@ -63,7 +62,7 @@ func receiveSnapshot(header func() (metadata.MD, error), receive receiver, file 
 	}
 	database := int64(len(part)) + int64(remaining)
 	if database < int64(len(part)) {
-		return nil, fmt.Errorf("its snapshot cannot have %d more bytes", remaining)
+		return nil, fmt.Errorf("the member announced an invalid snapshot size of %d more bytes", remaining)
 	}
 	in := &incoming{receive: receive, sum: sha256.New(), leftBytes: database, sizeBytes: database + sha256.Size}
 	if err := in.take(part); err != nil {
@@ -76,14 +75,14 @@ func receiveSnapshot(header func() (metadata.MD, error), receive receiver, file 
 	c := &in.Contents
 	if told := md.Get(headerSnapshot); len(told) > 0 {
 		if _, err := fmt.Sscan(told[0], &c.Revision, &c.Compaction.Scheduled, &c.Index, &c.Term); err != nil {
-			return nil, fmt.Errorf("its header %s is not readable: %w", headerSnapshot, err)
+			return nil, fmt.Errorf("cannot parse response header %s: %w", headerSnapshot, err)
 		}
 		return in, nil
 	}
 	return in, in.copyTo(file)
 }
 
-// take checks a part and keeps it until it is read.
+// addChunk hashes a chunk and buffers it for Read.
 func (in *incoming) take(part []byte) error {
 	in.unread = part
 	n := min(int64(len(part)), in.leftBytes)
@@ -91,12 +90,12 @@ func (in *incoming) take(part []byte) error {
 	in.sum.Write(part[:n]) // never fails
 	in.sentSum = append(in.sentSum, part[n:]...)
 	if len(in.sentSum) > sha256.Size {
-		return errors.New("it has sent more than its snapshot")
+		return errors.New("the member sent more data than the announced snapshot size")
 	}
 	return nil
 }
 
-// Read implements io.Reader. It returns io.EOF only after a complete snapshot.
+// Read implements io.Reader. It returns io.EOF only if the snapshot is complete and its checksum matches.
 func (in *incoming) Read(b []byte) (int, error) {
 	if in.file != nil {
 		return in.file.Read(b)
@@ -121,11 +120,11 @@ func (in *incoming) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// copyTo copies the snapshot to a file, which is read from then on.
+// spoolTo copies the snapshot to a local file. Subsequent reads use that file.
 func (in *incoming) copyTo(name string) error {
 	f, err := os.OpenFile(name, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600)
 	if err != nil {
-		return failure.LocalIO("make a file", err)
+		return failure.LocalIO("create file", err)
 	}
 	target := &targetWriter{w: f}
 	_, err = io.CopyBuffer(struct{ io.Writer }{target}, struct{ io.Reader }{in}, make([]byte, codec.BufferBytes))
@@ -145,13 +144,13 @@ func (in *incoming) copyTo(name string) error {
 	return nil
 }
 
-// close removes the copy on this machine.
+// close deletes the spool file, if there is one.
 func (in *incoming) close() error {
 	if in.file == nil {
 		return nil
 	}
 	if err := errors.Join(in.file.Close(), os.Remove(in.file.Name())); err != nil {
-		return failure.LocalIO("remove the snapshot", err)
+		return failure.LocalIO("remove the temporary snapshot", err)
 	}
 	return nil
 }

@@ -16,8 +16,8 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// takeKeyspaces stores all keyspaces beside the default one, if there are any. If the member
-// fails, another one begins anew.
+// takeKeyspaces uploads all non-default keyspaces, if there are any. If the member fails, it starts over with
+// another member.
 func (t *taker) takeKeyspaces(ctx context.Context) error {
 	for try := 1; ; try++ {
 		s, err := t.cluster.next(ctx)
@@ -27,7 +27,7 @@ func (t *taker) takeKeyspaces(ctx context.Context) error {
 		if err = t.checkSource(s); err == nil {
 			err = t.takeKeyspacesFrom(ctx, s)
 		}
-		_ = s.client.Close() // its error would change nothing
+		_ = s.client.Close() // a close error does not affect the result
 		if err == nil {
 			return nil
 		}
@@ -45,13 +45,13 @@ func (t *taker) takeKeyspacesFrom(ctx context.Context, s *source) error {
 	}
 	mostBytes := int64(tarBytes)
 	for _, k := range all {
-		// Pages of a snapshot are at least half full, and JSON may escape the certificates.
+		// Snapshot pages are at least half full, and JSON escaping can enlarge the CA bundle.
 		mostBytes += 2*k.SizeBytes + emptySnapshotBytes + tarBytes + 2*max(k.ClientCaBytes, int64(len(k.GetSettings().GetClientCa())))
 	}
 	receiving, stop := context.WithCancel(ctx)
 	archive := pipe(func(w io.Writer) error { return e.pack(receiving, w, all) })
 	o, err := t.store(ctx, keyspacesFile, archive, mostBytes, stop)
-	_ = archive.Close() // store has read all of it, or failed
+	_ = archive.Close() // upload has consumed the pipe or failed
 	if errors.Is(err, errNoKeyspaces) {
 		return nil
 	}
@@ -64,36 +64,36 @@ func (t *taker) takeKeyspacesFrom(ctx context.Context, s *source) error {
 	return nil
 }
 
-// errNoKeyspaces keeps an empty archive from being stored.
-var errNoKeyspaces = errors.New("all keyspaces were deleted meanwhile")
+// errNoKeyspaces aborts the upload of an empty tar file.
+var errNoKeyspaces = errors.New("all keyspaces were deleted during the backup")
 
-// emptySnapshotBytes is larger than the snapshot of an empty keyspace.
+// emptySnapshotBytes is an upper bound for the snapshot size of an empty keyspace.
 const emptySnapshotBytes = 1 << 20
 
-// exporter packs the keyspaces of a member into an archive while the member sends them.
+// exporter streams a member's keyspaces into a tar file.
 type exporter struct {
 	*taker
 	client    metastorepb.KeyspacesClient
 	hasLeader bool
-	packed    int // keyspaces
+	packed    int // number of keyspaces written
 }
 
 // list returns the keyspaces that can be exported.
 func (e *exporter) list(ctx context.Context) ([]*metastorepb.Keyspace, error) {
-	// A member without a leader cannot tell whether it has heard of all keyspaces.
+	// A member without a leader cannot serve a linearizable list, so accept its local view.
 	r, err := e.client.List(ctx, &metastorepb.KeyspaceListRequest{Serializable: !e.hasLeader, OmitClientCa: true})
 	if err != nil && !withoutKeyspaces(err) {
 		return nil, err
 	}
 	return slices.DeleteFunc(r.GetKeyspaces(), func(k *metastorepb.Keyspace) bool {
 		if k.Importing {
-			e.o.Logger.Warn("the backup lacks a keyspace that is being imported", "keyspace", k.Name)
+			e.o.Logger.Warn("skipping a keyspace that is still being imported", "keyspace", k.Name)
 		}
 		return k.Importing
 	}), nil
 }
 
-// pack writes an archive of keyspaces.
+// writeTar exports the keyspaces and writes them to w as a tar file.
 func (e *exporter) pack(ctx context.Context, w io.Writer, all []*metastorepb.Keyspace) error {
 	archive := tar.NewWriter(w)
 	for _, k := range all {
@@ -103,7 +103,7 @@ func (e *exporter) pack(ctx context.Context, w io.Writer, all []*metastorepb.Key
 			in, err = e.export(ctx, k.Name)
 		}
 		if status.Code(err) == codes.NotFound {
-			e.o.Logger.Info("a keyspace was deleted meanwhile", "keyspace", k.Name)
+			e.o.Logger.Info("skipping a keyspace that was deleted during the backup", "keyspace", k.Name)
 			continue
 		}
 		if err != nil {
@@ -127,7 +127,7 @@ func (e *exporter) pack(ctx context.Context, w io.Writer, all []*metastorepb.Key
 
 // settings returns the settings of a listed keyspace, including the CA bundle that the list omits.
 func (e *exporter) settings(ctx context.Context, k *metastorepb.Keyspace) (*metastorepb.KeyspaceSettings, error) {
-	if k.ClientCaBytes == 0 { // it has no bundle, or an older member has listed the bundle too
+	if k.ClientCaBytes == 0 { // there is no CA bundle, or an older member included it in the list
 		return k.Settings, nil
 	}
 	r, err := e.client.Get(ctx, &metastorepb.KeyspaceGetRequest{Name: k.Name, Serializable: !e.hasLeader})
@@ -141,7 +141,8 @@ func keyspaceOf(name string, id uint32, s *metastorepb.KeyspaceSettings) keyspac
 	}
 }
 
-// export begins to receive a keyspace. With a leader, it has all that was acknowledged before.
+// export starts receiving a keyspace's snapshot. If the member has a leader, the snapshot includes all writes
+// acknowledged before the call.
 func (e *exporter) export(ctx context.Context, name string) (*incoming, error) {
 	stream, err := e.client.Export(ctx, &metastorepb.KeyspaceExportRequest{Name: name, Linearizable: e.hasLeader})
 	if err != nil {
@@ -153,24 +154,24 @@ func (e *exporter) export(ctx context.Context, name string) (*incoming, error) {
 	}, e.fileOf(name))
 }
 
-// fileOf is the name for a copy of a keyspace on this machine.
+// spoolPath returns the local path at which a keyspace's snapshot is spooled.
 func (e *exporter) fileOf(name string) string { return filepath.Join(e.scratch.dir, name+".db") }
 
-// withoutKeyspaces tells whether an error of List means that there are no other keyspaces to
-// back up. Then the member runs etcd or an older version, or the address belongs to a single
-// keyspace.
+// isKeyspaceAPIUnavailable reports whether an error from List means that there are no other keyspaces to back
+// up: the member runs etcd or an older version, or the endpoint is the address of a single keyspace.
 func withoutKeyspaces(err error) bool {
 	return status.Code(err) == codes.Unimplemented || fromKeyspace(err)
 }
 
-// fromKeyspace tells whether an error of List means that the address belongs to a single keyspace.
+// isKeyspaceEndpointError reports whether an error from List means that the endpoint is the address of a
+// single keyspace.
 func fromKeyspace(err error) bool {
 	s := status.Convert(err)
 	return s.Code() == codes.PermissionDenied && strings.HasSuffix(s.Message(), "is for the default keyspace only")
 }
 
-// isKeyspace tells whether the address of the member belongs to a single keyspace. An error says that the
-// member does not tell.
+// isKeyspaceEndpoint reports whether the member's endpoint is the address of a single keyspace. It returns an
+// error if that cannot be determined.
 func (s *source) isKeyspace(ctx context.Context) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
@@ -181,5 +182,5 @@ func (s *source) isKeyspace(ctx context.Context) (bool, error) {
 	case err == nil, status.Code(err) == codes.Unimplemented:
 		return false, nil
 	}
-	return false, failure.Errorf(memberReason(err), "%s has no leader, and does not tell whether its address belongs to a keyspace: %w", s.endpoint, err)
+	return false, failure.Errorf(memberReason(err), "%s has no leader, and checking whether it is the address of a keyspace failed: %w", s.endpoint, err)
 }

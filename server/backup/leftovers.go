@@ -11,8 +11,8 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// lastStepFile begins the name of a file that a process stores before its last step. The process may
-// store its manifest at any time from then on, so later ones do not remove its objects.
+// commitMarkerFile is the base name of the commit marker, which a process writes just before its manifest.
+// The manifest may arrive at any time after that, so later attempts do not delete that process's objects.
 const lastStepFile = "completing"
 
 // cleanTimeout limits how long the cleanup after a failed backup may take.
@@ -20,13 +20,13 @@ const cleanTimeout = 15 * time.Second
 
 func (m *Manifest) lastStep() string { return path.Join(m.Name, m.attemptName(lastStepFile)) }
 
-// removeEarlier removes what earlier processes have left. before lists the files that were there
-// before the claim, and own is what the earlier claim proves about them. It keeps the objects of a
-// process that has begun its last step. A process that begins it later finds the claim of this one,
-// and gives way.
+// deleteEarlierAttempts deletes the files left by earlier processes. before lists the files that existed
+// before the name lock was written, and own is the ownership that the earlier lock proves. The objects of a
+// process that has written its commit marker are kept. A process that writes its marker later sees this
+// process's lock and aborts.
 //
-// Some storages return old lists, so it asks for the files by name. It asks for the manifest last,
-// since a process stores that before it removes the file of its last step.
+// Some object stores return stale listings, so the markers are read by name. The manifest is read last,
+// because a process writes its manifest before it deletes its commit marker.
 func (t *taker) removeEarlier(ctx context.Context, before []string, own ownership) error {
 	if len(before) == 0 || !own.marked {
 		return nil
@@ -58,13 +58,13 @@ func (t *taker) removeEarlier(ctx context.Context, before []string, own ownershi
 	})
 }
 
-// takeBack removes the incomplete backup after a failure. A complete backup stays: another process of
-// the same Job was faster. Everything stays if another process has taken over the claim, or if the
-// storage may have the manifest, or may still get it.
+// cleanUp deletes the incomplete backup after a failure. It keeps a complete backup, which another process of
+// the same Job finished first. It deletes nothing if another process has taken over the name lock, or if the
+// manifest upload may have succeeded or may still arrive.
 //
-// The claim is removed last: another cluster may use the name from then on. It stays if late
-// requests could still change objects, since the next process takes other names only if it finds
-// something.
+// The name lock is deleted last, because another cluster may use the name from then on. The lock is kept if
+// delayed requests could still modify objects, because the next process switches to different object names
+// only if the directory is not empty.
 func (t *taker) takeBack(ctx context.Context) error {
 	if t.claimed == "" || t.unanswered {
 		return nil
@@ -80,7 +80,7 @@ func (t *taker) takeBack(ctx context.Context) error {
 			err = t.removeOwn(ctx)
 		}
 		if err != nil {
-			return fmt.Errorf("take back what was stored: %w", err)
+			return fmt.Errorf("clean up the incomplete backup: %w", err)
 		}
 	}
 	if t.late {
@@ -102,8 +102,9 @@ func (t *taker) removeOwn(ctx context.Context) error {
 	})
 }
 
-// removeObjects deletes the chosen ones of a backup's files, and interrupted uploads of such files.
-// files is sorted. The order is reversed so that a last-step file outlives the objects that it lists.
+// deleteObjects deletes the files of a backup for which match returns true, and aborts their interrupted
+// uploads. files must be sorted. It is processed in reverse, so that a commit marker outlives the objects
+// that it lists.
 func removeObjects(ctx context.Context, s destination.Store, name string, files []string, chosen func(file string) bool) error {
 	for _, file := range slices.Backward(files) {
 		if chosen(file) {
@@ -112,5 +113,5 @@ func removeObjects(ctx context.Context, s destination.Store, name string, files 
 			}
 		}
 	}
-	return s.AbortUploads(ctx, name, func(file string) bool { return chosen(file + destination.PartInfix + "00000") }) // an upload counts as a part file
+	return s.AbortUploads(ctx, name, func(file string) bool { return chosen(file + destination.PartInfix + "00000") }) // match an interrupted upload like a part file
 }

@@ -10,8 +10,7 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// List returns the manifests of all backups, sorted by name. Those that cannot be read
-// are logged and left out.
+// List returns the manifests of all backups, sorted by name. Unreadable manifests are logged and skipped.
 func List(ctx context.Context, from destination.Location, logger *slog.Logger) ([]*Manifest, error) {
 	s, err := from.Open()
 	if err != nil {
@@ -25,7 +24,7 @@ func List(ctx context.Context, from destination.Location, logger *slog.Logger) (
 		m, err := readManifest(ctx, s, name, "")
 		switch failure.ReasonOf(err) {
 		case failure.Corrupt, failure.NewerFormat, failure.NotFound:
-			logger.Warn("a backup cannot be read", "backup", name, "error", err)
+			logger.Warn("skipping a backup with an unreadable manifest", "backup", name, "error", err)
 			return nil
 		}
 		if err != nil {
@@ -37,9 +36,9 @@ func List(ctx context.Context, from destination.Location, logger *slog.Logger) (
 	return all, err
 }
 
-// find reads the manifest of a backup. The operator gives each backup its own folder,
-// NAMESPACE/CLUSTER/BACKUP/ID. The name may leave out the ID if there is only one backup with
-// this name. If clusterID is not empty, only backups of this cluster count.
+// findManifest reads the manifest of a backup. The operator stores each backup in its own directory,
+// NAMESPACE/CLUSTER/BACKUP/ID; name may omit the ID if that leaves only one candidate. If clusterID is not
+// empty, only backups of that cluster are considered.
 func find(ctx context.Context, s destination.Store, name, clusterID string) (*Manifest, error) {
 	m, err := readManifest(ctx, s, name, clusterID)
 	if r := failure.ReasonOf(err); err == nil || r != failure.NotFound && r != failure.WrongCluster {
@@ -63,7 +62,7 @@ func find(ctx context.Context, s destination.Store, name, clusterID string) (*Ma
 	case len(all) == 0:
 		return nil, err
 	case len(all) > 1:
-		return nil, failure.Errorf(failure.InvalidArgument, "%q can be several backups: name one of %s", name, strings.Join(all, ", "))
+		return nil, failure.Errorf(failure.InvalidArgument, "backup name %q is ambiguous: specify one of %s", name, strings.Join(all, ", "))
 	}
 	return m, nil
 }

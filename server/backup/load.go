@@ -26,35 +26,36 @@ import (
 	"metastore.io/metastore/server/store/etcdsnap"
 )
 
-// LoadOptions name a backup, and the keyspace whose contents it replaces.
+// LoadOptions specifies a backup and the running keyspace to load it into.
 type LoadOptions struct {
 	Name  string
 	From  destination.Location
 	Codec Codec
-	// EtcdSnapshot and ClusterID are as for a restore.
+	// EtcdSnapshot and ClusterID have the same meaning as in RestoreOptions.
 	EtcdSnapshot bool
 	ClusterID    string
-	// Keyspace is the keyspace of the backup that is loaded. If it is empty, the backup has a single
-	// one, or one with the name that the members' address begins with.
+	// Keyspace selects the keyspace in the backup. If it is empty, the backup's only keyspace is used, or
+	// else the keyspace named by the first DNS label of the endpoint.
 	Keyspace string
-	// Until, if it is set, says that Name has changes, and chooses a moment of them.
+	// Until, if set, means that Name is a change archive, and selects the recovery point.
 	Until pitr.Target
-	// Members are reached at the address of the keyspace that is replaced.
+	// Members must point at the address of the keyspace to be replaced.
 	Members Members
-	// Scratch is a folder for temporary files; if it is empty, the system's is used.
+	// Scratch is the directory for temporary files. It defaults to the system's temporary directory.
 	Scratch string
 	Logger  *slog.Logger
 }
 
-// defaultKeyspace is the name of the keyspace that every cluster has.
+// defaultKeyspace is the name of the keyspace that exists in every cluster.
 const defaultKeyspace = changefeed.DefaultName
 
-// Load verifies a backup, and then replaces the contents of a running keyspace. It can be repeated at
-// any time. The keyspace is as it was until all new contents are there.
+// Load verifies a backup and then replaces the contents of a running keyspace with it. The keyspace is
+// unchanged until the new contents are complete, so Load can be retried at any time.
 func Load(ctx context.Context, o LoadOptions) (*Restored, error) {
 	err := errors.Join(checkClusterID(o.ClusterID), checkSourceName(o.Name), o.Members.validate(), checkUntil(o.Until, o.EtcdSnapshot))
 	if err == nil && o.EtcdSnapshot && (o.ClusterID != "" || o.Keyspace != "") {
-		err = failure.Errorf(failure.InvalidArgument, "--cluster-id and --keyspace do not go with --etcd-snapshot: a bare snapshot has one keyspace, and does not say of which cluster it is")
+		err = failure.Errorf(failure.InvalidArgument, "--cluster-id and --keyspace cannot be used with --etcd-snapshot: a snapshot "+
+			"file contains one keyspace and no cluster ID")
 	}
 	if err != nil {
 		return nil, err
@@ -76,12 +77,12 @@ func Load(ctx context.Context, o LoadOptions) (*Restored, error) {
 	return l.load(ctx)
 }
 
-// loader loads one backup.
+// loader holds the state of one call of Load.
 type loader struct {
 	verifier
 	o       LoadOptions
 	members *cluster
-	// moment is nil for a backup.
+	// point is the recovery point if the source is a change archive, and nil otherwise.
 	moment *pitr.Point
 }
 
@@ -89,16 +90,16 @@ func (l *loader) load(ctx context.Context) (*Restored, error) {
 	if err := l.from.Check(ctx, false); err != nil {
 		return nil, err
 	}
-	client, err := l.connect(ctx) // a wrong address or password shows before a long download
+	client, err := l.connect(ctx) // detect a wrong address or password before a long download
 	if err != nil {
 		return nil, err
 	}
-	_ = client.Close() // it has sent nothing
+	_ = client.Close() // the client was only used to test the connection
 	file, err := l.file(ctx)
 	if err != nil {
 		return nil, err
 	}
-	l.logger.Info("the backup is whole; the keyspace gets its contents", "backup", l.o.Name, "endpoints", l.o.Members.Endpoints)
+	l.logger.Info("backup verified; loading it into the keyspace", "backup", l.o.Name, "endpoints", l.o.Members.Endpoints)
 	k, err := l.replace(ctx, file)
 	if err != nil {
 		return nil, err
@@ -106,8 +107,8 @@ func (l *loader) load(ctx context.Context) (*Restored, error) {
 	return &Restored{Manifest: l.m, Revision: k.Revision, Until: l.moment}, nil
 }
 
-// file returns the path of the snapshot to load, after the whole backup was read and compared with its
-// manifest.
+// prepareSnapshot verifies the whole backup against its manifest and returns the local path of the snapshot
+// to load.
 func (l *loader) file(ctx context.Context) (string, error) {
 	if l.o.EtcdSnapshot {
 		file, _, err := l.bareFile(ctx, l.o.Name)
@@ -152,7 +153,7 @@ func (l *loader) file(ctx context.Context) (string, error) {
 	return file, checkContents(l.m, file)
 }
 
-// fileOfMoment is file for stored changes.
+// snapshotFromArchive is the equivalent of prepareSnapshot for a change archive.
 func (l *loader) fileOfMoment(ctx context.Context) (string, error) {
 	g := pitr.NewQuery(l.o.Until, cmp.Or(l.o.Keyspace, l.address()), true)
 	if l.o.Keyspace == "" {
@@ -167,7 +168,7 @@ func (l *loader) fileOfMoment(ctx context.Context) (string, error) {
 	return file, nil
 }
 
-// keyspace is the name of the keyspace in the backup.
+// sourceKeyspace returns the name of the keyspace to read from the backup.
 func (l *loader) keyspace() string {
 	if l.o.Keyspace != "" {
 		return l.o.Keyspace
@@ -178,17 +179,18 @@ func (l *loader) keyspace() string {
 	return l.address()
 }
 
-// address is the name that the address of the members begins with.
+// endpointKeyspace returns the first DNS label of the endpoint, which is the keyspace name in a keyspace's
+// address.
 func (l *loader) address() string {
 	u, err := url.Parse(l.o.Members.Endpoints[0])
 	if err != nil {
-		return "" // validate has refused it
+		return "" // unreachable: Members.validate rejects such a URL
 	}
 	name, _, _ := strings.Cut(u.Hostname(), ".")
 	return name
 }
 
-// other unpacks one of the keyspaces beside the default one.
+// extractKeyspace extracts one non-default keyspace and returns the path of its snapshot.
 func (l *loader) other(ctx context.Context, name string) (string, error) {
 	all, err := unpackSome(ctx, l.from, l.m, l.keys, filepath.Join(l.scratch.dir, "keyspaces"), func(k string) bool { return k == name })
 	if err != nil {
@@ -205,28 +207,29 @@ func (l *loader) other(ctx context.Context, name string) (string, error) {
 	if len(names) > maxNamed {
 		names = append(slices.Clip(names[:maxNamed]), fmt.Sprintf("and %d more", len(names)-maxNamed))
 	}
-	return "", failure.Errorf(failure.NotFound, "backup %q has no keyspace %q; choose another one with --keyspace: %s", l.o.Name, name, strings.Join(names, ", "))
+	return "", failure.Errorf(failure.NotFound, "backup %q has no keyspace %q; use --keyspace to select one of: %s", l.o.Name, name, strings.Join(names, ", "))
 }
 
-// maxNamed is how many keyspaces an error names.
+// maxListedKeyspaces limits the number of keyspace names in an error message.
 const maxNamed = 10
 
-// loadPatience is how long members may take at the second try. The name of a new keyspace may not resolve yet, and
-// a restore that fails has to be made again by hand.
+// extendedConnectTimeout is the connection timeout for the second attempt. The DNS name of a new keyspace may
+// not resolve yet, and a failed restore has to be recreated manually.
 const loadPatience = 30 * time.Second
 
-// connect returns a client of a member. If none answers soon, it asks them again.
+// connect returns a client for one of the members. If none responds in time, it retries once with a longer
+// timeout.
 func (l *loader) connect(ctx context.Context) (*clientv3.Client, error) {
 	client, err := l.connectOnce(ctx)
 	if failure.ReasonOf(err) != failure.Unreachable || ctx.Err() != nil || l.members.patience == loadPatience {
 		return client, err
 	}
-	l.logger.Warn("the members get more time", "time", loadPatience, "error", err)
+	l.logger.Warn("no member responded; retrying with a longer timeout", "time", loadPatience, "error", err)
 	l.members.patience = loadPatience
 	return l.connectOnce(ctx)
 }
 
-// connectOnce returns a client of the first member that answers.
+// connectOnce returns a client for the first member that responds.
 func (l *loader) connectOnce(ctx context.Context) (*clientv3.Client, error) {
 	var errs []error
 	for _, e := range l.o.Members.Endpoints {
@@ -239,16 +242,16 @@ func (l *loader) connectOnce(ctx context.Context) (*clientv3.Client, error) {
 		}
 		errs = append(errs, fmt.Errorf("%s: %w", e, err))
 	}
-	return nil, failure.Errorf(memberReason(errs...), "no member answers: %w", errors.Join(errs...))
+	return nil, failure.Errorf(memberReason(errs...), "no member is reachable: %w", errors.Join(errs...))
 }
 
-// replace gives the keyspace the contents of a file.
+// replace replaces the keyspace's contents with a snapshot file.
 func (l *loader) replace(ctx context.Context, file string) (*metastorepb.Keyspace, error) {
 	f, err := os.Open(file)
 	if err != nil {
 		return nil, failure.SnapshotFile(err)
 	}
-	defer func() { _ = f.Close() }() // only read from
+	defer func() { _ = f.Close() }() // read-only
 	info, err := f.Stat()
 	if err != nil {
 		return nil, failure.SnapshotFile(err)
@@ -257,28 +260,28 @@ func (l *loader) replace(ctx context.Context, file string) (*metastorepb.Keyspac
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = client.Close() }() // all is sent, or has failed
+	defer func() { _ = client.Close() }() // the upload has finished or failed
 	done, err := l.upload(ctx, metastorepb.NewKeyspacesClient(client.ActiveConnection()), f, !etcdsnap.HasHash(info.Size()))
 	if err != nil {
 		return nil, failure.Errorf(loadReason(err), "replace the contents of the keyspace: %w", err)
 	}
 	if done.Leaseless > 0 {
-		l.logger.Warn("the backup lacks the lease of some keys", "keys", done.Leaseless)
+		l.logger.Warn("some keys were loaded without their lease, which the backup does not contain", "keys", done.Leaseless)
 	}
 	return done.Keyspace, nil
 }
 
-// roomPause is the time between two tries while the members have no room for the file.
+// noSpaceRetryDelay is the delay between two uploads while the members lack the space to receive the file.
 const roomPause = 10 * time.Second
 
-// upload sends the file again and again while only the files of others take the room for it.
+// upload sends the file, and retries for as long as other imports occupy the space that it needs.
 func (l *loader) upload(ctx context.Context, s metastorepb.KeyspacesClient, f io.ReadSeeker, skipHashCheck bool) (*metastorepb.KeyspaceImportResponse, error) {
 	for {
 		done, err := Upload(ctx, s, f, &metastorepb.KeyspaceImportRequest{Restore: true, SkipHashCheck: skipHashCheck})
 		if status.Code(err) != codes.Unavailable || status.Convert(err).Message() != metastorepb.NoRoomNow {
 			return done, err
 		}
-		l.logger.Warn("the members have no room for the backup now; it is sent again soon", "after", roomPause)
+		l.logger.Warn("the members currently lack the space to receive the backup; will retry", "after", roomPause)
 		select {
 		case <-ctx.Done():
 			return nil, err
@@ -306,13 +309,14 @@ func loadReason(err error) failure.Reason {
 	return failure.Failed
 }
 
-// uploadBytes is the size of the part of a file in each message.
+// uploadChunkBytes is the amount of file data in each import request.
 const uploadBytes = 64 << 10
 
-// Upload sends a file to the service that imports and restores keyspaces. first is the first request.
+// Upload streams a snapshot file to the Import RPC, which imports or restores a keyspace. first is the first
+// request of the stream and carries the options.
 func Upload(ctx context.Context, s metastorepb.KeyspacesClient, file io.Reader, first *metastorepb.KeyspaceImportRequest) (*metastorepb.KeyspaceImportResponse, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // the members must not take half a file for the whole
+	defer cancel() // abort the stream on error, so that a partial file is not accepted as complete
 	stream, err := s.Import(ctx)
 	if err != nil {
 		return nil, err
@@ -326,7 +330,7 @@ func Upload(ctx context.Context, s metastorepb.KeyspacesClient, file io.Reader, 
 		}
 		r.Blob = b[:n]
 		if err := stream.Send(r); err != nil || ended {
-			break // if Send has failed, the response has the reason
+			break // if Send failed, CloseAndRecv returns the cause
 		}
 	}
 	return stream.CloseAndRecv()

@@ -20,9 +20,8 @@ import (
 )
 
 const (
-	// These are the formats of a backup and its manifest. Only a backup with keyspaces beside
-	// the default one has the second, and only a backup with an Attempt the third. So older
-	// versions can restore all others.
+	// The formats of a backup and its manifest. Format 2 is used only if there are non-default keyspaces, and
+	// format 3 only if the backup has an Attempt, so that older versions can restore all other backups.
 	firstFormat     = 1
 	keyspacesFormat = 2
 	attemptFormat   = 3
@@ -34,7 +33,7 @@ const (
 	maxManifestBytes = 64 << 10
 )
 
-// The values of Manifest.Compression, Encryption and Verified.
+// Values of Manifest.Compression, Manifest.Encryption and Manifest.Verified.
 const (
 	CompressionZstd     = codec.Zstd
 	CompressionNone     = codec.None
@@ -43,71 +42,71 @@ const (
 	VerifiedRestoreTest = "restore-test"
 )
 
-// Manifest describes a backup. IDs and sums are hexadecimal.
+// Manifest describes a backup. IDs and checksums are hexadecimal.
 type Manifest struct {
 	Format    int       `json:"format"`
 	Name      string    `json:"name"`
 	CreatedAt time.Time `json:"createdAt"`
 	ClusterID string    `json:"clusterID"`
 	MemberID  string    `json:"memberID"`
-	// Version is the version of MetaStore, empty for etcd. EtcdVersion is the version of the
-	// API.
+	// Version is the MetaStore version of the source member, or empty for etcd. EtcdVersion is the etcd API
+	// version.
 	Version     string `json:"version"`
 	EtcdVersion string `json:"etcdVersion"`
 	Revision    int64  `json:"revision"`
-	// CompactRevision is 0 if there was no compaction.
+	// CompactRevision is 0 if the keyspace was never compacted.
 	CompactRevision int64  `json:"compactRevision"`
 	RaftIndex       uint64 `json:"raftIndex"`
 	RaftTerm        uint64 `json:"raftTerm"`
-	// Keys is the number of keys at Revision, and Hash is their HashKV. Both are 0 if the
-	// member was compacted before it was asked for them.
+	// Keys is the number of keys at Revision, and Hash is the result of HashKV at Revision. Both are 0 if a
+	// compaction happened before the member could compute them.
 	Keys int64  `json:"keys"`
 	Hash uint32 `json:"hash"`
-	// SnapshotBytes is the size of the database with its SHA-256, StoredBytes the size
-	// after compression and encryption.
+	// SnapshotBytes is the size of the database including its trailing SHA-256. StoredBytes is the size after
+	// compression and encryption.
 	SnapshotBytes  int64  `json:"snapshotBytes"`
 	StoredBytes    int64  `json:"storedBytes"`
 	SnapshotSHA256 string `json:"snapshotSHA256"`
 	StoredSHA256   string `json:"storedSHA256"`
-	// Compression is "zstd" or "none", Encryption "age" or empty.
+	// Compression is "zstd" or "none". Encryption is "age" or empty.
 	Compression string `json:"compression"`
 	Encryption  string `json:"encryption"`
 	// Verified is "checksum", "restore-test" or empty.
 	Verified string `json:"verified"`
-	// Keyspaces describes the keyspaces beside the default one; zero if there are none.
+	// Keyspaces describes the non-default keyspaces. It is the zero value if there are none.
 	Keyspaces Keyspaces `json:"keyspaces,omitzero"`
-	// Attempt is part of the objects' names if an earlier process had begun the same backup.
-	// So a late request of the earlier process cannot change the objects of this one.
+	// Attempt is a random ID that is appended to the object names if an earlier process had started the same
+	// backup. A delayed request from that process then cannot overwrite this backup's objects.
 	Attempt string `json:"attempt,omitempty"`
-	// Sum is the SHA-256 of the stored manifest with an empty Sum.
+	// Sum is the SHA-256 of the encoded manifest, computed with Sum empty.
 	Sum string `json:"sum"`
 }
 
-// Keyspaces describe the archive with the keyspaces beside the default one.
+// Keyspaces describes the tar file that holds the non-default keyspaces.
 type Keyspaces struct {
 	Count int `json:"count"`
-	// ArchiveBytes is the size of the archive with its SHA-256, StoredBytes the size after
-	// compression and encryption.
+	// ArchiveBytes is the size of the tar file. StoredBytes is the size after compression and encryption.
 	ArchiveBytes  int64  `json:"archiveBytes"`
 	StoredBytes   int64  `json:"storedBytes"`
 	ArchiveSHA256 string `json:"archiveSHA256"`
 	StoredSHA256  string `json:"storedSHA256"`
 }
 
-// object is a file of a backup: its name at the destination, and its size and SHA-256 before
-// and after compression and encryption.
+// object describes one file of a backup: its name at the destination, and its size and SHA-256 before and
+// after compression and encryption.
 type object struct {
 	name                 string
 	bytes, storedBytes   int64
 	sha256, storedSHA256 string
 }
 
-// snapshot is the object with the default keyspace.
+// snapshotObject returns the object that holds the default keyspace.
 func (m *Manifest) snapshot() object {
 	return object{m.objectName(snapshotFile), m.SnapshotBytes, m.StoredBytes, m.SnapshotSHA256, m.StoredSHA256}
 }
 
-// keyspaces is the object with the other keyspaces. There is one if their Count is not 0.
+// keyspacesObject returns the object that holds the non-default keyspaces. It exists only if Keyspaces.Count
+// is not 0.
 func (m *Manifest) keyspaces() object {
 	k := &m.Keyspaces
 	return object{m.objectName(keyspacesFile), k.ArchiveBytes, k.StoredBytes, k.ArchiveSHA256, k.StoredSHA256}
@@ -121,7 +120,7 @@ func (m *Manifest) objects() []object {
 	return []object{m.snapshot(), m.keyspaces()}
 }
 
-// attemptName adds the Attempt to a name.
+// withAttempt appends the attempt ID, if there is one, to a file name.
 func (m *Manifest) attemptName(file string) string {
 	if m.Attempt == "" {
 		return file
@@ -129,7 +128,8 @@ func (m *Manifest) attemptName(file string) string {
 	return file + "-" + m.Attempt
 }
 
-// objectName returns the name under which a file is stored.
+// objectName returns the name of a file at the destination, including the attempt ID and the codec
+// extensions.
 func (m *Manifest) objectName(file string) string {
 	file = m.attemptName(file)
 	if m.Compression == CompressionZstd {
@@ -141,7 +141,7 @@ func (m *Manifest) objectName(file string) string {
 	return path.Join(m.Name, file)
 }
 
-// format returns the oldest format that can describe the backup.
+// minFormat returns the oldest format that can represent the backup.
 func (m *Manifest) format() int {
 	switch {
 	case m.Attempt != "":
@@ -152,7 +152,7 @@ func (m *Manifest) format() int {
 	return firstFormat
 }
 
-// encode sets Sum and returns the contents of the file.
+// encode computes Sum and returns the serialized manifest.
 func (m *Manifest) encode() ([]byte, error) {
 	m.Sum = ""
 	b, err := json.MarshalIndent(m, "", "  ")
@@ -165,40 +165,39 @@ func (m *Manifest) encode() ([]byte, error) {
 	return append(b, '\n'), err
 }
 
-// decodeManifest decodes a manifest. It refuses one that is not byte for byte as encode
-// writes it.
+// decodeManifest parses and validates a manifest. The input must be byte for byte what encode produces.
 func decodeManifest(b []byte) (*Manifest, error) {
 	var m Manifest
 	if err := json.Unmarshal(b, &m); err != nil {
-		return nil, failure.Errorf(failure.Corrupt, "%s is not readable: %w", manifestFile, err)
+		return nil, failure.Errorf(failure.Corrupt, "cannot parse %s: %w", manifestFile, err)
 	}
 	if m.Format > newestFormat {
-		return nil, failure.Errorf(failure.NewerFormat, "the backup has format %d, this version knows up to %d; use a newer version", m.Format, newestFormat)
+		return nil, failure.Errorf(failure.NewerFormat, "the backup has format %d, but this version supports only up to %d; use a newer version", m.Format, newestFormat)
 	}
 	same := m
 	if want, err := same.encode(); err != nil || !bytes.Equal(b, want) {
-		return nil, failure.Errorf(failure.Corrupt, "%s does not match its own sum", manifestFile)
+		return nil, failure.Errorf(failure.Corrupt, "%s is corrupt: checksum mismatch", manifestFile)
 	}
 	if m.Attempt != "" && !attemptPattern.MatchString(m.Attempt) {
-		return nil, failure.Errorf(failure.Corrupt, "%s has the attempt %q, which no version writes", manifestFile, m.Attempt)
+		return nil, failure.Errorf(failure.Corrupt, "%s has an invalid attempt ID %q", manifestFile, m.Attempt)
 	}
-	if !idPattern.MatchString(m.ClusterID) { // it becomes part of a file name
-		return nil, failure.Errorf(failure.Corrupt, "%s has the cluster ID %q, which no version writes", manifestFile, m.ClusterID)
+	if !idPattern.MatchString(m.ClusterID) { // the ID becomes part of a file name
+		return nil, failure.Errorf(failure.Corrupt, "%s has an invalid cluster ID %q", manifestFile, m.ClusterID)
 	}
 	if m.Format != m.format() || m.Compression != CompressionZstd && m.Compression != CompressionNone || m.Encryption != "" && m.Encryption != EncryptionAge {
-		return nil, failure.Errorf(failure.Corrupt, "%s has format %d, compression %q and encryption %q, which no version writes", manifestFile, m.Format, m.Compression, m.Encryption)
+		return nil, failure.Errorf(failure.Corrupt, "%s has an invalid combination of format %d, compression %q and encryption %q", manifestFile, m.Format, m.Compression, m.Encryption)
 	}
 	return &m, nil
 }
 
-// readManifest reads the manifest of a backup. If clusterID is not empty, the backup must
-// be of that cluster. The directory may have been copied or renamed, so Name is set to where the
-// backup is now.
+// readManifest reads the manifest of a backup. If clusterID is not empty, the backup must belong to that
+// cluster. Manifest.Name is set to the backup's current location, because the directory may have been copied
+// or renamed.
 func readManifest(ctx context.Context, s destination.Store, name, clusterID string) (*Manifest, error) {
 	r, _, err := s.Open(ctx, path.Join(name, manifestFile))
 	if err != nil {
 		if failure.ReasonOf(err) == failure.NotFound {
-			return nil, failure.Errorf(failure.NotFound, "there is no backup %q in %s", name, s)
+			return nil, failure.Errorf(failure.NotFound, "backup %q not found in %s", name, s)
 		}
 		return nil, err
 	}
@@ -217,7 +216,7 @@ func readManifest(ctx context.Context, s destination.Store, name, clusterID stri
 var (
 	namePattern = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]*[A-Za-z0-9])?(/[A-Za-z0-9]([A-Za-z0-9._-]*[A-Za-z0-9])?)*$`)
 	idPattern   = regexp.MustCompile(`^[0-9a-fA-F]{1,16}$`)
-	// attemptPattern matches the texts of rand.Text.
+	// attemptPattern matches the output of rand.Text.
 	attemptPattern = regexp.MustCompile(`^[A-Z2-7]+$`)
 )
 
@@ -226,23 +225,24 @@ const maxNameBytes = 512
 // checkName validates the name of a new backup or change archive.
 func checkName(name string) error {
 	if len(name) > maxNameBytes || !namePattern.MatchString(name) || path.Base(name) == manifestFile {
-		return failure.Errorf(failure.InvalidArgument, "the name %q is not valid: parts of letters, digits, '.', '_' and '-' with '/' between them are allowed, %d bytes at most", name, maxNameBytes)
+		return failure.Errorf(failure.InvalidArgument, "invalid name %q: must consist of letters, digits, '.', '_' and '-', in path "+
+			"segments separated by '/', and be at most %d bytes long", name, maxNameBytes)
 	}
 	return nil
 }
 
-// checkSourceName validates the name of an existing backup or snapshot file. Users copy and rename
-// these, so any path inside the destination is valid.
+// checkSourceName validates the name of an existing backup or snapshot file. Users copy and rename these, so
+// any path inside the destination is accepted.
 func checkSourceName(name string) error {
 	if !filepath.IsLocal(name) || path.Clean(name) == "." {
-		return failure.Errorf(failure.InvalidArgument, "the name %q is not valid: a relative path inside --from is allowed", name)
+		return failure.Errorf(failure.InvalidArgument, "invalid name %q: must be a relative path inside --from", name)
 	}
 	return nil
 }
 
 func checkClusterID(id string) error {
 	if id != "" && !idPattern.MatchString(id) {
-		return failure.Errorf(failure.InvalidArgument, "--cluster-id=%s is not valid: a cluster ID in hexadecimal is allowed", id)
+		return failure.Errorf(failure.InvalidArgument, "invalid --cluster-id=%s: must be a hexadecimal cluster ID", id)
 	}
 	return nil
 }

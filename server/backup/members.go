@@ -28,64 +28,63 @@ import (
 )
 
 const (
-	// statusTimeout is how long a member may take to answer a request for its status.
+	// statusTimeout limits how long a member may take to respond to a Status request.
 	statusTimeout = 5 * time.Second
-	// A connection is pinged every aliveTime, and is lost if there is no answer within
-	// aliveTimeout.
+	// Connections are pinged every keepAliveTime, and closed if there is no response within keepAliveTimeout.
 	aliveTime, aliveTimeout = 10 * time.Second, 10 * time.Second
-	// leaderPatience is how long the members may take to elect a leader.
+	// leaderWaitTimeout is how long a backup waits for the cluster to elect a leader.
 	leaderPatience = 5 * time.Second
-	// maxTries is how often a member is asked for a snapshot, and roundPause the time
-	// until members that have failed are asked again.
+	// maxSnapshotAttempts limits the number of snapshot requests. memberRetryDelay is the delay before
+	// members that failed are tried again.
 	maxTries   = 6
 	roundPause = time.Second
-	// headerVersion is the header in which a member of MetaStore sends its version.
+	// versionHeader is the gRPC header in which a MetaStore member sends its version.
 	headerVersion = "metastore-version"
 )
 
-// Members says how the members of the cluster are reached.
+// Members holds the endpoints and credentials for connecting to a cluster.
 type Members struct {
 	Endpoints []string
-	// TLS is used with https. Without a CA file, the system's CAs are used.
+	// TLS applies to https endpoints. Without a CA file, the system's CAs are used.
 	TLS            transport.TLSInfo
 	User, Password string
-	// NoProxy connects directly, even if HTTPS_PROXY is set.
+	// NoProxy makes connections ignore HTTPS_PROXY.
 	NoProxy bool
 
-	// dial lets tests use names that are in no DNS.
+	// dialOptions lets tests connect to names that are not in DNS.
 	dial []grpc.DialOption
 }
 
 func (m Members) validate() error {
 	if len(m.Endpoints) == 0 {
-		return failure.Errorf(failure.InvalidArgument, "--endpoints is needed: the client URLs of all members")
+		return failure.Errorf(failure.InvalidArgument, "--endpoints is required: specify the client URLs of all members")
 	}
 	for _, e := range m.Endpoints {
 		if u, err := url.Parse(e); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
-			return failure.Errorf(failure.InvalidArgument, "--endpoints=%s is not valid: URLs such as https://10.0.0.1:2379 are allowed", e)
+			return failure.Errorf(failure.InvalidArgument, "invalid --endpoints=%s: must be URLs such as https://10.0.0.1:2379", e)
 		}
 	}
 	if (m.TLS.CertFile == "") != (m.TLS.KeyFile == "") {
-		return failure.Errorf(failure.InvalidArgument, "--cert and --key go together: give both or none")
+		return failure.Errorf(failure.InvalidArgument, "--cert and --key must be specified together")
 	}
 	return nil
 }
 
-// source is a member that has returned its status.
+// sourceMember is a connected member and its status.
 type source struct {
 	endpoint string
 	client   *clientv3.Client
 	status   *pb.StatusResponse
 	version  string
-	// caughtUp is the connection over which catchUp was answered; empty if there was no need to ask.
+	// caughtUpPeer identifies the connection on which catchUp succeeded. It is empty if catchUp was skipped.
 	caughtUp string
 }
 
 func (s *source) clusterID() string { return strconv.FormatUint(s.status.Header.ClusterId, 16) }
 func (s *source) memberID() string  { return strconv.FormatUint(s.status.Header.MemberId, 16) }
 
-// rank is lower for a member that is better to take a snapshot from: a follower with a
-// leader comes first, then the leader, then a member without a leader.
+// rank orders members as snapshot sources, lowest first: a follower that has a leader, then the leader, then
+// a member without a leader.
 func (s *source) rank() int {
 	switch {
 	case s.status.Leader == 0:
@@ -96,15 +95,15 @@ func (s *source) rank() int {
 	return 0
 }
 
-// cluster sends requests to the members.
+// memberSelector connects to the members and selects the one to read from.
 type cluster struct {
 	members Members
 	tls     *tls.Config
 	logger  *slog.Logger
-	failed  map[string]bool // endpoints, since the last round began
-	// leaderless is set once the only member is taken although it has no leader.
+	failed  map[string]bool // endpoints that failed since the last backoff
+	// allowLeaderless is set once the only endpoint has been accepted despite having no leader.
 	leaderless bool
-	// patience is how long a member may take to accept a connection, and to tell its status.
+	// timeout limits how long a member may take to accept a connection, and to return its status.
 	patience time.Duration
 }
 
@@ -130,7 +129,7 @@ func (c *cluster) connect(ctx context.Context, endpoint, user string) (*clientv3
 	})
 }
 
-// login connects to a member as the user that was given.
+// login connects to a member and authenticates as the configured user.
 func (c *cluster) login(ctx context.Context, endpoint string) (*clientv3.Client, error) {
 	client, err := c.connect(ctx, endpoint, c.members.User)
 	if errors.Is(err, context.DeadlineExceeded) {
@@ -139,7 +138,7 @@ func (c *cluster) login(ctx context.Context, endpoint string) (*clientv3.Client,
 	return client, err
 }
 
-// ask connects to a member and requests its status.
+// probe connects to a member and requests its status. It rejects learners and members with a CORRUPT alarm.
 func (c *cluster) ask(ctx context.Context, endpoint string) (*source, error) {
 	client, err := c.login(ctx, endpoint)
 	if err != nil {
@@ -148,10 +147,10 @@ func (c *cluster) ask(ctx context.Context, endpoint string) (*source, error) {
 	var header metadata.MD
 	st, err := c.askStatus(ctx, client, grpc.Header(&header))
 	if err == nil && st.IsLearner {
-		err = errors.New("it is a learner")
+		err = errors.New("the member is a learner")
 	}
 	if err == nil && slices.ContainsFunc(st.Errors, isCorruptAlarm(st.Header.MemberId)) {
-		err = errors.New("an alarm says that its data is damaged")
+		err = errors.New("the member has a CORRUPT alarm")
 	}
 	if err != nil {
 		return nil, errors.Join(err, client.Close())
@@ -163,8 +162,8 @@ func (c *cluster) ask(ctx context.Context, endpoint string) (*source, error) {
 	return s, nil
 }
 
-// whyNot adds the reason why authentication timed out, since the client does not return it. It
-// sends a request without a user, and adds the error of that request.
+// explainLoginTimeout adds the underlying cause to an authentication timeout, which the etcd client does not
+// report. It obtains the cause by sending an unauthenticated Status request.
 func (c *cluster) whyNot(ctx context.Context, endpoint string, because error) error {
 	client, err := c.connect(ctx, endpoint, "")
 	if err != nil {
@@ -180,18 +179,17 @@ func (c *cluster) askStatus(ctx context.Context, client *clientv3.Client, o ...g
 	return pb.NewMaintenanceClient(client.ActiveConnection()).Status(ctx, &pb.StatusRequest{}, o...)
 }
 
-// isCorruptAlarm returns a function that recognizes the text of the member's CORRUPT alarm
-// among the errors of a status.
+// isCorruptAlarm returns a predicate that matches the member's CORRUPT alarm in StatusResponse.Errors.
 func isCorruptAlarm(member uint64) func(string) bool {
 	a := &pb.AlarmMember{MemberID: member, Alarm: pb.AlarmType_CORRUPT}
 	return func(s string) bool { return s == a.String() }
 }
 
-// next chooses the member to take a snapshot from. The caller closes the client of the source.
+// selectForSnapshot selects the member to take a snapshot from. The caller must close the member's client.
 //
-// A member without a leader cannot tell what the cluster has acknowledged. It is taken only if
-// the user has named no other one, which is how the last survivor is saved. The address of a
-// keyspace names no member: it may lead to another one the next time.
+// A member without a leader may lack acknowledged writes. It is accepted only if it is the only endpoint,
+// which is how users back up the last surviving member. The address of a keyspace is never accepted without a
+// leader, because it may route to a different member on each connection.
 func (c *cluster) next(ctx context.Context) (*source, error) {
 	for begin := time.Now(); ; {
 		s, err := c.nextRound(ctx)
@@ -201,26 +199,28 @@ func (c *cluster) next(ctx context.Context) (*source, error) {
 		if time.Since(begin) >= leaderPatience {
 			keyspace, err := s.isKeyspace(ctx)
 			if keyspace {
-				err = failure.Errorf(failure.Unreachable, "no member that can be reached has a leader, so that a backup of the keyspace could lack what was acknowledged")
+				err = failure.Errorf(failure.Unreachable, "no reachable member has a leader, so a backup of the keyspace could miss acknowledged writes")
 			}
 			if err != nil {
 				return nil, errors.Join(err, s.client.Close())
 			}
 			if c.leaderless = len(c.members.Endpoints) == 1; c.leaderless {
-				c.logger.Warn("the member has no leader; the backup can lack what only other members have", "endpoint", s.endpoint)
+				c.logger.Warn("the member has no leader; the backup may miss writes that only other members have", "endpoint", s.endpoint)
 				return s, nil
 			}
-			err = failure.Errorf(failure.Unreachable, "no member that can be reached has a leader, so that a backup could lack what was acknowledged; to save what one member has, name it alone in --endpoints")
+			err = failure.Errorf(failure.Unreachable, "no reachable member has a leader, so a backup could miss acknowledged writes; "+
+				"to back up one member anyway, pass only that member in --endpoints")
 			return nil, errors.Join(err, s.client.Close())
 		}
-		_ = s.client.Close() // another one will be asked
+		_ = s.client.Close() // the selection is repeated
 		if err := c.pause(ctx); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// nextRound chooses the best member. Those that have failed are asked again if there is no other.
+// selectWithRetry selects the best member. If no other member is available, it backs off and retries the
+// members that failed earlier.
 func (c *cluster) nextRound(ctx context.Context) (*source, error) {
 	s, err := c.choose(ctx)
 	if err == nil || len(c.failed) == 0 {
@@ -232,7 +232,7 @@ func (c *cluster) nextRound(ctx context.Context) (*source, error) {
 	return c.choose(ctx)
 }
 
-// pause waits for the next round, in which all members are asked.
+// backOff waits for memberRetryDelay and makes all members eligible again.
 func (c *cluster) pause(ctx context.Context) error {
 	clear(c.failed)
 	select {
@@ -263,18 +263,18 @@ func (c *cluster) choose(ctx context.Context) (*source, error) {
 			best, s = s, best
 		}
 		if s != nil {
-			_ = s.client.Close() // another member is better
+			_ = s.client.Close() // another member was selected
 		}
 	}
 	if best == nil {
-		return nil, failure.Errorf(memberReason(errs...), "no member can be asked: %w", orNone(errors.Join(errs...)))
+		return nil, failure.Errorf(memberReason(errs...), "no member is available: %w", orNone(errors.Join(errs...)))
 	}
 	return best, nil
 }
 
 func orNone(err error) error {
 	if err == nil {
-		return errors.New("all have failed")
+		return errors.New("all endpoints have failed")
 	}
 	return err
 }
@@ -286,8 +286,8 @@ func better(a, b *source) bool {
 	return a.status.RaftAppliedIndex > b.status.RaftAppliedIndex
 }
 
-// memberReason returns AccessDenied if a member has refused a request, and Unreachable
-// for other errors, which may be temporary.
+// memberFailureReason returns AccessDenied if any member denied access, and otherwise Unreachable, because
+// other errors may be transient.
 func memberReason(errs ...error) failure.Reason {
 	if slices.ContainsFunc(errs, refused) {
 		return failure.AccessDenied
@@ -295,8 +295,8 @@ func memberReason(errs ...error) failure.Reason {
 	return failure.Unreachable
 }
 
-// refused tells whether a member has denied access. For a wrong password or a missing
-// user, etcd returns InvalidArgument.
+// isAccessDenied reports whether a member denied access. etcd returns InvalidArgument for a wrong password or
+// a missing user.
 func refused(err error) bool {
 	code := codes.OK
 	var known rpctypes.EtcdError
@@ -310,27 +310,27 @@ func refused(err error) bool {
 	return code == codes.PermissionDenied || code == codes.Unauthenticated || code == codes.InvalidArgument
 }
 
-// catchUp waits until the member has all that the cluster had acknowledged before.
+// catchUp waits until the member has applied all writes that were acknowledged before the call.
 func (s *source) catchUp(ctx context.Context) error {
 	if s.status.Leader == 0 {
-		return nil // next has accepted a member without a leader
+		return nil // selectForSnapshot accepted a member without a leader
 	}
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	var by peer.Peer
-	_, err := clientv3.RetryKVClient(s.client).Range(ctx, &pb.RangeRequest{Key: []byte{0}, CountOnly: true}, grpc.Peer(&by)) // linearizable
+	_, err := clientv3.RetryKVClient(s.client).Range(ctx, &pb.RangeRequest{Key: []byte{0}, CountOnly: true}, grpc.Peer(&by)) // a linearizable read
 	if err != nil {
-		return fmt.Errorf("it does not catch up with the cluster: %w", err)
+		return fmt.Errorf("the member failed to catch up with the cluster: %w", err)
 	}
 	s.caughtUp = by.String()
 	return nil
 }
 
-// snapshot begins to receive the member's snapshot. If ctx ends, the snapshot ends with its cause.
+// snapshot starts receiving the member's snapshot. If ctx is canceled, reads fail with the cancellation
+// cause.
 //
-// The address may lead to several members, as a keyspace's address does. So the snapshot has to come
-// over the connection on which the member has caught up: after another one, it could be from a
-// member that lacks something.
+// An endpoint can route to several members, as a keyspace's address does. The snapshot must therefore use the
+// same connection as catchUp; after a reconnect, it could come from a member that is behind.
 func (s *source) snapshot(ctx context.Context, file string) (*incoming, error) {
 	stream, err := pb.NewMaintenanceClient(s.client.ActiveConnection()).Snapshot(ctx, &pb.SnapshotRequest{})
 	if err != nil {
@@ -347,18 +347,18 @@ func (s *source) snapshot(ctx context.Context, file string) (*incoming, error) {
 		return nil, err
 	}
 	if by, ok := peer.FromContext(stream.Context()); s.caughtUp != "" && (!ok || by.String() != s.caughtUp) {
-		return nil, errors.Join(errors.New("the connection was lost before the snapshot"), in.close())
+		return nil, errors.Join(errors.New("the connection was lost before the snapshot started"), in.close())
 	}
 	return in, nil
 }
 
-// errCompacted says that the member was compacted after it made its snapshot.
-var errCompacted = errors.New("the member was compacted meanwhile")
+// errCompacted indicates that a compaction happened after the member created its snapshot.
+var errCompacted = errors.New("the member compacted its history during the snapshot")
 
-// describe asks the member for the hash and the number of keys at a revision. It returns
-// errCompacted if the member's compact revision is not compactRev any more.
+// hashAndCount returns the member's HashKV and key count at a revision. It returns errCompacted if the
+// member's compact revision is no longer compactRev.
 func (s *source) describe(ctx context.Context, rev, compactRev int64) (hash uint32, keys int64, err error) {
-	// The client's own HashKV would make another connection, perhaps to a member that lacks the revision.
+	// clientv3's HashKV would open a new connection, possibly to a member that lacks the revision.
 	h, err := clientv3.RetryMaintenanceClient(s.client, s.client.ActiveConnection()).HashKV(ctx, &pb.HashKVRequest{Revision: rev})
 	if err == nil && max(h.CompactRevision, 0) != compactRev {
 		err = errCompacted

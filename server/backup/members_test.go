@@ -148,7 +148,7 @@ func TestSnapshotIsFromTheMemberThatCaughtUp(t *testing.T) {
 	}
 	_ = first.Close()
 	<-again // the client has noticed the loss
-	if _, err := s.snapshot(t.Context(), filepath.Join(t.TempDir(), "snapshot")); err == nil || !strings.Contains(err.Error(), "the connection was lost before the snapshot") {
+	if _, err := s.snapshot(t.Context(), filepath.Join(t.TempDir(), "snapshot")); err == nil || !strings.Contains(err.Error(), "the connection was lost before the snapshot started") {
 		t.Errorf("the snapshot of a member that lags behind: %v", err)
 	}
 }

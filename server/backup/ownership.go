@@ -14,52 +14,55 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// ownership is the proof of which files in the directory of a backup were written by MetaStore. The
-// directory may also hold a user's files, and those are often called snapshot.db.
+// ownership is the proof of which files in a backup's directory were written by MetaStore. The directory may
+// also contain a user's files, which are often called snapshot.db too.
 //
-// The proof comes from the manifest and from markers, which are claims and last-step files. A marker is
-// a text file:
+// The proof comes from the manifest and from markers: name locks and commit markers. A marker is a text file:
 //
 //	CLUSTER ID     or "deleted ID"; ID is random and identifies the process
 //	snapshot.db.zst
 //	...            the reserved names, one per line
 //
-// Only an attempt that finds the directory empty reserves names. All others put their ID into the names
-// of their files, so that they cannot collide with anything.
+// Only an attempt that finds the directory empty reserves names. Every other attempt includes its ID in its
+// file names, so that they cannot collide with existing files.
 //
-// A reservation covers incomplete uploads, but not a complete object: after a failed backup, a user may
-// store a file of that name. So before such an object becomes visible, its attempt stores a receipt,
-// a file named checksum-SHA256. A deletion, which has the manifest, adds lines NAME=SIZE to its marker.
+// A reservation covers incomplete uploads but not a complete object, because a user may store a file with
+// that name after a failed backup. Before such an object becomes visible, its attempt therefore writes a
+// receipt: a file named checksum-SHA256. A deletion knows the sizes from the manifest, and adds NAME=SIZE
+// lines to its marker instead.
 type ownership struct {
-	// marked reports that the directory has a manifest or a marker. Without one, nothing is ours.
+	// hasProof reports that the directory contains a manifest or a marker. Otherwise MetaStore owns none of
+	// its files.
 	marked bool
-	// reserved are the names without an attempt ID that the manifest or a marker lists.
+	// reserved holds the names without an attempt ID that the manifest or a marker lists.
 	reserved []string
-	// proven are the complete objects without an attempt ID that are ours, see prove.
+	// proven holds the complete objects without an attempt ID that MetaStore is known to have written; see
+	// prove.
 	proven []string
 }
 
-// receiptPrefix sorts before all objects, so removeObjects deletes receipts last.
+// receiptPrefix sorts before all object names, so that deleteObjects deletes receipts last.
 const receiptPrefix = "checksum-"
 
 var (
 	receiptPattern = regexp.MustCompile(`^` + receiptPrefix + `[0-9a-f]{64}$`)
 	markerPattern  = regexp.MustCompile(`^(?:[0-9a-f]{1,16}|deleted) [A-Z2-7]{26}$`)
 	claimPattern   = regexp.MustCompile(`^` + claimPrefix + `[0-9a-f]{1,16}$`)
-	// objectPattern matches the files of an attempt other than its claim and the manifest.
+	// objectPattern matches the files of an attempt, other than its name lock and the manifest.
 	objectPattern = regexp.MustCompile(`^(?:snapshot\.db|keyspaces\.tar|completing)(?:-([A-Z2-7]{26}))?(?:\.zst)?(?:\.age)?$`)
-	// partPattern matches the suffix that createPart adds, but not the short ones of split(1).
+	// partPattern matches the suffix of a destination's temporary files, but not the shorter suffixes that
+	// split(1) creates.
 	partPattern = regexp.MustCompile(regexp.QuoteMeta(destination.PartInfix) + `[0-9]{5,}$`)
 )
 
-// legacyReserved are the names that a marker of an earlier version stands for, which has only the first
-// line.
+// legacyReserved lists the names that a marker from an older version reserves implicitly. Such a marker
+// consists of the first line only.
 var legacyReserved = []string{
 	snapshotFile, snapshotFile + ".zst", snapshotFile + ".age", snapshotFile + ".zst.age",
 	keyspacesFile, keyspacesFile + ".zst", keyspacesFile + ".age", keyspacesFile + ".zst.age", lastStepFile,
 }
 
-// readOwnership reads the markers among the files of a backup. It also returns those that are claims.
+// readOwnership reads the markers among a backup's files. It also returns the names of the name locks.
 func readOwnership(ctx context.Context, s destination.Store, name string, files []string) (own ownership, claims []string, err error) {
 	for _, file := range files {
 		isClaim := claimPattern.MatchString(file)
@@ -77,7 +80,7 @@ func readOwnership(ctx context.Context, s destination.Store, name string, files 
 	return own, claims, nil
 }
 
-// readMarker returns the content of a marker, which is empty if the marker does not exist.
+// readMarker returns the content of a marker, or "" if the marker does not exist.
 func readMarker(ctx context.Context, s destination.Store, name string) (string, error) {
 	r, _, err := s.Open(ctx, name)
 	if failure.ReasonOf(err) == failure.NotFound {
@@ -93,7 +96,7 @@ func readMarker(ctx context.Context, s destination.Store, name string) (string, 
 	return string(b), nil
 }
 
-// addMarker adds what a marker proves. It returns false if content is not that of a marker.
+// addMarker adds the names that a marker reserves. It returns false if content is not a valid marker.
 func (o *ownership) addMarker(content string) bool {
 	first, names, hasNames := strings.Cut(content, "\n")
 	if !markerPattern.MatchString(first) {
@@ -107,7 +110,7 @@ func (o *ownership) addMarker(content string) bool {
 	return true
 }
 
-// reserve marks the directory, and adds the last elements of the given paths to the reserved names.
+// reserve sets hasProof and adds the base names of the given paths to the reserved names.
 func (o *ownership) reserve(names ...string) {
 	o.marked = true
 	for _, name := range names {
@@ -117,7 +120,7 @@ func (o *ownership) reserve(names ...string) {
 	}
 }
 
-// prove finds the reserved objects among files that match a recorded size or a receipt.
+// prove adds to o.proven the reserved files that match a recorded size or a receipt.
 func (o *ownership) prove(ctx context.Context, s destination.Store, name string, files []string) error {
 	for _, file := range files {
 		if _, ok := o.attemptOf(file); ok || !slices.Contains(o.reserved, file) {
@@ -148,13 +151,13 @@ func (o *ownership) prove(ctx context.Context, s destination.Store, name string,
 
 func sized(name string, sizeBytes int64) string { return fmt.Sprintf("%s=%d", name, sizeBytes) }
 
-// marker returns the content of a marker that passes this proof on.
+// marker returns the content of a new marker that carries over the reserved names.
 func (o *ownership) marker(owner, id string) string {
 	return owner + " " + id + "\n" + strings.Join(o.reserved, "\n") + "\n"
 }
 
-// attemptOf returns the Attempt that wrote a file, complete or not. ok is false if the file is not
-// provably ours, or if it is a claim or the manifest.
+// attemptOf returns the ID of the attempt that wrote a complete or partial file. ok is false for a name lock,
+// the manifest, and any file that MetaStore did not provably write.
 func (o *ownership) attemptOf(file string) (attempt string, ok bool) {
 	complete := partPattern.ReplaceAllString(file, "")
 	m := objectPattern.FindStringSubmatch(complete)
@@ -167,7 +170,8 @@ func (o *ownership) attemptOf(file string) (attempt string, ok bool) {
 	return m[1], m[1] != "" || slices.Contains(o.proven, file)
 }
 
-// owns reports whether a file is provably ours, other than a complete claim or manifest.
+// owns reports whether MetaStore provably wrote a file. It returns false for a complete name lock or
+// manifest, which the caller deletes last.
 func (o *ownership) owns(file string) bool {
 	if complete := partPattern.ReplaceAllString(file, ""); complete != file && (complete == manifestFile || claimPattern.MatchString(complete)) {
 		return o.marked

@@ -20,49 +20,48 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// RestoreOptions name the backup to restore, and the member for which it is restored.
+// RestoreOptions specifies the backup to restore and the member to restore it for.
 type RestoreOptions struct {
 	Name  string
 	From  destination.Location
 	Codec Codec
-	// EtcdSnapshot says that Name is a snapshot file of etcd or MetaStore without a
-	// manifest.
+	// EtcdSnapshot means that Name is a raw snapshot file from etcd or MetaStore, without a manifest.
 	EtcdSnapshot bool
-	// ClusterID, if it is not empty, is the cluster that the backup must be of, in
-	// hexadecimal.
+	// ClusterID, if not empty, is the hexadecimal ID of the cluster that the backup must belong to.
 	ClusterID string
-	// Until, if it is set, says that Name has changes, and chooses a moment of them. Keyspace is the keyspace of
-	// its revision; empty: the default one.
+	// Until, if set, means that Name is a change archive, and selects the recovery point. Keyspace is the
+	// keyspace that Until.Revision refers to; empty means the default keyspace.
 	Until    pitr.Target
 	Keyspace string
-	// Member is the configuration of the member, with its cluster, engine and data dir.
+	// Member is the configuration of the restored member, including its initial cluster, storage engine and
+	// data directory.
 	Member config.Config
-	// BumpRevision, if it is not 0, is added to the revision, and everything up to there
-	// is marked as compacted.
+	// BumpRevision, if not 0, is added to the current revision, and all earlier revisions are marked as
+	// compacted.
 	BumpRevision uint64
-	// MaxLevel is storage.RestoreOptions.MaxLevel.
+	// MaxLevel caps the feature level of the restored cluster; see storage.RestoreOptions.
 	MaxLevel state.Level
-	// Once is the name that the caller gives this restore. With it the data dir may exist
-	// already. A restore with the name of a completed one does nothing, and fails if it asks for
-	// something else or its source was replaced.
+	// Once is a caller-chosen restore ID that makes the restore idempotent and lets it replace an existing
+	// data directory. Repeating a completed restore with the same ID does nothing, and fails if the arguments
+	// differ or the source was replaced.
 	Once   string
 	Logger *slog.Logger
 }
 
-// Restored is the result of a restore.
+// Result is the outcome of a restore, a load, or the verification of a change archive.
 type Restored struct {
-	// Manifest is nil for a bare snapshot file.
+	// Manifest is nil for a raw snapshot file.
 	Manifest *Manifest `json:"manifest,omitempty"`
-	// Revision is the newest revision in the data dir.
+	// Revision is the current revision after the restore.
 	Revision int64 `json:"revision"`
-	// Until is the moment of stored changes; nil for a backup.
+	// Point is the recovery point if the source is a change archive, and nil for a backup.
 	Until *pitr.Point `json:"until,omitempty"`
-	// Spans are the times that can be restored, if all stored changes were verified.
+	// Windows lists the recovery windows. It is set only when a whole change archive was verified.
 	Spans []pitr.Window `json:"-"`
 }
 
-// Restore makes a data dir. It builds the new data dir beside the old one, and does not touch
-// the old one until the new one is complete.
+// Restore creates a member's data directory from a backup, a snapshot file or a change archive. It builds the
+// new directory next to the old one, which is not modified until the new one is complete.
 func Restore(ctx context.Context, o RestoreOptions) (*Restored, error) {
 	r, err := newRestorer(o)
 	if err != nil {
@@ -71,15 +70,15 @@ func Restore(ctx context.Context, o RestoreOptions) (*Restored, error) {
 	return r.restore(ctx)
 }
 
-// restorer makes one data dir.
+// restorer holds the state of one call of Restore.
 type restorer struct {
 	o       RestoreOptions
 	from    destination.Store
 	swap    *swap
 	request request
-	// fingerprint identifies a bare snapshot file, once it is open.
+	// fingerprint identifies a raw snapshot file. It is set when the file is opened.
 	fingerprint string
-	// keyspaces are the keyspaces beside the default one. Their files are in the work directory.
+	// keyspaces lists the non-default keyspaces, whose snapshots are in the work directory.
 	keyspaces []keyspace
 }
 
@@ -88,7 +87,7 @@ func newRestorer(o RestoreOptions) (*restorer, error) {
 		return nil, err
 	}
 	if o.EtcdSnapshot && o.ClusterID != "" {
-		return nil, failure.Errorf(failure.InvalidArgument, "--cluster-id does not go with --etcd-snapshot: a bare snapshot does not say of which cluster it is")
+		return nil, failure.Errorf(failure.InvalidArgument, "--cluster-id cannot be used with --etcd-snapshot: a snapshot file contains no cluster ID")
 	}
 	r := &restorer{o: o}
 	var err error
@@ -178,8 +177,8 @@ func (r *restorer) failure(err error) error {
 	return failure.WithReason(failure.Failed, fmt.Errorf("restore: %w", err))
 }
 
-// snapshot returns the path of the snapshot file, after the whole backup was compared with
-// its manifest.
+// prepareSnapshot verifies the whole backup against its manifest and returns the local path of the default
+// keyspace's snapshot.
 func (r *restorer) snapshot(ctx context.Context) (string, *Restored, etcdsnap.HashCheck, error) {
 	if r.o.EtcdSnapshot {
 		file, err := r.bareFile(ctx)
@@ -217,14 +216,14 @@ func (r *restorer) snapshot(ctx context.Context) (string, *Restored, etcdsnap.Ha
 	return r.swap.spool, &Restored{Manifest: m}, etcdsnap.HashVerified, err
 }
 
-// bareFile returns the path of a snapshot file without a manifest. It copies the file
-// first unless it is on this machine.
+// fetchRawSnapshot returns the local path of a raw snapshot file. It downloads the file unless the
+// destination is a local directory.
 func (r *restorer) bareFile(ctx context.Context) (string, error) {
 	source, size, err := r.from.Open(ctx, r.o.Name)
 	if err != nil {
 		return "", err
 	}
-	defer func() { _ = source.Close() }() // only read from
+	defer func() { _ = source.Close() }() // read-only
 	r.fingerprint = fingerprintOf(source, size)
 	if err := checkFree(r.swap.parent(), restoreBytes(size)); err != nil {
 		return "", err
@@ -238,7 +237,7 @@ func (r *restorer) bareFile(ctx context.Context) (string, error) {
 func copyTo(ctx context.Context, source io.Reader, file string) error {
 	f, err := os.OpenFile(file, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
-		return failure.LocalIO("make a file", err)
+		return failure.LocalIO("create file", err)
 	}
 	return errors.Join(copyBare(ctx, source, f), f.Close())
 }

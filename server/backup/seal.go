@@ -23,28 +23,30 @@ import (
 )
 
 const (
-	// sealFile is the last file that a restore writes to a data directory.
+	// restoreRecordFile holds the restoreRecord. It is the last file that a restore writes to a data
+	// directory, and so marks the directory as complete.
 	sealFile     = "RESTORED"
 	maxSealBytes = 64 << 10
 )
 
-// seal identifies the restore that created a data directory.
+// restoreRecord identifies the restore that created a data directory.
 type seal struct {
 	Once string `json:"once"`
-	// Replaced reports that there was another data directory before.
+	// Replaced reports that the restore replaced an existing data directory.
 	Replaced bool     `json:"replaced"`
 	Restored Restored `json:"restored"`
-	// Request is nil in the seals of earlier versions.
+	// Args is nil in records written by older versions.
 	Request request `json:"request,omitempty"`
-	// Fingerprint identifies a bare snapshot file. It is empty in the seals of earlier versions.
+	// Fingerprint identifies a raw snapshot file. It is empty in records written by older versions.
 	Fingerprint string `json:"fingerprint,omitempty"`
-	// Counters are those of the default keyspace, for writtenSince; nil in the seals of earlier versions.
+	// Counters describes the default keyspace at the time of the restore, for mayHaveWrites. It is nil in
+	// records written by older versions.
 	Counters *etcdsnap.Counters `json:"counters,omitempty"`
 }
 
-// request holds the arguments that determine the result of a restore, by their names on the command
-// line. A missing argument equals an empty one, so an argument that is added later must be empty by
-// default. Credentials are not part of it, since they may be rotated between two attempts.
+// restoreArgs holds the arguments that determine the result of a restore, keyed by their command-line names.
+// A missing argument equals an empty one, so any argument added later must be empty by default. Credentials
+// are excluded, because they may be rotated between two attempts.
 type request map[string]string
 
 func newRequest(o RestoreOptions, from destination.Store) request {
@@ -84,13 +86,14 @@ func newRequest(o RestoreOptions, from destination.Store) request {
 
 func formatUntil(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
 
-// differences describes how a repeated restore differs from the one that wrote the seal.
+// differences lists the arguments in which a repeated restore differs from the recorded one.
 func (s *seal) differences(o RestoreOptions, asked request) (all []string) {
 	first := maps.Clone(s.Request)
 	if first == nil {
 		first = s.inferRequest(o, asked)
 	}
-	// The operator replaces its arguments by the point that they resolved to.
+	// On a retry, the operator passes the resolved recovery point instead of the original target. Treat the
+	// two as equal.
 	if m := s.Restored.Until; m != nil && m.Time.Equal(o.Until.Time) {
 		if o.Until.Revision == m.Revision || o.Until.Revision == 0 && first["--until-revision"] == "" {
 			first["--until"], first["--until-revision"] = asked["--until"], asked["--until-revision"]
@@ -104,20 +107,20 @@ func (s *seal) differences(o RestoreOptions, asked request) (all []string) {
 		}
 	}
 	if m := s.Restored.Manifest; m != nil && failure.CheckCluster(m.ClusterID, o.ClusterID) != nil {
-		all = append(all, fmt.Sprintf("the backup was of cluster %s and --cluster-id is now %s", m.ClusterID, o.ClusterID))
+		all = append(all, fmt.Sprintf("the backup was from cluster %s and --cluster-id is now %s", m.ClusterID, o.ClusterID))
 	}
 	return all
 }
 
-// inferRequest reconstructs the request of an earlier version from its result. An argument that the
-// result does not contradict is taken from asked, so that a restore can be retried after an upgrade.
+// inferArgs reconstructs the arguments of a restore by an older version from its result. Arguments that the
+// result does not contradict are copied from requested, so that a restore can be retried after an upgrade.
 func (s *seal) inferRequest(o RestoreOptions, asked request) request {
 	first, m, until := maps.Clone(asked), s.Restored.Manifest, s.Restored.Until
 	first["--etcd-snapshot"] = strconv.FormatBool(m == nil)
 	if m == nil {
 		return first
 	}
-	if path.Dir(m.Name) != asked["NAME"] { // see find
+	if path.Dir(m.Name) != asked["NAME"] { // the name may omit the ID; see findManifest
 		first["NAME"] = m.Name
 	}
 	first["--bump-revision"] = strconv.FormatInt(s.Restored.Revision-max(m.Revision, 1), 10)
@@ -139,18 +142,18 @@ func (s *seal) inferRequest(o RestoreOptions, asked request) request {
 	return first
 }
 
-// readSeal returns nil unless a restore with this word has completed dir.
+// readRecord returns the restore record in dir, or nil if dir was not completed by a restore with this ID.
 func (s *swap) readSeal(dir string) (*seal, error) {
 	b, err := disk.ReadFile(s.fs, filepath.Join(dir, sealFile), maxSealBytes)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, failure.LocalIO("read the seal of "+dir, err)
+		return nil, failure.LocalIO("read the restore record in "+dir, err)
 	}
 	var found seal
 	if err := json.Unmarshal(b, &found); err != nil {
-		return nil, failure.Errorf(failure.Failed, "%s is not readable: %w", filepath.Join(dir, sealFile), err)
+		return nil, failure.Errorf(failure.Failed, "cannot parse %s: %w", filepath.Join(dir, sealFile), err)
 	}
 	if found.Once != s.once {
 		return nil, nil
@@ -158,7 +161,7 @@ func (s *swap) readSeal(dir string) (*seal, error) {
 	return &found, nil
 }
 
-// seal marks the new data directory as complete.
+// writeRecord writes the restore record, which marks the new data directory as complete.
 func (s *swap) seal(content seal) error {
 	there, err := s.exists(s.dir)
 	if err != nil {
@@ -170,7 +173,7 @@ func (s *swap) seal(content seal) error {
 		return failure.WithReason(failure.Failed, err)
 	}
 	if err := disk.WriteFile(s.fs, s.fresh, sealFile, b); err != nil {
-		return failure.LocalIO("seal "+s.fresh, err)
+		return failure.LocalIO("write the restore record in "+s.fresh, err)
 	}
 	return nil
 }

@@ -14,12 +14,12 @@ import (
 	"metastore.io/metastore/server/store/etcdsnap"
 )
 
-// readyTimeout is how long the server of a restore test may take until it is ready, after
-// the data dir was restored.
+// readyTimeout limits how long the temporary member of a restore test may take to become ready, not counting
+// the restore itself.
 const readyTimeout = time.Minute
 
-// serveOnce restores verified snapshots into dir, starts a server there, and returns the
-// contents of its default keyspace. It reads the other keyspaces, too.
+// runTestMember restores verified snapshots into dir, starts a temporary member on it, and returns a summary
+// of the default keyspace. It also reads all other keyspaces.
 func serveOnce(ctx context.Context, file string, others []keyspace, dir string, revision int64, logger *slog.Logger) (h held, err error) {
 	c, err := throwAway(dir, logger)
 	if err != nil {
@@ -38,12 +38,12 @@ func serveOnce(ctx context.Context, file string, others []keyspace, dir string, 
 	select {
 	case <-n.Ready():
 	case <-ctx.Done():
-		return h, fmt.Errorf("the restored server is not ready: %w", ctx.Err())
+		return h, fmt.Errorf("the restored member did not become ready: %w", ctx.Err())
 	}
 	for _, k := range others {
 		got, err := n.KeyspaceContent(k.Name, k.Revision)
 		if err == nil && max(got.CompactRevision, 0) != k.CompactRevision {
-			err = fmt.Errorf("it is compacted to %d, not to %d", got.CompactRevision, k.CompactRevision)
+			err = fmt.Errorf("compact revision is %d, expected %d", got.CompactRevision, k.CompactRevision)
 		}
 		if err != nil {
 			return h, fmt.Errorf("keyspace %q: %w", k.Name, err)
@@ -53,8 +53,7 @@ func serveOnce(ctx context.Context, file string, others []keyspace, dir string, 
 	return held{compactRevision: max(got.CompactRevision, 0), keys: got.Keys, hash: got.Hash}, err
 }
 
-// throwAway returns the configuration of a temporary member that listens only on this
-// machine.
+// testMemberConfig returns the configuration of a temporary member that listens only on loopback.
 func throwAway(dir string, logger *slog.Logger) (config.Config, error) {
 	local, err := config.ParseURLs("listen", "http://127.0.0.1:0")
 	if err != nil {

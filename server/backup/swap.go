@@ -14,44 +14,45 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// swap replaces a data directory by a restored one and back. The new one is built in a work directory,
-// DIR.metastore-restore-WORD. Each step is one rename, so the directories show how far it came:
+// dirSwap replaces a data directory with a restored one, and can undo the replacement. The new directory is
+// built in a work directory, DIR.metastore-restore-ID, where ID is the value of --once. Each step is a single
+// rename, so the directories themselves show the progress:
 //
-//	DIR    .before-WORD
-//	old    -              nothing was done, or the new one is being built
-//	-      old            the old one is out of the way
-//	new    old            done; finish or undo follow
-//	new    -              done where there was no old one, or finished
+//	DIR    .before-ID
+//	old    -            not started, or the new directory is being built
+//	-      old          the old directory has been moved aside
+//	new    old          restored; awaiting finish or undo
+//	new    -            restored without an old directory, or finished
 //
-// An attempt that finds one of the first two states goes back to the first and builds its own data
-// directory. It never installs that of an earlier attempt, whose arguments or source may have differed.
+// An attempt that finds one of the first two states rolls back to the first and builds its own data
+// directory. It never installs the directory of an earlier attempt, whose arguments or source may have
+// differed.
 //
-// An undo renames DIR to .written-WORD, and .before-WORD back to DIR. If nobody has written to
-// .written-WORD, it becomes .undone-WORD and is deleted. Otherwise it stays until finish deletes
-// it. Before finish deletes .before-WORD, it renames it to .old-WORD, so that an undo never brings
-// back half a data dir.
+// Undo renames DIR to .written-ID, and .before-ID back to DIR. If no client has written to .written-ID, it is
+// renamed to .undone-ID and deleted; otherwise it is kept until finish deletes it. Finish renames .before-ID
+// to .old-ID before deleting it, so that an undo never brings back a partially deleted directory.
 type swap struct {
 	fs        disk.FS
 	dir, once string
-	// work contains fresh, the new data directory; spool, its unpacked snapshot; and keyspaces, a
-	// directory with the snapshots of the other keyspaces.
+	// workDir contains newDir, the new data directory; snapshotPath, the decoded snapshot; and keyspacesDir,
+	// which holds the snapshots of the non-default keyspaces.
 	work, fresh, spool, keyspaces string
 	before, old, written, undone  string
-	// legacyFresh is where earlier versions built the new data directory.
+	// legacyNewDir is where older versions built the new data directory.
 	legacyFresh string
 }
 
-// lockFile is the lock file of package datadir.
+// lockFile is the file that package datadir locks while a member runs.
 const lockFile = "LOCK"
 
 var oncePattern = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,62}[A-Za-z0-9])?$`)
 
 func newSwap(f disk.FS, dir, once string) (*swap, error) {
 	if dir == "" {
-		return nil, failure.Errorf(failure.InvalidArgument, "--data-dir is needed")
+		return nil, failure.Errorf(failure.InvalidArgument, "--data-dir is required")
 	}
 	if once != "" && !oncePattern.MatchString(once) {
-		return nil, failure.Errorf(failure.InvalidArgument, "--once=%s is not valid: up to 64 letters, digits, '.', '_' and '-' are allowed", once)
+		return nil, failure.Errorf(failure.InvalidArgument, "invalid --once=%s: must be at most 64 letters, digits, '.', '_' and '-'", once)
 	}
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -77,7 +78,7 @@ func (s *swap) exists(dir string) (bool, error) {
 		return false, nil
 	}
 	if err != nil {
-		return false, failure.LocalIO("look for "+dir, err)
+		return false, failure.LocalIO("check for "+dir, err)
 	}
 	return true, nil
 }
@@ -96,11 +97,11 @@ func (s *swap) requireAbsent(dirs ...string) error {
 }
 
 func (s *swap) existsError() error {
-	return failure.Errorf(failure.AlreadyExists, "the data dir %s exists; without --once a restore makes a new one", s.dir)
+	return failure.Errorf(failure.AlreadyExists, "data directory %s already exists; specify --once to replace it", s.dir)
 }
 
-// done returns the seal of a restore with this word if it is done. Without a word, it returns an
-// error if the data dir exists.
+// completedRestore returns the record of the restore with this ID if that restore has completed, and nil
+// otherwise. Without an ID, it fails if the data directory exists.
 func (s *swap) done() (*seal, error) {
 	there, err := s.exists(s.dir)
 	if err != nil {
@@ -118,7 +119,8 @@ func (s *swap) done() (*seal, error) {
 	if kept, err := s.readSeal(s.written); err != nil || kept == nil {
 		return nil, err
 	}
-	// Neither undo nor finish could tell the two restores apart.
+	// This restore was undone and its data was kept. Refuse to run it again, because undo and finish could
+	// not distinguish the two runs.
 	next := "finish"
 	if !there {
 		before, err := s.exists(s.before)
@@ -126,15 +128,17 @@ func (s *swap) done() (*seal, error) {
 			return nil, err
 		}
 		if !before {
-			return nil, failure.Errorf(failure.AlreadyExists, "the restore %s was undone, and its data stay in %s; take another word", s.once, s.written)
+			return nil, failure.Errorf(failure.AlreadyExists, "restore %s was undone, and its data is kept in %s; use a different --once ID", s.once, s.written)
 		}
-		next = "undo" // it was interrupted
+		next = "undo" // the undo was interrupted
 	}
-	return nil, failure.Errorf(failure.AlreadyExists, "the restore %s was undone, and its data stay in %s; run metastore backup %s --data-dir=%s --once=%s first, or take another word",
+	return nil, failure.Errorf(failure.AlreadyExists, "restore %s was undone, and its data is kept in %s; run metastore backup "+
+		"%s --data-dir=%s --once=%s first, or use a different --once ID",
 		s.once, s.written, next, s.dir, s.once)
 }
 
-// prepare rolls an interrupted attempt back, and returns the lock of an empty work directory.
+// prepare rolls back an interrupted attempt, creates an empty work directory, and returns the lock on that
+// directory.
 func (s *swap) prepare() (io.Closer, error) {
 	if err := s.removeWork(); err != nil {
 		return nil, err
@@ -143,15 +147,15 @@ func (s *swap) prepare() (io.Closer, error) {
 		if err := s.rollBack(); err != nil {
 			return nil, err
 		}
-		if err := s.requireAbsent(s.old, s.written, s.undone); err != nil { // undo and finish need these names
+		if err := s.requireAbsent(s.old, s.written, s.undone); err != nil { // undo and finish need these paths
 			return nil, err
 		}
 	}
 	return s.createWork()
 }
 
-// rollBack puts the replaced data directory back, if there is one. Then it deletes the restored ones that
-// no client has written to.
+// rollBack moves the replaced data directory back, if there is one. It then deletes the restored directories
+// that no client has written to.
 func (s *swap) rollBack() error {
 	before, err := s.hasBefore()
 	if err == nil && before {
@@ -173,8 +177,8 @@ func (s *swap) rollBack() error {
 	return s.removeSealed(s.undone)
 }
 
-// checkReplaceable refuses to replace anything but a data directory or an empty one. It also refuses
-// one that contains the source, which is a local path or empty.
+// checkReplaceable returns an error unless the existing directory is empty or a MetaStore data directory. It
+// also rejects a directory that contains source, which is the local path of the backup, or empty.
 func (s *swap) checkReplaceable(source string) error {
 	if there, err := s.exists(s.dir); err != nil || !there {
 		return err
@@ -184,7 +188,8 @@ func (s *swap) checkReplaceable(source string) error {
 		return failure.LocalIO("list "+s.dir, err)
 	}
 	if !datadir.Recognize(owned, foreign) {
-		return failure.Errorf(failure.InvalidArgument, "--data-dir=%s is not a MetaStore data directory, it holds %q; --once replaces only a data directory or an empty one",
+		return failure.Errorf(failure.InvalidArgument, "--data-dir=%s is not a MetaStore data directory: it contains %q; --once "+
+			"replaces only a data directory or an empty directory",
 			s.dir, append(foreign, owned...)[0])
 	}
 	dir, dirErr := filepath.EvalSymlinks(s.dir)
@@ -195,9 +200,9 @@ func (s *swap) checkReplaceable(source string) error {
 	return nil
 }
 
-// replace puts the new data directory, which is sealed, in its place.
+// replace moves the completed new data directory into place.
 func (s *swap) replace() error {
-	for _, unpacked := range []string{s.spool, s.keyspaces} { // a crash after the renames must not leave them
+	for _, unpacked := range []string{s.spool, s.keyspaces} { // delete these first, so that a crash after the renames does not leave them behind
 		if err := s.fs.RemoveAll(unpacked); err != nil {
 			return failure.LocalIO("remove "+unpacked, err)
 		}
@@ -214,7 +219,7 @@ func (s *swap) replace() error {
 		if err != nil {
 			return err
 		}
-		defer func() { _ = lock.Close() }() // ends with the process at the latest
+		defer func() { _ = lock.Close() }() // the lock is released on process exit at the latest
 		if err := s.mark(s.dir, s.replacedMarker()); err != nil {
 			return err
 		}
@@ -225,19 +230,19 @@ func (s *swap) replace() error {
 	return s.rename(s.fresh, s.dir)
 }
 
-// lock makes sure that no member runs on the data dir.
+// lock locks the data directory. It fails if a member is running on it.
 func (s *swap) lock() (io.Closer, error) {
 	lock, err := s.fs.Lock(filepath.Join(s.dir, lockFile))
 	if errors.Is(err, disk.ErrLocked) {
-		return nil, failure.Errorf(failure.Failed, "the data dir %s is in use by another process", s.dir)
+		return nil, failure.Errorf(failure.Failed, "data directory %s is in use by another process", s.dir)
 	}
 	if err != nil {
-		return nil, failure.LocalIO("lock the data dir", err)
+		return nil, failure.LocalIO("lock the data directory", err)
 	}
 	return lock, nil
 }
 
-// rename never replaces anything.
+// rename durably renames a directory. It fails if the target exists.
 func (s *swap) rename(from, to string) error {
 	if err := s.requireAbsent(to); err != nil {
 		return err
@@ -247,7 +252,7 @@ func (s *swap) rename(from, to string) error {
 		err = s.fs.SyncDir(s.parent())
 	}
 	if errors.Is(err, syscall.EBUSY) || errors.Is(err, syscall.EXDEV) {
-		return failure.Errorf(failure.InvalidArgument, "--data-dir=%s is a mount point: it has to be a folder in a volume: %w", s.dir, err)
+		return failure.Errorf(failure.InvalidArgument, "--data-dir=%s is a mount point; use a subdirectory of the volume: %w", s.dir, err)
 	}
 	if err != nil {
 		return failure.LocalIO(fmt.Sprintf("rename %s to %s", from, to), err)

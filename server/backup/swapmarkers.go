@@ -14,22 +14,23 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// A name next to the data directory proves nothing: DIR.old-1 may well be a user's. A restore deletes or
-// moves such a directory only if it contains one of these files, or a seal with the word of the restore.
+// A path next to the data directory does not prove ownership: DIR.old-1 could belong to the user. A restore
+// deletes or moves such a directory only if it contains one of these marker files, or a restore record with
+// this restore's ID.
 const (
-	// workMarker is in the work directory. A running restore holds a lock on it.
+	// workMarker marks the work directory. A running restore holds a lock on this file.
 	workMarker = "RESTORING"
-	// replacedPrefix, followed by the word, marks the data directory that a restore replaces.
+	// replacedPrefix, followed by the restore ID, marks the data directory that a restore replaces.
 	replacedPrefix = "REPLACED-"
 )
 
 func (s *swap) replacedMarker() string { return replacedPrefix + s.once }
 
 func foreignError(dir string) error {
-	return failure.Errorf(failure.AlreadyExists, "%s is in the way and is not marked as part of this restore: move it elsewhere", dir)
+	return failure.Errorf(failure.AlreadyExists, "%s already exists and does not belong to this restore; move it elsewhere", dir)
 }
 
-// list returns the names in dir. isDir is false if dir is missing or a file.
+// list returns the entries of dir. isDir is false if dir is missing or is a file.
 func (s *swap) list(dir string) (names []string, isDir bool, err error) {
 	names, err = s.fs.List(dir)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
@@ -46,32 +47,33 @@ func (s *swap) hasMarker(dir, marker string) (bool, error) {
 	return slices.Contains(names, marker), err
 }
 
-// mark durably creates an empty marker file.
+// createMarker durably creates an empty marker file.
 func (s *swap) mark(dir, marker string) error {
 	f, err := s.fs.Create(filepath.Join(dir, marker))
 	if err == nil {
 		err = errors.Join(f.Close(), s.fs.SyncDir(dir))
 	}
 	if err != nil {
-		return failure.LocalIO("mark "+dir, err)
+		return failure.LocalIO("create a marker file in "+dir, err)
 	}
 	return nil
 }
 
-// unmarkReplaced removes the marker from a data directory that stays in place after all.
+// unmarkReplaced removes the marker from a data directory whose replacement was abandoned or undone.
 func (s *swap) unmarkReplaced() error {
 	marked, err := s.hasMarker(s.dir, s.replacedMarker())
 	if err != nil || !marked {
 		return err
 	}
 	if err := s.fs.Remove(filepath.Join(s.dir, s.replacedMarker())); err != nil {
-		return failure.LocalIO("unmark "+s.dir, err)
+		return failure.LocalIO("remove the marker file from "+s.dir, err)
 	}
 	return nil
 }
 
-// hasBefore reports whether the replaced data directory is at s.before. It fails if something else is.
-// Earlier versions did not mark that directory, so their seal is the proof, wherever it is by now.
+// hasPrevious reports whether the replaced data directory is at s.previousDir, and fails if something else is
+// there. Older versions did not mark that directory, so their restore record serves as the proof, in
+// whichever directory it is now.
 func (s *swap) hasBefore() (bool, error) {
 	if there, err := s.exists(s.before); err != nil || !there {
 		return false, err
@@ -91,7 +93,7 @@ func (s *swap) hasBefore() (bool, error) {
 	return false, foreignError(s.before)
 }
 
-// createWork creates the work directory and locks it.
+// createWorkDir creates and locks the work directory.
 func (s *swap) createWork() (io.Closer, error) {
 	if err := s.requireAbsent(s.work); err != nil {
 		return nil, err
@@ -116,7 +118,7 @@ func (s *swap) lockWork() (io.Closer, error) {
 	return lock, nil
 }
 
-// removeWork deletes the work directory, unless a running restore uses it.
+// removeWorkDir deletes the work directory. It fails if a running restore is using the directory.
 func (s *swap) removeWork() error {
 	marked, err := s.hasMarker(s.work, workMarker)
 	if err != nil {
@@ -127,14 +129,14 @@ func (s *swap) removeWork() error {
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(s.clear(s.work, workMarker), lock.Close()); err != nil { // NFS cannot unlink an open file
+		if err := errors.Join(s.clear(s.work, workMarker), lock.Close()); err != nil { // close the lock before deleting the marker: NFS cannot unlink an open file
 			return failure.LocalIO("remove "+s.work, err)
 		}
 	}
 	return s.removeMarked(s.work, workMarker)
 }
 
-// removeSealed deletes dir if this restore created it.
+// removeIfRestored deletes dir if this restore created it.
 func (s *swap) removeSealed(dir string) error {
 	found, err := s.readSeal(dir)
 	if err != nil {
@@ -146,15 +148,15 @@ func (s *swap) removeSealed(dir string) error {
 	return s.removeMarked(dir, sealFile)
 }
 
-// removeMarked deletes dir if it contains the marker or nothing at all, and leaves anything else alone.
-// The marker goes last, so that an interrupted deletion can be repeated. If dir holds files that neither
-// a member nor a restore has created, they stay, and so does the marker.
+// removeIfMarked deletes dir if it contains the marker or is empty, and otherwise does nothing. The marker is
+// deleted last, so that an interrupted deletion can be retried. Files that were created by neither a member
+// nor a restore are kept, and then so is the marker.
 func (s *swap) removeMarked(dir, marker string) error {
 	names, isDir, err := s.list(dir)
 	if err != nil || !isDir || len(names) > 0 && !slices.Contains(names, marker) {
 		return err
 	}
-	// Remove deletes an empty directory, or a symbolic link, whose target must stay.
+	// Remove handles an empty directory and a symbolic link, whose target must be kept.
 	if err = s.fs.Remove(dir); err != nil && len(names) > 0 {
 		err = s.removeOwned(dir, marker)
 	}
@@ -186,7 +188,7 @@ func (s *swap) removeOwned(dir, marker string) error {
 	return s.fs.RemoveAll(dir)
 }
 
-// owned is datadir.Owned, extended by the files of restores.
+// classifyEntries is like datadir.Owned, but also treats the files written by a restore as owned.
 func (s *swap) owned(dir string) (owned, foreign []string, err error) {
 	owned, others, err := datadir.Owned(s.fs, dir)
 	for _, name := range others {
@@ -199,7 +201,7 @@ func (s *swap) owned(dir string) (owned, foreign []string, err error) {
 	return owned, foreign, err
 }
 
-// clear durably deletes everything in dir except the marker.
+// removeAllExcept durably deletes everything in dir except the marker.
 func (s *swap) clear(dir, marker string) error {
 	names, err := s.fs.List(dir)
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// TakeOptions say which cluster is backed up, and where to.
+// TakeOptions specifies the cluster to back up and the destination.
 type TakeOptions struct {
 	Name    string
 	To      destination.Location
@@ -27,22 +27,21 @@ type TakeOptions struct {
 	Codec   Codec
 	// Verify is VerifiedChecksum, VerifiedRestoreTest or empty.
 	Verify string
-	// Scratch is the directory for temporary files; empty means the system's. A restore test needs
-	// twice the size of the snapshot there. A backup needs its size only if the member does not send
-	// headerSnapshot, as etcd does not.
+	// Scratch is the directory for temporary files. It defaults to the system's temporary directory. A
+	// restore test needs twice the snapshot size there. The backup itself needs the snapshot size only if the
+	// member does not send snapshotHeader, which is the case for etcd.
 	Scratch string
-	// ClusterID, if it is not empty, is the cluster that must be backed up, in
-	// hexadecimal.
+	// ClusterID, if not empty, is the hexadecimal ID that the cluster must have.
 	ClusterID string
 	Logger    *slog.Logger
 }
 
-// maxCompacted is how often a snapshot is taken again because its member was compacted
-// before it returned the hash. After that, the backup has no hash.
+// maxCompactionRetries limits how often a snapshot is retaken because a compaction happened before the member
+// returned the hash. After that, the backup is stored without a hash.
 const maxCompacted = 2
 
-// Take takes a backup. If there is one with the same name, it returns an error with the reason
-// AlreadyExists, and the manifest, unless that backup is of another cluster than ClusterID.
+// Take takes a backup. If a backup with the same name exists, Take fails with AlreadyExists. It then also
+// returns that backup's manifest, unless the backup belongs to a cluster other than ClusterID.
 func Take(ctx context.Context, o TakeOptions) (*Manifest, error) {
 	t, err := newTaker(o)
 	if err != nil {
@@ -67,38 +66,38 @@ func (t *taker) run(ctx context.Context) (*Manifest, error) {
 		return &t.m, nil
 	}
 	if err = errors.Join(err, t.takeBack(ctx)); failure.ReasonOf(err) == failure.AlreadyExists {
-		if m, exists := t.existing(ctx); exists != nil { // another process has taken this backup meanwhile
+		if m, exists := t.existing(ctx); exists != nil { // another process completed this backup in the meantime
 			return m, exists
 		}
 	}
 	return nil, err
 }
 
-// existing returns an error if there is already a backup with the name. Like Take, it then also
-// returns the manifest. If an object of the backup is not there, or if the storage does not answer,
-// the reason is not AlreadyExists: a later try may find the complete backup.
+// checkNotExists returns an error if a backup with this name already exists. Like Take, it then also returns
+// the manifest. If one of that backup's objects is missing or the destination does not respond, the reason is
+// not AlreadyExists, because a later attempt may find the backup complete.
 func (t *taker) existing(ctx context.Context) (*Manifest, error) {
 	m, err := readManifest(ctx, t.to, t.o.Name, "")
 	switch failure.ReasonOf(err) {
 	case failure.NotFound:
 		return nil, nil
 	case failure.NewerFormat, failure.Corrupt:
-		return nil, failure.Errorf(failure.AlreadyExists, "there is something else at %q in %s: %w", t.o.Name, t.to, err)
+		return nil, failure.Errorf(failure.AlreadyExists, "%q already exists in %s and is not a readable backup: %w", t.o.Name, t.to, err)
 	}
 	if err != nil {
 		return nil, err
 	}
-	err = failure.Errorf(failure.AlreadyExists, "there is a backup %q in %s, of cluster %s, created at %s", t.o.Name, t.to, m.ClusterID, m.CreatedAt.Format(time.RFC3339))
+	err = failure.Errorf(failure.AlreadyExists, "backup %q already exists in %s (cluster %s, created at %s)", t.o.Name, t.to, m.ClusterID, m.CreatedAt.Format(time.RFC3339))
 	if failure.CheckCluster(m.ClusterID, t.o.ClusterID) != nil {
-		return nil, err // without its manifest, so that nobody takes it for a backup of this cluster
+		return nil, err // omit the manifest, so that the caller does not mistake it for a backup of this cluster
 	}
 	if damaged := checkObjects(ctx, t.to, m); damaged != nil {
-		return nil, fmt.Errorf("there is a backup %q already: %w", t.o.Name, damaged)
+		return nil, fmt.Errorf("backup %q already exists: %w", t.o.Name, damaged)
 	}
 	return m, err
 }
 
-// taker takes one backup.
+// backupWriter holds the state of one call of Take.
 type taker struct {
 	o       TakeOptions
 	to      destination.Store
@@ -107,28 +106,27 @@ type taker struct {
 	keys    []age.Identity
 	scratch *scratch
 	m       Manifest
-	// claimed is the object that reserves the name, once there is one. process is the content that
-	// this process writes to it. replaced is the content that an earlier process has written; empty
-	// if there was none.
+	// lockName is the object name of the name lock, or empty before the lock is acquired. lockContent is what
+	// this process writes to the lock. previousLockContent is what an earlier process wrote, or empty.
 	claimed, process, replaced string
-	// published are the objects without an attempt ID that this process may have made visible, and
-	// receipts are their receipts.
+	// published lists the objects without an attempt ID that this process may have made visible. receipts
+	// lists their receipts.
 	published, receipts []string
-	// stored is set when there may be an incomplete backup at the destination.
+	// uploadStarted is set once the destination may contain an incomplete backup.
 	stored bool
-	// copyFirst is set once a member was lost while its snapshot was stored, and for storage that wants
-	// an object without pauses. See copyIfWanted.
+	// spoolFirst is set after a member failed during an upload, and for destinations whose uploads must not
+	// stall. See spoolIfNeeded.
 	copyFirst bool
-	// late is set when a request that stores or removes an object may still be on its way, of this
-	// process or of an earlier one.
+	// requestsMayBeInFlight is set when a put or delete request from this or an earlier process may still
+	// reach the destination.
 	late bool
-	// unanswered is set when the storage may have the manifest, or may still get it.
+	// commitUncertain is set when the manifest upload may have succeeded or may still arrive.
 	unanswered bool
 }
 
 func newTaker(o TakeOptions) (*taker, error) {
 	if o.Verify != "" && o.Verify != VerifiedChecksum && o.Verify != VerifiedRestoreTest {
-		return nil, failure.Errorf(failure.InvalidArgument, "--verify=%s is not valid: checksum or restore-test is allowed", o.Verify)
+		return nil, failure.Errorf(failure.InvalidArgument, "invalid --verify=%s: must be checksum or restore-test", o.Verify)
 	}
 	if err := errors.Join(checkName(o.Name), checkClusterID(o.ClusterID), o.Members.validate(), o.Codec.validate()); err != nil {
 		return nil, err
@@ -144,7 +142,7 @@ func newTaker(o TakeOptions) (*taker, error) {
 	if len(t.crypt) > 0 {
 		t.m.Encryption = EncryptionAge
 		if o.Verify == VerifiedRestoreTest && len(t.keys) == 0 {
-			return nil, failure.Errorf(failure.InvalidArgument, "--verify=restore-test of an encrypted backup needs --age-identity-file")
+			return nil, failure.Errorf(failure.InvalidArgument, "--verify=restore-test requires --age-identity-file for an encrypted backup")
 		}
 	}
 	if t.to, err = o.To.Open(); err != nil {
@@ -173,13 +171,13 @@ func (t *taker) take(ctx context.Context) error {
 		left = errors.Join(left, t.to.Delete(ctx, name))
 	}
 	if err := errors.Join(left, t.unclaim(ctx)); err != nil {
-		t.o.Logger.Warn("a small file stays beside the backup, where it does no harm", "error", err)
+		t.o.Logger.Warn("could not delete a marker file; the backup is not affected", "error", err)
 	}
 	return nil
 }
 
-// takeSnapshot stores the snapshot of a member and fills the manifest. If the member fails, it
-// tries another.
+// takeSnapshot uploads a member's snapshot and fills in the manifest. If the member fails, it retries with
+// another member.
 func (t *taker) takeSnapshot(ctx context.Context) error {
 	for try, compacted := 1, 0; ; try++ {
 		s, err := t.cluster.next(ctx)
@@ -187,10 +185,10 @@ func (t *taker) takeSnapshot(ctx context.Context) error {
 			return err
 		}
 		err = t.takeFrom(ctx, s, compacted < maxCompacted)
-		_ = s.client.Close() // its error would change nothing
+		_ = s.client.Close() // a close error does not affect the result
 		if errors.Is(err, errCompacted) {
 			compacted++
-			t.o.Logger.Info("taking the snapshot again", "reason", err)
+			t.o.Logger.Info("retaking the snapshot", "reason", err)
 			continue
 		}
 		if err == nil {
@@ -202,8 +200,8 @@ func (t *taker) takeSnapshot(ctx context.Context) error {
 	}
 }
 
-// lost returns the error that ends the backup after a member has failed, or nil if another
-// member may do better.
+// handleMemberFailure returns the error that fails the backup, or nil if the caller should retry with another
+// member.
 func (t *taker) lost(ctx context.Context, s *source, try int, err error) error {
 	var cause memberError
 	if ctx.Err() == nil && errors.As(err, &cause) {
@@ -214,22 +212,22 @@ func (t *taker) lost(ctx context.Context, s *source, try int, err error) error {
 		return failure.WithReason(failure.Failed, err)
 	}
 	if reason := memberReason(err); reason == failure.AccessDenied || try == maxTries {
-		return failure.Errorf(reason, "snapshot of %s: %w", s.endpoint, err)
+		return failure.Errorf(reason, "take a snapshot from %s: %w", s.endpoint, err)
 	}
-	t.o.Logger.Warn("a member was lost", "endpoint", s.endpoint, "error", err)
+	t.o.Logger.Warn("snapshot from member failed; retrying", "endpoint", s.endpoint, "error", err)
 	t.cluster.failed[s.endpoint] = true
 	t.copyFirst = t.copyFirst || t.stored
 	return nil
 }
 
-// takeFrom stores the snapshot of a member and fills the manifest. If it returns an Error,
-// another member would not help. With needsHash, it returns errCompacted if the member has no
-// hash for the snapshot any more.
+// takeFrom uploads one member's snapshot and fills in the manifest. A failure.Error means that retrying with
+// another member would not help. If needsHash is true, takeFrom returns errCompacted when the member can no
+// longer compute the snapshot's hash.
 func (t *taker) takeFrom(ctx context.Context, s *source, needsHash bool) (err error) {
 	if err := t.checkSource(s); err != nil {
 		return err
 	}
-	if t.claimed == "" { // before the member makes the snapshot, since the destination may be slow
+	if t.claimed == "" { // lock before the member creates the snapshot, because the destination may be slow
 		t.m.ClusterID = s.clusterID()
 		if err := t.claim(ctx); err != nil {
 			return err
@@ -253,21 +251,21 @@ func (t *taker) takeFrom(ctx context.Context, s *source, needsHash bool) (err er
 	t.m.RaftIndex, t.m.RaftTerm = in.Index, in.Term
 	h := t.askHash(receiving, s, needsHash, stop)
 	if err = t.copyIfWanted(in, file); err == nil && in.file != nil {
-		err = h.wait() // nothing would end the upload of a copy
+		err = h.wait() // wait now: a hash failure could not abort an upload from the spool file
 	}
 	var o object
 	if err == nil {
 		o, err = t.store(ctx, snapshotFile, &guardedReader{in, h.wait}, in.sizeBytes, func() { stop(nil) })
 	}
 	stop(nil)
-	_ = h.wait() // its error was returned above
+	_ = h.wait() // an error was already reported above
 	t.m.Hash, t.m.Keys = h.hash, h.keys
 	t.m.SnapshotBytes, t.m.SnapshotSHA256, t.m.StoredBytes, t.m.StoredSHA256 = o.bytes, o.sha256, o.storedBytes, o.storedSHA256
 	return err
 }
 
-// copyIfWanted copies a snapshot to a file if copyFirst is set, so that the member can close its view
-// sooner. It does nothing if there is not enough free space for the file.
+// spoolIfNeeded copies the snapshot to a local file if spoolFirst is set, which lets the member release its
+// read view sooner. It does nothing if there is not enough free space for the file.
 func (t *taker) copyIfWanted(in *incoming, file string) error {
 	if !t.copyFirst || in.file != nil || checkFree(t.scratch.dir, in.sizeBytes) != nil {
 		return nil
@@ -275,8 +273,8 @@ func (t *taker) copyIfWanted(in *incoming, file string) error {
 	return in.copyTo(file)
 }
 
-// hashAnswer is a member's answer about the keys in its snapshot. It is valid once done is
-// closed.
+// hashResult is the hash and key count that a member computes for its snapshot. The fields are valid after
+// done is closed.
 type hashAnswer struct {
 	done chan struct{}
 	hash uint32
@@ -284,15 +282,15 @@ type hashAnswer struct {
 	err  error
 }
 
-// askHash asks the member for the hash while it sends the snapshot: afterwards, it may have been
-// compacted. An error ends the snapshot at once.
+// requestHash requests the hash concurrently with the snapshot, because the revision may be compacted by the
+// time the snapshot is finished. An error cancels the snapshot immediately.
 func (t *taker) askHash(ctx context.Context, s *source, needed bool, stop context.CancelCauseFunc) *hashAnswer {
 	h, rev, compactRev := &hashAnswer{done: make(chan struct{})}, t.m.Revision, t.m.CompactRevision
 	go func() {
 		defer close(h.done)
 		h.hash, h.keys, h.err = s.describe(ctx, rev, compactRev)
 		if errors.Is(h.err, errCompacted) && !needed {
-			t.o.Logger.Warn("the backup has no hash", "reason", h.err)
+			t.o.Logger.Warn("storing the backup without a hash", "reason", h.err)
 			h.err = nil
 		}
 		if h.err != nil {
@@ -302,7 +300,7 @@ func (t *taker) askHash(ctx context.Context, s *source, needed bool, stop contex
 	return h
 }
 
-// wait returns the error of the member.
+// wait blocks until the result is available, and returns a failure as a memberError.
 func (h *hashAnswer) wait() error {
 	<-h.done
 	if h.err != nil {
@@ -311,10 +309,10 @@ func (h *hashAnswer) wait() error {
 	return nil
 }
 
-// checkSource returns an error if the member is of another cluster than the backup.
+// checkSource returns an error if the member belongs to a different cluster than the backup.
 func (t *taker) checkSource(s *source) error {
 	if t.claimed != "" && s.clusterID() != t.m.ClusterID {
-		return failure.Errorf(failure.WrongCluster, "%s is of cluster %s, the other members are of %s", s.endpoint, s.clusterID(), t.m.ClusterID)
+		return failure.Errorf(failure.WrongCluster, "%s belongs to cluster %s, but the other members belong to cluster %s", s.endpoint, s.clusterID(), t.m.ClusterID)
 	}
 	if err := failure.CheckCluster(s.clusterID(), t.o.ClusterID); err != nil {
 		return fmt.Errorf("%s: %w", s.endpoint, err)
@@ -322,7 +320,7 @@ func (t *taker) checkSource(s *source) error {
 	return nil
 }
 
-// inspect returns the revision, compaction and place in the log of a snapshot.
+// inspectSnapshot returns the revision, compaction state, Raft index and term of a snapshot file.
 func inspect(file string, check etcdsnap.HashCheck) (c etcdsnap.Contents, err error) {
 	f, err := etcdsnap.Open(file, check)
 	if err != nil {
@@ -332,12 +330,12 @@ func inspect(file string, check etcdsnap.HashCheck) (c etcdsnap.Contents, err er
 	return c, errors.Join(err, f.Close())
 }
 
-// store compresses, encrypts and stores the contents of r, which are at most mostBytes long. It calls
-// stop when it needs no more of them. A Read of r that waits for a member has to end then.
+// upload compresses, encrypts and uploads the contents of r, which must not exceed maxBytes. It calls stop
+// when it has finished reading; stop must unblock any Read of r that is waiting for a member.
 func (t *taker) store(ctx context.Context, file string, r io.Reader, mostBytes int64, stop func()) (object, error) {
 	plain := newDigest(r)
 	code := encode(plain, t.o.Codec.Compression, t.crypt)
-	defer func() { _ = code.Close() }() // put has read all of it, or failed
+	defer func() { _ = code.Close() }() // Put has consumed the pipe or failed
 	defer stop()
 	stored := newDigest(code)
 	t.stored = true
@@ -348,7 +346,7 @@ func (t *taker) store(ctx context.Context, file string, r io.Reader, mostBytes i
 		}
 		return t.storeReceipt(ctx, name, stored.hex())
 	}
-	// zstd and age make it longer by a thousandth at most.
+	// Leave a margin for zstd and age, which add at most 0.1%.
 	if err := t.to.Put(ctx, name, &guardedReader{stored, beforeVisible}, mostBytes+mostBytes/100+codec.BufferBytes); err != nil {
 		return object{}, err
 	}
@@ -356,7 +354,7 @@ func (t *taker) store(ctx context.Context, file string, r io.Reader, mostBytes i
 	return object{name, plain.bytes, stored.bytes, plain.hex(), stored.hex()}, nil
 }
 
-// verify reads the stored backup again, if that is wanted.
+// verify reads the uploaded backup back, if TakeOptions.Verify requests it.
 func (t *taker) verify(ctx context.Context) error {
 	if t.o.Verify == "" {
 		return nil
@@ -365,7 +363,7 @@ func (t *taker) verify(ctx context.Context) error {
 	return v.verify(ctx, t.o.Verify)
 }
 
-// scratch is a folder for the temporary files of a command.
+// scratchDir is a command's directory for temporary files.
 type scratch struct{ dir string }
 
 func newScratch(in string) (*scratch, error) {
@@ -374,25 +372,26 @@ func newScratch(in string) (*scratch, error) {
 	}
 	dir, err := os.MkdirTemp(in, "metastore-backup-")
 	if err != nil {
-		return nil, failure.LocalIO("make a folder for temporary files (--scratch says where)", err)
+		return nil, failure.LocalIO("create a temporary directory (use --scratch to choose the location)", err)
 	}
 	return &scratch{dir: dir}, nil
 }
 
 func (s *scratch) close(logger *slog.Logger) {
 	if err := os.RemoveAll(s.dir); err != nil {
-		logger.Warn("temporary files not removed", "error", err)
+		logger.Warn("failed to remove temporary files", "error", err)
 	}
 }
 
-// checkFree returns an error if the file system of a folder has less room than bytes.
+// checkFreeSpace returns a NoSpace error if the file system of dir has less than the given number of bytes
+// free.
 func checkFree(dir string, bytes int64) error {
 	v, err := disk.VolumeOf(dir)
 	if err != nil {
-		return failure.LocalIO("look for free space in "+dir, err)
+		return failure.LocalIO("check free space in "+dir, err)
 	}
 	if v.SizeBytes > 0 && v.FreeBytes < bytes {
-		return failure.Errorf(failure.NoSpace, "%s has %d bytes free, %d are needed", dir, v.FreeBytes, bytes)
+		return failure.Errorf(failure.NoSpace, "%s has %d bytes free, but %d are required", dir, v.FreeBytes, bytes)
 	}
 	return nil
 }

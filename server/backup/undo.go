@@ -15,10 +15,10 @@ import (
 	"metastore.io/metastore/server/tools/check"
 )
 
-// Undo reverses the restore with the name once. It puts back the data dir that was there before,
-// if any, and removes the restored one. If clients may have written to the restored data dir, it
-// stays beside the other as DIR.written-ONCE. kept then says so, with its size and how to delete
-// it. Files that a user has put into the restored data dir stay, too. Undo may be repeated.
+// Undo reverts the restore with the given ID. It moves the previous data directory back, if there was one,
+// and deletes the restored directory. If clients may have written to the restored directory, it is kept as
+// DIR.written-ID, and notice reports its size and how to delete it. Files that a user added to the restored
+// directory are also kept. Undo is idempotent.
 func Undo(dir, once string) (kept string, err error) {
 	s, err := newOnce(dir, once)
 	if err != nil {
@@ -33,9 +33,9 @@ func Undo(dir, once string) (kept string, err error) {
 	return s.describeForeign(), nil
 }
 
-// Finish deletes the data dir that the restore with the name once has replaced. Undo is
-// not possible any more. After an undo, it deletes the restored data dir if that was kept. It may
-// be repeated. Files that a user has put into the deleted data dir stay, and kept says where.
+// Finish deletes the data directory that the restore with the given ID replaced, after which Undo is no
+// longer possible. After an Undo, Finish instead deletes the restored directory if it was kept. Files that a
+// user added to the deleted directory are kept, and notice reports where. Finish is idempotent.
 func Finish(dir, once string) (kept string, err error) {
 	s, err := newOnce(dir, once)
 	if err != nil {
@@ -49,7 +49,7 @@ func Finish(dir, once string) (kept string, err error) {
 
 func newOnce(dir, once string) (*swap, error) {
 	if once == "" {
-		return nil, failure.Errorf(failure.InvalidArgument, "--once is needed: the word of the restore")
+		return nil, failure.Errorf(failure.InvalidArgument, "--once is required: specify the ID of the restore")
 	}
 	return newSwap(disk.OS(), dir, once)
 }
@@ -64,7 +64,7 @@ func (s *swap) undo() error {
 		return err
 	}
 	if made != nil && made.Replaced && !before {
-		return failure.Errorf(failure.Failed, "the restore %s is finished: the data dir before it is deleted", s.once)
+		return failure.Errorf(failure.Failed, "cannot undo restore %s: it was finished, and the previous data directory has been deleted", s.once)
 	}
 	if made != nil {
 		if err := s.takeAway(); err != nil {
@@ -80,18 +80,19 @@ func (s *swap) undo() error {
 	return s.removeUnwritten()
 }
 
-// takeAway takes the restored data dir out of the way.
+// moveRestoredAside renames the restored data directory to s.writtenDir.
 func (s *swap) takeAway() error {
 	lock, err := s.lock()
 	if err != nil {
 		return err
 	}
-	defer func() { _ = lock.Close() }() // the lock ends with the process at the latest
+	defer func() { _ = lock.Close() }() // the lock is released on process exit at the latest
 	return s.rename(s.dir, s.written)
 }
 
-// removeUnwritten deletes the restored data dir if nobody has written to it. The old one is back
-// by then, since reading a damaged or very large data dir may end the process.
+// removeIfUnwritten deletes the restored data directory if no client has written to it. It runs after the
+// previous directory is back in place, because reading a corrupt or very large data directory may crash the
+// process.
 func (s *swap) removeUnwritten() error {
 	made, err := s.readSeal(s.written)
 	if err != nil {
@@ -105,7 +106,8 @@ func (s *swap) removeUnwritten() error {
 	return s.removeSealed(s.undone)
 }
 
-// describeKept tells of the restored data dir that an undo has kept; empty if it has not.
+// describeKeptData returns a message about the restored data directory that an undo kept, or "" if none was
+// kept.
 func (s *swap) describeKept() (string, error) {
 	kept, err := s.readSeal(s.written)
 	if err != nil || kept == nil {
@@ -123,31 +125,32 @@ func (s *swap) describeKept() (string, error) {
 		return err
 	})
 	if err != nil {
-		return "", failure.LocalIO("look at the restored data", err)
+		return "", failure.LocalIO("measure the restored data directory", err)
 	}
 	old, err := s.exists(s.dir)
 	if err != nil {
 		return "", err
 	}
-	to := "to delete them, run metastore backup finish --data-dir=" + s.dir + " --once=" + s.once
-	if !old { // finish would leave no data at all, and refuses
-		to = "there were no data before the restore; if nobody needs these, delete the folder"
+	to := "to delete it, run metastore backup finish --data-dir=" + s.dir + " --once=" + s.once
+	if !old { // finish refuses to delete the only data
+		to = "there was no data before the restore; delete the directory if it is no longer needed"
 	}
-	return fmt.Sprintf("the restored data stay in %s (%s), since clients may have written to them; %s", s.written, humanize.IBytes(uint64(bytes)), to), nil
+	return fmt.Sprintf("the restored data is kept in %s (%s) because clients may have written to it; %s", s.written, humanize.IBytes(uint64(bytes)), to), nil
 }
 
-// describeForeign reports the files that removeMarked has left; empty if there are none.
+// describeForeignFiles returns a message about the user's files that removeIfMarked kept, or "" if there are
+// none.
 func (s *swap) describeForeign() string {
 	for _, dir := range []string{s.old, s.undone} {
 		owned, foreign, err := s.owned(dir)
 		if err == nil && len(foreign) > 0 && (slices.Contains(owned, s.replacedMarker()) || slices.Contains(owned, sealFile)) {
-			return fmt.Sprintf("%s is not deleted, because it holds files that are not MetaStore's: %s; delete it when you no longer need them", dir, strings.Join(foreign, ", "))
+			return fmt.Sprintf("%s was not deleted because it contains files that do not belong to MetaStore: %s; delete it when you no longer need them", dir, strings.Join(foreign, ", "))
 		}
 	}
 	return ""
 }
 
-// finishUndone deletes the restored data dir that an undo has kept.
+// finishUndone deletes the restored data directory that an undo kept.
 func (s *swap) finishUndone() error {
 	there, err := s.exists(s.dir)
 	if err != nil {
@@ -167,7 +170,7 @@ func (s *swap) finishUndone() error {
 		return err
 	}
 	if !begun || !there {
-		return failure.Errorf(failure.Failed, "the data dir %s is not of the restore %s: nothing is deleted", s.dir, s.once)
+		return failure.Errorf(failure.Failed, "data directory %s was not created by restore %s; nothing was deleted", s.dir, s.once)
 	}
 	return s.removeSealed(s.undone)
 }
@@ -190,7 +193,7 @@ func (s *swap) finish() error {
 		}
 	}
 	_, isDir, err := s.list(s.old)
-	if isDir && made.Replaced && made.Request == nil { // an earlier version did not mark the directory, see hasBefore
+	if isDir && made.Replaced && made.Request == nil { // older versions did not mark the directory; see hasPrevious
 		err = s.mark(s.old, s.replacedMarker())
 	}
 	if err == nil {
@@ -202,8 +205,8 @@ func (s *swap) finish() error {
 	return s.removeWork()
 }
 
-// writtenSince says that clients may have written to a restored data dir: it has newer
-// revisions, changed users or roles, or more leases, or it cannot be read now.
+// mayHaveWrites reports whether clients may have written to a restored data directory: it has newer
+// revisions, modified users or roles, or more leases, or it cannot be read.
 func writtenSince(dir string, made *seal) bool {
 	var authRevision uint64
 	r, err := check.Run(check.Options{DataDir: dir, Read: func(m *state.Machine) error {
@@ -220,7 +223,7 @@ func writtenSince(dir string, made *seal) bool {
 		return true
 	}
 	for _, k := range r.Keyspaces {
-		if k.Revision > max(k.CompactRevision, 1) { // a restore that raises revisions compacts them; otherwise the data dir may be kept in vain
+		if k.Revision > max(k.CompactRevision, 1) { // exact if the restore bumped and compacted the revisions; otherwise errs on the side of keeping the data
 			return true
 		}
 	}

@@ -18,42 +18,45 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// checkUntil refuses options that do not go together.
+// checkTarget validates the recovery target and rejects conflicting options.
 func checkUntil(u pitr.Target, etcdSnapshot bool) error {
 	switch {
 	case u.Revision < 0:
-		return failure.Errorf(failure.InvalidArgument, "--until-revision=%d is not valid: 1 or more is allowed", u.Revision)
+		return failure.Errorf(failure.InvalidArgument, "invalid --until-revision=%d: must be at least 1", u.Revision)
 	case u.Revision != 0 && u.Latest:
-		return failure.Errorf(failure.InvalidArgument, "--until=latest cannot be combined with --until-revision: give one of them, or a time with the revision")
+		return failure.Errorf(failure.InvalidArgument, "--until=latest cannot be combined with --until-revision: specify one of "+
+			"them, or combine the revision with a time")
 	case u.IsSet() && etcdSnapshot:
-		return failure.Errorf(failure.InvalidArgument, "--until and --until-revision do not go with --etcd-snapshot: a bare snapshot has only one moment")
+		return failure.Errorf(failure.InvalidArgument, "--until and --until-revision cannot be used with --etcd-snapshot: a "+
+			"snapshot file contains a single point in time")
 	}
 	return nil
 }
 
-// checkKeyspaceOf refuses a keyspace that would have no effect.
+// checkTargetKeyspace rejects --keyspace without a recovery target, where it would have no effect.
 func checkKeyspaceOf(u pitr.Target, keyspace string) error {
 	if keyspace != "" && !u.IsSet() {
-		return failure.Errorf(failure.InvalidArgument, "--keyspace goes with --until or --until-revision; metastore backup load takes one keyspace of a backup")
+		return failure.Errorf(failure.InvalidArgument, "--keyspace requires --until or --until-revision; to restore a single "+
+			"keyspace from a backup, use metastore backup load")
 	}
 	return nil
 }
 
-// hintAtChanges explains a backup that was not found, if there are changes with its name.
+// explainIfArchive replaces a NotFound error with a hint if a change archive with that name exists.
 func hintAtChanges(ctx context.Context, s destination.Store, name string, err error) error {
 	if failure.ReasonOf(err) != failure.NotFound {
 		return err
 	}
 	if all, _ := (pitr.Archive{Store: s, Name: name}).Objects(ctx); len(all) > 0 {
-		return failure.Errorf(failure.InvalidArgument, "%q is no backup, but has changes: give --until or --until-revision", name)
+		return failure.Errorf(failure.InvalidArgument, "%q is a change archive, not a backup: specify --until or --until-revision", name)
 	}
 	return err
 }
 
-// replayed is a moment with its contents.
+// replayedPoint is the contents of a recovery point, ready to be written as snapshot files.
 type replayed struct {
 	*pitr.Replay
-	// manifest describes the moment as if it were a backup.
+	// manifest describes the recovery point as if it were a backup.
 	manifest *Manifest
 }
 
@@ -73,10 +76,10 @@ func replay(ctx context.Context, a pitr.Archive, g pitr.Query, clusterID string,
 	return r, nil
 }
 
-// rowBytes is about what a row takes in a snapshot beside its key and value.
+// rowOverheadBytes is the approximate size of a row in a snapshot, excluding its key and value.
 const rowBytes = 48
 
-// describe fills the manifest.
+// fillManifest sets the revision, key count and estimated sizes in the manifest.
 func (r *replayed) describe() error {
 	m := r.manifest
 	for i, k := range r.Selected {
@@ -95,7 +98,7 @@ func (r *replayed) describe() error {
 	return nil
 }
 
-// write writes the first keyspace to a file, and the others into a folder.
+// writeSnapshots writes the first selected keyspace to file, and the others to files in dir.
 func (r *replayed) write(ctx context.Context, file, dir string) (others []keyspace, err error) {
 	if err := checkFree(filepath.Dir(file), r.manifest.restoreBytes()); err != nil {
 		return nil, err
@@ -111,29 +114,31 @@ func (r *replayed) write(ctx context.Context, file, dir string) (others []keyspa
 				return nil, failure.WithReason(failure.Corrupt, err)
 			}
 			if err := os.MkdirAll(dir, 0o700); err != nil {
-				return nil, failure.LocalIO("make a folder", err)
+				return nil, failure.LocalIO("create directory", err)
 			}
 			other := keyspaceOf(name, k.Position.Id, k.Description.GetSettings())
 			other.Revision, other.CompactRevision, other.file = parts.Revision, parts.CompactRevision(), filepath.Join(dir, name+".db")
 			file, others = other.file, append(others, other)
 		}
 		if err := etcdsnap.Compose(ctx, file, parts); err != nil {
-			return nil, failure.LocalIO(fmt.Sprintf("write the keyspace %q", k.Description.GetName()), err)
+			return nil, failure.LocalIO(fmt.Sprintf("write keyspace %q", k.Description.GetName()), err)
 		}
 	}
 	return others, nil
 }
 
-// replayGCPercent keeps the peak memory of a PITR restore close to that of a plain one. The heap of a replay consists
-// of a few large buffers without pointers, so garbage collections are cheap.
+// replayGCPercent keeps the peak memory of a point-in-time restore close to that of a regular restore. During
+// a replay, the heap consists of a few large buffers without pointers, so garbage collection is cheap.
 const replayGCPercent = 50
 
-// unpack writes the snapshots of a moment, as a backup would have them.
+// extractPoint replays a change archive to a recovery point, and writes the same snapshot files that a backup
+// of that point would contain.
 func unpackPoint(ctx context.Context, a pitr.Archive, g pitr.Query, clusterID, file, dir string, logger *slog.Logger) (done *Restored, others []keyspace, err error) {
-	if old := debug.SetGCPercent(replayGCPercent); old != replayGCPercent { // of overlapping calls, the first resets it
+	if old := debug.SetGCPercent(replayGCPercent); old != replayGCPercent { // if calls overlap, only the first restores the setting
 		defer debug.SetGCPercent(old)
 	}
-	// The caller goes on to build a data directory, partly outside the Go heap. The two peaks must not add up.
+	// The caller next builds a data directory, partly outside the Go heap. Release the replay's memory first,
+	// so that the two peaks do not add up.
 	defer debug.FreeOSMemory()
 	r, err := replay(ctx, a, g, clusterID, changefeed.ContentsOptions{Dir: filepath.Dir(file)}, logger)
 	if err != nil {

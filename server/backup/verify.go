@@ -19,31 +19,31 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// VerifyOptions say which backup is verified and how.
+// VerifyOptions specifies which backup or change archive to verify, and how.
 type VerifyOptions struct {
 	Name  string
 	From  destination.Location
 	Codec Codec
-	// EtcdSnapshot says that Name is a snapshot file of etcd or MetaStore without a
-	// manifest. It is checked as for a restore.
+	// EtcdSnapshot means that Name is a raw snapshot file from etcd or MetaStore, without a manifest. It gets
+	// the same checks as in a restore.
 	EtcdSnapshot bool
-	// Until and Keyspace are as for a restore, for VerifyChanges. OnlyKeyspace says that no other keyspace is needed.
+	// Until, Keyspace and OnlyKeyspace apply to VerifyArchive. The first two have the same meaning as in
+	// RestoreOptions. OnlyKeyspace restricts the check to that keyspace.
 	Until        pitr.Target
 	Keyspace     string
 	OnlyKeyspace bool
-	// RestoreTest restores the backup, starts a server on it, and compares its contents
+	// RestoreTest restores the backup, starts a temporary member on it, and compares the member's contents
 	// with the manifest.
 	RestoreTest bool
-	// Scratch is a folder for temporary files; if it is empty, the system's is used. It
-	// is needed for a restore test, for Until, and for a file without a manifest in
-	// S3-compatible storage.
+	// Scratch is the directory for temporary files. It defaults to the system's temporary directory. It is
+	// used for a restore test, for Until, and for a raw snapshot file in a bucket.
 	Scratch   string
 	ClusterID string
 	Logger    *slog.Logger
 }
 
-// Verify reads a whole backup. The field Verified of the manifest that it returns says
-// how it was verified.
+// Verify reads a whole backup and checks it against its manifest. In the returned manifest, Verified names
+// the method that was used.
 func Verify(ctx context.Context, o VerifyOptions) (*Manifest, error) {
 	if err := errors.Join(checkSourceName(o.Name), checkClusterID(o.ClusterID)); err != nil {
 		return nil, err
@@ -76,13 +76,14 @@ func Verify(ctx context.Context, o VerifyOptions) (*Manifest, error) {
 	return v.m, v.verify(ctx, how)
 }
 
-// bare verifies a snapshot file without a manifest. Only its revision and its size are
-// known.
+// verifyRawSnapshot verifies a snapshot file that has no manifest. The returned manifest has only the name,
+// the revision and the sizes.
 func (v *verifier) bare(ctx context.Context, o VerifyOptions) (*Manifest, error) {
 	if o.RestoreTest {
-		return nil, failure.Errorf(failure.InvalidArgument, "--restore-test compares with a manifest, which a bare snapshot file has not: give one of --restore-test and --etcd-snapshot")
+		return nil, failure.Errorf(failure.InvalidArgument, "--restore-test cannot be used with --etcd-snapshot: a snapshot file "+
+			"has no manifest to compare against")
 	}
-	// A local, uncompressed file needs no scratch directory.
+	// Create the scratch directory lazily, because a local, uncompressed file does not need one.
 	scratchDir := sync.OnceValues(func() (_ string, err error) {
 		if v.scratch, err = newScratch(o.Scratch); err != nil {
 			return "", err
@@ -117,14 +118,14 @@ func (v *verifier) bare(ctx context.Context, o VerifyOptions) (*Manifest, error)
 	return &Manifest{Name: o.Name, Revision: max(c.Revision, 1), SnapshotBytes: plain.Size(), StoredBytes: size, Verified: VerifiedChecksum}, nil
 }
 
-// bareFile returns the path and the size of a snapshot file without a manifest. If the file is not on this
-// machine, it is copied to the scratch folder first.
+// fetchRawSnapshot returns the local path and the size of a raw snapshot file. A file in a bucket is first
+// downloaded to the scratch directory.
 func (v *verifier) bareFile(ctx context.Context, name string) (file string, size int64, err error) {
 	source, size, err := v.from.Open(ctx, name)
 	if err != nil {
 		return "", 0, err
 	}
-	defer func() { _ = source.Close() }() // only read from
+	defer func() { _ = source.Close() }() // read-only
 	if file, ok := v.from.LocalPath(name); ok {
 		return file, size, nil
 	}
@@ -132,7 +133,7 @@ func (v *verifier) bareFile(ctx context.Context, name string) (file string, size
 	return file, size, errors.Join(checkFree(v.scratch.dir, size), copyTo(ctx, source, file))
 }
 
-// verifier verifies a stored backup.
+// verifier verifies a backup at its destination.
 type verifier struct {
 	from    destination.Store
 	m       *Manifest
@@ -154,8 +155,8 @@ func (v *verifier) verify(ctx context.Context, how string) error {
 	return err
 }
 
-// checksum reads the backup and compares its sums with the manifest. Without the key it
-// can only check the stored bytes.
+// verifyChecksums reads the backup and compares its checksums with the manifest. For an encrypted backup
+// without identities, it can only check the stored bytes.
 func (v *verifier) checksum(ctx context.Context) error {
 	m := *v.m
 	encrypted := m.Encryption != "" && len(v.keys) == 0
@@ -171,8 +172,8 @@ func (v *verifier) checksum(ctx context.Context) error {
 	return nil
 }
 
-// restoreTest restores the backup into the scratch folder, starts a server there, and
-// compares its contents.
+// restoreTest restores the backup into the scratch directory, starts a temporary member on it, and compares
+// the member's contents with the manifest.
 func (v *verifier) restoreTest(ctx context.Context) error {
 	if err := checkKeys(v.m, v.keys); err != nil {
 		return err
@@ -198,7 +199,7 @@ func (v *verifier) restoreTest(ctx context.Context) error {
 	return v.compare(got)
 }
 
-// serve starts a server on snapshots, and returns what it holds.
+// summarizeRestored runs a temporary member on the snapshots and returns a summary of its contents.
 func (v *verifier) serve(ctx context.Context, file string, others []keyspace) (held, error) {
 	got, err := serveOnce(ctx, file, others, filepath.Join(v.scratch.dir, "data"), v.m.Revision, v.logger)
 	switch {
@@ -212,8 +213,8 @@ func (v *verifier) serve(ctx context.Context, file string, others []keyspace) (h
 	return got, failure.Errorf(failure.RestoreTestFailed, "restore test: %w", err)
 }
 
-// compare returns an error if the server's contents differ from the manifest. If the manifest
-// has no hash, it gets the hash of the server.
+// compare returns an error if the restored contents differ from the manifest. If the manifest has no hash,
+// compare fills in the hash and key count of the restored member.
 func (v *verifier) compare(got held) error {
 	m := v.m
 	if m.Hash == 0 && m.Keys == 0 {
@@ -221,49 +222,50 @@ func (v *verifier) compare(got held) error {
 	}
 	want := held{compactRevision: m.CompactRevision, keys: m.Keys, hash: m.Hash}
 	if got != want {
-		return failure.Errorf(failure.RestoreTestFailed, "restore test: the restored server holds %s, the backup's manifest says %s", got, want)
+		return failure.Errorf(failure.RestoreTestFailed, "restore test: the restored member has %s, but the manifest lists %s", got, want)
 	}
-	v.logger.Info("the restore test passed", "backup", m.Name, "held", got.String(), "keyspaces", 1+m.Keyspaces.Count)
+	v.logger.Info("restore test passed", "backup", m.Name, "held", got.String(), "keyspaces", 1+m.Keyspaces.Count)
 	return nil
 }
 
-// held describes the contents of a restored server at the revision of the backup.
+// contentSummary summarizes the contents of a restored member at the backup's revision.
 type held struct {
 	compactRevision, keys int64
 	hash                  uint32
 }
 
 func (h held) String() string {
-	return fmt.Sprintf("%d keys, hash %d, compacted to %d", h.keys, h.hash, h.compactRevision)
+	return fmt.Sprintf("%d keys, hash %d, compact revision %d", h.keys, h.hash, h.compactRevision)
 }
 
-// unpackTo unpacks the snapshot of a backup into a new file.
+// extractSnapshot decodes the default keyspace's snapshot of a backup into a new file.
 func unpackTo(ctx context.Context, s destination.Store, m *Manifest, keys []age.Identity, name string) error {
 	f, err := os.OpenFile(name, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
-		return failure.LocalIO("make a file", err)
+		return failure.LocalIO("create file", err)
 	}
 	err = unpack(ctx, s, m, m.snapshot(), keys, f)
 	return errors.Join(err, f.Close())
 }
 
-// restoreBytes is the room that a restore needs: for the snapshot file, and as much again
-// for the data dir.
+// restoreSpaceBytes returns the disk space that a restore needs: the snapshot size once for the snapshot file
+// and once for the data directory, plus a margin.
 func restoreBytes(snapshotBytes int64) int64 { return 2*snapshotBytes + 64<<20 }
 
 func (m *Manifest) restoreBytes() int64 {
 	return restoreBytes(m.SnapshotBytes + m.Keyspaces.ArchiveBytes)
 }
 
-// checkContents returns an error if an unpacked snapshot has another revision, compaction
-// or place in the log than its manifest says.
+// checkContents returns an error if the revision, compact revision, Raft index or term of an extracted
+// snapshot differs from the manifest.
 func checkContents(m *Manifest, file string) error {
 	c, err := inspect(file, etcdsnap.HashVerified)
 	if err != nil {
 		return failure.SnapshotFile(err)
 	}
 	if max(c.Revision, 1) != m.Revision || max(c.Compaction.Scheduled, 0) != m.CompactRevision || c.Index != m.RaftIndex || c.Term != m.RaftTerm {
-		return failure.Errorf(failure.Corrupt, "backup %q holds revision %d, compacted to %d, of index %d and term %d, which is not what its manifest says",
+		return failure.Errorf(failure.Corrupt, "backup %q does not match its manifest: the snapshot has revision %d, compact "+
+			"revision %d, Raft index %d and term %d",
 			m.Name, c.Revision, c.Compaction.Scheduled, c.Index, c.Term)
 	}
 	return nil

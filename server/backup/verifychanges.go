@@ -9,8 +9,8 @@ import (
 	"metastore.io/metastore/server/store/changefeed"
 )
 
-// VerifyChanges reads stored changes: all of them, or those that a moment needs. The reason of its error is NotFound
-// if there are no changes with the name.
+// VerifyArchive verifies a whole change archive, or only the part that a recovery target needs. It fails with
+// NotFound if no change archive has that name.
 func VerifyChanges(ctx context.Context, o VerifyOptions) (*Restored, error) {
 	if err := errors.Join(checkSourceName(o.Name), checkClusterID(o.ClusterID), checkUntil(o.Until, o.EtcdSnapshot)); err != nil {
 		return nil, err
@@ -44,7 +44,8 @@ func VerifyChanges(ctx context.Context, o VerifyOptions) (*Restored, error) {
 	return &Restored{Spans: spans}, err
 }
 
-// restoreTest restores a moment into the scratch folder, starts a server there, and counts its keys.
+// restoreTestPoint restores a recovery point into the scratch directory, starts a temporary member on it, and
+// checks the key count.
 func restoreTestPoint(ctx context.Context, a pitr.Archive, o VerifyOptions) (*Restored, error) {
 	scratch, err := newScratch(o.Scratch)
 	if err != nil {
@@ -61,6 +62,6 @@ func restoreTestPoint(ctx context.Context, a pitr.Archive, o VerifyOptions) (*Re
 	if err != nil {
 		return nil, err
 	}
-	v.m.Hash, v.m.Verified = got.hash, VerifiedRestoreTest // the rows are numbered anew, so that no member knew this hash
+	v.m.Hash, v.m.Verified = got.hash, VerifiedRestoreTest // the replay renumbers the rows, so there is no earlier hash to compare with
 	return done, v.compare(got)
 }

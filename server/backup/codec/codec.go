@@ -1,4 +1,6 @@
-// Package codec compresses and encrypts streams.
+// Package codec compresses and encrypts the objects of backups and change archives. Data is compressed with
+// zstd and then encrypted with age; both steps are optional. Encoding and decoding are streaming, so memory
+// use does not depend on the size of an object.
 package codec
 
 import (
@@ -19,8 +21,8 @@ const (
 // BufferBytes is the size of the buffers used to copy streams.
 const BufferBytes = 256 << 10
 
-// decoderMemoryBytes bounds the window that a damaged zstd stream can ask for;
-// the decoder takes up to twice as much.
+// decoderMemoryBytes limits the window size that a corrupt zstd stream can request. The decoder allocates up
+// to twice this amount.
 const decoderMemoryBytes = 64 << 20
 
 func Encode(w io.Writer, r io.Reader, compression string, to []age.Recipient) (err error) {
@@ -46,7 +48,8 @@ func Encode(w io.Writer, r io.Reader, compression string, to []age.Recipient) (e
 	return err
 }
 
-// decode reverses encode. The caller closes the result.
+// Decode returns a reader that decrypts and decompresses r, reversing Encode. The caller must close the
+// reader.
 func Decode(r io.Reader, compression, encryption string, keys []age.Identity) (io.ReadCloser, error) {
 	if encryption == Age {
 		plain, err := age.Decrypt(r, keys...)
@@ -58,8 +61,8 @@ func Decode(r io.Reader, compression, encryption string, keys []age.Identity) (i
 	if compression != Zstd {
 		return io.NopCloser(r), nil
 	}
-	// Decoding in the caller's goroutine, with more memory for the window, takes less than half
-	// the time of the decoder's own goroutines.
+	// Decoding synchronously with a larger window buffer takes less than half the time of the decoder's
+	// concurrent mode.
 	z, err := zstd.NewReader(r, zstd.WithDecoderMaxMemory(decoderMemoryBytes), zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(false))
 	if err != nil {
 		return nil, fmt.Errorf("decompress: %w", err)

@@ -23,32 +23,32 @@ import (
 )
 
 const (
-	// partBytes is the size of the parts of an upload, one of which is in memory at a
-	// time. If that makes more than maxParts, the parts are larger.
+	// partBytes is the part size of a multipart upload. One part is held in memory at a time. Larger parts
+	// are used if the upload would otherwise exceed maxParts.
 	partBytes = 16 << 20
 	maxParts  = 9_000
-	// storageRetries is how often a request is sent if the network or the storage fails. firstRetries
-	// is the same for the first request, when there is no work to lose yet.
+	// maxAttempts is how often a request is sent when the network or the object store fails. maxProbeAttempts
+	// is the limit for the first request, when failing early loses no work.
 	storageRetries = 12
 	firstRetries   = 4
-	// longestPause is the longest pause between two tries. Storage that is busy or restarts needs
-	// about a minute.
+	// maxRetryBackoff is the longest delay between two attempts. An object store that is overloaded or
+	// restarting needs about a minute in total.
 	longestPause = 10 * time.Second
-	// replyTimeout is how long the storage may take until it begins to reply.
+	// responseHeaderTimeout limits how long the object store may take to start its response.
 	replyTimeout = time.Minute
-	// conflictPause is the time until a manifest is sent again after a conflict.
+	// conflictRetryDelay is the delay before a manifest is uploaded again after an HTTP 409 response.
 	conflictPause = time.Second
 )
 
-func init() { minio.DefaultRetryCap = longestPause } // the library has no option for it
+func init() { minio.DefaultRetryCap = longestPause } // minio has no per-client option for this
 
-// bucket is a destination in S3-compatible storage.
+// bucket is a Store in an S3-compatible object store.
 type bucket struct {
 	name, prefix string
-	sse          encrypt.ServerSide // nil for the bucket's default encryption
+	sse          encrypt.ServerSide // nil selects the bucket's default encryption
 	transport    *s3Transport
-	// candidates are the clients that check tries, in order. chosen is the one that worked, and the
-	// last candidate until then.
+	// candidates holds one client per possible region, in the order in which Check tries them. active is the
+	// first one that succeeded; until Check has run, it is the last candidate.
 	candidates []*regionClient
 	chosen     atomic.Pointer[regionClient]
 }
@@ -71,13 +71,13 @@ func (b *bucket) String() string {
 
 func (b *bucket) client() *minio.Client { return b.chosen.Load().patient }
 
-// isGoogles tells whether this is Google's storage. It gets an object in a single request, which can't
-// be repeated and should not pause.
+// isGCS reports whether the bucket is in Google Cloud Storage. Objects are uploaded there in a single
+// request, which cannot be retried and should not stall.
 func (b *bucket) isGoogles() bool { return s3utils.IsGoogleEndpoint(*b.client().EndpointURL()) }
 
 func (b *bucket) key(name string) string { return path.Join(b.prefix, name) }
 
-// folder is the common prefix of the keys of all backups. A policy may allow listing only this
+// rootPrefix returns the key prefix shared by all backups. A bucket policy may restrict listing to this
 // prefix.
 func (b *bucket) folder() string {
 	if b.prefix == "" {
@@ -88,7 +88,7 @@ func (b *bucket) folder() string {
 
 func (b *bucket) LocalPath(string) (string, bool) { return "", false }
 
-// check also chooses the region, see S3.regions.
+// Check implements Store. It also selects the region; see S3.regions.
 func (b *bucket) Check(ctx context.Context, _ bool) error {
 	var failures error
 	for _, c := range b.candidates {
@@ -97,16 +97,17 @@ func (b *bucket) Check(ctx context.Context, _ bool) error {
 			b.chosen.Store(c)
 			return nil
 		}
-		failures = errors.Join(err, failures) // the last candidate determines the reason
+		failures = errors.Join(err, failures) // the last candidate's error determines the reason
 	}
 	return failures
 }
 
-// probe lists objects, since the error of a request for the bucket itself does not say what is wrong.
+// probe tests access by listing objects, because the error response to a HEAD request for the bucket does not
+// state the cause.
 func (b *bucket) probe(ctx context.Context, c *regionClient) error {
 	for o := range listObjects(ctx, c.impatient, b.name, minio.ListObjectsOptions{Prefix: b.folder(), MaxKeys: 1}) {
 		if o.Err != nil && c.region != "" {
-			return b.failure("access the bucket with region "+c.region, o.Err)
+			return b.failure("access the bucket in region "+c.region, o.Err)
 		}
 		if o.Err != nil {
 			return b.failure("access the bucket", o.Err)
@@ -116,7 +117,7 @@ func (b *bucket) probe(ctx context.Context, c *regionClient) error {
 	return nil
 }
 
-// put uploads an object. The storage shows it only when the upload is complete.
+// Put implements Store. The object becomes visible only when the upload is complete.
 func (b *bucket) Put(ctx context.Context, name string, r io.Reader, mostBytes int64) error {
 	source, size, o := NewSourceReader(ctx, r), int64(-1), b.putOptions()
 	if whole, ok := r.(*bytes.Reader); ok {
@@ -127,8 +128,8 @@ func (b *bucket) Put(ctx context.Context, name string, r io.Reader, mostBytes in
 	} else {
 		o.PartSize = uint64(max(partBytes, (mostBytes/maxParts/partBytes+1)*partBytes))
 	}
-	// With checksums, the client keeps each part and each small object in memory, and can send it
-	// again. It removes the parts of an upload that fails.
+	// With checksums enabled, minio buffers each part and each small object in memory, which lets it retry
+	// them. minio also aborts a multipart upload that fails.
 	o.SendContentMd5 = b.sumsOf(size)
 	_, err := b.client().PutObject(ctx, b.name, b.key(name), source, size, o)
 	switch {
@@ -144,11 +145,13 @@ func (b *bucket) putOptions() minio.PutObjectOptions {
 	return minio.PutObjectOptions{ContentType: "application/octet-stream", ServerSideEncryption: b.sse}
 }
 
-// putManifest uploads a manifest if there is none. Without this condition, a late request of a
-// replaced process could overwrite a newer manifest. Some storages do not support the condition and
-// refuse the request, with various errors. Some proxies remove the condition, which makes the
-// signature invalid. So after a refusal, putManifest repeats the request without the condition, if
-// there is no manifest. After a conflict with another request, it repeats the request unchanged.
+// putManifest uploads a manifest on the condition that none exists. Without the condition, a delayed request
+// from a superseded process could overwrite a newer manifest.
+//
+// Some object stores do not support conditional writes and reject the request with varying errors, and some
+// proxies strip the header, which invalidates the signature. After a rejection, putManifest therefore checks
+// that no manifest exists and retries without the condition. After a conflict with a concurrent request, it
+// retries with the condition.
 func (b *bucket) putManifest(ctx context.Context, name string, r *bytes.Reader) error {
 	o, size := b.putOptions(), r.Size()
 	o.SendContentMd5 = true
@@ -172,7 +175,7 @@ func (b *bucket) putManifest(ctx context.Context, name string, r *bytes.Reader) 
 		there, _, missing := b.Open(ctx, name)
 		if missing == nil {
 			_ = there.Close() // nothing was read
-			return failure.Errorf(failure.AlreadyExists, "%s is in %s already", b.key(name), b)
+			return failure.Errorf(failure.AlreadyExists, "%s already exists in %s", b.key(name), b)
 		}
 		if failure.ReasonOf(missing) != failure.NotFound {
 			return missing
@@ -187,8 +190,8 @@ func (b *bucket) putManifest(ctx context.Context, name string, r *bytes.Reader) 
 	return nil
 }
 
-// isRefusal tells whether an HTTP status says that the storage has refused a request. Otherwise it was
-// too busy, or has failed.
+// isRejection reports whether an HTTP status means that the object store rejected the request, as opposed to
+// being overloaded or failing internally.
 func isRefusal(status int) bool {
 	switch status {
 	case http.StatusRequestTimeout, http.StatusTooManyRequests:
@@ -199,50 +202,50 @@ func isRefusal(status int) bool {
 	return status >= 400 && status < 500
 }
 
-// sumsOf tells whether an upload of size bytes, -1 if that is unknown, carries checksums. Buckets
-// with object lock require checksums, and all storages support MD5. Google's storage takes a
-// stream in one piece, so its checksum is not known in advance.
+// needsChecksum reports whether an upload of the given size (-1 if unknown) is sent with MD5 checksums.
+// Buckets with object lock require checksums, and every object store supports MD5. Google Cloud Storage
+// receives a stream in a single request, so the checksum of a stream is not known in advance.
 func (b *bucket) sumsOf(size int64) bool {
 	return size >= 0 || !b.isGoogles()
 }
 
-// open sends one GET request. Closing the reader abandons the rest of the response, so a caller that
-// only needs the size does not download the object.
+// Open implements Store with a single GET request. Closing the reader discards the rest of the response, so a
+// caller that only needs the size does not download the object.
 func (b *bucket) Open(ctx context.Context, name string) (io.ReadCloser, int64, error) {
 	d, err := startDownload(ctx, minio.Core{Client: b.client()}, b.name, b.key(name))
 	if err != nil {
 		err = b.failure("download "+b.key(name), err)
 		if failure.ReasonOf(err) == failure.AccessDenied && b.isMissing(ctx, name) {
-			err = failure.Errorf(failure.NotFound, "%s is not in %s", b.key(name), b)
+			err = failure.Errorf(failure.NotFound, "%s not found in %s", b.key(name), b)
 		}
 		return nil, 0, err
 	}
 	return d, d.info.Size, nil
 }
 
-// isMissing looks for an object in a list. If a policy allows lists only below a prefix, Amazon
-// denies access to a missing object instead of reporting it as missing.
+// isMissing reports whether a listing of the parent directory succeeds and lacks the object. If a policy
+// restricts listing to a prefix, Amazon S3 responds to a GET of a missing object with 403 instead of 404.
 func (b *bucket) isMissing(ctx context.Context, name string) bool {
 	files, err := b.Files(ctx, path.Dir(name))
 	return err == nil && !slices.Contains(files, path.Base(name))
 }
 
-// drop asks the storage to delete an object. If there is none, most storages report success, but
-// Google's and some others report that it is missing.
+// Delete implements Store. Most object stores report success for a missing object, but Google Cloud Storage
+// and some others return 404, which is ignored.
 func (b *bucket) Delete(ctx context.Context, name string) error {
 	err := b.client().RemoveObject(ctx, b.name, b.key(name), minio.RemoveObjectOptions{})
 	if err == nil {
 		return nil
 	}
-	if err = b.failure("remove "+b.key(name), err); failure.ReasonOf(err) == failure.NotFound {
+	if err = b.failure("delete "+b.key(name), err); failure.ReasonOf(err) == failure.NotFound {
 		return nil
 	}
 	return err
 }
 
-// abort removes what interrupted uploads of a backup have left. Many policies do not allow
-// that, and some storages cannot do it. The backup is gone all the same, and a rule of the
-// bucket can remove the rest.
+// AbortUploads implements Store by aborting incomplete multipart uploads. Many policies forbid this, and some
+// object stores do not implement it. Those errors are ignored: the backup is deleted regardless, and a
+// lifecycle rule of the bucket can remove the remaining parts.
 func (b *bucket) AbortUploads(ctx context.Context, name string, chosen func(file string) bool) error {
 	folder := b.key(name) + "/"
 	for _, file := range []string{SnapshotFile, KeyspacesFile} {
@@ -259,14 +262,14 @@ func (b *bucket) AbortUploads(ctx context.Context, name string, chosen func(file
 				return nil
 			}
 			if err != nil {
-				return b.failure("remove interrupted uploads of "+b.key(name), err)
+				return b.failure("abort incomplete uploads of "+b.key(name), err)
 			}
 		}
 	}
-	return failure.WithReason(failure.Failed, ctx.Err()) // a canceled listing can end without an error
+	return failure.WithReason(failure.Failed, ctx.Err()) // a canceled listing can stop without an error
 }
 
-// storageReasons are the reasons for S3's error codes.
+// reasonByErrorCode maps S3 error codes to failure reasons.
 var storageReasons = map[string]failure.Reason{
 	"NoSuchBucket": failure.DestinationMissing,
 	"NoSuchKey":    failure.NotFound, "NotFound": failure.NotFound,
@@ -280,7 +283,7 @@ var storageReasons = map[string]failure.Reason{
 	"SlowDown": failure.Unreachable, "ServiceUnavailable": failure.Unreachable, "InternalError": failure.Unreachable,
 }
 
-// failure returns an error of the storage with its reason.
+// wrapError adds the failed operation, the bucket and a failure reason to an error from the object store.
 func (b *bucket) failure(what string, err error) error {
 	response := minio.ToErrorResponse(err) // ToErrorResponse does not unwrap errors
 	err = fmt.Errorf("%s in %s: %w", what, b, err)
@@ -290,14 +293,14 @@ func (b *bucket) failure(what string, err error) error {
 	var certificate *tls.CertificateVerificationError
 	switch {
 	case known:
-	case errors.As(err, &own): // there are no credentials
+	case errors.As(err, &own): // retrieving credentials failed
 		reason = own.Reason
 	case response.StatusCode == http.StatusUnauthorized, response.StatusCode == http.StatusForbidden:
 		reason = failure.AccessDenied
 	case response.StatusCode == http.StatusInsufficientStorage:
 		reason = failure.DestinationFull
 	case response.StatusCode == http.StatusConflict, response.StatusCode == http.StatusTooManyRequests, response.StatusCode == http.StatusRequestTimeout:
-		reason = failure.Unreachable // it may work later, and an earlier request may still be on its way
+		reason = failure.Unreachable // a retry may succeed, and an earlier request may still be in flight
 	case errors.Is(err, context.Canceled):
 		reason = failure.Failed
 	case errors.As(err, &certificate), errors.As(err, &network), response.StatusCode >= 500:

@@ -10,7 +10,8 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// seaweedPageKeys is the largest page size that SeaweedFS handles: it adds 2 in 16 bits.
+// seaweedMaxKeys is the largest page size that SeaweedFS handles correctly, because it adds 2 to max-keys in
+// 16-bit arithmetic.
 const seaweedPageKeys = 1<<16 - 3
 
 func (b *bucket) Files(ctx context.Context, name string) ([]string, error) {
@@ -53,14 +54,14 @@ func (b *bucket) ListBackups(ctx context.Context, folder string, found func(name
 	return nil
 }
 
-// listDirectory calls found for the keys and common prefixes directly below a prefix.
+// listDirectory calls visit for each key and common prefix directly under a prefix.
 //
-// SeaweedFS (seen in 4.18) reads max-keys + 2 entries of a directory, drops the delete markers among
-// them, and reports the listing as complete unless the page is still full. So listDirectory asks it for
-// the largest page, and then continues after the last key with ListObjectVersions, which returns the
-// markers. ListObjectVersions alone is no substitute: it is much slower, it needs another permission, and
-// at a page boundary SeaweedFS skips a key that is a prefix of another. Without that permission, only
-// directories of up to seaweedPageKeys entries are certain to be listed completely.
+// SeaweedFS (observed in 4.18) reads max-keys + 2 entries of a directory, drops the delete markers among
+// them, and reports the listing as complete unless the page is still full. listDirectory therefore requests
+// the largest page from SeaweedFS, and then continues after the last key with ListObjectVersions, which
+// includes the markers. ListObjectVersions alone is not a substitute: it is much slower, it requires an
+// additional permission, and at a page boundary SeaweedFS skips a key that is a prefix of another. Without
+// that permission, only directories of up to seaweedMaxKeys entries are guaranteed to be listed completely.
 func (b *bucket) listDirectory(ctx context.Context, prefix, startAfter string, found func(key string) error) error {
 	o, last := minio.ListObjectsOptions{Prefix: prefix, StartAfter: startAfter}, startAfter
 	seaweedFS := b.transport.seaweedFS.Load()
@@ -94,8 +95,8 @@ func (b *bucket) listDirectory(ctx context.Context, prefix, startAfter string, f
 	return nil
 }
 
-// listTree calls found for all keys below a prefix. On SeaweedFS, it lists one directory at a time,
-// because a recursive listing can lose keys in any directory that has delete markers.
+// listTree calls visit for every key under a prefix. On SeaweedFS it lists one directory at a time, because a
+// recursive listing can miss keys in any directory that contains delete markers.
 func (b *bucket) listTree(ctx context.Context, prefix string, found func(key string)) error {
 	if b.transport.seaweedFS.Load() {
 		return b.listDirectory(ctx, prefix, "", func(key string) error {
@@ -115,7 +116,8 @@ func (b *bucket) listTree(ctx context.Context, prefix string, found func(key str
 	return nil
 }
 
-// listObjects wraps the library's iterator, which ends without an error when it is canceled.
+// listObjects wraps minio's iterator so that cancellation yields an error. The iterator itself stops
+// silently.
 func listObjects(ctx context.Context, client *minio.Client, bucket string, o minio.ListObjectsOptions) iter.Seq[minio.ObjectInfo] {
 	return func(yield func(minio.ObjectInfo) bool) {
 		for object := range client.ListObjectsIter(ctx, bucket, o) {

@@ -8,16 +8,16 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// download reads an object from a bucket. If the connection is lost, it resumes with a range request,
-// so that a long download does not restart. It uses minio.Core, because minio.Object sends a HEAD
-// request of its own to learn the size.
+// download reads an object from a bucket. If the connection drops, it resumes with a range request instead of
+// restarting. It uses minio.Core because minio.Object sends an extra HEAD request to get the size.
 type download struct {
-	ctx         context.Context // the context of the call that reads
+	ctx         context.Context // the context of the operation that uses this reader
 	client      minio.Core
 	bucket, key string
 	info        minio.ObjectInfo
 	body        io.ReadCloser
-	// position is the offset in the whole object. The current response began at the offset resumed.
+	// offset is the read position in the object. responseOffset is the position at which the current response
+	// started.
 	position, resumed int64
 }
 
@@ -26,7 +26,7 @@ func startDownload(ctx context.Context, client minio.Core, bucket, key string) (
 	if err != nil {
 		return nil, err
 	}
-	if info.Size < 0 { // a proxy has replaced Content-Length with chunked encoding
+	if info.Size < 0 { // a proxy replaced Content-Length with chunked encoding
 		head, err := client.StatObject(ctx, bucket, key, minio.StatObjectOptions{})
 		if err != nil {
 			_ = body.Close() // nothing was read
@@ -43,7 +43,7 @@ func (d *download) Read(p []byte) (int, error) {
 	switch {
 	case err == nil, errors.Is(err, io.EOF), d.ctx.Err() != nil:
 		return n, err
-	case d.position == d.resumed, d.position >= d.info.Size: // another connection would not help
+	case d.position == d.resumed, d.position >= d.info.Size: // no progress since the last resume, or nothing left to read
 		return n, err
 	}
 	if resumeErr := d.resume(); resumeErr != nil {
@@ -68,7 +68,7 @@ func (d *download) resume() error {
 	if err != nil {
 		return err
 	}
-	_ = d.body.Close() // it has failed already
+	_ = d.body.Close() // the old response has already failed
 	d.body, d.resumed = body, d.position
 	return nil
 }

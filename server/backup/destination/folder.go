@@ -18,14 +18,14 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// copyBytes is the size of the buffers for copies.
+// copyBufferBytes is the size of the buffer used to write a file.
 const copyBytes = 256 << 10
 
-// partMark is part of the names of incomplete files. If a process is killed during put, its file stays
-// until the owner of the object removes it.
+// PartInfix appears in the names of temporary files that Put has not renamed yet. If the process is killed
+// during Put, the file remains until the owner of the object deletes it.
 const PartInfix = ".part-"
 
-// folder is a destination in a file system.
+// directory is a Store in a local file system.
 type folder struct{ dir string }
 
 func (f *folder) String() string { return f.dir }
@@ -38,16 +38,16 @@ func (f *folder) Check(_ context.Context, write bool) error {
 	info, err := os.Stat(f.dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return failure.Errorf(failure.DestinationMissing, "the folder %s does not exist", f.dir)
+		return failure.Errorf(failure.DestinationMissing, "directory %s does not exist", f.dir)
 	case err != nil:
-		return folderError("look at the folder", err)
+		return folderError("check the destination directory", err)
 	case !info.IsDir():
-		return failure.Errorf(failure.InvalidArgument, "%s is not a folder", f.dir)
+		return failure.Errorf(failure.InvalidArgument, "%s is not a directory", f.dir)
 	case !write:
 		return nil
 	}
 	if err := unix.Access(f.dir, unix.W_OK|unix.X_OK); err != nil {
-		return folderError("look at the folder", &fs.PathError{Op: "write to", Path: f.dir, Err: err})
+		return folderError("check the destination directory", &fs.PathError{Op: "write to", Path: f.dir, Err: err})
 	}
 	return nil
 }
@@ -56,7 +56,7 @@ func (f *folder) Put(ctx context.Context, name string, r io.Reader, _ int64) (er
 	to := f.path(name)
 	part, err := createPart(to)
 	if err != nil {
-		return folderError("create a file", err)
+		return folderError("create temporary file", err)
 	}
 	err = errors.Join(f.fill(ctx, part, r), part.Close())
 	if err == nil {
@@ -68,8 +68,8 @@ func (f *folder) Put(ctx context.Context, name string, r io.Reader, _ int64) (er
 	return f.syncTo(filepath.Dir(to))
 }
 
-// fill copies r to part. An error of r gets a reason here, so that it is not taken for an
-// error of the folder.
+// writePart copies r to the temporary file and syncs the file. A read error gets its reason here, so that it
+// is not attributed to the destination.
 func (f *folder) fill(ctx context.Context, part *os.File, r io.Reader) error {
 	source := NewSourceReader(ctx, r)
 	_, err := io.CopyBuffer(&disk.SteadyWriter{File: part}, source, make([]byte, copyBytes))
@@ -82,17 +82,17 @@ func (f *folder) fill(ctx context.Context, part *os.File, r io.Reader) error {
 	return err
 }
 
-// maxCreateAttempts limits how often createPart recreates a directory.
+// maxCreateAttempts limits how often createPart recreates a directory that was removed concurrently.
 const maxCreateAttempts = 100
 
-// createPart creates the temporary file for an object, and its directory. A concurrent drop can remove
-// that directory or a parent for as long as it is empty.
+// createPart creates the temporary file for an object, along with its parent directories. It retries because
+// a concurrent Delete can remove those directories while they are empty.
 func createPart(to string) (part *os.File, err error) {
 	for range maxCreateAttempts {
 		if err = os.MkdirAll(filepath.Dir(to), 0o750); err == nil {
 			part, err = os.CreateTemp(filepath.Dir(to), filepath.Base(to)+PartInfix+"*")
 		}
-		// MkdirAll returns ErrExist if a directory is created and removed again while it runs.
+		// MkdirAll returns ErrExist if another goroutine creates and removes a directory during the call.
 		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrExist) {
 			break
 		}
@@ -100,10 +100,10 @@ func createPart(to string) (part *os.File, err error) {
 	return part, err
 }
 
-// syncTo syncs dir and the folders above it, up to the destination.
+// syncParents syncs dir and its parents, up to the root of the destination.
 func (f *folder) syncTo(dir string) error {
 	for {
-		if err := syncDir(dir); err != nil && !errors.Is(err, fs.ErrNotExist) { // the object may be deleted already
+		if err := syncDir(dir); err != nil && !errors.Is(err, fs.ErrNotExist) { // the object may already have been deleted
 			return folderError("sync "+dir, err)
 		}
 		if dir == f.dir || len(dir) <= len(f.dir) {
@@ -128,7 +128,7 @@ func (f *folder) Open(_ context.Context, name string) (io.ReadCloser, int64, err
 	}
 	info, err := file.Stat()
 	if err == nil && !info.Mode().IsRegular() {
-		err = fmt.Errorf("%s is not a file", file.Name())
+		err = fmt.Errorf("%s is not a regular file", file.Name())
 	}
 	if err != nil {
 		return nil, 0, errors.Join(folderError("open", err), file.Close())
@@ -136,8 +136,8 @@ func (f *folder) Open(_ context.Context, name string) (io.ReadCloser, int64, err
 	return file, info.Size(), nil
 }
 
-// drop also removes the directories that are empty afterwards. It uses rmdir, because os.Remove would
-// also delete a symbolic link to a directory that is not empty.
+// Delete implements Store. It also removes parent directories that become empty. It uses rmdir for those,
+// because os.Remove would also delete a symbolic link to a non-empty directory.
 func (f *folder) Delete(_ context.Context, name string) error {
 	if err := os.Remove(f.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return folderError("remove", err)
@@ -152,7 +152,7 @@ func (f *folder) Files(ctx context.Context, name string) ([]string, error) {
 	return ListFiles(ctx, f, name)
 }
 
-// listBatch is the number of directory entries that are read at a time.
+// readDirBatchSize is the number of directory entries that List reads at a time.
 const listBatch = 1024
 
 func (f *folder) List(ctx context.Context, dir, after string, found func(name string, isDir bool) error) error {
@@ -163,10 +163,10 @@ func (f *folder) List(ctx context.Context, dir, after string, found func(name st
 	if err != nil {
 		return folderError("list", err)
 	}
-	defer func() { _ = d.Close() }() // only read from
+	defer func() { _ = d.Close() }() // read-only
 	for {
 		entries, err := d.ReadDir(listBatch)
-		if errors.Is(err, io.EOF) || errors.Is(err, fs.ErrNotExist) { // the directory was removed meanwhile
+		if errors.Is(err, io.EOF) || errors.Is(err, fs.ErrNotExist) { // the directory may have been removed concurrently
 			return nil
 		}
 		if err = errors.Join(err, ctx.Err()); err != nil {
@@ -183,7 +183,8 @@ func (f *folder) List(ctx context.Context, dir, after string, found func(name st
 	}
 }
 
-// abort has nothing to do: files returns incomplete ones, too.
+// AbortUploads implements Store. There is nothing to abort, because interrupted uploads are ordinary files
+// that Files returns.
 func (f *folder) AbortUploads(context.Context, string, func(string) bool) error { return nil }
 
 func (f *folder) ListBackups(ctx context.Context, folder string, found func(name string) error) error {
@@ -210,7 +211,7 @@ func (f *folder) ListBackups(ctx context.Context, folder string, found func(name
 	return nil
 }
 
-// folderError adds the reason to an error in a folder that is a destination.
+// directoryError adds the failed operation and a failure reason to a file system error at the destination.
 func folderError(what string, err error) error {
 	r := failure.Failed
 	switch {

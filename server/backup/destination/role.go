@@ -11,12 +11,12 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// roleVariables are set in pods whose service account has a role of Amazon's: the first by IAM
-// roles for service accounts, the second by EKS Pod Identity, and the third by ECS.
+// roleVariables are the environment variables that indicate an AWS IAM role. They are set by IAM roles for
+// service accounts (IRSA), EKS Pod Identity and ECS, respectively.
 var roleVariables = []string{"AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"}
 
-// credentials returns the given keys. Without any, it returns the keys of the role that the
-// environment names. It never uses the role of the machine, which may have more rights than the pod.
+// credentials returns the static credentials if they are set, and otherwise those of the IAM role named in
+// the environment. It never falls back to the instance role, which may have more permissions than the pod.
 func (o S3) credentials() *credentials.Credentials {
 	if o.AccessKeyID == "" {
 		for _, name := range roleVariables {
@@ -28,19 +28,18 @@ func (o S3) credentials() *credentials.Credentials {
 	return credentials.NewStaticV4(o.AccessKeyID, o.SecretAccessKey, o.SessionToken)
 }
 
-// role gets temporary keys, and new ones before they expire.
+// roleProvider retrieves temporary credentials for an IAM role, and refreshes them before they expire.
 type role struct{ credentials.IAM }
 
 func newRole(variable string) *role {
-	// The role needs a client of its own: the storage's client may trust only the storage's
-	// authority.
+	// The provider needs its own HTTP client, because the S3 client may trust only the object store's CA.
 	r := &role{credentials.IAM{Client: &http.Client{Timeout: replyTimeout}}}
 	if variable == roleVariables[0] {
 		r.Endpoint = os.Getenv("AWS_ENDPOINT_URL_STS")
 		r.Region = regionFromEnvironment()
 	} else {
-		// The container credentials endpoint is local to the node. A proxy cannot reach it, and must
-		// not see the pod's token.
+		// The container credentials endpoint is local to the node. A proxy cannot reach it and must not see
+		// the pod's token.
 		r.Client.Transport = &http.Transport{DisableKeepAlives: true}
 	}
 	return r
@@ -56,7 +55,7 @@ func (r *role) RetrieveWithCredContext(cc *credentials.CredContext) (credentials
 	if network := net.Error(nil); errors.As(err, &network) {
 		reason = failure.Unreachable
 	}
-	return v, failure.Errorf(reason, "get credentials for the role of the service account: %w", err)
+	return v, failure.Errorf(reason, "get credentials for the IAM role of the service account: %w", err)
 }
 
 // Retrieve implements credentials.Provider.

@@ -27,26 +27,28 @@ type S3 struct {
 	Endpoint string
 	// Region is the bucket's region. It is detected if it is empty.
 	Region string
-	// CAFile replaces the system's CAs.
+	// CAFile is a CA bundle that is used instead of the system's CAs.
 	CAFile string
 	// AddressingStyle is "path", "virtual", or "auto", which is the default.
 	AddressingStyle string
 	// SSE is the server-side encryption of uploads: "AES256", "aws:kms", or empty for the bucket's
 	// default. SSEKMSKeyID optionally selects the key for "aws:kms".
 	SSE, SSEKMSKeyID string
-	// Without these credentials, the pod's role is used. Without a role, requests are anonymous.
+	// Static credentials. If they are empty, the pod's IAM role is used; without a role, requests are
+	// anonymous.
 	AccessKeyID, SecretAccessKey, SessionToken string
 }
 
-// regionClient signs requests for one region. If region is empty, the library takes it from the
-// endpoint's name, or asks the object store.
+// regionClient signs requests for one region. If region is empty, minio derives it from the endpoint's host
+// name or queries the object store.
 type regionClient struct {
 	region string
-	// impatient retries less often than patient. It sends the first request, when no work can be lost.
+	// probeClient retries less often than client. It sends the first request, when failing early loses no
+	// work.
 	patient, impatient *minio.Client
 }
 
-// clients returns a client for each region that the bucket may be in, and their shared transport.
+// clients returns the shared transport and a client for each region that the bucket may be in.
 func (o S3) clients() (*s3Transport, []*regionClient, error) {
 	endpoint, setting, err := o.endpoint()
 	if err != nil {
@@ -68,7 +70,8 @@ func (o S3) clients() (*s3Transport, []*regionClient, error) {
 		if err != nil {
 			return nil, failure.Errorf(failure.InvalidArgument, "%s: %w", setting, err)
 		}
-		// By default, the library rewrites AWS endpoints to dual-stack, which bypasses IPv4-only VPC endpoints.
+		// By default, minio rewrites AWS endpoints to dual-stack endpoints, which bypass IPv4-only VPC
+		// endpoints.
 		c.SetS3EnableDualstack(strings.Contains(endpoint.Host, "dualstack."))
 		return c, nil
 	}
@@ -86,7 +89,8 @@ func (o S3) clients() (*s3Transport, []*regionClient, error) {
 	return transport, clients, nil
 }
 
-// endpoint returns the object store's URL, and the setting that it came from, for error messages.
+// endpoint returns the object store's URL. For error messages, it also returns the flag or environment
+// variable that set the URL.
 func (o S3) endpoint() (u *url.URL, setting string, err error) {
 	source, value := "--s3-endpoint", o.Endpoint
 	for _, variable := range []string{"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"} {
@@ -97,13 +101,13 @@ func (o S3) endpoint() (u *url.URL, setting string, err error) {
 	setting = source + "=" + value
 	u, err = url.Parse(cmp.Or(value, defaultEndpoint))
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.Trim(u.Path, "/") != "" {
-		return nil, "", failure.Errorf(failure.InvalidArgument, "%s is not valid: a URL such as https://s3.example.com is allowed", setting)
+		return nil, "", failure.Errorf(failure.InvalidArgument, "invalid %s: must be a URL such as https://s3.example.com", setting)
 	}
 	return u, setting, nil
 }
 
-// regions returns the regions to try, in order. The environment's region is only a first guess: EKS
-// sets AWS_REGION to the region of the pod, whose bucket may be in another region, or not on AWS.
+// regions returns the regions to try, in order. The region from the environment is only a first guess: EKS
+// sets AWS_REGION to the pod's region, but the bucket may be in another region or outside AWS.
 func (o S3) regions(endpoint *url.URL) []string {
 	if guess := regionFromEnvironment(); guess != "" && o.Region == "" && s3utils.GetRegionFromURL(*endpoint) == "" {
 		return []string{guess, ""}
@@ -123,11 +127,11 @@ func (o S3) bucketLookup(endpoint *url.URL) (minio.BucketLookupType, error) {
 		return minio.BucketLookupPath, nil
 	case "virtual":
 		if net.ParseIP(endpoint.Hostname()) != nil {
-			return 0, failure.Errorf(failure.InvalidArgument, "--s3-addressing-style=virtual needs an endpoint with a DNS name, not %s", endpoint.Hostname())
+			return 0, failure.Errorf(failure.InvalidArgument, "--s3-addressing-style=virtual requires an endpoint with a DNS name, not %s", endpoint.Hostname())
 		}
 		return minio.BucketLookupDNS, nil
 	}
-	return 0, failure.Errorf(failure.InvalidArgument, "--s3-addressing-style=%s is not valid: auto, path or virtual is allowed", o.AddressingStyle)
+	return 0, failure.Errorf(failure.InvalidArgument, "invalid --s3-addressing-style=%s: must be auto, path or virtual", o.AddressingStyle)
 }
 
 func (o S3) encryption() (encrypt.ServerSide, error) {
@@ -135,9 +139,9 @@ func (o S3) encryption() (encrypt.ServerSide, error) {
 	case o.SSE == "aws:kms":
 		return encrypt.NewSSEKMS(o.SSEKMSKeyID, nil)
 	case o.SSE != "" && o.SSE != "AES256":
-		return nil, failure.Errorf(failure.InvalidArgument, "--s3-sse=%s is not valid: AES256 or aws:kms is allowed", o.SSE)
+		return nil, failure.Errorf(failure.InvalidArgument, "invalid --s3-sse=%s: must be AES256 or aws:kms", o.SSE)
 	case o.SSEKMSKeyID != "":
-		return nil, failure.Errorf(failure.InvalidArgument, "--s3-sse-kms-key-id=%s needs --s3-sse=aws:kms", o.SSEKMSKeyID)
+		return nil, failure.Errorf(failure.InvalidArgument, "--s3-sse-kms-key-id=%s requires --s3-sse=aws:kms", o.SSEKMSKeyID)
 	case o.SSE == "AES256":
 		return encrypt.NewSSE(), nil
 	}
@@ -159,13 +163,14 @@ func (o S3) transport(secure bool) (*s3Transport, error) {
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(pem) {
-		return nil, failure.Errorf(failure.InvalidArgument, "--s3-ca-file=%s is not valid: it has no certificate", o.CAFile)
+		return nil, failure.Errorf(failure.InvalidArgument, "invalid --s3-ca-file=%s: the file contains no certificate", o.CAFile)
 	}
 	t.TLSClientConfig = &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12}
 	return &s3Transport{next: t}, nil
 }
 
-// s3Transport recognizes SeaweedFS, whose listings need a workaround, by the Server header.
+// s3Transport detects SeaweedFS from the Server response header, because its listings need a workaround; see
+// listDirectory.
 type s3Transport struct {
 	next      http.RoundTripper
 	seaweedFS atomic.Bool

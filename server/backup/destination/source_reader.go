@@ -6,9 +6,10 @@ import (
 	"io"
 )
 
-// sourceReader remembers the error of the reader, to tell it from an error of the writer.
+// SourceReader records the error of the underlying reader in Err, so that the caller of io.Copy can
+// distinguish a read error from a write error.
 type SourceReader struct {
-	ctx context.Context // the context of the call that reads
+	ctx context.Context // the context of the operation that uses this reader
 	r   io.Reader
 	Err error
 }

@@ -19,40 +19,40 @@ const (
 	KeyspacesFile = "keyspaces.tar"
 )
 
-// store is a destination for backups. Names are paths with slashes. All methods may run
-// concurrently. All errors have a Reason.
+// Store is a destination for backups and change archives. Object names are slash-separated paths. All methods
+// are safe for concurrent use, and all errors carry a failure.Reason.
 type Store interface {
-	// check returns an error if the destination does not exist. With write, it also checks
-	// whether the destination is writable, as far as that is possible without writing. Call it
-	// first: a bucket learns its region and the kind of its server here.
+	// Check returns an error if the destination does not exist. If write is true, it also checks that the
+	// destination is writable, as far as possible without writing. Check must be called first, because a
+	// bucket detects its region and server type here.
 	Check(ctx context.Context, write bool) error
-	// put stores the contents of r, which are at most mostBytes long. The name is visible
-	// only when all is stored, and durable when put returns nil. An error of r is returned
-	// unchanged. S3-compatible storage with conditional writes does not replace a manifest:
-	// the reason is AlreadyExists then.
+	// Put stores the contents of r, which must not exceed maxBytes. The object becomes visible atomically,
+	// and is durable when Put returns nil. An error from r is returned without being attributed to the
+	// destination. An object store that supports conditional writes does not overwrite a manifest; Put then
+	// fails with AlreadyExists.
 	Put(ctx context.Context, name string, r io.Reader, mostBytes int64) error
-	// open returns a reader of an object, and its size in bytes. The reason of its error
-	// is NotFound if there is no such object.
+	// Open returns a reader for an object and the object's size in bytes. It fails with NotFound if the
+	// object does not exist.
 	Open(ctx context.Context, name string) (r io.ReadCloser, size int64, err error)
-	// files returns the names of the objects in the folder of a backup, which need not exist.
+	// Files returns the sorted names of the objects in a backup's directory, which need not exist.
 	Files(ctx context.Context, name string) ([]string, error)
-	// list calls found for each object and subdirectory of dir, which need not exist, whose name sorts
-	// after the given one. The order is unspecified, and memory does not grow with the directory.
+	// List calls visit for each object and subdirectory of dir whose name sorts after the given name. dir
+	// need not exist. The order is unspecified, and memory use does not grow with the size of the directory.
 	List(ctx context.Context, dir, after string, found func(name string, isDir bool) error) error
-	// drop deletes one object, which need not exist.
+	// Delete deletes one object. Deleting a missing object is not an error.
 	Delete(ctx context.Context, name string) error
-	// abort removes what interrupted uploads of the chosen objects of a backup have left, as
-	// far as files does not return it.
+	// AbortUploads removes the remains of interrupted uploads that Files does not list. It affects only the
+	// objects of the named backup for which match returns true.
 	AbortUploads(ctx context.Context, name string, chosen func(file string) bool) error
-	// backups calls found for each backup below a folder that has a manifest, in the order
-	// of their names. The folder need not exist; "" is the whole destination.
+	// ListBackups calls visit, in name order, for each backup under dir that has a manifest. dir need not
+	// exist; an empty dir means the whole destination.
 	ListBackups(ctx context.Context, folder string, found func(name string) error) error
-	// local returns the path of an object if it is in this machine's file system.
+	// LocalPath returns the file path of an object if the destination is a local directory.
 	LocalPath(name string) (path string, ok bool)
 	String() string
 }
 
-// listFiles returns the sorted names of the objects in a directory.
+// ListFiles implements Store.Files on top of Store.List.
 func ListFiles(ctx context.Context, s Store, dir string) (files []string, err error) {
 	err = s.List(ctx, dir, "", func(name string, isDir bool) error {
 		if !isDir {
@@ -67,30 +67,31 @@ func ListFiles(ctx context.Context, s Store, dir string) (files []string, err er
 	return files, nil
 }
 
-// Location is the place where backups are stored.
+// Location is the address of a destination, as given on the command line.
 type Location struct {
-	// URL is a folder, or s3://BUCKET/PREFIX.
+	// URL is a directory path or s3://BUCKET/PREFIX.
 	URL string
 	S3  S3
 }
 
 func (l Location) Open() (Store, error) {
 	if l.URL == "" {
-		return nil, failure.Errorf(failure.InvalidArgument, "no destination is given: a folder or s3://BUCKET/PREFIX is allowed")
+		return nil, failure.Errorf(failure.InvalidArgument, "no destination specified: use a directory or s3://BUCKET/PREFIX")
 	}
 	if !strings.Contains(l.URL, "://") {
 		if l.S3.SSE != "" || l.S3.SSEKMSKeyID != "" {
-			return nil, failure.Errorf(failure.InvalidArgument, "--s3-sse and --s3-sse-kms-key-id do not apply to the directory %s: they need s3://BUCKET/PREFIX", l.URL)
+			return nil, failure.Errorf(failure.InvalidArgument, "--s3-sse and --s3-sse-kms-key-id do not apply to directory %s: they "+
+				"require an s3://BUCKET/PREFIX destination", l.URL)
 		}
 		dir, err := filepath.Abs(l.URL)
 		if err != nil {
-			return nil, failure.Errorf(failure.InvalidArgument, "the folder %s: %w", l.URL, err)
+			return nil, failure.Errorf(failure.InvalidArgument, "resolve directory %s: %w", l.URL, err)
 		}
 		return &folder{dir: dir}, nil
 	}
 	u, err := url.Parse(l.URL)
 	if err != nil || u.Scheme != "s3" || u.Host == "" || u.RawQuery != "" || u.User != nil {
-		return nil, failure.Errorf(failure.InvalidArgument, "the destination %s is not valid: a folder or s3://BUCKET/PREFIX is allowed", l.URL)
+		return nil, failure.Errorf(failure.InvalidArgument, "invalid destination %s: must be a directory or s3://BUCKET/PREFIX", l.URL)
 	}
 	return newBucket(u.Host, strings.Trim(u.Path, "/"), l.S3)
 }

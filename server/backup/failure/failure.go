@@ -12,10 +12,11 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// Reason tells programs in one word why something failed.
+// Reason is the machine-readable cause of a failure.
 type Reason string
 
-// All reasons.
+// The reasons. The value of TargetUnreachable differs from its name because released versions report that
+// value.
 const (
 	InvalidArgument     Reason = "InvalidArgument"
 	Unreachable         Reason = "Unreachable"
@@ -35,7 +36,7 @@ const (
 	Failed              Reason = "Failed"
 )
 
-// Error is a failure with its reason.
+// Error is an error with a Reason.
 type Error struct {
 	Reason Reason
 	Err    error
@@ -45,12 +46,12 @@ func (e *Error) Error() string { return e.Err.Error() }
 
 func (e *Error) Unwrap() error { return e.Err }
 
-// failf returns an Error with a formatted text.
+// Errorf formats an error like fmt.Errorf and attaches a reason to it.
 func Errorf(r Reason, format string, args ...any) error {
 	return &Error{Reason: r, Err: fmt.Errorf(format, args...)}
 }
 
-// withReason adds a reason to an error that has none.
+// WithReason attaches a reason to err, unless err is nil or already has one.
 func WithReason(r Reason, err error) error {
 	var e *Error
 	if err == nil || errors.As(err, &e) {
@@ -59,7 +60,8 @@ func WithReason(r Reason, err error) error {
 	return &Error{Reason: r, Err: err}
 }
 
-// ReasonOf returns the reason of an error, Failed if it has none.
+// ReasonOf returns the reason of err. It returns InvalidArgument for a usage error, and Failed for any other
+// error without a reason.
 func ReasonOf(err error) Reason {
 	var e *Error
 	if errors.As(err, &e) {
@@ -72,7 +74,8 @@ func ReasonOf(err error) Reason {
 	return Failed
 }
 
-// scratchError adds the reason to an error in the scratch folder or beside the data dir.
+// LocalIO wraps the error of an operation on local files, in the scratch directory or next to the data
+// directory. The reason is NoSpace if the disk is full.
 func LocalIO(what string, err error) error {
 	if disk.IsFull(err) {
 		return Errorf(NoSpace, "%s: %w", what, err)
@@ -80,7 +83,8 @@ func LocalIO(what string, err error) error {
 	return WithReason(Failed, fmt.Errorf("%s: %w", what, err))
 }
 
-// fileError adds the reason to an error of package etcdfile.
+// SnapshotFile attaches a reason to an error from reading a snapshot file with package etcdsnap. Unrecognized
+// errors are treated as corruption.
 func SnapshotFile(err error) error {
 	switch {
 	case err == nil:
@@ -97,11 +101,12 @@ func SnapshotFile(err error) error {
 	return WithReason(Corrupt, err)
 }
 
-// checkCluster compares cluster IDs in hexadecimal. An empty want allows any.
+// CheckCluster returns a WrongCluster error if two hexadecimal cluster IDs differ. An empty want matches any
+// cluster.
 func CheckCluster(got, want string) error {
 	trim := func(id string) string { return strings.TrimLeft(strings.ToLower(id), "0") }
 	if want == "" || trim(got) == trim(want) {
 		return nil
 	}
-	return Errorf(WrongCluster, "it is of cluster %s, not of --cluster-id=%s", got, want)
+	return Errorf(WrongCluster, "cluster ID %s does not match --cluster-id=%s", got, want)
 }

@@ -9,23 +9,25 @@ import (
 	"time"
 )
 
-// Format 1 of the change archive has all segments in one directory, without packs or checkpoints.
-// Restores read it together with format 2. The archiver continues it in format 2, and prunes it.
+// legacyDir holds the segments of format 1, which has a single directory and neither packs nor checkpoints.
+// Restores read it together with format 2. The archiver continues a format 1 archive in format 2, and prunes
+// the old segments.
 const flatDir = "changes"
 
-// fenceID marks an object of format 2 that follows the last segment of format 1. Versions that know
-// only format 1 fail when they read it. Without it, they would restore that segment as the latest point.
+// fenceID is the ID of a fence: a format 2 object that follows the last format 1 segment. Versions that
+// support only format 1 fail when they read the fence. Without it, they would silently restore that segment
+// as the latest point.
 const fenceID = math.MaxUint64
 
-// flatArchive summarizes the directory of format 1, which can hold millions of objects.
+// legacySummary summarizes the format 1 directory, which can hold millions of objects.
 type flatArchive struct {
-	// newest is the newest segment that does not lie in the future; zero if there is none.
+	// newest is the newest segment whose time is not in the future, or the zero value.
 	newest segment
-	// future means that some segments do lie in the future.
+	// hasFuture reports whether any segment has a time in the future.
 	future bool
-	// fence is the newest fence; zero if there is none.
+	// fence is the newest fence, or the zero value.
 	fence segment
-	// marks are the segments in which a base snapshot begins or is complete, oldest first.
+	// baseBoundaries lists the segments that start or complete a base snapshot, oldest first.
 	marks []segment
 }
 
@@ -61,7 +63,7 @@ func (a Archive) scanFlat(ctx context.Context, now time.Time) (f flatArchive, er
 
 func (f flatArchive) isEmpty() bool { return f.newest.id == 0 && f.fence.id == 0 && !f.future }
 
-// bases calls fn for the complete base snapshots, oldest first.
+// eachBase calls fn for each complete base snapshot, oldest first.
 func (f flatArchive) bases(fn func(began, wholeAt time.Time)) {
 	var began time.Time
 	for _, s := range f.marks {
@@ -74,12 +76,12 @@ func (f flatArchive) bases(fn func(began, wholeAt time.Time)) {
 	}
 }
 
-// fenceFlat stores a fence after the newest segment, unless there is one.
+// writeFence writes a fence after the newest format 1 segment, unless the fence already exists.
 func (a Archive) fenceFlat(ctx context.Context, f flatArchive) error {
 	if f.newest.id == 0 || f.fence.parent == f.newest.id {
 		return nil
 	}
 	at := f.newest.last.Add(time.Millisecond)
-	fence, b := segment{dir: flatDir, first: at, last: at, id: fenceID, parent: f.newest.id, full: true}, encodeObject(make([]byte, 4)) // they check the length first
+	fence, b := segment{dir: flatDir, first: at, last: at, id: fenceID, parent: f.newest.id, full: true}, encodeObject(make([]byte, 4)) // padding: older versions check the length before the format
 	return a.Store.Put(ctx, fence.in(a.Name), bytes.NewReader(b), int64(len(b)))
 }

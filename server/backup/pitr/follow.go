@@ -15,24 +15,28 @@ import (
 )
 
 const (
-	// minEvery and maxEvery bound FollowOptions.Every. With more, the changes could be 30 seconds behind.
+	// MinFlushInterval and MaxFlushInterval bound Config.FlushInterval. With a longer interval, the archive
+	// could lag by 30 seconds.
 	MinFlushInterval, MaxFlushInterval = time.Second, 20 * time.Second
-	// momentPause is the longest time between two moments, and failurePause the time between two tries.
+	// maxPollInterval is the longest time between two recovery points. retryDelay is the delay after a
+	// failure.
 	momentPause, failurePause = time.Second, time.Second
-	// waitPause is the time between two requests while the member cannot tell all changes yet.
+	// notReadyDelay is the delay between two requests while the member cannot return all changes yet.
 	waitPause = 100 * time.Millisecond
-	// restFactor is how many times as long as an answer has taken the member is left alone, at least.
+	// idleFactor limits the load on the member: after a request, the archiver waits this many times as long
+	// as the request took, up to the poll interval.
 	restFactor = 4
-	// freshBytes is how many bytes of changes are enough to ask early. While they are in the processor's cache, a busy
-	// member reads them in half the time.
+	// pollTargetBytes is the amount of new changes at which the archiver polls early. A busy member reads
+	// changes twice as fast while they are still in the CPU cache.
 	freshBytes = 512 << 10
-	// readTimeout is how long a member may take to answer, storeTimeout how long the destination may take for a
-	// segment, and stopTimeout how long for the last one.
+	// uploadTimeout limits the upload of a segment, and shutdownTimeout the upload of the final segment.
 	storeTimeout, stopTimeout = 2 * time.Minute, 20 * time.Second
-	// segmentBytes is the size of the records at which a segment is stored early.
+	// segmentBytes is the size of the buffered records at which a segment is flushed before the interval has
+	// elapsed.
 	segmentBytes = 8 << 20
-	// A new copy begins early when the changes are roundFactor times as large as the last copy, and at least
-	// minRoundBytes. So the time of a restore depends on the size of the data, and not on how often they change.
+	// A new base snapshot starts early when a generation exceeds both maxGenerationFactor times the size of
+	// its base snapshot and minGenerationBytes. Restore time therefore depends on the data size, not on the
+	// write rate.
 	roundFactor, minRoundBytes = 16, 4 << 30
 )
 
@@ -58,55 +62,59 @@ type Config struct {
 	Logger                                 *slog.Logger
 }
 
-// progress is what a follower needs to go on after a segment.
+// progress is the archiver state that each segment header records, so that the archiver can resume after that
+// segment.
 type progress struct {
 	ClusterID uint64 `json:"clusterID,string"`
-	// HistoryBegan is when the archiver has last noticed a restore of the cluster; zero if it has not.
-	// DataSince is ChangesResponse.DataSince of the member that it has last read from.
+	// HistoryStart is when the archiver last detected that the cluster was restored, or zero if it never did.
+	// DataSince is ChangesResponse.DataSince of the member that was read last.
 	HistoryBegan time.Time `json:"historyBegan,omitzero"`
 	DataSince    int64     `json:"dataSince,omitempty"`
-	// ArchivedMillis is the time that the archive has covered since it was created. It only grows, and
-	// leaves out interruptions and jumps of the clock.
+	// ArchivedMillis is the total time that the archive has covered since its creation. It is monotonic, and
+	// excludes outages of the archiver and clock jumps.
 	ArchivedMillis int64 `json:"archivedMillis"`
-	// RoundBegan is when the last copy of all keys began. CopyBytes is the size of the records until it was complete,
-	// 0 before that. RoundBytes is the size of all records since it began.
+	// GenerationStart is when the latest base snapshot started. BaseBytes is the size of the records from
+	// then until the base snapshot was complete, or 0 while it is incomplete. GenerationBytes is the size of
+	// all records since GenerationStart.
 	RoundBegan time.Time `json:"roundBegan"`
 	CopyBytes  int64     `json:"copyBytes"`
 	RoundBytes int64     `json:"roundBytes"`
-	// Until is the newest moment that can be restored, and Revision the revision of the default keyspace then.
+	// Until is the time of the newest recovery point, and Revision the default keyspace's revision at that
+	// point.
 	Until    time.Time `json:"until,omitzero"`
 	Revision int64     `json:"revision"`
 	Gaps     int64     `json:"gaps"`
 	LastGap  time.Time `json:"lastGap,omitzero"`
 }
 
-// Follower stores the changes of a cluster, or of one keyspace.
+// Archiver continuously writes the changes of a cluster, or of a single keyspace, to a change archive.
 type Archiver struct {
 	o       Config
 	archive Archive
-	// now is the clock, pause the time between two moments, and packSegments the size of a pack. Tests replace them.
+	// now, pollInterval and segmentsPerPack are fields so that tests can override them.
 	now          func() time.Time
 	pause        time.Duration
 	packSegments int
 	caller       uint64
 
-	// The goroutine of Run owns the fields up to mu.
+	// The fields from here to mu are owned by the goroutine that calls Run.
 
 	cursor changefeed.Cursor
 	progress
-	// open is the segment that has the records, or that will have the next one.
+	// open describes the segment being built, and records holds its buffered records.
 	open    segment
 	records []byte
-	// changed has the origins of the keyspaces that the records mention.
+	// changed is the set of keyspaces, by origin, that appear in the buffered records.
 	changed map[uint32]bool
-	// pack has the stored segments between the last pack and open.
+	// pack collects the segments that were uploaded since the last pack.
 	pack pack
-	// sinceCheckpointBytes is the size of the segments that were stored after the last checkpoint.
+	// sinceCheckpointBytes is the total size of the segments uploaded since the last checkpoint.
 	sinceCheckpointBytes int
-	// last is the time of the last record, and storeAt when the open segment is due.
+	// lastRecordAt is the time of the last record. flushAt is when the open segment must be flushed.
 	last, storeAt time.Time
 	pace          pace
-	// pruneNow wakes the pruning goroutine, and replaced passes it the objects that a pack has replaced.
+	// pruneNow wakes the pruning goroutine. replaced sends it the segments that a pack has replaced, for
+	// deletion.
 	pruneNow chan struct{}
 	replaced chan []segment
 
@@ -123,10 +131,11 @@ func NewArchiver(c Config) *Archiver {
 	}
 }
 
-// Run follows until ctx ends, and then stores what it has. When members or the destination fail, it tries again.
+// Run archives changes until ctx is canceled, and then flushes the buffered records. Failures of the members
+// or the destination are retried indefinitely.
 func (f *Archiver) Run(ctx context.Context) error {
 	if err := f.retry(ctx, f.resume); err != nil {
-		return nil // it has nothing to store
+		return nil // canceled before anything was read
 	}
 	var pruning sync.WaitGroup
 	pruning.Go(func() { f.runPruning(ctx) })
@@ -137,10 +146,10 @@ func (f *Archiver) Run(ctx context.Context) error {
 		}
 		pause, err := f.read(ctx)
 		if err != nil && ctx.Err() == nil {
-			f.fail("read the changes", err)
+			f.fail("read changes from the cluster", err)
 		}
 		if len(f.records) >= segmentBytes || !f.now().Add(pause).Before(f.storeAt) {
-			_ = f.retry(ctx, f.store) // it fails only when ctx has ended
+			_ = f.retry(ctx, f.store) // fails only if ctx is canceled
 		}
 		sleep(ctx, pause)
 	}
@@ -150,14 +159,14 @@ func (f *Archiver) Run(ctx context.Context) error {
 	return f.store(ctx)
 }
 
-// retry calls try until it succeeds, or ctx ends.
+// retry calls a destination operation until it succeeds or ctx is canceled.
 func (f *Archiver) retry(ctx context.Context, try func(context.Context) error) error {
 	for {
 		err := try(ctx)
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
-		f.fail("use the destination", err)
+		f.fail("access the destination", err)
 		sleep(ctx, failurePause)
 	}
 }
@@ -177,32 +186,32 @@ func (f *Archiver) isRoundDue() bool {
 		f.CopyBytes > 0 && (f.now().Sub(f.RoundBegan) >= f.o.BaseInterval || f.RoundBytes > max(roundFactor*f.CopyBytes, minRoundBytes))
 }
 
-// beginRound makes the next segment the first one of a base snapshot.
+// beginGeneration flushes the buffered data and makes the next segment start a base snapshot.
 func (f *Archiver) beginRound(ctx context.Context) {
 	if f.retry(ctx, f.store) != nil || f.retry(ctx, f.storePack) != nil {
 		return
 	}
 	if f.last.Sub(f.now()) > wrongClock {
-		f.o.Logger.Warn("the clock is or was wrong; some points in the archive lie in the future", "until", f.last)
+		f.o.Logger.Warn("the clock is or was wrong; some recovery points in the archive are in the future", "until", f.last)
 		f.open.parent, f.last = 0, time.Time{}
 	}
 	if f.leaveRound() {
-		f.noteGap("stored segments are missing")
+		f.noteGap("archived segments are missing")
 		f.open.parent = 0
 	}
 	f.open.full = true
 	f.cursor.BeginCopy()
 }
 
-// isOtherHistory reports whether the cluster may have been restored since the last record. The cluster ID does not
-// always show that: it stays the same if a new cluster is forced, or the same backup is restored twice. But then the
-// cluster is younger than the record.
+// isNewHistory reports whether the cluster may have been restored since the last record. The cluster ID alone
+// cannot show this, because it stays the same when a new cluster is forced or the same backup is restored
+// twice. In those cases, the cluster's data is younger than the last record.
 func (f *Archiver) isOtherHistory(at time.Time, r *metastorepb.ChangesResponse) bool {
 	return r.ClusterId != f.cursor.ClusterID ||
 		f.cursor.Len() > 0 && r.DataSince != 0 && r.DataSince != f.DataSince && r.DataAgeMillis <= at.Sub(f.last).Milliseconds()
 }
 
-// beginHistory forgets all positions, and starts a round that builds on nothing.
+// beginHistory discards all change feed positions and starts a generation that has no parent.
 func (f *Archiver) beginHistory(ctx context.Context, at time.Time, clusterID uint64) {
 	if f.beginRound(ctx); ctx.Err() != nil {
 		return
@@ -211,13 +220,14 @@ func (f *Archiver) beginHistory(ctx context.Context, at time.Time, clusterID uin
 		f.HistoryBegan = at
 	}
 	if clusterID == f.cursor.ClusterID {
-		f.noteGap("the cluster was restored or forced, and has kept its ID")
+		f.noteGap("the cluster was restored or a new cluster was forced, with the same cluster ID")
 	}
-	f.o.Logger.Info("a new history begins", "cluster-id", fmt.Sprintf("%x", clusterID))
+	f.o.Logger.Info("starting a new history", "cluster-id", fmt.Sprintf("%x", clusterID))
 	f.cursor, f.open.parent = changefeed.Cursor{ClusterID: clusterID}, 0
 }
 
-// read adds the next answer to the open segment, and returns how long to wait before the next one.
+// poll requests the next changes, appends them to the open segment, and returns the delay before the next
+// request.
 func (f *Archiver) read(ctx context.Context) (pause time.Duration, err error) {
 	began := f.now()
 	r, err := f.o.Source.Read(ctx, f.cursor.Request(f.caller))
@@ -228,9 +238,10 @@ func (f *Archiver) read(ctx context.Context) (pause time.Duration, err error) {
 	return f.accept(ctx, began, r)
 }
 
-// accept is the part of read that follows the request, which was sent at began.
+// handleResponse processes the response to a request that was sent at start, and returns the delay before the
+// next request.
 func (f *Archiver) accept(ctx context.Context, began time.Time, r *metastorepb.ChangesResponse) (pause time.Duration, err error) {
-	// All that the response has was written before this time.
+	// Round up, so that every change in the response was written before this time.
 	at := f.now().UTC().Truncate(time.Millisecond).Add(time.Millisecond)
 	if f.isOtherHistory(at, r) {
 		f.beginHistory(ctx, at, r.ClusterId)
@@ -253,20 +264,23 @@ func (f *Archiver) accept(ctx context.Context, began time.Time, r *metastorepb.C
 	}
 }
 
-// pace has the time of the last moment, and the size of all records then.
+// pollRate estimates the write rate from the time of the last recovery point and the total record size at
+// that time.
 type pace struct {
 	at    time.Time
 	bytes int64
 }
 
-// next takes a new moment, and returns the time in which freshBytes will come at the same rate.
+// next records a new recovery point and returns how long pollTargetBytes of changes take to accumulate at the
+// current rate.
 func (p *pace) next(at time.Time, bytes int64) time.Duration {
 	took, added := min(at.Sub(p.at), time.Minute), bytes-p.bytes
 	*p = pace{at, bytes}
 	return took * freshBytes / time.Duration(max(added, 1))
 }
 
-// add adds an answer to the open segment. Times never go back.
+// appendResponse appends a response to the open segment. Record times are strictly increasing, even if the
+// clock goes backwards.
 func (f *Archiver) add(at time.Time, r *metastorepb.ChangesResponse) error {
 	if !at.After(f.last) {
 		at = f.last.Add(time.Millisecond)
@@ -301,7 +315,7 @@ func (f *Archiver) add(at time.Time, r *metastorepb.ChangesResponse) error {
 		f.changed[k.Position.Origin] = true
 		if k.Beginning == metastorepb.ChangesBeginning_CHANGES_BEGIN_GAP {
 			f.open.breaks = true
-			f.noteGap("the members no longer have the next changes", "keyspace", k.Description.GetName())
+			f.noteGap("the next changes are no longer available from the members", "keyspace", k.Description.GetName())
 		}
 	}
 	if r.More || !f.cursor.Whole() {
@@ -314,21 +328,21 @@ func (f *Archiver) add(at time.Time, r *metastorepb.ChangesResponse) error {
 	return nil
 }
 
-// countArchived adds the time between the last record and the next one to ArchivedMillis.
+// advanceArchivedTime adds the time since the last record to ArchivedMillis, capped at MaxPointDistance.
 func (f *Archiver) countArchived(next time.Time) {
 	if f.last.IsZero() {
 		f.ArchivedMillis++
 		return
 	}
 	if next.Sub(f.last) > wrongClock {
-		f.o.Logger.Warn("archiving was interrupted, or the clock has jumped ahead; this time does not count toward --keep", "from", f.last, "until", next)
+		f.o.Logger.Warn("archiving was interrupted or the clock jumped ahead; this time does not count toward --keep", "from", f.last, "until", next)
 	}
 	f.ArchivedMillis += min(next.Sub(f.last), MaxPointDistance).Milliseconds()
 }
 
-// noteGap counts a gap. The status tells of it at once.
+// recordGap logs and counts a gap in the archive, and publishes it in the status immediately.
 func (f *Archiver) noteGap(why string, args ...any) {
-	f.o.Logger.Warn("the changes have a gap, and a full copy begins: "+why, args...)
+	f.o.Logger.Warn("gap in the change archive, starting a new base snapshot: "+why, args...)
 	f.Gaps, f.LastGap = f.Gaps+1, f.now().UTC().Truncate(time.Millisecond)
 	f.changeStatus(func(s *ArchiverStatus) { s.Gaps, s.LastGap, s.Whole = f.Gaps, f.LastGap, false })
 }

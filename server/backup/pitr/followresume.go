@@ -10,7 +10,8 @@ import (
 	"metastore.io/metastore/server/store/changefeed"
 )
 
-// resume continues after the newest segment, if there is one. It reads only the newest round.
+// resume restores the archiver's state from the newest segment, if there is one. It reads only the newest
+// generation.
 func (f *Archiver) resume(ctx context.Context) error {
 	if err := f.archive.Store.Check(ctx, true); err != nil {
 		return err
@@ -35,7 +36,7 @@ func (f *Archiver) resume(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if len(all) > 0 || d == head.Newest { // otherwise, the first upload of the round has failed
+		if len(all) > 0 || d == head.Newest { // otherwise the generation's first upload failed
 			return f.resumeRound(ctx, d, all)
 		}
 	}
@@ -43,16 +44,16 @@ func (f *Archiver) resume(ctx context.Context) error {
 		return nil
 	}
 	_, err = f.resumeAfter(ctx, []segment{flat.newest})
-	f.RoundBegan = time.Time{} // format 2 begins with a base snapshot
-	if flat.future {           // a second child would hide the first one, or be hidden by it
+	f.RoundBegan = time.Time{} // format 2 must start with a base snapshot
+	if flat.future {           // a second child of that segment would hide the first, or be hidden by it
 		f.open.parent = 0
 	}
 	return err
 }
 
-// resumeRound continues a round that has these objects.
+// resumeGeneration continues the generation that consists of the given objects.
 func (f *Archiver) resumeRound(ctx context.Context, d roundDir, all []segment) error {
-	f.ArchivedMillis = d.archivedMillis() // a new round has to sort after this one, even if it is unreadable
+	f.ArchivedMillis = d.archivedMillis() // the next generation must sort after this one, even if this one is unreadable
 	rounds := roundsOf(all)
 	if len(rounds) == 0 {
 		f.noteGap("the base snapshot is missing")
@@ -66,15 +67,16 @@ func (f *Archiver) resumeRound(ctx context.Context, d roundDir, all []segment) e
 	f.changeRound(func(own *storedRound) {
 		*own = storedRound{
 			dir: d, packs: slices.DeleteFunc(slices.Clone(r.segments), segment.isRecent), archivedMillis: f.ArchivedMillis,
-			lost: newestOf(all).last.After(r.last()), // a later segment that is not in the round shows a hole
+			lost: newestOf(all).last.After(r.last()), // a later segment outside the chain means that a segment is missing
 		}
 	})
-	// The process that has stored the recent segments may still be running, and delete them.
+	// Pack the recent segments now: the process that uploaded them may still be running and may delete them.
 	return f.storePack(ctx)
 }
 
-// resumeAfter takes the positions from the headers in the objects, of which the first lists all keyspaces.
-// If one is damaged, it notes a gap and returns false.
+// resumeAfter rebuilds the change feed positions from the segment headers in the objects. The first object
+// must list all keyspaces. If an object is corrupt or has a newer format, resumeAfter records a gap and
+// returns false.
 func (f *Archiver) resumeAfter(ctx context.Context, objects []segment) (resumed bool, err error) {
 	positions := map[uint32]position{}
 	var last *storedSegment
@@ -114,7 +116,7 @@ func (f *Archiver) resumeAfter(ctx context.Context, objects []segment) (resumed 
 	for _, p := range positions {
 		f.cursor.Resume(&metastorepb.ChangesPosition{Origin: p.Origin, Id: p.ID, Revision: p.Revision, Sub: p.Sub, Sum: p.Sum, Copying: p.Copying}, p.Whole)
 	}
-	if last.Recipients != f.recipients() { // later points must not need the old key
+	if last.Recipients != f.recipients() { // start a base snapshot, so that later points do not need the old key
 		f.RoundBegan = time.Time{}
 	}
 	f.publish()

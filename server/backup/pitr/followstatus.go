@@ -11,23 +11,24 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// FollowStatus says how far a Follower is.
+// ArchiverStatus reports the progress of an Archiver. It is served as JSON at /status.
 type ArchiverStatus struct {
-	// From is the oldest moment that is sure to be there, and Until the newest one. Revision is the revision of the
-	// default keyspace at Until.
+	// From and Until delimit the recovery window: the oldest recovery point that is known to exist, and the
+	// newest one. Revision is the default keyspace's revision at Until.
 	From     time.Time `json:"from,omitzero"`
 	Until    time.Time `json:"until,omitzero"`
 	Revision int64     `json:"revision"`
 	Gaps     int64     `json:"gaps"`
 	LastGap  time.Time `json:"lastGap,omitzero"`
-	// Whole is false while the first copy of a keyspace is under way, or the copy after a gap.
+	// BaseComplete is false while a keyspace's first base snapshot, or the base snapshot after a gap, is in
+	// progress.
 	Whole bool `json:"whole"`
-	// Reason and Message describe the present failure, if there is one.
+	// Reason and Message describe the current failure, if any.
 	Reason  failure.Reason `json:"reason,omitempty"`
 	Message string         `json:"message,omitempty"`
 }
 
-// Status may run concurrently with Run.
+// Status returns the current status. It is safe to call concurrently with Run.
 func (f *Archiver) Status() ArchiverStatus {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -40,25 +41,25 @@ func (f *Archiver) changeStatus(change func(*ArchiverStatus)) {
 	change(&f.status)
 }
 
-// publish is called when all records are stored.
+// publishStatus copies the progress to the status. It must be called only when no records are buffered.
 func (f *Archiver) publish() {
 	f.changeStatus(func(s *ArchiverStatus) {
 		s.Until, s.Revision, s.Gaps, s.LastGap, s.Whole = f.Until, f.Revision, f.Gaps, f.LastGap, f.cursor.Whole()
 	})
 }
 
-// fail notes a failure. It is logged if it is a new one.
+// reportFailure records a failure in the status, and logs it unless it repeats the previous failure.
 func (f *Archiver) fail(what string, err error) {
 	message := what + ": " + err.Error()
 	if f.Status().Message != message {
-		f.o.Logger.Warn("could not "+what+"; that is tried again", "error", err)
+		f.o.Logger.Warn("failed to "+what+"; will retry", "error", err)
 	}
 	f.changeStatus(func(s *ArchiverStatus) { s.Reason, s.Message = failure.ReasonOf(err), message })
 }
 
 func (f *Archiver) succeeded() {
 	if f.Status().Reason != "" {
-		f.o.Logger.Info("following again")
+		f.o.Logger.Info("archiving resumed")
 		f.changeStatus(func(s *ArchiverStatus) { s.Reason, s.Message = "", "" })
 	}
 }
@@ -68,11 +69,12 @@ func (f *Archiver) Handler() http.Handler {
 	seconds := func(t time.Time) float64 { return float64(max(t.UnixMilli(), 0)) / 1000 }
 	metrics := prometheus.NewRegistry()
 	metrics.MustRegister(
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "metastore_changes_from_timestamp_seconds", Help: "The oldest moment that can be restored."},
+		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "metastore_changes_from_timestamp_seconds", Help: "Unix time of the oldest recovery point in the change archive."},
 			func() float64 { return seconds(f.Status().From) }),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "metastore_changes_until_timestamp_seconds", Help: "The newest moment that can be restored."},
+		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "metastore_changes_until_timestamp_seconds", Help: "Unix time of the newest recovery point in the change archive."},
 			func() float64 { return seconds(f.Status().Until) }),
-		prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "metastore_changes_gaps_total", Help: "How often changes were lost before they were stored."},
+		prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "metastore_changes_gaps_total", Help: "Total number of gaps in the change archive, where " +
+			"changes were lost before they were archived."},
 			func() float64 { return float64(f.Status().Gaps) }),
 	)
 	mux := http.NewServeMux()
@@ -80,7 +82,7 @@ func (f *Archiver) Handler() http.Handler {
 	mux.HandleFunc("GET /livez", func(http.ResponseWriter, *http.Request) {})
 	mux.HandleFunc("GET /status", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(f.Status()) // the client has gone
+		_ = json.NewEncoder(w).Encode(f.Status()) // fails only if the client has disconnected
 	})
 	return mux
 }

@@ -16,27 +16,28 @@ import (
 )
 
 const (
-	// A pack is stored when it has packSegments segments or packBytes, or gets a segment of
-	// largeSegmentBytes, which is worth a request of its own and is not uploaded twice. Even with one
-	// segment per second, a day then has fewer than 600 small objects.
+	// A pack is written when it reaches segmentsPerPack segments or packBytes. It is also written when a
+	// segment reaches largeSegmentBytes, so that a large segment is not uploaded twice. Even at one segment
+	// per second, a day then has fewer than 600 small objects.
 	packSegments, packBytes, largeSegmentBytes = 256, 4 << 20, 1 << 20
-	// bytesPerCheckpoint is how many bytes of segments lie between two checkpoints, per keyspace. A
-	// checkpoint lists all keyspaces with about 100 bytes each. So checkpoints add at most a fixed share
-	// to the archive, however many keyspaces are idle.
+	// bytesPerCheckpoint is the minimum size of the segments between two checkpoints, per keyspace. A
+	// checkpoint takes about 100 bytes per keyspace, so checkpoints add at most a fixed fraction to the
+	// archive, no matter how many keyspaces are idle.
 	bytesPerCheckpoint = 1600
-	// maxReplaced is how many packs can wait for the deletion of the objects that they have replaced.
-	// The objects of further ones stay until their round expires.
+	// maxPendingDeletions is the number of packs whose replaced segments can be queued for deletion. If the
+	// queue is full, the segments remain until their generation expires.
 	maxReplaced = 16
 )
 
-// pack collects the recent segments until one object replaces them.
+// pack accumulates the recent segments until they are rewritten as a single object.
 type pack struct {
-	// segment describes them all together; zero if there are none.
+	// segment describes the accumulated segments as a whole. It is the zero value if the pack is empty.
 	segment
 	encoded [][]byte
 	bytes   int
-	// own are the objects that this process has stored. Those of an earlier process stay until their
-	// round expires, since that process may still be running and need them.
+	// uploaded lists the segments that this process uploaded, which it deletes after writing the pack.
+	// Segments of an earlier process remain until their generation expires, because that process may still be
+	// running and need them.
 	own []segment
 }
 
@@ -45,13 +46,14 @@ func (p pack) with(s segment, encoded []byte) pack {
 	return p
 }
 
-// storedRound is what the pruning goroutine knows of the round that the archiver writes.
+// activeGeneration is the state of the generation being written. It is shared with the pruning goroutine
+// under Archiver.mu.
 type storedRound struct {
-	// dir is empty until the first pack is stored.
+	// dir is empty until the first pack is written.
 	dir            roundDir
 	packs          []segment
 	archivedMillis int64
-	// lost means that one of the packs is gone.
+	// packMissing reports that one of the packs no longer exists at the destination.
 	lost bool
 }
 
@@ -71,13 +73,13 @@ func (f *Archiver) markLost(dir roundDir) {
 	f.changeRound(func(r *storedRound) { r.lost = r.lost || r.dir == dir })
 }
 
-// leaveRound ends the current round, and reports whether it was lost.
+// endGeneration resets the active generation and reports whether one of its packs was missing.
 func (f *Archiver) leaveRound() (lost bool) {
 	f.changeRound(func(r *storedRound) { lost, *r = r.lost, storedRound{} })
 	return lost
 }
 
-// appendCheckpoint appends a checkpoint to the empty records of the open segment, if one is due.
+// appendCheckpoint adds a checkpoint as the first record of the open segment, if a checkpoint is due.
 func (f *Archiver) appendCheckpoint(records []byte, at time.Time) ([]byte, error) {
 	f.open.checkpoint = false
 	if !f.open.full && (f.pack.id != 0 || f.sinceCheckpointBytes < bytesPerCheckpoint*f.cursor.Len()) {
@@ -91,7 +93,8 @@ func (f *Archiver) appendCheckpoint(records []byte, at time.Time) ([]byte, error
 	return appendRecord(records, at, checkpoint)
 }
 
-// store stores the open segment, if it has records. Each attempt has the same name and the same records.
+// flush uploads the open segment if it has any records. A retry uses the same object name and the same
+// records.
 func (f *Archiver) store(ctx context.Context) error {
 	if len(f.records) == 0 {
 		return nil
@@ -118,7 +121,7 @@ func (f *Archiver) store(ctx context.Context) error {
 	f.countStored(s, len(encoded))
 	f.changeRound(func(r *storedRound) { r.archivedMillis = f.ArchivedMillis })
 	if s.whole {
-		f.o.Logger.Info("base snapshot complete: a copy of all keys is stored", "keyspaces", f.cursor.Len(), "bytes", f.CopyBytes)
+		f.o.Logger.Info("base snapshot complete", "keyspaces", f.cursor.Len(), "bytes", f.CopyBytes)
 	}
 	if s.full || s.whole {
 		select {
@@ -137,7 +140,7 @@ func (f *Archiver) countStored(s segment, bytes int) {
 	}
 }
 
-// storePack replaces the recent segments by a pack, if there are any.
+// flushPack rewrites the recent segments, if any, as a pack.
 func (f *Archiver) storePack(ctx context.Context) error {
 	if f.pack.id == 0 {
 		return nil
@@ -175,7 +178,7 @@ func (f *Archiver) put(ctx context.Context, object segment, encoded ...[]byte) e
 	return nil
 }
 
-// header returns the header of the open segment.
+// header builds the header of the open segment.
 func (f *Archiver) header() *segmentHeader {
 	f.ClusterID = f.cursor.ClusterID
 	h := &segmentHeader{
@@ -205,7 +208,8 @@ func (f *Archiver) header() *segmentHeader {
 	return h
 }
 
-// recipients returns segmentHeader.Recipients.
+// recipientsFingerprint returns the value of segmentHeader.Recipients: a short hash of the age recipients, or
+// empty without encryption.
 func (f *Archiver) recipients() string {
 	if len(f.o.Recipients) == 0 {
 		return ""

@@ -10,23 +10,25 @@ import (
 	"time"
 )
 
-// The change archive NAME has one directory for each round: a base snapshot and the changes until the
-// next one begins.
+// A change archive NAME has one directory per generation. A generation is a base snapshot plus the changes
+// until the next base snapshot starts.
 //
 //	NAME/changes-2/head.json                     an archiveHead
-//	NAME/changes-2/ROUND/OBJECT                  a pack, or a large segment
-//	NAME/changes-2/ROUND/recent/ID/OBJECT        a small segment that follows the pack ID
-//	NAME/changes/OBJECT                          a segment of format 1, see flat.go
+//	NAME/changes-2/GENERATION/OBJECT             a pack, or a large segment
+//	NAME/changes-2/GENERATION/recent/ID/OBJECT   a small segment that follows the pack ID
+//	NAME/changes/OBJECT                          a format 1 segment, see legacy_format.go
 //
-//	ROUND    ARCHIVED-20260102T150405.000Z-ID
-//	OBJECT   20260102T150405.000Z-9000ms-ID-PARENT[-full][-whole][-checkpoint][-break].changes
+//	GENERATION   ARCHIVED-20260102T150405.000Z-ID
+//	OBJECT       20260102T150405.000Z-9000ms-ID-PARENT[-full][-whole][-checkpoint][-break].changes
 //
-// The archiver stores each small segment at once, and later replaces up to packSegments of them by a
-// pack. So a restore needs few requests, and no directory that is in use has many deleted objects:
-// some object stores end a listing early at their delete markers.
+// The suffix -full marks the start of a base snapshot, and -whole its completion.
 //
-// No object but the head is ever replaced. Each names its parent, so an object that arrives late, or
-// from a second archiver, only creates a branch.
+// The archiver uploads each small segment immediately, and later replaces up to segmentsPerPack of them with
+// a pack. A restore therefore needs few requests, and no directory in use accumulates many deleted objects.
+// That matters because some object stores truncate a listing that contains many delete markers.
+//
+// Only the head is ever overwritten. Every other object names its parent, so a delayed upload or a second
+// archiver merely creates a branch.
 const (
 	archiveDir  = "changes-2"
 	recentDir   = "recent"
@@ -34,26 +36,27 @@ const (
 	segmentTime = "20060102T150405.000Z"
 )
 
-// segment describes an object by its name: a single segment, or the segments of a pack as if they
-// were one.
+// segment is the parsed name of an object. It describes either a single segment, or all segments of a pack as
+// if they were one.
 type segment struct {
-	// dir is the object's directory below NAME.
+	// dir is the object's directory, relative to the archive.
 	dir string
-	// first and last are the times of the first and the last record.
+	// first and last are the times of the first and last record.
 	first, last time.Time
-	// parent is the ID of the preceding segment, or zero. A pack has the ID of its last segment.
+	// parent is the ID of the preceding segment, or zero if there is none. A pack has the ID of its last
+	// segment.
 	id, parent uint64
-	// full means that a base snapshot begins here, so that no earlier segment is needed. whole means
-	// that the base snapshot is complete.
+	// startsBase reports that a base snapshot starts here, so that no earlier segment is needed.
+	// completesBase reports that the base snapshot is completed here.
 	full, whole bool
-	// checkpoint means that the first record is a checkpoint. breaks means that a keyspace is deleted
-	// or has a gap here: only then can the revision under a keyspace's name go back.
+	// hasCheckpoint reports that the first record is a checkpoint. hasBreak reports that a keyspace is
+	// deleted or has a gap here, which is the only way for the revision under a keyspace name to decrease.
 	checkpoint, breaks bool
-	// fetched holds the object if it was downloaded ahead of time, see fetchRecent.
+	// prefetched holds the object's contents if prefetchRecent has downloaded them.
 	fetched string
 }
 
-// extend returns the description of a pack that has the segment next after those of s, which may be zero.
+// extend returns the description of a pack that consists of s followed by next. s may be the zero value.
 func (s segment) extend(next segment) segment {
 	if s.id == 0 {
 		return next
@@ -73,15 +76,15 @@ func (s segment) file() string {
 		flag(s.full, "full"), flag(s.whole, "whole"), flag(s.checkpoint, "checkpoint"), flag(s.breaks, "break"))
 }
 
-// in returns the name of the object at the destination.
+// objectName returns the segment's full name at the destination, within the named archive.
 func (s segment) in(name string) string { return path.Join(name, s.dir, s.file()) }
 
-// isRecent reports whether the segment is still to be replaced by a pack.
+// isRecent reports whether the object is a small segment that a pack will replace.
 func (s segment) isRecent() bool { return path.Base(path.Dir(s.dir)) == recentDir }
 
 var segmentPattern = regexp.MustCompile(`^([0-9T.]+Z)-([0-9]{1,15})ms-([0-9a-f]{16})-([0-9a-f]{16})(-full)?(-whole)?(-checkpoint)?(-break)?\.changes$`)
 
-// parseSegment returns false for any other file.
+// parseSegment parses an object's file name. It returns false if the name is not that of a segment or pack.
 func parseSegment(file string) (s segment, ok bool) {
 	m := segmentPattern.FindStringSubmatch(file)
 	if m == nil {
@@ -98,8 +101,8 @@ func parseSegment(file string) (s segment, ok bool) {
 	return s, errors.Join(errs[:]...) == nil && s.id != 0 && s.file() == file
 }
 
-// roundDir is the name of a round's directory. It begins with progress.ArchivedMillis at the round's
-// first segment, so the names sort by age whatever the clock has done.
+// generationDir is the name of a generation's directory. The name starts with progress.ArchivedMillis at the
+// generation's first segment, so names sort by age even if the wall clock has jumped.
 type roundDir string
 
 const archivedDigits = 14
@@ -112,21 +115,21 @@ func newRoundDir(archivedMillis int64, first segment) roundDir {
 
 func (d roundDir) valid() bool { return roundPattern.MatchString(string(d)) }
 
-// sortKey is a prefix of the name, and empty for the zero value.
+// sortKey returns the numeric prefix of the name, or "" for the zero value.
 func (d roundDir) sortKey() string {
 	key, _, _ := strings.Cut(string(d), "-")
 	return key
 }
 
 func (d roundDir) archivedMillis() int64 {
-	millis, _ := strconv.ParseInt(d.sortKey(), 10, 64) // valid has checked the digits
+	millis, _ := strconv.ParseInt(d.sortKey(), 10, 64) // valid has verified that the key is numeric
 	return millis
 }
 
-// packs returns the directory of the round's packs, below NAME.
+// packsDir returns the directory of the generation's packs, relative to the archive.
 func (d roundDir) packs() string { return path.Join(archiveDir, string(d)) }
 
-// recent returns the directory of the segments that follow a pack, below NAME.
+// recentDir returns the directory of the segments that follow the given pack, relative to the archive.
 func (d roundDir) recent(pack uint64) string {
 	return path.Join(d.packs(), recentDir, fmt.Sprintf("%016x", pack))
 }

@@ -19,10 +19,10 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// archiveHead names the oldest and the newest round. Listings of the rounds start at the oldest one,
-// since some object stores list deleted directories for ever, and others end a listing early because
-// of them. The newest one proves that a listing has reached the end. The head may be outdated or
-// missing, which hides no round.
+// archiveHead names the oldest and the newest generation. Listings start at the oldest generation, because
+// some object stores list deleted directories forever and others truncate a listing because of them. The
+// newest generation shows whether a listing reached the end. A stale or missing head does not hide any
+// generation.
 type archiveHead struct {
 	Format int      `json:"format"`
 	Oldest roundDir `json:"oldest"`
@@ -34,7 +34,7 @@ const maxHeadBytes = 64 << 10
 
 func (a Archive) headPath() string { return path.Join(a.Name, archiveDir, headFile) }
 
-// readHead returns the zero value if there is no valid head.
+// readHead reads the archive's head. It returns the zero value if the head is missing or invalid.
 func (a Archive) readHead(ctx context.Context) (h archiveHead, err error) {
 	r, _, err := a.Store.Open(ctx, a.headPath())
 	if failure.ReasonOf(err) == failure.NotFound {
@@ -51,7 +51,7 @@ func (a Archive) readHead(ctx context.Context) (h archiveHead, err error) {
 		return archiveHead{}, nil
 	}
 	if h.Format > segmentFormat {
-		return h, failure.Errorf(failure.NewerFormat, "the change archive %q has format %d, this version knows up to %d; use a newer version", a.Name, h.Format, segmentFormat)
+		return h, failure.Errorf(failure.NewerFormat, "change archive %q has format %d, but this version supports only up to %d; use a newer version", a.Name, h.Format, segmentFormat)
 	}
 	return h, nil
 }
@@ -64,7 +64,8 @@ func (a Archive) writeHead(ctx context.Context, h archiveHead) error {
 	return a.Store.Put(ctx, a.headPath(), bytes.NewReader(b), int64(len(b)))
 }
 
-// listRounds returns the directories of the rounds, oldest first. They include known, unless it is empty.
+// listGenerations returns the generation directories, oldest first. If known is not empty, it is included
+// even if the listing lacks it.
 func (a Archive) listRounds(ctx context.Context, known roundDir) (dirs []roundDir, head archiveHead, err error) {
 	if head, err = a.readHead(ctx); err != nil {
 		return nil, head, err
@@ -80,7 +81,7 @@ func (a Archive) listRounds(ctx context.Context, known roundDir) (dirs []roundDi
 	return slices.DeleteFunc(slices.Compact(dirs), func(d roundDir) bool { return !d.valid() }), head, err
 }
 
-// listDir returns the objects in a directory below NAME, oldest first.
+// listDir returns the segments and packs in a directory of the archive, oldest first.
 func (a Archive) listDir(ctx context.Context, dir string) (all []segment, err error) {
 	err = a.Store.List(ctx, path.Join(a.Name, dir), "", func(file string, isDir bool) error {
 		if s, ok := parseSegment(file); ok && !isDir && s.id != fenceID {
@@ -93,14 +94,15 @@ func (a Archive) listDir(ctx context.Context, dir string) (all []segment, err er
 	return all, err
 }
 
-// sortSegments sorts by time. A pack follows its first segment, so that roundsOf prefers the pack.
+// sortSegments sorts by time. A pack sorts after its first segment, so that buildGenerations prefers the
+// pack.
 func sortSegments(all []segment) {
 	slices.SortFunc(all, func(a, b segment) int {
 		return cmp.Or(a.first.Compare(b.first), a.last.Compare(b.last), cmp.Compare(b.dir, a.dir), cmp.Compare(a.id, b.id))
 	})
 }
 
-// parentsOf returns the IDs of the segments that have a child.
+// parentIDs returns the set of segment IDs that have a child.
 func parentsOf(all []segment) map[uint64]bool {
 	parents := make(map[uint64]bool, len(all))
 	for _, s := range all {
@@ -109,12 +111,13 @@ func parentsOf(all []segment) map[uint64]bool {
 	return parents
 }
 
-// liveWindow is how many of the newest rounds, and of the newest packs in each, may be followed by
-// recent segments although they have a successor: a second archiver may have written that.
+// liveTailLength is the number of newest generations, and of newest packs in each, that are searched for
+// recent segments even though they have a successor. A second archiver may have written that successor.
 const liveWindow = 3
 
-// withRecent adds the recent segments to the packs of a round. parents are the packs with a successor.
-// It lists the packs again afterwards, since the archiver may have replaced segments meanwhile.
+// withRecent returns the packs of a generation together with its recent segments. parents is the set of packs
+// that have a successor. The packs are listed again at the end, because the archiver may have replaced
+// segments in the meantime.
 func (a Archive) withRecent(ctx context.Context, d roundDir, packs []segment, parents map[uint64]bool, live bool) ([]segment, error) {
 	var followed []uint64
 	known := make(map[uint64]bool, len(packs))
@@ -124,7 +127,7 @@ func (a Archive) withRecent(ctx context.Context, d roundDir, packs []segment, pa
 		}
 	}
 	var err error
-	if live { // segments that follow a missing pack show that the round does not end before it
+	if live { // segments that follow a missing pack prove that the generation continues past it
 		err = a.Store.List(ctx, path.Join(a.Name, d.packs(), recentDir), "", func(name string, _ bool) error {
 			if id, err := strconv.ParseUint(name, 16, 64); err == nil && !known[id] {
 				followed = append(followed, id)
@@ -157,11 +160,11 @@ func (a Archive) withRecent(ctx context.Context, d roundDir, packs []segment, pa
 	return packs, nil
 }
 
-// errRoundMissing means that the listed segments may not be the newest ones.
-var errRoundMissing = errors.New("its newest round is missing")
+// errGenerationMissing indicates that the listed segments may not include the newest ones.
+var errRoundMissing = errors.New("its newest generation is missing")
 
-// listSegments returns the objects of a change archive, oldest first. With errRoundMissing, it also
-// returns those that exist.
+// listSegments returns all segments and packs of a change archive, oldest first. If it fails with
+// errGenerationMissing, it still returns the objects that exist.
 func listSegments(ctx context.Context, s destination.Store, name string) ([]segment, error) {
 	a := Archive{Store: s, Name: name}
 	all, err := a.listDir(ctx, flatDir)
@@ -188,7 +191,7 @@ func listSegments(ctx context.Context, s destination.Store, name string) ([]segm
 		if all = append(all, objects...); len(objects) > 0 {
 			missing = nil
 		} else if d == head.Newest {
-			missing = failure.Errorf(failure.Corrupt, "the change archive %q is incomplete: %w, %s; --until with a time restores from the others", name, errRoundMissing, d.packs())
+			missing = failure.Errorf(failure.Corrupt, "change archive %q is incomplete: %w (%s); pass a time to --until to restore from an older generation", name, errRoundMissing, d.packs())
 		}
 	}
 	sortSegments(all)
@@ -205,8 +208,8 @@ func (a Archive) Objects(ctx context.Context) (names []string, err error) {
 	return names, err
 }
 
-// fetchRecent downloads the recent segments among all, which are a few megabytes at most. The archiver
-// may have deleted them by the time a long restore needs them.
+// prefetchRecent downloads the recent segments in the list, a few megabytes at most. Otherwise the archiver
+// could delete them before a long restore reaches them.
 func (a Archive) fetchRecent(ctx context.Context, all []segment) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(2 * readAhead)
@@ -222,11 +225,11 @@ func (a Archive) fetchRecent(ctx context.Context, all []segment) error {
 	return group.Wait()
 }
 
-// listTries is how often the archive is listed if the archiver replaces segments in the meantime.
+// maxListAttempts limits how often the archive is listed when the archiver replaces segments concurrently.
 const listTries = 5
 
-// segments returns the objects of the archive for reading. If the wanted time is so recent that its
-// segment may still come, it waits for that.
+// loadSegments lists the archive for reading and prefetches the recent segments. If the target time is so
+// recent that its segment may not have been uploaded yet, loadSegments waits for the segment.
 func (a Archive) segments(ctx context.Context, wanted time.Time) ([]segment, error) {
 	for try := 1; ; {
 		all, err := listSegments(ctx, a.Store, a.Name)
@@ -234,7 +237,7 @@ func (a Archive) segments(ctx context.Context, wanted time.Time) ([]segment, err
 		case err != nil && (wanted.IsZero() || !errors.Is(err, errRoundMissing)):
 			return nil, err
 		case len(all) == 0:
-			return nil, failure.Errorf(failure.NotFound, "there is no backup or change archive %q in %s", a.Name, a.Store)
+			return nil, failure.Errorf(failure.NotFound, "backup or change archive %q not found in %s", a.Name, a.Store)
 		case time.Since(wanted).Abs() < MaxPointDistance && newestOf(all).last.Before(wanted):
 			if sleep(ctx, MinFlushInterval); ctx.Err() != nil {
 				return nil, failure.WithReason(failure.Failed, ctx.Err())

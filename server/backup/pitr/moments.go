@@ -13,8 +13,9 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// Until selects a point in a change archive. With both Time and Revision, it is the last point with that revision
-// that is not later than the time. The zero value selects none: a backup is meant.
+// Target specifies a recovery point in a change archive. If both Time and Revision are set, it selects the
+// last point with that revision at or before that time. The zero value means that the source is a backup, not
+// a change archive.
 type Target struct {
 	Time     time.Time
 	Latest   bool
@@ -23,40 +24,43 @@ type Target struct {
 
 func (u Target) IsSet() bool { return u != Target{} }
 
-// Moment is the moment that was chosen. It has all that was acknowledged a little before Time, and nothing that was
-// written later. If a revision was asked for, the keyspace has all changes up to that one instead.
+// Point is the recovery point that a Target resolved to. It includes all writes acknowledged until shortly
+// before Time, and none made after Time. If the target had a revision, Keyspace instead includes exactly the
+// changes up to that revision.
 type Point struct {
 	Time     time.Time `json:"time"`
 	Keyspace string    `json:"keyspace"`
 	Revision int64     `json:"revision"`
-	// Pinnable tells the operator that this version takes Time and Revision together.
+	// Pinnable tells the operator that this version accepts --until and --until-revision together, which
+	// selects the same point again.
 	Pinnable bool `json:"pinnable,omitempty"`
 }
 
-// momentFormat shows a time as --until takes it.
+// TimeFormat formats times so that they can be passed to --until.
 const TimeFormat = "2006-01-02T15:04:05.000Z07:00"
 
-// String includes the flags that select exactly this point again.
+// String describes the point, including the flags that select it again.
 func (m Point) String() string {
 	return fmt.Sprintf("revision %[2]d of keyspace %[3]s (--until=%[1]s --until-revision=%[2]d --keyspace=%[3]s)", m.Time.Format(TimeFormat), m.Revision, m.Keyspace)
 }
 
-// maxDistance is how much earlier than the wanted time a moment may be.
+// MaxPointDistance is the maximum time by which a recovery point may precede the target time.
 const MaxPointDistance = 30 * time.Second
 
-// goal is what a search looks for.
+// Query describes a search for a recovery point.
 type Query struct {
 	Target
-	// pick returns the keyspace that is meant, nil if there is none. name is for messages.
+	// selectKeyspace returns the keyspace that the query refers to, or nil if it does not exist. keyspaceName
+	// is used in error messages.
 	pick func(*changefeed.Cursor) *changefeed.Keyspace
 	name string
-	// alone says that no other keyspace is needed.
+	// onlyKeyspace reports that the other keyspaces need not be restorable.
 	alone bool
-	// clusterID, if it is not empty, chooses among the histories that have the revision.
+	// clusterID, if not empty, selects among the histories that contain the revision.
 	clusterID string
 }
 
-// goalOf returns the goal for the keyspace with a name; empty: the default one.
+// NewQuery returns a query for the named keyspace. An empty name means the default keyspace.
 func NewQuery(u Target, name string, alone bool) Query {
 	if name == "" {
 		name = changefeed.DefaultName
@@ -78,14 +82,15 @@ func (g Query) PreferOwnKeyspace() Query {
 	return g
 }
 
-// found is a point in a round.
+// match is a recovery point together with the generation that contains it.
 type found struct {
 	Point
 	round  *round
 	origin uint32
 }
 
-// pointAt returns the point after a response; nil if the goal cannot be restored to it.
+// pointAt returns the recovery point just after a response, or nil if the keyspaces that the query needs
+// cannot be restored there.
 func (g Query) pointAt(r *round, at time.Time, response *metastorepb.ChangesResponse, c *changefeed.Cursor, k *changefeed.Keyspace) *found {
 	if k == nil || response.More || !k.Whole || !g.alone && !c.Whole() {
 		return nil
@@ -93,7 +98,7 @@ func (g Query) pointAt(r *round, at time.Time, response *metastorepb.ChangesResp
 	return &found{Point{Time: at, Keyspace: k.Description.GetName(), Revision: k.Position.Revision, Pinnable: true}, r, k.Position.Origin}
 }
 
-// find returns the point that the goal selects.
+// find returns the recovery point that the query selects.
 func (a Archive) find(ctx context.Context, g Query) (*found, error) {
 	all, err := a.segments(ctx, g.Time)
 	if err != nil {
@@ -105,7 +110,8 @@ func (a Archive) find(ctx context.Context, g Query) (*found, error) {
 	if g.Latest {
 		past, goesOn := upToNow(all, time.Now())
 		if goesOn {
-			return nil, failure.Errorf(failure.TargetUnreachable, "the latest point is not known: the change archive %q continues until %s, which lies in the future; a clock is wrong, so give a time",
+			return nil, failure.Errorf(failure.TargetUnreachable, "cannot determine the latest recovery point: change archive %q "+
+				"extends to %s, which is in the future; a clock is wrong, so pass a time to --until",
 				a.Name, newestOf(all).last.Format(TimeFormat))
 		}
 		all = past
@@ -113,17 +119,18 @@ func (a Archive) find(ctx context.Context, g Query) (*found, error) {
 	return a.findTime(ctx, all, g)
 }
 
-// timeSearch looks for a time in one round.
+// timeSearch is the result of searching one generation for a target time.
 type timeSearch struct {
-	// before and after are the nearest points, if there are any. reached means that before is the goal.
+	// before and after are the nearest points on each side of the target, or nil. reached reports that before
+	// satisfies the query.
 	before, after *found
 	reached       bool
-	// tooLate means that the round has no point before the time.
+	// startsLater reports that the generation has no point at or before the target time.
 	tooLate bool
 }
 
-// searchTime scans a round around the time of the goal. With hurry, it does not look for after in a round that
-// is too late.
+// searchTime scans a generation around the target time. If skipLater is true, it does not look for the
+// following point in a generation that starts after the target.
 func (a Archive) searchTime(ctx context.Context, r *round, g Query, hurry bool) (s timeSearch, err error) {
 	if hurry && !g.Latest && r.segments[0].first.After(g.Time) {
 		return timeSearch{tooLate: true}, nil
@@ -155,13 +162,13 @@ func (a Archive) searchTime(ctx context.Context, r *round, g Query, hurry bool) 
 	return s, err
 }
 
-// findTime returns the newest point that is not later than the time of the goal.
+// findTime returns the newest point at or before the target time.
 func (a Archive) findTime(ctx context.Context, all []segment, g Query) (*found, error) {
 	var before, after *found
-	var later *round // it may have a nearer point than after
+	var later *round // a skipped generation that may have a nearer point than after
 	reached := false
 	for _, r := range slices.Backward(roundsOf(all)) {
-		if before != nil && !r.last().After(before.Time) { // an earlier round has a later point only if there were two archivers
+		if before != nil && !r.last().After(before.Time) { // an older generation can have a later point only if two archivers ran
 			continue
 		}
 		s, err := a.searchTime(ctx, r, g, true)
@@ -195,7 +202,7 @@ func (a Archive) findTime(ctx context.Context, all []segment, g Query) (*found, 
 	return nil, a.unreachable(g, before, after)
 }
 
-// checkEnd returns an error if a round ends before the goal only because a segment is missing.
+// checkEnd returns an error if a generation ends before the target only because a segment is missing.
 func (a Archive) checkEnd(all []segment, r *round, g Query) error {
 	if !g.Time.IsZero() && !g.Time.After(r.last()) {
 		return nil
@@ -203,7 +210,7 @@ func (a Archive) checkEnd(all []segment, r *round, g Query) error {
 	return a.checkParents(all, func(s segment) bool { return s.last.After(r.last()) })
 }
 
-// unreachable names the nearest moments.
+// unreachableError returns a TargetUnreachable error that lists the nearest recovery points.
 func (a Archive) unreachable(g Query, nearest ...*found) error {
 	wanted := "the latest point"
 	if g.Revision != 0 {
@@ -225,7 +232,8 @@ func (a Archive) unreachable(g Query, nearest ...*found) error {
 		}
 	}
 	if len(can) == 0 {
-		return failure.Errorf(failure.TargetUnreachable, "%s cannot be restored: the change archive %q has no complete base snapshot with keyspace %q; --keyspace names another one", wanted, a.Name, g.name)
+		return failure.Errorf(failure.TargetUnreachable, "cannot restore %s: change archive %q has no complete base snapshot of "+
+			"keyspace %q; use --keyspace to select another keyspace", wanted, a.Name, g.name)
 	}
-	return failure.Errorf(failure.TargetUnreachable, "%s of keyspace %q cannot be restored from the change archive %q; the nearest that can: %s", wanted, g.name, a.Name, strings.Join(can, " and "))
+	return failure.Errorf(failure.TargetUnreachable, "cannot restore %s of keyspace %q from change archive %q; nearest recovery points: %s", wanted, g.name, a.Name, strings.Join(can, " and "))
 }

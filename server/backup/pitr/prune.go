@@ -12,16 +12,16 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// pruneTimes is how often the archive is pruned per retention period.
+// prunesPerRetention is how many times the archive is pruned per retention period.
 const pruneTimes = 48
 
-// runPruning deletes the objects that packs have replaced, and the rounds that have expired.
+// runPruning deletes expired generations, and the segments that packs have replaced, until ctx is canceled.
 func (f *Archiver) runPruning(ctx context.Context) {
 	interval := time.NewTicker(max(f.o.Retention/pruneTimes, f.o.FlushInterval))
 	defer interval.Stop()
 	for err := f.prune(ctx); ctx.Err() == nil; {
 		if err != nil {
-			f.o.Logger.Warn("could not prune the change archive; will retry", "error", err)
+			f.o.Logger.Warn("failed to prune the change archive; will retry", "error", err)
 		}
 		select {
 		case replaced := <-f.replaced:
@@ -35,9 +35,9 @@ func (f *Archiver) runPruning(ctx context.Context) {
 	}
 }
 
-// prune deletes the rounds that no retained point needs. A point has expired only if it is older than
-// Keep by the clock, and Keep of changes was archived after it. So neither a clock that jumps nor an
-// archiver that was stopped shortens the window that can be restored.
+// prune deletes the generations that no point in the recovery window needs. A point expires only when it is
+// older than the retention period by the wall clock, and a full retention period of changes has been archived
+// after it. Neither a clock jump nor a stopped archiver can therefore shrink the recovery window.
 func (f *Archiver) prune(ctx context.Context) error {
 	own := f.currentRound()
 	if own.dir == "" {
@@ -78,8 +78,8 @@ func (f *Archiver) prune(ctx context.Context) error {
 	return err
 }
 
-// checkRound requests a new base snapshot if a pack of the current round is gone. A pack that a listing
-// lacks is not known to be gone, so it is asked for by name.
+// checkGeneration triggers a new base snapshot if a pack of the active generation no longer exists. Listings
+// can be incomplete, so a pack that is not listed is also requested by name.
 func (f *Archiver) checkRound(ctx context.Context, own storedRound) error {
 	packs, err := f.archive.listDir(ctx, own.dir.packs())
 	if err != nil {
@@ -106,8 +106,8 @@ func (f *Archiver) checkRound(ctx context.Context, own storedRound) error {
 	return nil
 }
 
-// baseOf returns the times at which the first object of a round ends and its base snapshot is complete.
-// Both are zero if the base snapshot is not complete.
+// baseTimes returns the end time of a generation's first object, and the time at which its base snapshot was
+// completed. Both are zero if the base snapshot is incomplete.
 func (a Archive) baseOf(ctx context.Context, d roundDir) (began, wholeAt time.Time, err error) {
 	packs, err := a.listDir(ctx, d.packs())
 	if rounds := roundsOf(packs); err == nil && len(rounds) > 0 && !rounds[0].wholeAt().IsZero() {
@@ -116,8 +116,9 @@ func (a Archive) baseOf(ctx context.Context, d roundDir) (began, wholeAt time.Ti
 	return began, wholeAt, err
 }
 
-// retainedBase returns the index of the newest round whose base snapshot was complete at an expired
-// point; -1 if there is none. The oldest retained point builds on that round.
+// oldestNeededGeneration returns the index of the newest generation whose base snapshot was completed at a
+// point that has since expired, or -1 if there is none. The oldest point of the recovery window depends on
+// that generation.
 func (f *Archiver) retainedBase(ctx context.Context, dirs []roundDir, archivedMillis int64) (int, error) {
 	expiredMillis, expired := archivedMillis-f.o.Retention.Milliseconds(), f.now().Add(-f.o.Retention)
 	for i, d := range slices.Backward(dirs) {
@@ -135,7 +136,8 @@ func (f *Archiver) retainedBase(ctx context.Context, dirs []roundDir, archivedMi
 	return -1, nil
 }
 
-// pruneRound deletes a round that precedes the retained base, unless a second archiver still extends it.
+// pruneGeneration deletes a generation that is no longer needed, unless a second archiver is still extending
+// it.
 func (f *Archiver) pruneRound(ctx context.Context, d roundDir) (dropped bool, err error) {
 	packs, err := f.archive.listDir(ctx, d.packs())
 	if err == nil {
@@ -155,8 +157,8 @@ func (f *Archiver) pruneRound(ctx context.Context, d roundDir) (dropped bool, er
 	return err == nil, err
 }
 
-// pruneFlat prunes the part of the archive that has format 1, and returns its oldest point; zero if it
-// has none. superseded means that format 2 covers the retention period.
+// pruneLegacy prunes the format 1 part of the archive, and returns the time of its oldest remaining point, or
+// zero if there is none. superseded reports that format 2 covers the whole retention period.
 func (f *Archiver) pruneFlat(ctx context.Context, superseded bool, archivedMillis int64) (from time.Time, err error) {
 	flat, err := f.archive.scanFlat(ctx, f.now())
 	if err != nil || flat.isEmpty() {
@@ -164,7 +166,7 @@ func (f *Archiver) pruneFlat(ctx context.Context, superseded bool, archivedMilli
 	}
 	expired := f.now().Add(-f.o.Retention)
 	if superseded && !flat.newest.last.After(expired) {
-		f.o.Logger.Info("deleting the expired changes of format 1", "until", flat.newest.last, "keep", f.o.Retention.String())
+		f.o.Logger.Info("deleting expired format 1 segments", "until", flat.newest.last, "keep", f.o.Retention.String())
 		return from, f.archive.dropFlat(ctx, flat, func(segment) bool { return true })
 	}
 	if byArchive := flat.newest.last.Add(time.Duration(archivedMillis)*time.Millisecond - f.o.Retention); byArchive.Before(expired) {
@@ -185,7 +187,7 @@ func (f *Archiver) pruneFlat(ctx context.Context, superseded bool, archivedMilli
 	return from, f.archive.dropFlat(ctx, flat, func(s segment) bool { return s.first.Before(before) })
 }
 
-// deleteArchive deletes the change archive with a name, which need not exist.
+// Delete deletes the change archive, which need not exist. Files that an archiver did not write are kept.
 func (a Archive) Delete(ctx context.Context) error {
 	flat, err := a.scanFlat(ctx, time.Now())
 	if err == nil {
@@ -194,7 +196,7 @@ func (a Archive) Delete(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for { // the second pass, without the head, finds rounds that are older than it says
+	for { // the second pass, without a head, finds generations older than the head's oldest
 		dirs, head, err := a.listRounds(ctx, "")
 		for i := 0; i < len(dirs) && err == nil; i++ {
 			err = a.dropRound(ctx, dirs[i])
@@ -206,12 +208,12 @@ func (a Archive) Delete(ctx context.Context) error {
 			return err
 		}
 		if head, err = a.readHead(ctx); err != nil || head != (archiveHead{}) {
-			return err // a running archiver has stored it again
+			return err // a running archiver has rewritten the head
 		}
 	}
 }
 
-// dropRound deletes the objects of a round.
+// deleteGeneration deletes the objects of a generation.
 func (a Archive) dropRound(ctx context.Context, d roundDir) error {
 	dirs, recent := []string{d.packs()}, path.Join(d.packs(), recentDir)
 	err := a.Store.List(ctx, path.Join(a.Name, recent), "", func(name string, isDir bool) error {
@@ -221,7 +223,7 @@ func (a Archive) dropRound(ctx context.Context, d roundDir) error {
 		return nil
 	})
 	for i := 0; i < len(dirs) && err == nil; i++ {
-		var files []string // sorted, so the base snapshot goes first and no round is left with a hole
+		var files []string // sorted, so the base snapshot is deleted first and no generation is left with a hole
 		files, err = a.Store.Files(ctx, path.Join(a.Name, dirs[i]))
 		for _, file := range files {
 			if _, ok := ownObject(file); ok && err == nil {
@@ -232,8 +234,8 @@ func (a Archive) dropRound(ctx context.Context, d roundDir) error {
 	return err
 }
 
-// dropFlat deletes the chosen segments of format 1. The listing is not sorted, so the segments that
-// begin a round go first: the others are of no use without them.
+// deleteLegacy deletes the format 1 segments for which shouldDelete returns true. The listing is unsorted, so
+// the segments that start a generation are deleted first; the others are unusable without them.
 func (a Archive) dropFlat(ctx context.Context, flat flatArchive, chosen func(segment) bool) error {
 	if err := a.dropAll(ctx, slices.DeleteFunc(slices.Clone(flat.marks), func(s segment) bool { return !s.full || !chosen(s) })); err != nil {
 		return err
@@ -256,8 +258,8 @@ func (a Archive) dropAll(ctx context.Context, objects []segment) error {
 	return nil
 }
 
-// ownObject recognizes an object of the archive, or what an interrupted attempt to store it has left.
-// The two random IDs in such a name prove that an archiver has written the file.
+// parseOwnedFile parses the name of an archive object, or of a temporary file left by its interrupted upload.
+// The two random IDs in such a name prove that an archiver wrote the file.
 func ownObject(file string) (segment, bool) {
 	complete, _, _ := strings.Cut(file, destination.PartInfix)
 	return parseSegment(complete)

@@ -32,7 +32,7 @@ func (a Archive) Replay(ctx context.Context, g Query, clusterID string, o change
 	if err != nil {
 		return nil, err
 	}
-	logger.Info("reading the changes up to a moment", "moment", m.Point.String())
+	logger.Info("replaying changes up to the recovery point", "moment", m.Point.String())
 	o.Wanted = func(origin uint32) bool { return !g.alone || origin == m.origin }
 	r := &Replay{Contents: changefeed.NewContents(o), Point: m.Point}
 	if err = r.read(ctx, a, m); err == nil {
@@ -45,7 +45,8 @@ func (a Archive) Replay(ctx context.Context, g Query, clusterID string, o change
 	return r, nil
 }
 
-// read reads the round of a moment up to its time, and then its keyspace up to its revision.
+// applyRecords applies the generation's records up to the point's time, and then the changes of the point's
+// keyspace up to its revision.
 func (r *Replay) read(ctx context.Context, a Archive, m *found) error {
 	reached := false
 	err := a.eachSegment(ctx, m.round.segments, func(s *storedSegment) error {
@@ -66,15 +67,15 @@ func (r *Replay) read(ctx context.Context, a Archive, m *found) error {
 		})
 	})
 	if err == nil && !reached {
-		err = failure.Errorf(failure.Corrupt, "the changes %q end before %s", a.Name, m.Point)
+		err = failure.Errorf(failure.Corrupt, "change archive %q ends before %s", a.Name, m.Point)
 	}
 	return err
 }
 
-// sortError adds the reason to an error of changefeed.Contents.
+// ContentsError attaches a failure reason to an error from changefeed.Contents.
 func ContentsError(err error) error {
 	if errors.Is(err, changefeed.ErrDamaged) {
 		return failure.WithReason(failure.Corrupt, err)
 	}
-	return failure.LocalIO("sort the keys", err)
+	return failure.LocalIO("sort the replayed keys", err)
 }

@@ -9,52 +9,55 @@ import (
 	"metastore.io/metastore/server/store/changefeed"
 )
 
-// history identifies a sequence of revisions of a keyspace.
+// history identifies one lineage of a keyspace's revisions. Restoring the cluster or recreating the keyspace
+// starts a new history.
 type history struct {
 	clusterID uint64
-	// beganMillis is progress.HistoryBegan.
+	// startMillis is progress.HistoryStart in Unix milliseconds.
 	beganMillis int64
 	origin      uint32
 }
 
-// stretch is what a scan has seen of the goal's keyspace while its changes had no gap.
+// revisionRun describes a gap-free run of changes to the queried keyspace, as observed by a scan.
 type stretch struct {
 	history
 	round *round
-	// since is when the stretch begins, first the position of the keyspace then, and start the index of the
-	// object at which the scan has started.
+	// since is the time at which the run starts, and first is the keyspace's position at that time.
+	// startIndex is the index of the object at which the scan started.
 	since time.Time
 	first *metastorepb.ChangesPosition
 	start int
-	// cut means that the stretch began before the scan, and rewound that its revision went back at its start.
+	// startsBeforeScan reports that the run began before the scanned range. rewound reports that the revision
+	// decreased at the start of the run.
 	cut, rewound bool
-	// until and last are the time and the position at which the stretch has passed the goal, or ends.
+	// until and last are the time and position at which the run passed the target revision, or ended.
 	until time.Time
 	last  *metastorepb.ChangesPosition
-	// seenRevision is the newest revision of the stretch.
+	// seenRevision is the newest revision seen in the run.
 	seenRevision int64
-	// point is the last point that is not past the goal; nil if there is none. Its revision follows the
-	// changes up to the goal. next is the first point past the goal, if there is no such point.
+	// point is the last recovery point at or before the target, or nil. Its revision advances with later
+	// changes, up to the target revision. If point is nil, next is the first recovery point after the target.
 	point, next *found
-	// archivedMillis is progress.ArchivedMillis at the point; 0 in format 1.
+	// archivedMillis is progress.ArchivedMillis at point. It is 0 in format 1.
 	archivedMillis int64
 }
 
-// revisionScan looks for a revision in a part of a round.
+// revisionScan searches part of a generation for a revision.
 type revisionScan struct {
 	scan
 	stretches []*stretch
-	// current is the last of the stretches; nil while the keyspace does not exist.
+	// current is the last element of runs, or nil while the keyspace does not exist.
 	current *stretch
-	// monotonicFrom, if it is not zero, is the time from which the revision cannot go back in the scanned
-	// part. The scan ends when it has passed the goal there. With wantsNext, it ends at the next point.
+	// monotonicFrom, if not zero, is the time from which the revision cannot decrease within the scanned
+	// range. After that time, the scan stops as soon as it passes the target. If stopAtNext is set, the scan
+	// stops at the first point after the target.
 	monotonicFrom time.Time
 	wantsNext     bool
 	start         int
 }
 
-// searchRevision returns the stretches of a round that matter for the goal. It reads few objects, since it
-// bisects wherever the revision cannot go back.
+// searchRevision returns the runs of a generation that are relevant to the query. It reads few objects,
+// because it uses binary search in ranges where the revision cannot decrease.
 func (a Archive) searchRevision(ctx context.Context, r *round, g Query) (stretches []*stretch, err error) {
 	starts := r.starts()
 	for len(starts) > 1 && g.isLate(r.segments[starts[len(starts)-1]].first) {
@@ -89,12 +92,13 @@ func (a Archive) searchRevision(ctx context.Context, r *round, g Query) (stretch
 	return stretches, nil
 }
 
-// bisect returns the index of the last start whose checkpoint is not past the goal, or 0.
+// bisect returns the index of the last scan start whose checkpoint is at or before the target revision, or 0
+// if there is none.
 func (a Archive) bisect(ctx context.Context, r *round, g Query, starts []int) (int, error) {
 	lo, hi := 0, len(starts)-1
 	for probes := 0; lo < hi; probes++ {
 		i := (lo + hi + 1) / 2
-		switch probes { // most rounds lie entirely before or after the goal
+		switch probes { // probe the ends first: most generations lie entirely before or after the target
 		case 0:
 			i = hi
 		case 1:
@@ -113,10 +117,10 @@ func (a Archive) bisect(ctx context.Context, r *round, g Query, starts []int) (i
 	return lo, nil
 }
 
-// isLate reports whether a time is after that of a goal which has one.
+// isAfterTarget reports whether the query has a target time and at is later than that time.
 func (g Query) isLate(at time.Time) bool { return !g.Time.IsZero() && at.After(g.Time) }
 
-// started begins a stretch at the checkpoint.
+// onCheckpoint begins a run at the checkpoint where the scan starts.
 func (s *revisionScan) started() error {
 	if k := s.pick(&s.cursor); k != nil {
 		since := s.round.segments[0].first
@@ -138,7 +142,7 @@ func (s *revisionScan) beginStretch(at time.Time, k *changefeed.Keyspace) {
 	s.stretches = append(s.stretches, s.current)
 }
 
-// add takes the next response.
+// onRecord updates the runs with the next response.
 func (s *revisionScan) add(at time.Time, r *metastorepb.ChangesResponse) error {
 	k, late := s.pick(&s.cursor), s.isLate(at)
 	begins := func(c *metastorepb.KeyspaceChanges) bool {
@@ -161,7 +165,7 @@ func (s *revisionScan) add(at time.Time, r *metastorepb.ChangesResponse) error {
 	switch {
 	case now != nil && rev <= s.Revision && !late:
 		u.point, u.archivedMillis = now, s.header.ArchivedMillis
-	case u.point != nil: // the changes lead from the last point to any revision
+	case u.point != nil: // replaying changes from the last point can reach any later revision
 		u.point.Revision = min(rev, s.Revision)
 	case rev > s.Revision && u.next == nil:
 		u.next = now

@@ -15,13 +15,15 @@ import (
 	"metastore.io/metastore/server/store/changefeed"
 )
 
-// round is a base snapshot with the changes that build on it, each object after its parent. It extends into the
-// next round until the base snapshot of that one is complete. So each point is in a round that has all keys.
+// generation is a base snapshot and the changes that depend on it, with each object following its parent. It
+// extends into the next generation until that generation's base snapshot is complete, so every recovery point
+// lies in a generation that contains all keys.
 type round struct {
 	segments []segment
 }
 
-// wholeIndex returns the index of the object that completes the base snapshot, or the number of objects.
+// baseCompleteIndex returns the index of the object that completes the base snapshot, or the number of
+// objects if the base snapshot is incomplete.
 func (r *round) wholeIndex() int {
 	if i := slices.IndexFunc(r.segments, func(s segment) bool { return s.whole }); i >= 0 {
 		return i
@@ -29,7 +31,8 @@ func (r *round) wholeIndex() int {
 	return len(r.segments)
 }
 
-// wholeAt is a time at which the base snapshot is complete; zero if it is not.
+// baseCompleteTime returns the end time of the object that completes the base snapshot, or zero if the base
+// snapshot is incomplete.
 func (r *round) wholeAt() time.Time {
 	if i := r.wholeIndex(); i < len(r.segments) {
 		return r.segments[i].last
@@ -39,10 +42,11 @@ func (r *round) wholeAt() time.Time {
 
 func (r *round) last() time.Time { return r.segments[len(r.segments)-1].last }
 
-// roundsOf sorts segments into rounds, the oldest first. Of several branches, it takes the one that reaches furthest.
+// buildGenerations links sorted segments into generations, oldest first. Where the chain branches, it follows
+// the branch that reaches the latest time.
 func roundsOf(all []segment) (rounds []*round) {
 	reach, child := map[uint64]time.Time{}, map[uint64]segment{}
-	for _, s := range slices.Backward(all) { // a segment is later than its parent
+	for _, s := range slices.Backward(all) { // children first: a segment is always later than its parent
 		if _, hasChild := reach[s.id]; !hasChild {
 			reach[s.id] = s.last
 		}
@@ -68,11 +72,12 @@ func roundsOf(all []segment) (rounds []*round) {
 	return rounds
 }
 
-// wrongClock is by how much a time has to lie in the future to come from a clock that was wrong.
+// maxClockSkew is how far in the future a timestamp may be before it is attributed to a wrong clock.
 const wrongClock = time.Minute
 
-// upToNow returns the segments that do not lie in the future. goesOn says that the newest of them is followed by one
-// that does, or that all do. Then nobody knows which clock was right.
+// withoutFuture returns the segments whose times are not in the future. continuesInFuture reports that the
+// newest of them has a child in the future, or that all segments are in the future. In that case it is
+// unknown which clock was right.
 func upToNow(all []segment, now time.Time) (past []segment, goesOn bool) {
 	past = slices.DeleteFunc(slices.Clone(all), func(s segment) bool { return s.last.Sub(now) > wrongClock })
 	if len(past) == 0 {
@@ -82,19 +87,21 @@ func upToNow(all []segment, now time.Time) (past []segment, goesOn bool) {
 	return past, slices.ContainsFunc(all, func(s segment) bool { return s.parent == newest.id })
 }
 
-// stored is the change archive with a name at a destination.
+// Archive is a named change archive at a destination.
 type Archive struct {
 	Store destination.Store
 	Name  string
-	// Identities decrypt the segments.
+	// Identities are the age identities that decrypt the segments.
 	Identities []age.Identity
 }
 
-// readAhead is how many objects are downloaded at a time, to hide the latency of an object store.
+// readAhead is the number of objects that are downloaded concurrently, to hide the latency of an object
+// store.
 const readAhead = 4
 
-// eachSegment calls fn for the segments in the objects, in order, until it fails. errStop is not a failure. It
-// reads ahead only after the first object, in which most searches end.
+// eachSegment calls fn for each segment in the objects, in order, until fn returns an error. errStop stops
+// the iteration successfully. Read-ahead starts only after the first object, because most searches finish
+// there.
 func (a Archive) eachSegment(ctx context.Context, objects []segment, fn func(*storedSegment) error) error {
 	type result struct {
 		segments []*storedSegment

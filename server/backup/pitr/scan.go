@@ -8,8 +8,8 @@ import (
 	"metastore.io/metastore/server/store/changefeed"
 )
 
-// starts returns the indexes of the objects at which a scan can start: the first one, and those with a
-// checkpoint.
+// scanStarts returns the indexes of the objects at which a scan can start: the first object, and those that
+// begin with a checkpoint.
 func (r *round) starts() []int {
 	starts := []int{0}
 	for i, s := range r.segments {
@@ -20,20 +20,20 @@ func (r *round) starts() []int {
 	return starts
 }
 
-// scan follows the positions in a part of a round, without keeping rows.
+// scan tracks the keyspaces' positions through part of a generation, without retaining keys or values.
 type scan struct {
 	Query
 	round  *round
 	cursor changefeed.Cursor
-	// header belongs to the segment that is being read.
+	// header is the header of the segment being read.
 	header *segmentHeader
-	// skippedPoints means that the goal may have points before the scanned part.
+	// skippedPoints reports that there may be recovery points for the query before the scanned range.
 	skippedPoints bool
 }
 
-// scan reads the objects from..to of a round; from is one of its starts. It calls started, unless that
-// is nil, when the cursor is at the checkpoint, and fn when the cursor has taken a response. Both may
-// return errStop.
+// scan reads the objects [from, to) of a generation; from must be one of its scanStarts. It calls
+// onCheckpoint, if not nil, once the cursor is at the checkpoint, and fn after each response is applied to
+// the cursor. Both may return errStop.
 func (a Archive) scan(ctx context.Context, s *scan, from, to int, started func() error, fn recordFunc) error {
 	return a.eachSegment(ctx, s.round.segments[from:to], func(segment *storedSegment) error {
 		first := s.header == nil
@@ -58,11 +58,12 @@ func (a Archive) scan(ctx context.Context, s *scan, from, to int, started func()
 	})
 }
 
-// seek moves the cursor to the checkpoint of an object.
+// seek moves the cursor to the checkpoint of the object with the given index.
 func (s *scan) seek(object int, checkpoint *metastorepb.ChangesResponse) error {
 	afterBase := object > s.round.wholeIndex()
 	for _, k := range checkpoint.Keyspaces {
-		// For the archiver, a keyspace stays whole during a base snapshot, thanks to the previous round.
+		// The archiver treats a keyspace as fully copied during a new base snapshot, because the previous
+		// generation has its keys. A scan of this generation alone must not.
 		k.Copied = k.Copied && (afterBase || !k.GetPosition().GetCopying())
 	}
 	if err := s.cursor.Add(checkpoint); err != nil {

@@ -22,21 +22,22 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// A segment holds the responses of a few seconds, see package changes. An object holds one segment
-// or, in format 2, a pack of consecutive segments. layout.go describes the names of the objects.
+// A segment holds a few seconds of change feed responses; see package changefeed. An object holds one segment
+// or, in format 2, a pack of consecutive segments. layout.go describes the object names.
 //
-//	format 2  "MSCHANGE" | 2 | segment... | SHA-256 of all before
-//	segment   header length 4 | header | records length 4 | records
-//	format 1  "MSCHANGE" | 1 | header length 4 | header | records | SHA-256 of all before
+//	format 2  "MSCHANGE" | 2 | segment... | SHA-256 of the preceding bytes
+//	segment   header length (4) | header | records length (4) | records
+//	format 1  "MSCHANGE" | 1 | header length (4) | header | records | SHA-256 of the preceding bytes
 //	header    a segmentHeader in JSON
-//	records   compressed, then encrypted; each is a time 8 | a length 4 | a metastorepb.ChangesResponse
+//	records   compressed, then encrypted; each is time (8) | length (4) | metastorepb.ChangesResponse
 //
-// Integers are big endian, and times are milliseconds since 1970. The header is not encrypted, since
-// the archiver has to resume without the key. It has no names, keys or values, but the CRC of one row
-// of each keyspace. A pack is built without decrypting its segments, for the same reason.
+// Integers are big-endian, and times are Unix milliseconds. The header is not encrypted, because the archiver
+// must be able to resume without the private key. It contains no names, keys or values, only the CRC of one
+// row of each keyspace. For the same reason, a pack is built without decrypting its segments.
 //
-// The first record of a segment whose name ends in -checkpoint is not a member's response, but
-// changes.Cursor.Checkpoint before the next record. A search can start there.
+// In a segment whose name contains -checkpoint, the first record is not a response from a member. It is the
+// result of changefeed.Cursor.Checkpoint just before the next record, and lets a search start at that
+// segment.
 const (
 	segmentMagic    = "MSCHANGE"
 	flatFormat      = 1
@@ -45,24 +46,25 @@ const (
 	MaxSegmentBytes = 1 << 30
 )
 
-// segmentHeader says how to read a segment, and how an archiver resumes after it.
+// segmentHeader describes how to decode a segment, and holds the state that an archiver needs to resume after
+// it.
 type segmentHeader struct {
-	// File is the name of the segment as an object of its own.
+	// File is the file name that the segment has when it is stored as a separate object.
 	File        string `json:"file"`
 	Compression string `json:"compression"`
 	Encryption  string `json:"encryption"`
-	// Recipients changes when the recipients do.
+	// Recipients is a fingerprint of the age recipients, used to detect a key rotation.
 	Recipients string `json:"recipients,omitempty"`
-	// Positions are those after the segment. With Delta, only the keyspaces that have changed during
-	// the segment are listed, and Deleted has the origins of those that are gone.
+	// Positions are the change feed positions at the end of the segment. If Delta is set, only keyspaces that
+	// changed during the segment are listed, and Deleted holds the origins of the deleted ones.
 	Positions []position `json:"positions,omitempty"`
 	Delta     bool       `json:"delta,omitempty"`
 	Deleted   []uint32   `json:"deleted,omitempty"`
 	progress
 }
 
-// position is a metastorepb.ChangesPosition without the key of its base snapshot, which is secret. An
-// unfinished base snapshot of a keyspace restarts when the archiver does.
+// position is a metastorepb.ChangesPosition without the key at which the base snapshot continues, because
+// keys are confidential. A keyspace's unfinished base snapshot therefore restarts when the archiver restarts.
 type position struct {
 	Origin   uint32 `json:"origin"`
 	ID       uint32 `json:"id"`
@@ -73,7 +75,7 @@ type position struct {
 	Whole    bool   `json:"whole"`
 }
 
-// encodeSegment returns the bytes of a segment, for encodeObject.
+// encodeSegment serializes a segment for encodeObject.
 func encodeSegment(h *segmentHeader, records []byte, to []age.Recipient) ([]byte, error) {
 	header, err := json.Marshal(h)
 	if err != nil {
@@ -88,7 +90,7 @@ func encodeSegment(h *segmentHeader, records []byte, to []age.Recipient) ([]byte
 	return b.Bytes(), nil
 }
 
-// encodeObject returns the bytes of an object that holds the encoded segments.
+// encodeObject serializes an object from encoded segments.
 func encodeObject(segments ...[]byte) []byte {
 	b := slices.Concat(slices.Concat([][]byte{[]byte(segmentMagic), {segmentFormat}}, segments, [][]byte{make([]byte, sha256.Size)})...)
 	end := len(b) - sha256.Size
@@ -97,23 +99,23 @@ func encodeObject(segments ...[]byte) []byte {
 	return b
 }
 
-// appendRecord appends a response with its time.
+// appendRecord appends a response and its timestamp to records.
 func appendRecord(records []byte, at time.Time, r *metastorepb.ChangesResponse) ([]byte, error) {
 	records = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(records, uint64(at.UnixMilli())), uint32(proto.Size(r)))
 	return proto.MarshalOptions{}.MarshalAppend(records, r)
 }
 
-// storedSegment is a segment of an object whose checksum is right.
+// storedSegment is a segment read from an object whose checksum has been verified.
 type storedSegment struct {
 	segmentHeader
-	// name is the parsed File.
+	// name is the parsed form of File.
 	name    segment
 	records []byte
-	// encoded is the segment as encodeSegment has returned it; nil in format 1.
+	// encoded is the segment as encodeSegment produced it. It is nil in format 1.
 	encoded []byte
 }
 
-// fetchObject downloads an object, unless its segment has it already.
+// fetchObject downloads an object, unless it was prefetched.
 func fetchObject(ctx context.Context, s destination.Store, name string, of segment) ([]byte, error) {
 	if of.fetched != "" {
 		return []byte(of.fetched), nil
@@ -122,9 +124,9 @@ func fetchObject(ctx context.Context, s destination.Store, name string, of segme
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = r.Close() }() // only read from
+	defer func() { _ = r.Close() }() // read-only
 	if size > MaxSegmentBytes {
-		return nil, failure.Errorf(failure.Corrupt, "%s has %d bytes, which no version writes", of.in(name), size)
+		return nil, failure.Errorf(failure.Corrupt, "%s has an invalid size of %d bytes", of.in(name), size)
 	}
 	b := make([]byte, size)
 	if _, err := io.ReadFull(r, b); err != nil {
@@ -133,7 +135,7 @@ func fetchObject(ctx context.Context, s destination.Store, name string, of segme
 	return b, nil
 }
 
-// readObject returns the segments in an object. There is at least one.
+// readObject returns the segments of an object, at least one. It verifies that they match the object's name.
 func readObject(ctx context.Context, s destination.Store, name string, of segment) ([]*storedSegment, error) {
 	b, err := fetchObject(ctx, s, name, of)
 	if err != nil {
@@ -145,7 +147,7 @@ func readObject(ctx context.Context, s destination.Store, name string, of segmen
 		together = together.extend(one.name)
 	}
 	if err == nil && together.file() != of.file() {
-		err = failure.Errorf(failure.Corrupt, "it was stored as %s", together.file())
+		err = failure.Errorf(failure.Corrupt, "the object was originally stored as %s", together.file())
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", of.in(name), err)
@@ -155,15 +157,15 @@ func readObject(ctx context.Context, s destination.Store, name string, of segmen
 
 func decodeObject(b []byte) (all []*storedSegment, err error) {
 	if len(b) <= len(segmentMagic)+sha256.Size || !bytes.HasPrefix(b, []byte(segmentMagic)) {
-		return nil, failure.Errorf(failure.Corrupt, "it is not a segment of a change archive")
+		return nil, failure.Errorf(failure.Corrupt, "not a change archive segment")
 	}
 	b, sum := b[:len(b)-sha256.Size], b[len(b)-sha256.Size:]
 	if got := sha256.Sum256(b); !bytes.Equal(got[:], sum) {
-		return nil, failure.Errorf(failure.Corrupt, "it is damaged: its sha256 is %x, its end says %x", got, sum)
+		return nil, failure.Errorf(failure.Corrupt, "checksum mismatch: computed SHA-256 %x, but the object's trailer has %x", got, sum)
 	}
 	format, b := b[len(segmentMagic)], b[len(segmentMagic)+1:]
 	if format > segmentFormat {
-		return nil, failure.Errorf(failure.NewerFormat, "it has format %d, this version knows up to %d; use a newer version", format, segmentFormat)
+		return nil, failure.Errorf(failure.NewerFormat, "the object has format %d, but this version supports only up to %d; use a newer version", format, segmentFormat)
 	}
 	for len(b) > 0 {
 		s := &storedSegment{}
@@ -178,14 +180,14 @@ func decodeObject(b []byte) (all []*storedSegment, err error) {
 			s.encoded = b[:len(b)-len(rest)]
 		}
 		if !ok {
-			return nil, failure.Errorf(failure.Corrupt, "the header of its segment %d is not readable", len(all)+1)
+			return nil, failure.Errorf(failure.Corrupt, "cannot parse the header of segment %d", len(all)+1)
 		}
 		all, b = append(all, s), rest
 	}
 	return all, nil
 }
 
-// cutField splits b after a field that is prefixed with its length.
+// cutField splits a length-prefixed field off the front of b.
 func cutField(b []byte) (field, rest []byte, ok bool) {
 	if len(b) < 4 || uint64(binary.BigEndian.Uint32(b)) > uint64(len(b)-4) {
 		return nil, nil, false
@@ -194,13 +196,14 @@ func cutField(b []byte) (field, rest []byte, ok bool) {
 	return b[4:end], b[end:], true
 }
 
-// errStop ends a walk through records without an error.
-var errStop = errors.New("backup: enough was read")
+// errStop stops an iteration over records without reporting a failure.
+var errStop = errors.New("pitr: stop iteration")
 
-// recordFunc receives a response with the time at which the archiver has received it.
+// recordFunc is called with a response and the time at which the archiver received it.
 type recordFunc func(at time.Time, r *metastorepb.ChangesResponse) error
 
-// eachRecord calls fn for the responses in a segment. The errors of fn are returned as they are.
+// eachRecord calls fn for each response in the segment, skipping a checkpoint. Errors from fn are returned
+// unwrapped.
 func (s *storedSegment) eachRecord(keys []age.Identity, fn recordFunc) error {
 	skip := s.name.checkpoint
 	return s.decodeRecords(keys, func(at time.Time, r *metastorepb.ChangesResponse) error {
@@ -212,7 +215,7 @@ func (s *storedSegment) eachRecord(keys []age.Identity, fn recordFunc) error {
 	})
 }
 
-// readCheckpoint returns the checkpoint that the segment begins with; nil if it has none.
+// readCheckpoint returns the checkpoint at the start of the segment, or nil if there is none.
 func (s *storedSegment) readCheckpoint(keys []age.Identity) (checkpoint *metastorepb.ChangesResponse, err error) {
 	if !s.name.checkpoint {
 		return nil, nil
@@ -229,16 +232,16 @@ func (s *storedSegment) readCheckpoint(keys []age.Identity) (checkpoint *metasto
 
 func (s *storedSegment) decodeRecords(keys []age.Identity, fn recordFunc) error {
 	if s.Encryption != "" && len(keys) == 0 {
-		return failure.Errorf(failure.WrongKey, "the changes are encrypted: give --age-identity-file")
+		return failure.Errorf(failure.WrongKey, "the change archive is encrypted: specify --age-identity-file")
 	}
 	plain, err := codec.Decode(bytes.NewReader(s.records), s.Compression, s.Encryption, keys)
 	if noKey := new(*age.NoIdentityMatchError); errors.As(err, noKey) {
-		return failure.Errorf(failure.WrongKey, "%s: no identity of --age-identity-file is one of its recipients'", s.File)
+		return failure.Errorf(failure.WrongKey, "cannot decrypt %s: no identity in --age-identity-file matches its recipients", s.File)
 	}
 	if err != nil {
-		return failure.Errorf(failure.Corrupt, "%s cannot be read: %w", s.File, err)
+		return failure.Errorf(failure.Corrupt, "cannot decode %s: %w", s.File, err)
 	}
-	defer func() { _ = plain.Close() }() // ends the decoder only
+	defer func() { _ = plain.Close() }() // only releases the decoder
 	var b bytes.Buffer
 	for records := bufio.NewReader(plain); ; {
 		at, r, err := readRecord(records, &b)
@@ -246,7 +249,7 @@ func (s *storedSegment) decodeRecords(keys []age.Identity, fn recordFunc) error 
 			return nil
 		}
 		if err != nil {
-			return failure.Errorf(failure.Corrupt, "%s cannot be read: %w", s.File, err)
+			return failure.Errorf(failure.Corrupt, "cannot decode %s: %w", s.File, err)
 		}
 		if err := fn(at, r); err != nil {
 			return err
@@ -254,7 +257,7 @@ func (s *storedSegment) decodeRecords(keys []age.Identity, fn recordFunc) error 
 	}
 }
 
-// readRecord returns errStop at the end. It uses the memory of b.
+// readRecord reads the next record, using b as a buffer. It returns errStop at the end of the stream.
 func readRecord(from io.Reader, b *bytes.Buffer) (at time.Time, r *metastorepb.ChangesResponse, err error) {
 	var head [recordHeadLen]byte
 	if _, err := io.ReadFull(from, head[:]); errors.Is(err, io.EOF) {

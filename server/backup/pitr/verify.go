@@ -10,7 +10,7 @@ import (
 	"metastore.io/metastore/server/store/changefeed"
 )
 
-// Span is a time in which each moment can be restored.
+// Window is a time range in which any target time can be restored.
 type Window struct {
 	From  time.Time `json:"from"`
 	Until time.Time `json:"until"`
@@ -20,15 +20,15 @@ func (s Window) String() string {
 	return s.From.Format(TimeFormat) + " to " + s.Until.Format(TimeFormat)
 }
 
-// verifyAll reads all rounds, and returns the times that can be restored. Without the key, it can only check the stored
-// bytes, and that no segment is missing.
+// VerifyAll reads every generation and returns the recovery windows. For an encrypted archive without
+// identities, it can only verify the checksums and that no segment is missing.
 func (a Archive) VerifyAll(ctx context.Context) (spans []Window, err error) {
 	all, err := a.segments(ctx, time.Time{})
 	if err != nil {
 		return nil, err
 	}
 	rounds := roundsOf(all)
-	// Segments before the first copy are being deleted.
+	// Ignore segments before the first base snapshot, because they are being pruned.
 	if err := a.checkParents(all, func(s segment) bool { return len(rounds) == 0 || s.first.After(rounds[0].segments[0].first) }); err != nil {
 		return nil, err
 	}
@@ -62,18 +62,19 @@ func (a Archive) VerifyAll(ctx context.Context) (spans []Window, err error) {
 		}
 	}
 	if len(spans) == 0 {
-		return nil, failure.Errorf(failure.TargetUnreachable, "the changes %q have no complete copy yet", a.Name)
+		return nil, failure.Errorf(failure.TargetUnreachable, "change archive %q has no complete base snapshot yet", a.Name)
 	}
 	return spans, nil
 }
 
-// checkParents returns an error if a segment is missing between a chosen one and its base snapshot.
+// checkParents returns an error if a segment is missing between a base snapshot and any segment for which
+// include returns true.
 func (a Archive) checkParents(all []segment, chosen func(segment) bool) error {
 	rooted := map[uint64]bool{}
 	for _, s := range all {
 		rooted[s.id] = rooted[s.id] || s.full || rooted[s.parent]
 		if !rooted[s.id] && chosen(s) {
-			return failure.Errorf(failure.Corrupt, "the change archive %q lacks a segment before %s", a.Name, s.file())
+			return failure.Errorf(failure.Corrupt, "change archive %q is missing a segment before %s", a.Name, s.file())
 		}
 	}
 	return nil
