@@ -60,11 +60,11 @@ func (o FollowOptions) config() (pitr.Config, error) {
 func (o FollowOptions) checkTimes() error {
 	switch {
 	case o.Every < pitr.MinFlushInterval || o.Every > pitr.MaxFlushInterval:
-		return failure.Errorf(failure.InvalidArgument, "invalid --every=%s: must be between %s and %s", o.Every, pitr.MinFlushInterval, pitr.MaxFlushInterval)
+		return failure.Errorf(failure.InvalidArgument, "--every=%s is not valid: expected a duration between %s and %s", o.Every, pitr.MinFlushInterval, pitr.MaxFlushInterval)
 	case o.Keep < o.Every:
-		return failure.Errorf(failure.InvalidArgument, "invalid --keep=%s: must be at least as long as --every, for example 48h", o.Keep)
+		return failure.Errorf(failure.InvalidArgument, "--keep=%s is not valid: expected a duration of at least --every, for example 48h", o.Keep)
 	case o.FullEvery < o.Every:
-		return failure.Errorf(failure.InvalidArgument, "invalid --full-every=%s: must be at least as long as --every, for example 24h", o.FullEvery)
+		return failure.Errorf(failure.InvalidArgument, "--full-every=%s is not valid: expected a duration of at least --every, for example 24h", o.FullEvery)
 	}
 	return nil
 }

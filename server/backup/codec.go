@@ -30,7 +30,7 @@ type Codec struct {
 
 func (c Codec) validate() error {
 	if c.Compression != CompressionZstd && c.Compression != CompressionNone {
-		return failure.Errorf(failure.InvalidArgument, "invalid --compression=%s: must be zstd or none", c.Compression)
+		return failure.Errorf(failure.InvalidArgument, "--compression=%s is not valid: expected zstd or none", c.Compression)
 	}
 	return nil
 }
@@ -45,7 +45,7 @@ func (c Codec) recipients() ([]age.Recipient, error) {
 	}
 	all, err := age.ParseRecipients(bytes.NewReader(b))
 	if err != nil {
-		return nil, failure.Errorf(failure.InvalidArgument, "invalid --age-recipients-file=%s: %w", c.RecipientsFile, err)
+		return nil, failure.Errorf(failure.InvalidArgument, "--age-recipients-file=%s is not valid: %w", c.RecipientsFile, err)
 	}
 	return all, nil
 }
@@ -60,7 +60,7 @@ func (c Codec) identities() ([]age.Identity, error) {
 	}
 	all, err := age.ParseIdentities(bytes.NewReader(b))
 	if err != nil {
-		return nil, failure.Errorf(failure.InvalidArgument, "invalid --age-identity-file=%s: %w", c.IdentityFile, err)
+		return nil, failure.Errorf(failure.InvalidArgument, "--age-identity-file=%s is not valid: %w", c.IdentityFile, err)
 	}
 	return all, nil
 }

@@ -242,7 +242,7 @@ func checkSourceName(name string) error {
 
 func checkClusterID(id string) error {
 	if id != "" && !idPattern.MatchString(id) {
-		return failure.Errorf(failure.InvalidArgument, "invalid --cluster-id=%s: must be a hexadecimal cluster ID", id)
+		return failure.Errorf(failure.InvalidArgument, "--cluster-id=%s is not valid: expected a hexadecimal cluster ID", id)
 	}
 	return nil
 }

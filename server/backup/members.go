@@ -61,7 +61,7 @@ func (m Members) validate() error {
 	}
 	for _, e := range m.Endpoints {
 		if u, err := url.Parse(e); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
-			return failure.Errorf(failure.InvalidArgument, "invalid --endpoints=%s: must be URLs such as https://10.0.0.1:2379", e)
+			return failure.Errorf(failure.InvalidArgument, "--endpoints=%s is not valid: expected URLs such as https://10.0.0.1:2379", e)
 		}
 	}
 	if (m.TLS.CertFile == "") != (m.TLS.KeyFile == "") {

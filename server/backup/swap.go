@@ -52,7 +52,7 @@ func newSwap(f disk.FS, dir, once string) (*swap, error) {
 		return nil, failure.Errorf(failure.InvalidArgument, "--data-dir is required")
 	}
 	if once != "" && !oncePattern.MatchString(once) {
-		return nil, failure.Errorf(failure.InvalidArgument, "invalid --once=%s: must be at most 64 letters, digits, '.', '_' and '-'", once)
+		return nil, failure.Errorf(failure.InvalidArgument, "--once=%s is not valid: expected at most 64 letters, digits, '.', '_' and '-'", once)
 	}
 	dir, err := filepath.Abs(dir)
 	if err != nil {

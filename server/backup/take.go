@@ -126,7 +126,7 @@ type taker struct {
 
 func newTaker(o TakeOptions) (*taker, error) {
 	if o.Verify != "" && o.Verify != VerifiedChecksum && o.Verify != VerifiedRestoreTest {
-		return nil, failure.Errorf(failure.InvalidArgument, "invalid --verify=%s: must be checksum or restore-test", o.Verify)
+		return nil, failure.Errorf(failure.InvalidArgument, "--verify=%s is not valid: expected checksum or restore-test", o.Verify)
 	}
 	if err := errors.Join(checkName(o.Name), checkClusterID(o.ClusterID), o.Members.validate(), o.Codec.validate()); err != nil {
 		return nil, err

@@ -22,7 +22,7 @@ import (
 func checkUntil(u pitr.Target, etcdSnapshot bool) error {
 	switch {
 	case u.Revision < 0:
-		return failure.Errorf(failure.InvalidArgument, "invalid --until-revision=%d: must be at least 1", u.Revision)
+		return failure.Errorf(failure.InvalidArgument, "--until-revision=%d is not valid: expected at least 1", u.Revision)
 	case u.Revision != 0 && u.Latest:
 		return failure.Errorf(failure.InvalidArgument, "--until=latest cannot be combined with --until-revision: specify one of "+
 			"them, or combine the revision with a time")

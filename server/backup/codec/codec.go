@@ -25,6 +25,7 @@ const BufferBytes = 256 << 10
 // to twice this amount.
 const decoderMemoryBytes = 64 << 20
 
+// Encode compresses r, encrypts the result if there are recipients, and writes it to w.
 func Encode(w io.Writer, r io.Reader, compression string, to []age.Recipient) (err error) {
 	var closers []io.Closer
 	if len(to) > 0 {

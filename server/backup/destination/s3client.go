@@ -101,7 +101,7 @@ func (o S3) endpoint() (u *url.URL, setting string, err error) {
 	setting = source + "=" + value
 	u, err = url.Parse(cmp.Or(value, defaultEndpoint))
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.Trim(u.Path, "/") != "" {
-		return nil, "", failure.Errorf(failure.InvalidArgument, "invalid %s: must be a URL such as https://s3.example.com", setting)
+		return nil, "", failure.Errorf(failure.InvalidArgument, "%s is not valid: expected a URL such as https://s3.example.com", setting)
 	}
 	return u, setting, nil
 }
@@ -131,7 +131,7 @@ func (o S3) bucketLookup(endpoint *url.URL) (minio.BucketLookupType, error) {
 		}
 		return minio.BucketLookupDNS, nil
 	}
-	return 0, failure.Errorf(failure.InvalidArgument, "invalid --s3-addressing-style=%s: must be auto, path or virtual", o.AddressingStyle)
+	return 0, failure.Errorf(failure.InvalidArgument, "--s3-addressing-style=%s is not valid: expected auto, path or virtual", o.AddressingStyle)
 }
 
 func (o S3) encryption() (encrypt.ServerSide, error) {
@@ -139,7 +139,7 @@ func (o S3) encryption() (encrypt.ServerSide, error) {
 	case o.SSE == "aws:kms":
 		return encrypt.NewSSEKMS(o.SSEKMSKeyID, nil)
 	case o.SSE != "" && o.SSE != "AES256":
-		return nil, failure.Errorf(failure.InvalidArgument, "invalid --s3-sse=%s: must be AES256 or aws:kms", o.SSE)
+		return nil, failure.Errorf(failure.InvalidArgument, "--s3-sse=%s is not valid: expected AES256 or aws:kms", o.SSE)
 	case o.SSEKMSKeyID != "":
 		return nil, failure.Errorf(failure.InvalidArgument, "--s3-sse-kms-key-id=%s requires --s3-sse=aws:kms", o.SSEKMSKeyID)
 	case o.SSE == "AES256":
@@ -163,7 +163,7 @@ func (o S3) transport(secure bool) (*s3Transport, error) {
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(pem) {
-		return nil, failure.Errorf(failure.InvalidArgument, "invalid --s3-ca-file=%s: the file contains no certificate", o.CAFile)
+		return nil, failure.Errorf(failure.InvalidArgument, "--s3-ca-file=%s is not valid: the file contains no certificate", o.CAFile)
 	}
 	t.TLSClientConfig = &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12}
 	return &s3Transport{next: t}, nil

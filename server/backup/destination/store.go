@@ -74,6 +74,7 @@ type Location struct {
 	S3  S3
 }
 
+// Open validates the location and returns its Store. It does not access the destination; see Store.Check.
 func (l Location) Open() (Store, error) {
 	if l.URL == "" {
 		return nil, failure.Errorf(failure.InvalidArgument, "no destination specified: use a directory or s3://BUCKET/PREFIX")

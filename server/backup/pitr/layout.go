@@ -105,6 +105,7 @@ func parseSegment(file string) (s segment, ok bool) {
 // generation's first segment, so names sort by age even if the wall clock has jumped.
 type roundDir string
 
+// archivedDigits is the width of the numeric prefix of a generationDir.
 const archivedDigits = 14
 
 var roundPattern = regexp.MustCompile(`^[0-9]{14}-[0-9T.]+Z-[0-9a-f]{16}$`)

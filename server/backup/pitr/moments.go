@@ -22,6 +22,7 @@ type Target struct {
 	Revision int64
 }
 
+// IsSet reports whether a target was specified.
 func (u Target) IsSet() bool { return u != Target{} }
 
 // Point is the recovery point that a Target resolved to. It includes all writes acknowledged until shortly

@@ -39,10 +39,11 @@ import (
 // result of changefeed.Cursor.Checkpoint just before the next record, and lets a search start at that
 // segment.
 const (
-	segmentMagic    = "MSCHANGE"
-	flatFormat      = 1
-	segmentFormat   = 2
-	recordHeadLen   = 8 + 4
+	segmentMagic  = "MSCHANGE"
+	flatFormat    = 1
+	segmentFormat = 2
+	recordHeadLen = 8 + 4
+	// MaxSegmentBytes is the largest object or change feed response that is accepted.
 	MaxSegmentBytes = 1 << 30
 )
 

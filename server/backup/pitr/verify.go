@@ -16,6 +16,7 @@ type Window struct {
 	Until time.Time `json:"until"`
 }
 
+// String formats the window so that both ends can be passed to --until.
 func (s Window) String() string {
 	return s.From.Format(TimeFormat) + " to " + s.Until.Format(TimeFormat)
 }

@@ -4,7 +4,7 @@ package main
 
 import "runtime"
 
-// background makes way for the members that share this machine.
+// lowerCPUPriority limits the process to one CPU, so that it competes less with members on the same machine.
 func background() error {
 	runtime.GOMAXPROCS(1)
 	return nil

@@ -27,10 +27,10 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// maxResultBytes is the largest termination message that Kubernetes keeps.
+// maxResultBytes is the Kubernetes size limit for a container's termination message.
 const maxResultBytes = 4096
 
-// backupResult is the content of --result-file.
+// backupResult is the content of --result-file. The operator reads it as the Job's termination message.
 type backupResult struct {
 	OK       bool             `json:"ok"`
 	Reason   failure.Reason   `json:"reason,omitempty"`
@@ -40,7 +40,7 @@ type backupResult struct {
 	Until    *pitr.Point      `json:"until,omitempty"`
 }
 
-// backupFlags are the flags that several commands share.
+// backupFlags holds the flags that the backup subcommands share.
 type backupFlags struct {
 	resultFile, logLevel, format string
 	location                     destination.Location
@@ -53,55 +53,56 @@ func newBackup() *cobra.Command {
 	f := &backupFlags{}
 	c := &cobra.Command{
 		Use:   "backup",
-		Short: "Take backups of a running cluster, verify them, and make data dirs from them",
-		Long: `Take backups of a running cluster, verify them, and make data dirs from them.
-A destination is a folder, or s3://BUCKET/PREFIX with the credentials in
-AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN. Without them, the
-role of the pod's service account counts, on Amazon's EKS.`,
+		Short: "Take, verify and restore backups of a running cluster",
+		Long: `Take, verify and restore backups of a running cluster.
+
+A destination is a directory or s3://BUCKET/PREFIX. S3 credentials are read from
+AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN. If they are not
+set, the IAM role of the pod's service account is used on Amazon EKS.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	c.PersistentFlags().StringVar(&f.resultFile, "result-file", "", "File that gets the result as one JSON object.")
-	c.PersistentFlags().StringVar(&f.logLevel, "log-level", "info", "debug, info, warn, error, dpanic, panic or fatal.")
+	c.PersistentFlags().StringVar(&f.resultFile, "result-file", "", "Write the result to this file as a JSON object.")
+	c.PersistentFlags().StringVar(&f.logLevel, "log-level", "info", "Log level: debug, info, warn, error, dpanic, panic or fatal.")
 	c.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		err = fmt.Errorf("%w; %s --help lists the flags", err, cmd.CommandPath())
+		err = fmt.Errorf("%w; see %s --help for the available flags", err, cmd.CommandPath())
 		return f.finish(nil, &failure.Error{Reason: failure.InvalidArgument, Err: err})
 	})
 	c.AddCommand(f.take(), f.follow(), f.verify(), f.restore(), f.load(), f.undo(), f.finished(), f.remove(), f.list())
 	return c
 }
 
-// Flag groups.
+// The following methods register groups of shared flags.
 
 func (f *backupFlags) encodeFlags(fs *pflag.FlagSet) {
 	f.codec.Compression = backup.CompressionZstd
-	fs.Var(serverflags.Enum(&f.codec.Compression, backup.CompressionZstd, backup.CompressionNone), "compression", "zstd or none.")
-	fs.StringVar(&f.codec.RecipientsFile, "age-recipients-file", "", "age recipients to encrypt the backup to, one a line.")
+	fs.Var(serverflags.Enum(&f.codec.Compression, backup.CompressionZstd, backup.CompressionNone), "compression", "Compression: zstd or none.")
+	fs.StringVar(&f.codec.RecipientsFile, "age-recipients-file", "", "File with the age recipients to encrypt to, one per line.")
 }
 
 func (f *backupFlags) identityFlag(fs *pflag.FlagSet) {
-	fs.StringVar(&f.codec.IdentityFile, "age-identity-file", "", "age identities that can decrypt the backup.")
+	fs.StringVar(&f.codec.IdentityFile, "age-identity-file", "", "File with the age identities that decrypt the backup.")
 }
 
 func (f *backupFlags) clusterFlag(fs *pflag.FlagSet) {
-	fs.StringVar(&f.clusterID, "cluster-id", "", "Refuse backups of any other cluster than this ID (hexadecimal).")
+	fs.StringVar(&f.clusterID, "cluster-id", "", "Fail unless the cluster or backup has this cluster ID (hexadecimal).")
 }
 
 func (f *backupFlags) scratchFlag(fs *pflag.FlagSet) {
-	fs.StringVar(&f.scratch, "scratch", "", "Folder for temporary files; the system's when not given.")
+	fs.StringVar(&f.scratch, "scratch", "", "Directory for temporary files (default: the system's temporary directory).")
 }
 
-// backupWork does the work of a backup command. It may return a manifest together with an
-// error.
+// backupAction is the body of a backup subcommand. It may return a result together with an error.
 type backupWork func(ctx context.Context, cmd *cobra.Command, args []string) (*backupResult, error)
 
-// run wraps work so that it ends on a signal, and reports its result.
+// run returns a cobra RunE function that checks the number of arguments, runs the action until SIGINT or
+// SIGTERM, and reports its result.
 func (f *backupFlags) run(args int, work backupWork) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, given []string) error {
 		if len(given) != args {
-			err := fmt.Errorf("%d arguments are given, and one is needed, the name of a backup", len(given))
+			err := fmt.Errorf("expected one argument, the backup name, but got %d", len(given))
 			if args == 0 {
-				err = fmt.Errorf("%q is given, and only flags are allowed", given[0])
+				err = fmt.Errorf("unexpected argument %q; this command accepts only flags", given[0])
 			}
 			err = fmt.Errorf("%w: %s %s", err, cmd.Parent().CommandPath(), cmd.Use)
 			return f.finish(nil, &failure.Error{Reason: failure.InvalidArgument, Err: err})
@@ -115,8 +116,8 @@ func (f *backupFlags) run(args int, work backupWork) func(*cobra.Command, []stri
 	}
 }
 
-// finish writes the result file. An error gets the exit code 2 if the caller has made a
-// mistake, and 1 otherwise.
+// reportResult writes the result file and assigns the exit code: 2 for invalid arguments, and 1 for any other
+// error.
 func (f *backupFlags) finish(r *backupResult, err error) error {
 	if r == nil {
 		r = &backupResult{}
@@ -135,7 +136,8 @@ func (f *backupFlags) finish(r *backupResult, err error) error {
 	return nil
 }
 
-// writeResult writes to an existing file if there is one, as in Kubernetes.
+// writeResult writes the result file in place, because Kubernetes mounts the termination message as an
+// existing file.
 func (f *backupFlags) writeResult(r *backupResult) error {
 	if f.resultFile == "" {
 		return nil
@@ -150,42 +152,44 @@ func (f *backupFlags) writeResult(r *backupResult) error {
 	return nil
 }
 
-// encode cuts the message so that all fits.
+// encode returns the result as JSON, truncating the message to fit into maxResultBytes.
 func (r *backupResult) encode() ([]byte, error) {
 	for {
 		b, err := json.Marshal(r)
 		if err != nil || len(b) <= maxResultBytes || r.Message == "" {
 			return b, err
 		}
-		// JSON escapes characters, so the message takes more bytes there.
+		// Shrink proportionally and retry, because JSON escaping makes the encoded size hard to predict.
 		keep := len(r.Message) * maxResultBytes / len(b) * 9 / 10
 		r.Message = strings.ToValidUTF8(r.Message[:keep], "") + cutMark
 	}
 }
 
-// cutMark ends a message that was cut.
+// truncationSuffix marks a truncated message.
 const cutMark = "..."
 
-// makeWay is a variable for tests, whose machine is busy with other tests.
+// lowerPriority is a variable so that tests can disable it. At idle priority, a command would starve on a
+// machine that is busy with other tests.
 var makeWay = background
 
 func (f *backupFlags) take() *cobra.Command {
 	var verify string
 	c := &cobra.Command{Use: "take NAME --to DESTINATION --endpoints URL,...", Short: "Take a backup of a running cluster"}
-	f.storeFlags(c.Flags(), "to", "Where the backup goes")
+	f.storeFlags(c.Flags(), "to", "Destination of the backup")
 	f.memberFlags(c.Flags())
 	f.encodeFlags(c.Flags())
 	f.identityFlag(c.Flags())
 	f.scratchFlag(c.Flags())
 	f.clusterFlag(c.Flags())
-	c.Flags().Var(serverflags.Enum(&verify, backup.VerifiedChecksum, backup.VerifiedRestoreTest), "verify", "Read the backup back: checksum, or restore-test, which starts a server on it.")
+	c.Flags().Var(serverflags.Enum(&verify, backup.VerifiedChecksum, backup.VerifiedRestoreTest), "verify", "Verify the backup after uploading it: checksum, "+
+		"or restore-test to also start a temporary member from it.")
 	c.RunE = f.run(1, func(ctx context.Context, _ *cobra.Command, args []string) (*backupResult, error) {
 		logger, err := logging.NewStderr(f.logLevel)
 		if err != nil {
 			return nil, usage(err)
 		}
 		if err := makeWay(); err != nil {
-			logger.Debug("not in the background", "error", err)
+			logger.Debug("failed to lower the CPU priority", "error", err)
 		}
 		m, err := backup.Take(ctx, backup.TakeOptions{
 			Name: args[0], To: f.location, Members: f.members, Codec: f.codec, Verify: verify,
@@ -198,16 +202,16 @@ func (f *backupFlags) take() *cobra.Command {
 
 func (f *backupFlags) verify() *cobra.Command {
 	var o backup.VerifyOptions
-	c := &cobra.Command{Use: "verify NAME --from DESTINATION", Short: "Read a whole backup and compare it with its manifest, or read stored changes"}
-	f.storeFlags(c.Flags(), "from", "Where the backup is")
+	c := &cobra.Command{Use: "verify NAME --from DESTINATION", Short: "Verify a backup against its manifest, or verify a change archive"}
+	f.storeFlags(c.Flags(), "from", "Location of the backup")
 	f.identityFlag(c.Flags())
 	f.scratchFlag(c.Flags())
 	f.clusterFlag(c.Flags())
-	c.Flags().BoolVar(&o.RestoreTest, "restore-test", false, "Start a server on it and compare what that holds.")
-	c.Flags().BoolVar(&o.EtcdSnapshot, "etcd-snapshot", false, "NAME is a bare snapshot file of etcd or MetaStore.")
+	c.Flags().BoolVar(&o.RestoreTest, "restore-test", false, "Also start a temporary member from the backup and compare its contents with the manifest.")
+	c.Flags().BoolVar(&o.EtcdSnapshot, "etcd-snapshot", false, "Treat NAME as a raw snapshot file from etcd or MetaStore.")
 	untilFlags(c.Flags(), &o.Until)
-	c.Flags().StringVar(&o.Keyspace, "keyspace", "", "Keyspace of --until-revision; default when not given.")
-	c.Flags().BoolVar(&o.OnlyKeyspace, "only-keyspace", false, "Check the moment for --keyspace alone, as load needs it.")
+	c.Flags().StringVar(&o.Keyspace, "keyspace", "", "Keyspace that --until-revision refers to (default: the default keyspace).")
+	c.Flags().BoolVar(&o.OnlyKeyspace, "only-keyspace", false, "Verify the recovery point only for --keyspace, which is all that load needs.")
 	c.RunE = f.run(1, func(ctx context.Context, cmd *cobra.Command, args []string) (_ *backupResult, err error) {
 		if o.Logger, err = logging.NewStderr(f.logLevel); err != nil {
 			return nil, usage(err)
@@ -229,10 +233,10 @@ func (f *backupFlags) verify() *cobra.Command {
 
 func (f *backupFlags) remove() *cobra.Command {
 	var incomplete bool
-	c := &cobra.Command{Use: "delete NAME --from DESTINATION", Short: "Delete a backup, or stored changes"}
-	f.storeFlags(c.Flags(), "from", "Where the backup is")
+	c := &cobra.Command{Use: "delete NAME --from DESTINATION", Short: "Delete a backup or a change archive"}
+	f.storeFlags(c.Flags(), "from", "Location of the backup")
 	f.clusterFlag(c.Flags())
-	c.Flags().BoolVar(&incomplete, "incomplete", false, "Delete only what an incomplete backup has left; a complete one stays.")
+	c.Flags().BoolVar(&incomplete, "incomplete", false, "Delete only the files of an incomplete backup; keep a complete backup.")
 	c.RunE = f.run(1, func(ctx context.Context, _ *cobra.Command, args []string) (*backupResult, error) {
 		if incomplete {
 			return nil, backup.DeleteIncomplete(ctx, args[0], f.location, f.clusterID)
@@ -244,11 +248,11 @@ func (f *backupFlags) remove() *cobra.Command {
 
 func (f *backupFlags) list() *cobra.Command {
 	c := &cobra.Command{Use: "list --from DESTINATION", Short: "List backups"}
-	f.storeFlags(c.Flags(), "from", "Where the backups are")
-	c.Flags().StringVarP(&f.format, "write-out", "w", "simple", "simple or json.")
+	f.storeFlags(c.Flags(), "from", "Location of the backups")
+	c.Flags().StringVarP(&f.format, "write-out", "w", "simple", "Output format: simple or json.")
 	c.RunE = f.run(0, func(ctx context.Context, cmd *cobra.Command, _ []string) (*backupResult, error) {
 		if f.format != "simple" && f.format != "json" {
-			return nil, usage(fmt.Errorf("--write-out=%s is not valid: simple or json is allowed", f.format))
+			return nil, usage(fmt.Errorf("--write-out=%s is not valid: expected simple or json", f.format))
 		}
 		logger, err := logging.NewStderr(f.logLevel)
 		if err != nil {
@@ -268,7 +272,7 @@ func (f *backupFlags) list() *cobra.Command {
 
 func printBackups(out io.Writer, all []*backup.Manifest) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "NAME\tCREATED\tCLUSTER\tREVISION\tKEYS\tSIZE\tSTORED\tENCRYPTION\tVERIFIED") // Flush has the error
+	fmt.Fprintln(w, "NAME\tCREATED\tCLUSTER\tREVISION\tKEYS\tSIZE\tSTORED\tENCRYPTION\tVERIFIED") // Flush reports any write error
 	for _, m := range all {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d\t%s\t%s\t%s\t%s\n", m.Name, m.CreatedAt.Format(time.RFC3339), m.ClusterID, m.Revision, m.Keys,
 			humanize.Bytes(uint64(m.SnapshotBytes)), humanize.Bytes(uint64(m.StoredBytes)), orDash(m.Encryption), orDash(m.Verified))

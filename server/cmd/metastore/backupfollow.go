@@ -23,19 +23,20 @@ func (f *backupFlags) follow() *cobra.Command {
 	var listen string
 	c := &cobra.Command{
 		Use:   "follow NAME --to DESTINATION --endpoints URL,...",
-		Short: "Store all changes of a running cluster, so that any moment can be restored",
-		Long: `Store all changes of a running cluster, so that any moment can be restored with
---until. It runs until it is stopped, and goes on where it was when it is started again.
-It also stores copies of all keys, and deletes what no kept moment needs.`,
+		Short: "Continuously archive a cluster's changes for point-in-time recovery",
+		Long: `Continuously archive the changes of a running cluster, so that it can be restored
+to any point in time with --until. The command runs until it is stopped, and resumes
+where it left off when it is restarted. It also takes periodic base snapshots, and
+deletes data that has left the recovery window.`,
 	}
 	fs := c.Flags()
-	f.storeFlags(fs, "to", "Where the changes go")
+	f.storeFlags(fs, "to", "Destination of the change archive")
 	f.memberFlags(fs)
 	f.encodeFlags(fs)
-	fs.DurationVar(&o.Every, "every", 10*time.Second, "How often the newest changes are stored: 1s to 20s.")
-	fs.DurationVar(&o.Keep, "keep", 48*time.Hour, "How much archived time is retained for point-in-time recovery.")
-	fs.DurationVar(&o.FullEvery, "full-every", 24*time.Hour, "How often a copy of all keys is stored.")
-	fs.StringVar(&listen, "listen", "", "Address that serves /status, /metrics and /livez, such as 127.0.0.1:2381.")
+	fs.DurationVar(&o.Every, "every", 10*time.Second, "Interval between uploads of new changes, from 1s to 20s.")
+	fs.DurationVar(&o.Keep, "keep", 48*time.Hour, "Length of the recovery window: how much archived time is retained.")
+	fs.DurationVar(&o.FullEvery, "full-every", 24*time.Hour, "Interval between base snapshots.")
+	fs.StringVar(&listen, "listen", "", "Address on which to serve /status, /metrics and /livez, such as 127.0.0.1:2381.")
 	c.RunE = f.run(1, func(ctx context.Context, _ *cobra.Command, args []string) (_ *backupResult, err error) {
 		if o.Logger, err = logging.NewStderr(f.logLevel); err != nil {
 			return nil, usage(err)
@@ -57,7 +58,7 @@ It also stores copies of all keys, and deletes what no kept moment needs.`,
 	return c
 }
 
-// statusTimeout is how long a client of the status may take for a request.
+// statusTimeout is the read and write timeout of the archiver's status server.
 const statusTimeout = 10 * time.Second
 
 func serveStatus(ctx context.Context, address string, h http.Handler) (stop func(), err error) {
@@ -67,24 +68,26 @@ func serveStatus(ctx context.Context, address string, h http.Handler) (stop func
 	}
 	s := &http.Server{Handler: h, ReadTimeout: statusTimeout, WriteTimeout: statusTimeout}
 	var serving sync.WaitGroup
-	serving.Go(func() { _ = s.Serve(l) }) // it ends with Close
+	serving.Go(func() { _ = s.Serve(l) }) // returns when Close is called
 	return func() {
-		_ = s.Close() // the program ends
+		_ = s.Close() // the process is about to exit
 		serving.Wait()
 	}, nil
 }
 
-// untilFlags are the flags that choose a moment of stored changes.
+// registerUntilFlags registers the flags that select a recovery point.
 func untilFlags(fs *pflag.FlagSet, u *pitr.Target) {
-	fs.Var(untilValue{u}, "until", "NAME is a change archive; use the last point that is not later than this time with its zone, or latest.")
-	fs.Int64Var(&u.Revision, "until-revision", 0, "NAME is a change archive; use the last point with this revision of --keyspace, not later than --until if that is given.")
+	fs.Var(untilValue{u}, "until", "Treat NAME as a change archive, and use the last recovery point at or before this time (with "+
+		"a time zone), or latest.")
+	fs.Int64Var(&u.Revision, "until-revision", 0, "Treat NAME as a change archive, and use the last recovery point at which "+
+		"--keyspace has this revision, at or before --until if that is set.")
 }
 
-// zoneLayouts are the time zones of RFC 3339, MetaStore's log, PostgreSQL, git and Go. An abbreviation other than UTC
-// is ambiguous, and needs an offset.
+// zoneLayouts lists the time zone formats of RFC 3339, MetaStore's log, PostgreSQL, git and Go. Abbreviations
+// other than UTC are ambiguous, so they are accepted only together with an offset.
 var zoneLayouts = []string{"Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", " Z07", " -0700 MST", " -0700 -0700", " UTC"}
 
-// untilValue is the value of --until.
+// untilValue implements pflag.Value for --until.
 type untilValue struct{ *pitr.Target }
 
 func (untilValue) Type() string   { return "time" }
@@ -102,17 +105,17 @@ func (v untilValue) Set(text string) (err error) {
 			}
 		}
 	}
-	return errors.New("a time with its zone is allowed, such as 2026-01-02T14:03:00+01:00 or 2026-01-02T13:03:00Z, or latest")
+	return errors.New("expected a time with a time zone, such as 2026-01-02T14:03:00+01:00 or 2026-01-02T13:03:00Z, or latest")
 }
 
-// restoredResult is the result of a command that has read a backup or changes. It prints which moment that was, or
-// which ones there are.
+// reportRestore prints the recovery point or the recovery windows, if there are any, and returns the content
+// of the result file.
 func restoredResult(cmd *cobra.Command, done *backup.Restored) *backupResult {
 	if done.Until != nil {
 		fmt.Fprintln(cmd.OutOrStdout(), "recovery point:", done.Until)
 	}
 	for _, span := range done.Spans {
-		fmt.Fprintln(cmd.OutOrStdout(), "can be restored:", span)
+		fmt.Fprintln(cmd.OutOrStdout(), "recovery window:", span)
 	}
 	return &backupResult{Manifest: done.Manifest, Revision: done.Revision, Until: done.Until}
 }

@@ -13,25 +13,25 @@ func (f *backupFlags) load() *cobra.Command {
 	var o backup.LoadOptions
 	c := &cobra.Command{
 		Use:   "load NAME --from DESTINATION --endpoints URL,...",
-		Short: "Replace the contents of a running keyspace by those of a backup",
-		Long: `Replace the contents of a running keyspace by those of a backup. --endpoints has the
+		Short: "Replace the contents of a running keyspace with a backup",
+		Long: `Replace the contents of a running keyspace with a backup. Set --endpoints to the
 address of the keyspace, such as https://tenant-a.stores.example.org:2379. The whole
-backup is verified first, and the keyspace is as it was until all new contents are there.`,
+backup is verified first, and the keyspace is unchanged until the new contents are complete.`,
 	}
-	f.storeFlags(c.Flags(), "from", "Where the backup is")
+	f.storeFlags(c.Flags(), "from", "Location of the backup")
 	f.identityFlag(c.Flags())
 	f.memberFlags(c.Flags())
 	f.scratchFlag(c.Flags())
 	f.clusterFlag(c.Flags())
-	c.Flags().StringVar(&o.Keyspace, "keyspace", "", "Keyspace of the backup, if it has several; the one that the address begins with when not given.")
-	c.Flags().BoolVar(&o.EtcdSnapshot, "etcd-snapshot", false, "NAME is a bare snapshot file of etcd or MetaStore.")
+	c.Flags().StringVar(&o.Keyspace, "keyspace", "", "Keyspace to read from a backup that has several (default: the first DNS label of the endpoint).")
+	c.Flags().BoolVar(&o.EtcdSnapshot, "etcd-snapshot", false, "Treat NAME as a raw snapshot file from etcd or MetaStore.")
 	untilFlags(c.Flags(), &o.Until)
 	c.RunE = f.run(1, func(ctx context.Context, cmd *cobra.Command, args []string) (_ *backupResult, err error) {
 		if o.Logger, err = logging.NewStderr(f.logLevel); err != nil {
 			return nil, usage(err)
 		}
 		if err := makeWay(); err != nil {
-			o.Logger.Debug("not in the background", "error", err)
+			o.Logger.Debug("failed to lower the CPU priority", "error", err)
 		}
 		o.Name, o.From, o.Codec, o.Members, o.Scratch, o.ClusterID = args[0], f.location, f.codec, f.members, f.scratch, f.clusterID
 		done, err := backup.Load(ctx, o)

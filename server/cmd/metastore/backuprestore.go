@@ -24,29 +24,32 @@ func (f *backupFlags) restore() *cobra.Command {
 	m := &o.Member
 	var peerURLs string
 	var markCompacted bool
-	c := &cobra.Command{Use: "restore NAME --from DESTINATION --data-dir DIR", Short: "Make a member's data dir from a backup"}
-	f.storeFlags(c.Flags(), "from", "Where the backup is")
+	c := &cobra.Command{Use: "restore NAME --from DESTINATION --data-dir DIR", Short: "Create a member's data directory from a backup"}
+	f.storeFlags(c.Flags(), "from", "Location of the backup")
 	f.identityFlag(c.Flags())
 	f.clusterFlag(c.Flags())
 	fs := c.Flags()
-	fs.StringVar(&m.DataDir, "data-dir", "", "Data dir to make; its folder needs room for two more of it.")
+	fs.StringVar(&m.DataDir, "data-dir", "", "Data directory to create. Its parent directory needs free space for twice the size of the data.")
 	fs.StringVar(&m.Name, "name", m.Name, "Human-readable name for this member.")
 	serverflags.RegisterEngine(fs, &m.StorageEngine)
-	fs.StringVar(&m.InitialCluster, "initial-cluster", "", "Members of the new cluster, as name=URL pairs; this member alone when not given.")
-	fs.StringVar(&m.InitialClusterToken, "initial-cluster-token", m.InitialClusterToken, "Token of the new cluster.")
-	fs.StringVar(&peerURLs, "initial-advertise-peer-urls", "http://localhost:2380", "This member's peer URLs.")
-	fs.Uint64Var(&o.BumpRevision, "bump-revision", 0, "Revisions to add to the newest one; goes with --mark-compacted.")
-	fs.BoolVar(&markCompacted, "mark-compacted", false, "Mark the newest revision as compacted; goes with --bump-revision.")
-	fs.StringVar(&o.Once, "once", "", "Word of this restore: the data dir may exist and is kept beside; repeating it with the same arguments is safe.")
-	fs.BoolVar(&o.EtcdSnapshot, "etcd-snapshot", false, "NAME is a bare snapshot file of etcd or MetaStore.")
-	fs.Uint32Var((*uint32)(&o.MaxLevel), maxLevelFlag, 0, "Highest feature level at which the new cluster starts, so that it can roll back to an older version; also "+maxLevelVariable+".")
+	fs.StringVar(&m.InitialCluster, "initial-cluster", "", "Members of the new cluster, as name=URL pairs (default: only this member).")
+	fs.StringVar(&m.InitialClusterToken, "initial-cluster-token", m.InitialClusterToken, "Initial cluster token of the new cluster.")
+	fs.StringVar(&peerURLs, "initial-advertise-peer-urls", "http://localhost:2380", "List of this member's peer URLs to advertise to "+
+		"the rest of the cluster.")
+	fs.Uint64Var(&o.BumpRevision, "bump-revision", 0, "Increase the latest revision by this amount. Requires --mark-compacted.")
+	fs.BoolVar(&markCompacted, "mark-compacted", false, "Mark the latest revision as compacted. Requires --bump-revision.")
+	fs.StringVar(&o.Once, "once", "", "ID of this restore, chosen by you. With an ID, an existing data directory is replaced and "+
+		"kept for undo, and repeating the restore with the same arguments is safe.")
+	fs.BoolVar(&o.EtcdSnapshot, "etcd-snapshot", false, "Treat NAME as a raw snapshot file from etcd or MetaStore.")
+	fs.Uint32Var((*uint32)(&o.MaxLevel), maxLevelFlag, 0, "Maximum feature level of the new cluster, so that it can be rolled "+
+		"back to an older version. Can also be set with "+maxLevelVariable+".")
 	untilFlags(fs, &o.Until)
-	fs.StringVar(&o.Keyspace, "keyspace", "", "Keyspace of --until-revision; default when not given.")
+	fs.StringVar(&o.Keyspace, "keyspace", "", "Keyspace that --until-revision refers to (default: the default keyspace).")
 	c.RunE = f.run(1, func(ctx context.Context, cmd *cobra.Command, args []string) (_ *backupResult, err error) {
 		if markCompacted != (o.BumpRevision > 0) {
-			return nil, usage(errors.New("--mark-compacted and a --bump-revision above 0 go together: give both or none"))
+			return nil, usage(errors.New("--mark-compacted and a --bump-revision greater than 0 must be specified together"))
 		}
-		// The operator uses the variable, because older versions would reject the flag.
+		// The operator sets the environment variable, because older versions would reject the flag.
 		if v := os.Getenv(maxLevelVariable); v != "" && !fs.Changed(maxLevelFlag) {
 			if err := fs.Set(maxLevelFlag, v); err != nil {
 				return nil, usage(fmt.Errorf("%s: %w", maxLevelVariable, err))
@@ -72,8 +75,8 @@ func (f *backupFlags) restore() *cobra.Command {
 
 func (f *backupFlags) onceCommand(c *cobra.Command, work func(dir, once string) (message string, err error)) *cobra.Command {
 	var dir string
-	c.Flags().StringVar(&dir, "data-dir", "", "Data dir of the restore.")
-	c.Flags().StringVar(&f.once, "once", "", "Word of the restore.")
+	c.Flags().StringVar(&dir, "data-dir", "", "Data directory that was restored.")
+	c.Flags().StringVar(&f.once, "once", "", "ID of the restore, as passed to restore --once.")
 	c.RunE = f.run(0, func(_ context.Context, cmd *cobra.Command, _ []string) (*backupResult, error) {
 		message, err := work(dir, f.once)
 		if message != "" {
@@ -85,10 +88,10 @@ func (f *backupFlags) onceCommand(c *cobra.Command, work func(dir, once string) 
 }
 
 func (f *backupFlags) undo() *cobra.Command {
-	return f.onceCommand(&cobra.Command{Use: "undo --data-dir DIR --once WORD", Short: "Put back the data dir that a restore has replaced"}, backup.Undo)
+	return f.onceCommand(&cobra.Command{Use: "undo --data-dir DIR --once ID", Short: "Undo a restore by moving the previous data directory back"}, backup.Undo)
 }
 
 func (f *backupFlags) finished() *cobra.Command {
-	return f.onceCommand(&cobra.Command{Use: "finish --data-dir DIR --once WORD", Short: "Delete the data dir that a restore has replaced, or that undo has kept"},
+	return f.onceCommand(&cobra.Command{Use: "finish --data-dir DIR --once ID", Short: "Delete the data directory that a restore replaced, or that undo kept"},
 		backup.Finish)
 }

@@ -15,21 +15,22 @@ import (
 	"metastore.io/metastore/server/tools/bench"
 )
 
-// newBench has a subcommand for each scenario, with the flags that it knows.
+// newBenchCommand returns the bench command, which has one subcommand per scenario.
 func newBench() *cobra.Command {
 	group := &cobra.Command{
 		Use:   "bench SCENARIO",
-		Short: "Put load on a server of etcd's v3 API and measure it",
-		Long: `Put load on a server of etcd's v3 API and measure it.
-Every reply is checked, and a wrong one fails the run as a refused one does. Keys
-below the prefix are written and deleted, and nothing else is.`,
+		Short: "Benchmark a server that implements the etcd v3 API",
+		Long: `Benchmark a server that implements the etcd v3 API.
+
+Every response is checked, and an incorrect response fails the run just like an
+error. Only keys under the prefix are written and deleted.`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return usage(errors.New("bench needs a scenario; metastore bench --help lists them"))
+				return usage(errors.New("bench requires a scenario; see metastore bench --help for the list"))
 			}
-			return usage(fmt.Errorf("%q is no scenario; metastore bench --help lists them", args[0]))
+			return usage(fmt.Errorf("unknown scenario %q; see metastore bench --help for the list", args[0]))
 		},
-		RunE: func(*cobra.Command, []string) error { return nil }, // otherwise cobra ignores Args
+		RunE: func(*cobra.Command, []string) error { return nil }, // cobra validates Args only for runnable commands
 	}
 	for _, s := range bench.Scenarios() {
 		group.AddCommand(newScenario(s))
@@ -45,7 +46,7 @@ func newScenario(s bench.Scenario) *cobra.Command {
 		Use: s.Name, Short: s.Short,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return usage(fmt.Errorf("bench %s takes flags only, not %q", s.Name, args[0]))
+				return usage(fmt.Errorf("bench %s accepts only flags, but got the argument %q", s.Name, args[0]))
 			}
 			return nil
 		},
@@ -58,7 +59,7 @@ func newScenario(s bench.Scenario) *cobra.Command {
 			}
 			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
-			context.AfterFunc(ctx, stop) // a second signal ends the process at once
+			context.AfterFunc(ctx, stop) // a second signal terminates the process immediately
 			report, err := bench.Run(ctx, s, c)
 			if report == nil {
 				return err
@@ -73,13 +74,13 @@ func newScenario(s bench.Scenario) *cobra.Command {
 	fs := cmd.Flags()
 	fs.SortFlags = false
 	s.Flags(&c, fs)
-	fs.StringVar(&jsonFile, "json", "", "File to write the report to, as JSON.")
-	fs.StringVar(&svgFile, "svg", "", "File to write a plot to.")
-	fs.BoolVar(&quiet, "quiet", false, "No progress on standard error.")
+	fs.StringVar(&jsonFile, "json", "", "Write the report to this file as JSON.")
+	fs.StringVar(&svgFile, "svg", "", "Write a plot to this file as SVG.")
+	fs.BoolVar(&quiet, "quiet", false, "Do not print progress to standard error.")
 	return cmd
 }
 
-// writeFile writes nothing when there is no name.
+// writeOptionalFile creates the named file and fills it with write. It does nothing if name is empty.
 func writeFile(name string, write func(io.Writer) error) error {
 	if name == "" {
 		return nil

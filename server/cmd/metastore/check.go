@@ -16,20 +16,21 @@ func newCheck() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "check DATA-DIR",
-		Short: "Verify the data dir of a member that does not run, without changing it",
-		Long: `Verify the data dir of a member that does not run: log, engine and every row
-of all keyspaces. Nothing is changed. What is wrong is told with its file, its offset and what to
-do, and with the exit code with which a start would end: 3 empty, 4 not a data
-dir of MetaStore, 5 of a newer version, 6 in use, 7 damaged.`,
+		Short: "Verify the data directory of a stopped member, without modifying it",
+		Long: `Verify the data directory of a stopped member: the WAL, the storage engine and every
+row of every keyspace. Nothing is modified. A problem is reported with its file, its
+offset and the recommended action. The exit code is the one that a member would exit
+with at startup: 3 empty, 4 not a MetaStore data directory, 5 written by a newer
+version, 6 in use, 7 corrupt.`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 1 {
 				return nil
 			}
-			return usage(fmt.Errorf("one data dir is needed, %d arguments are given", len(args)))
+			return usage(fmt.Errorf("expected one argument, the data directory, but got %d", len(args)))
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if rev < 0 {
-				return usage(fmt.Errorf("--rev=%d is not valid: 0 or a revision is allowed", rev))
+				return usage(fmt.Errorf("--rev=%d is not valid: expected 0 or a revision", rev))
 			}
 			r, err := check.Run(check.Options{DataDir: args[0], Revision: rev})
 			if err != nil {
@@ -41,8 +42,9 @@ dir of MetaStore, 5 of a newer version, 6 in use, 7 damaged.`,
 			return printCheck(cmd.OutOrStdout(), r)
 		},
 	}
-	cmd.Flags().Int64Var(&rev, "rev", 0, "Revision to hash; 0 is the newest. Two members agree when their hashes of one revision do, and their compacted revisions are the same.")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "Print JSON.")
+	cmd.Flags().Int64Var(&rev, "rev", 0, "Revision to hash (0 means the latest). Two members are consistent if they have the "+
+		"same compact revision and the same hash at a revision.")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "Print the output as JSON.")
 	return cmd
 }
 
@@ -56,7 +58,7 @@ func compacted(rev int64) string {
 func printCheck(out io.Writer, r *check.Report) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	line := func(name, format string, args ...any) {
-		fmt.Fprintf(w, name+":\t"+format+"\n", args...) // Flush has the error
+		fmt.Fprintf(w, name+":\t"+format+"\n", args...) // Flush reports any write error
 	}
 	line("data dir", "%s", r.DataDir)
 	line("engine", "%s", r.Engine)
@@ -65,8 +67,8 @@ func printCheck(out io.Writer, r *check.Report) error {
 	line("incarnations", "%d", r.Incarnations)
 	if r.Started {
 		line("members", "%d", r.Members)
-		line("log", "entries %d to %d, committed to %d at least, segments %d", r.FirstIndex, r.LastIndex, r.CommitIndex, r.Segments)
-		line("applied", "index %d of term %d, %d without the log", r.AppliedIndex, r.AppliedTerm, r.FlushedIndex)
+		line("log", "entries %d to %d, commit index at least %d, segments %d", r.FirstIndex, r.LastIndex, r.CommitIndex, r.Segments)
+		line("applied", "index %d, term %d, flushed index %d", r.AppliedIndex, r.AppliedTerm, r.FlushedIndex)
 		line("revision", "%d", r.Revision)
 		line("compacted", "%s", compacted(r.CompactRevision))
 		line("keys", "%d", r.Keys)
@@ -75,12 +77,12 @@ func printCheck(out io.Writer, r *check.Report) error {
 		line("hash", "%d at revision %d", r.Hash, r.HashRevision)
 	}
 	for _, g := range r.Groups {
-		line(fmt.Sprint("group ", g.ID), "entries %d to %d, committed to %d at least; applied index %d of term %d, %d without the log",
+		line(fmt.Sprint("group ", g.ID), "entries %d to %d, commit index at least %d; applied index %d, term %d, flushed index %d",
 			g.FirstIndex, g.LastIndex, g.CommitIndex, g.AppliedIndex, g.AppliedTerm, g.FlushedIndex)
 	}
 	for _, k := range r.Keyspaces {
 		if k.Importing {
-			line("keyspace "+k.Name, "its import is not complete")
+			line("keyspace "+k.Name, "import incomplete")
 			continue
 		}
 		line("keyspace "+k.Name, "revision %d, compacted %s, keys %d, leases %d, users %d, hash %d",
@@ -89,6 +91,6 @@ func printCheck(out io.Writer, r *check.Report) error {
 	for _, n := range r.Notes {
 		line("note", "%s", n)
 	}
-	line("result", "no damage found")
+	line("result", "no corruption found")
 	return w.Flush()
 }

@@ -30,42 +30,42 @@ const (
 	defaultTimeout = 20 * time.Second
 
 	passwordStdinFlag  = "password-stdin"
-	passwordStdinUsage = "Read the password of --user from the standard input, up to its end or to a zero byte. At a terminal, ask for it."
+	passwordStdinUsage = "Read the password for --user from standard input, up to EOF or a NUL byte. On a terminal, prompt for it."
 	maxPasswordBytes   = 4096
 )
 
-// connection says how a command reaches the cluster.
+// connection holds the flags that tell a subcommand how to connect to the cluster.
 type connection struct {
 	endpoints     []string
 	tls           transport.TLSInfo
 	user          string
 	passwordStdin bool
-	// password is what the standard input had. It can be read only once.
+	// password caches the password from standard input, which can be read only once.
 	password string
 	timeout  time.Duration
 }
 
 func (c *connection) register(fs *pflag.FlagSet) {
 	c.registerAccess(fs)
-	fs.DurationVar(&c.timeout, "timeout", defaultTimeout, "How long the command may take.")
+	fs.DurationVar(&c.timeout, "timeout", defaultTimeout, "Timeout for the whole command.")
 }
 
 func (c *connection) registerAccess(fs *pflag.FlagSet) {
-	fs.StringSliceVar(&c.endpoints, "endpoints", nil, "Client URLs of the cluster, with commas between.")
-	fs.StringVar(&c.tls.TrustedCAFile, "cacert", "", "CA that the members' certificates are checked against.")
-	fs.StringVar(&c.tls.CertFile, "cert", "", "Certificate to show to members.")
-	fs.StringVar(&c.tls.KeyFile, "key", "", "Its key.")
-	fs.StringVar(&c.user, "user", "", "NAME:PASSWORD, or NAME with the password in METASTORE_PASSWORD.")
+	fs.StringSliceVar(&c.endpoints, "endpoints", nil, "Comma-separated list of the cluster's client URLs.")
+	fs.StringVar(&c.tls.TrustedCAFile, "cacert", "", "Path to the CA bundle that verifies the members' certificates.")
+	fs.StringVar(&c.tls.CertFile, "cert", "", "Path to the client certificate to present to the members.")
+	fs.StringVar(&c.tls.KeyFile, "key", "", "Path to the certificate's private key.")
+	fs.StringVar(&c.user, "user", "", "User for authentication: NAME:PASSWORD, or NAME with the password in METASTORE_PASSWORD.")
 	fs.BoolVar(&c.passwordStdin, passwordStdinFlag, false, passwordStdinUsage)
 }
 
-// config returns the settings of a client. Without --endpoints it uses the address and the
-// certificates of the member that runs in this container.
+// clientConfig returns the etcd client configuration. Without --endpoints, it uses the endpoint and
+// certificates of the member running in this container.
 func (c *connection) config(in io.Reader) (config clientv3.Config, err error) {
 	if len(c.endpoints) == 0 {
 		own, err := ownAccess()
 		if err != nil {
-			return config, fmt.Errorf("no defaults from the member that runs here: %w", err)
+			return config, fmt.Errorf("read connection defaults from the local member: %w", err)
 		}
 		c.endpoints = []string{own.endpoint}
 		if c.tls.Empty() && c.tls.TrustedCAFile == "" {
@@ -92,11 +92,12 @@ func (c *connection) config(in io.Reader) (config clientv3.Config, err error) {
 	return config, err
 }
 
-// readPassword reads what --password-stdin says. It reads nothing beyond a zero byte, so that the command can read
-// the rest. At the end of the input, it drops a line break, which echo adds. At a terminal, it asks.
+// readPassword implements --password-stdin. It stops reading at a NUL byte, so that the command can consume
+// the rest of the input. At EOF, it strips one trailing newline, as added by echo. On a terminal, it prompts
+// for the password.
 func readPassword(in io.Reader, user string) (string, error) {
 	if user == "" || strings.Contains(user, ":") {
-		return "", usage(errors.New("--password-stdin needs --user=NAME, without a password"))
+		return "", usage(errors.New("--password-stdin requires --user=NAME, without a password"))
 	}
 	if terminal, ok := in.(*os.File); ok && term.IsTerminal(int(terminal.Fd())) {
 		fmt.Fprint(os.Stderr, "Password: ")
@@ -116,18 +117,19 @@ func readPassword(in io.Reader, user string) (string, error) {
 			return "", fmt.Errorf("--password-stdin: %w", err)
 		}
 		if b[0] == 0 && len(password) == 0 {
-			return "", usage(errors.New("--password-stdin: the standard input has no password"))
+			return "", usage(errors.New("--password-stdin: no password on standard input"))
 		}
 		if b[0] == 0 {
 			return string(password), nil
 		}
 	}
-	return "", usage(fmt.Errorf("--password-stdin: the password is too long; up to %d bytes are allowed", maxPasswordBytes))
+	return "", usage(fmt.Errorf("--password-stdin: the password is too long; the limit is %d bytes", maxPasswordBytes))
 }
 
-// call runs do with a client until a signal comes or the time is over. A timeout of 0 is none.
+// withClient calls do with a connected client. The context is canceled on SIGINT, on SIGTERM, and after the
+// timeout, unless the timeout is 0.
 func (c *connection) call(cmd *cobra.Command, do func(context.Context, *clientv3.Client) error) (err error) {
-	config, err := c.config(cmd.InOrStdin()) // a signal ends the process while this waits for a password
+	config, err := c.config(cmd.InOrStdin()) // before installing the signal handler, so that Ctrl-C interrupts a password prompt
 	if err != nil {
 		return err
 	}

@@ -12,36 +12,36 @@ import (
 	etcdctl "go.etcd.io/etcd/etcdctl/v3/ctlv3/command"
 )
 
-const ctlLong = `The commands of etcdctl, made for the member that runs here: in its container,
-endpoint and certificates come from its own settings, elsewhere the endpoint is
-127.0.0.1:2379. Flags and ETCDCTL_* variables win.
+const ctlLong = `The etcdctl commands, with defaults for the local member. In a member's container,
+the endpoint and certificates are taken from the member's configuration. Elsewhere,
+the endpoint is 127.0.0.1:2379. Flags and ETCDCTL_* variables override these defaults.
 
-Where users are switched on, most commands want to know who you are:
---user root:PASSWORD, or --user root --password-stdin, which asks for the
-password at a terminal and otherwise reads it from the standard input.`
+If authentication is enabled, most commands need credentials: use
+--user root:PASSWORD, or --user root --password-stdin, which prompts for the
+password on a terminal and otherwise reads it from standard input.`
 
-// newCtl is etcdctl. Its commands have a root of their own, which is made when it
-// is called: a server needs neither them nor their flags.
+// newCtlCommand returns the command that embeds etcdctl. etcdctl's command tree is built only when ctl runs,
+// because the server needs neither those commands nor their flags.
 func newCtl() *cobra.Command {
 	ctl := &cobra.Command{
-		Use: "ctl", Short: "Talk to a cluster, with the commands of etcdctl", DisableFlagParsing: true,
+		Use: "ctl", Short: "Run etcdctl commands against a cluster", DisableFlagParsing: true,
 		RunE: func(_ *cobra.Command, args []string) error {
-			cobra.EnablePrefixMatching = true // as with etcdctl, "member l" is "member list"
+			cobra.EnablePrefixMatching = true // as in etcdctl, "member l" means "member list"
 			own, err := ownAccess()
 			if err != nil {
-				fmt.Fprintf(os.Stderr, "metastore ctl: no defaults from the member that runs here: %v\n", err)
+				fmt.Fprintf(os.Stderr, "metastore ctl: cannot read connection defaults from the local member: %v\n", err)
 			}
 			root := newEtcdctl(own)
 			root.SetArgs(args)
 			return root.Execute()
 		},
 	}
-	ctl.SetHelpFunc(func(*cobra.Command, []string) { _ = newEtcdctl(access{}).Help() }) // it only prints
+	ctl.SetHelpFunc(func(*cobra.Command, []string) { _ = newEtcdctl(access{}).Help() }) // Help only prints
 	return ctl
 }
 
-// newEtcdctl puts etcdctl's commands together, as its package ctlv3 does. That
-// package's own root is called etcdctl in every text, and takes no defaults.
+// newEtcdctlRoot assembles etcdctl's commands, as package ctlv3 does. That package's root command cannot be
+// reused, because it calls itself etcdctl in all help texts and does not accept different defaults.
 func newEtcdctl(own access) *cobra.Command {
 	root := &cobra.Command{
 		Use: "ctl", Long: ctlLong, SilenceUsage: true, SilenceErrors: true,
@@ -70,13 +70,13 @@ func newEtcdctl(own access) *cobra.Command {
 	for _, cmd := range root.Commands() {
 		cmd.Short = strings.ReplaceAll(cmd.Short, "`etcdctl ", "`metastore ctl ")
 		if cmd.HasSubCommands() && !cmd.Runnable() {
-			// By default, cobra answers an unknown subcommand with the help text and exit code 0.
+			// By default, cobra responds to an unknown subcommand with the help text and exit code 0.
 			cmd.Args, cmd.RunE = cobra.NoArgs, func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 		}
 	}
 	root.PersistentFlags().VisitAll(func(f *pflag.Flag) { f.Hidden = true })
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return fmt.Errorf("%w; %s --help lists the flags", err, cmd.CommandPath())
+		return fmt.Errorf("%w; see %s --help for the available flags", err, cmd.CommandPath())
 	})
 	help := root.HelpFunc()
 	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
@@ -86,14 +86,15 @@ func newEtcdctl(own access) *cobra.Command {
 	return root
 }
 
-// newCtlSnapshot adds the subcommands that etcdctl had before v3.6, which scripts still call.
+// newCtlSnapshotCommand adds the restore and status subcommands, which etcdctl removed in v3.6 but scripts
+// still use.
 func newCtlSnapshot() *cobra.Command {
 	cmd := etcdctl.NewSnapshotCommand()
 	cmd.AddCommand(newSnapshotRestore(), newSnapshotStatus())
 	return cmd
 }
 
-// takePassword turns --password-stdin into --password, which etcdctl's commands know.
+// applyPasswordStdin translates --password-stdin to --password, which etcdctl's commands understand.
 func takePassword(cmd *cobra.Command) error {
 	fs := cmd.Root().PersistentFlags()
 	if fs.Lookup(passwordStdinFlag).Value.String() != "true" {
@@ -106,8 +107,8 @@ func takePassword(cmd *cobra.Command) error {
 	return fs.Set("password", password)
 }
 
-// registerEtcdctl adds etcdctl's global flags, with its texts. The commands read them
-// by name.
+// registerEtcdctlFlags registers etcdctl's global flags, with etcdctl's help texts. The commands look these
+// flags up by name.
 func registerEtcdctl(fs *pflag.FlagSet, own access) {
 	fs.StringSlice("endpoints", []string{own.endpoint}, "gRPC endpoints")
 	fs.Bool("debug", false, "enable client-side debug logging")

@@ -16,30 +16,29 @@ import (
 	"metastore.io/metastore/server/node/config"
 )
 
-// access is how a client on the same machine reaches a member.
+// localAccess holds the endpoint and TLS files for connecting to a member on the same machine.
 type access struct {
 	endpoint          string
 	cacert, cert, key string
-	// warning says why the member will not let this client in.
+	// warning, if not empty, explains why the member will reject this client certificate.
 	warning string
 }
 
-// answerTimeout is how long a member on the same machine may take to say which certificates it accepts.
-// Tests change it.
+// handshakeTimeout limits the TLS handshake that finds out which CAs the local member accepts. Tests override
+// it.
 var answerTimeout = 2 * time.Second
 
-// firstProcess is the process that the container has started.
+// initProcessDir is the /proc directory of the container's main process. Tests override it.
 var firstProcess = "/proc/1"
 
-// ownAccess returns the access to the member that runs in this container. It reads the
-// member's command line, environment and config file. Without such a member, it returns
-// etcd's usual port.
+// discoverLocalAccess returns the connection settings for the member running in this container, based on its
+// command line, environment and config file. If there is no such member, it returns etcd's default endpoint.
 func ownAccess() (access, error) {
 	a := access{endpoint: "127.0.0.1:2379"}
 	line, err := os.ReadFile(filepath.Join(firstProcess, "cmdline"))
 	args := strings.Split(strings.TrimSuffix(string(line), "\x00"), "\x00")
 	if err != nil || filepath.Base(args[0]) != "metastore" || len(args) > 1 && !strings.HasPrefix(args[1], "-") {
-		return a, nil // no server runs here as a container's first process
+		return a, nil // the container's main process is not a MetaStore member
 	}
 	c, err := serverflags.Inspect(args[1:])
 	if err != nil {
@@ -48,8 +47,8 @@ func ownAccess() (access, error) {
 	return accessTo(&c)
 }
 
-// accessTo prefers a port without TLS, which needs no certificate: nothing leaves
-// the machine.
+// localAccessFromConfig derives the connection settings from a member's configuration. It prefers a listener
+// without TLS, which needs no certificate and is safe because the traffic stays on the machine.
 func accessTo(c *config.Config) (access, error) {
 	secure := func(u url.URL) bool { return u.Scheme == "https" || u.Scheme == "unixs" }
 	u := c.ListenClientURLs[0]
@@ -67,27 +66,28 @@ func accessTo(c *config.Config) (access, error) {
 	if err != nil {
 		return access{endpoint: u.String()}, err
 	}
-	// If the certificate is for other names, take an advertised URL: clients use that,
-	// too.
+	// If the certificate is not valid for the listen address, use an advertised URL, as other clients do.
 	for _, advertised := range c.AdvertiseClientURLs {
 		if shown.Leaf.VerifyHostname(u.Hostname()) != nil && secure(advertised) {
 			u = advertised
 		}
 	}
-	// The member's certificate vouches for itself: no setting names the authority
-	// of a server, and this trusts nobody else.
+	// Pin the member's own certificate as the CA, because no setting names the CA of the server certificate.
+	// No other server is trusted.
 	a := access{endpoint: u.String(), cacert: info.CertFile, cert: info.ClientCertFile, key: info.ClientKeyFile}
 	if a.cert == "" || !a.fits(u) {
 		a.cert, a.key = info.CertFile, info.KeyFile
 		if usages := shown.Leaf.ExtKeyUsage; info.ClientCertAuth && len(usages) > 0 && !slices.Contains(usages, x509.ExtKeyUsageClientAuth) {
-			a.warning = fmt.Sprintf("clients have to show a certificate, and this member's own (%s) is for servers only: name another with --cert and --key", a.cert)
+			a.warning = fmt.Sprintf("the member requires client certificates, but its own certificate (%s) is valid only for servers: "+
+				"specify another with --cert and --key", a.cert)
 		}
 	}
 	return a, nil
 }
 
-// fits says that the member knows the authority of the certificate for clients. One that was started with
-// earlier settings may not know it. If the member does not answer, the command says why.
+// isClientCertAccepted reports whether the member accepts the CA that issued the client certificate. A member
+// that was started with older settings may not. It returns true if the member cannot be asked, so that the
+// command itself reports the error.
 func (a *access) fits(u url.URL) bool {
 	own, err := tls.LoadX509KeyPair(a.cert, a.key)
 	trusted, readErr := os.ReadFile(a.cacert)
@@ -106,7 +106,7 @@ func (a *access) fits(u url.URL) bool {
 		},
 	})
 	if err == nil {
-		_ = c.Close() // nothing was sent
+		_ = c.Close() // only the handshake was needed
 	}
 	return known
 }

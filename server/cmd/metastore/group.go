@@ -11,17 +11,17 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-const groupLong = `Manage the Raft groups of a cluster. One group has one leader, and the leader does most of
-the work. With several groups, the writes of many keyspaces use all members. A new keyspace
-goes to the group with the least load. Group 1 has the default keyspace.
+const groupLong = `Manage the Raft groups of a cluster. Each group has one leader, which does most of the work.
+With several groups, writes to different keyspaces are spread across all members. A new
+keyspace is placed in the least loaded group. The default keyspace is in group 1.
 
-In a member's container, endpoint and certificates come from the member's own settings.
-Elsewhere the endpoint is 127.0.0.1:2379.`
+In a member's container, the endpoint and certificates are taken from the member's
+configuration. Elsewhere, the default endpoint is 127.0.0.1:2379.`
 
 func newGroup() *cobra.Command {
 	c := &connection{}
 	cmd := &cobra.Command{
-		Use: "group", Short: "Manage Raft groups, so that writes use all members", Long: groupLong,
+		Use: "group", Short: "Manage Raft groups, which spread writes across members", Long: groupLong,
 		Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	c.register(cmd.PersistentFlags())
@@ -30,20 +30,20 @@ func newGroup() *cobra.Command {
 }
 
 func (c *connection) addGroup() *cobra.Command {
-	return c.onService("add", "Add a group; after the first one no member can go back to an older version", 0,
+	return c.onService("add", "Add a Raft group (after the first, members cannot be downgraded)", 0,
 		func(ctx context.Context, cmd *cobra.Command, conn *grpc.ClientConn, _ []string) error {
 			r, err := metastorepb.NewGroupsClient(conn).Add(ctx, &metastorepb.GroupAddRequest{})
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Group %d is ready. New keyspaces go to the group with the least load.\n", r.Group.Id)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Group %d is ready. New keyspaces are placed in the least loaded group.\n", r.Group.Id)
 			return err
 		})
 }
 
 func (c *connection) listGroups() *cobra.Command {
 	var asJSON bool
-	cmd := c.onService("list", "Tell who leads each group, and what it has", 0,
+	cmd := c.onService("list", "List the Raft groups with their leader, keyspace count and size", 0,
 		func(ctx context.Context, cmd *cobra.Command, conn *grpc.ClientConn, _ []string) error {
 			r, err := metastorepb.NewGroupsClient(conn).List(ctx, &metastorepb.GroupListRequest{})
 			if err != nil {
@@ -53,7 +53,7 @@ func (c *connection) listGroups() *cobra.Command {
 				return printJSON(cmd.OutOrStdout(), r.Groups...)
 			}
 			w := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
-			fmt.Fprintln(w, "GROUP\tLEADER\tKEYSPACES\tSIZE") // Flush has the error
+			fmt.Fprintln(w, "GROUP\tLEADER\tKEYSPACES\tSIZE") // Flush reports any write error
 			for _, g := range r.Groups {
 				leader := "none"
 				if g.Leader != 0 {
@@ -63,6 +63,6 @@ func (c *connection) listGroups() *cobra.Command {
 			}
 			return w.Flush()
 		})
-	cmd.Flags().BoolVar(&asJSON, "json", false, "Print JSON, a group a line.")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "Print the output as JSON, one group per line.")
 	return cmd
 }

@@ -25,15 +25,16 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-const keyspaceLong = `Manage keyspaces: independent stores in one cluster. Each has keys and revisions, leases,
-users and roles, alarms and limits of its own, and every etcd client works on it unchanged.
-With --keyspace-domain=stores.example.org on the members, clients reach the keyspace tenant-a
-at tenant-a.stores.example.org. Any other address is the default keyspace.
+const keyspaceLong = `Manage keyspaces: independent stores within one cluster. Each keyspace has its own keys,
+revisions, leases, users, roles, alarms and limits, and works with any unmodified etcd client.
 
-In a member's container, endpoint and certificates come from the member's own settings.
-Elsewhere the endpoint is 127.0.0.1:2379.`
+If the members run with --keyspace-domain=stores.example.org, clients reach the keyspace
+tenant-a at tenant-a.stores.example.org. Any other address routes to the default keyspace.
 
-// keyspaceSettings are the flags for what can be set.
+In a member's container, the endpoint and certificates are taken from the member's
+configuration. Elsewhere, the default endpoint is 127.0.0.1:2379.`
+
+// keyspaceSettings holds the flags for a keyspace's settings.
 type keyspaceSettings struct {
 	quota, requests, watchers int64
 	history                   time.Duration
@@ -41,14 +42,17 @@ type keyspaceSettings struct {
 }
 
 func (k *keyspaceSettings) register(fs *pflag.FlagSet) {
-	fs.Int64Var(&k.quota, "quota-bytes", 0, "Bytes that the keyspace may hold; 0 is a quarter of the members' quota, a negative number no limit.")
-	fs.Int64Var(&k.requests, "requests-per-second", 0, "Requests that each member serves in a second; 0 is 2,000, a negative number no limit.")
-	fs.Int64Var(&k.watchers, "watchers", 0, "Watchers that each member serves; 0 is 10,000, a negative number no limit.")
-	fs.DurationVar(&k.history, "history", 0, "How long overwritten and deleted values are kept, such as 1h. 0 is what the members keep, or ten minutes; a negative one keeps all.")
-	fs.StringVar(&k.clientCA, "client-ca", "", "File with the CA of the keyspace's own clients. Only they get in then. Nothing means the members' CA.")
+	fs.Int64Var(&k.quota, "quota-bytes", 0, "Storage quota of the keyspace, in bytes (0 means a quarter of the members' quota; "+
+		"negative disables the limit).")
+	fs.Int64Var(&k.requests, "requests-per-second", 0, "Rate limit per member, in requests per second (0 means 2000; negative disables the limit).")
+	fs.Int64Var(&k.watchers, "watchers", 0, "Maximum number of watchers per member (0 means 10000; negative disables the limit).")
+	fs.DurationVar(&k.history, "history", 0, "How long overwritten and deleted values are retained, such as 1h (0 means the "+
+		"members' setting, or else 10m; negative retains all history).")
+	fs.StringVar(&k.clientCA, "client-ca", "", "Path to the CA bundle for the keyspace's clients. If set, only clients with a "+
+		"certificate from this CA are accepted; if empty, the members' CA is used.")
 }
 
-// given returns the settings whose flags were given.
+// fromFlags returns the settings whose flags were set on the command line.
 func (k *keyspaceSettings) given(fs *pflag.FlagSet) (*metastorepb.KeyspaceSettings, error) {
 	s := &metastorepb.KeyspaceSettings{}
 	for name, n := range map[string]struct {
@@ -64,7 +68,7 @@ func (k *keyspaceSettings) given(fs *pflag.FlagSet) (*metastorepb.KeyspaceSettin
 	if fs.Changed("history") {
 		seconds := int64(k.history / time.Second)
 		if seconds == 0 && k.history != 0 {
-			return nil, usage(fmt.Errorf("--history=%s is not valid: 0, or at least one second is allowed", k.history))
+			return nil, usage(fmt.Errorf("--history=%s is not valid: expected 0 or at least one second", k.history))
 		}
 		s.HistorySeconds = &seconds
 	}
@@ -84,7 +88,7 @@ func (k *keyspaceSettings) given(fs *pflag.FlagSet) (*metastorepb.KeyspaceSettin
 func newKeyspace() *cobra.Command {
 	c := &connection{}
 	cmd := &cobra.Command{
-		Use: "keyspace", Short: "Manage independent stores in one cluster", Long: keyspaceLong,
+		Use: "keyspace", Short: "Manage keyspaces, the independent stores within a cluster", Long: keyspaceLong,
 		Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	c.register(cmd.PersistentFlags())
@@ -92,19 +96,19 @@ func newKeyspace() *cobra.Command {
 	return cmd
 }
 
-// onKeyspaces is a command that calls the service.
+// keyspaceRPCCommand returns a command that calls the Keyspaces service.
 func (c *connection) onKeyspaces(use, short string, args int, do func(context.Context, *cobra.Command, metastorepb.KeyspacesClient, []string) error) *cobra.Command {
 	return c.onService(use, short, args, func(ctx context.Context, cmd *cobra.Command, conn *grpc.ClientConn, args []string) error {
 		return do(ctx, cmd, metastorepb.NewKeyspacesClient(conn), args)
 	})
 }
 
-// onService is a command that calls a service of MetaStore's own.
+// rpcCommand returns a command that takes a fixed number of arguments and calls do with a gRPC connection.
 func (c *connection) onService(use, short string, args int, do func(context.Context, *cobra.Command, *grpc.ClientConn, []string) error) *cobra.Command {
 	return &cobra.Command{
 		Use: use, Short: short, Args: func(cmd *cobra.Command, given []string) error {
 			if len(given) != args {
-				return usage(fmt.Errorf("%d arguments were given; the command is: %s", len(given), cmd.UseLine()))
+				return usage(fmt.Errorf("wrong number of arguments (%d); usage: %s", len(given), cmd.UseLine()))
 			}
 			return nil
 		},
@@ -118,7 +122,7 @@ func (c *connection) onService(use, short string, args int, do func(context.Cont
 
 func (c *connection) createKeyspace() *cobra.Command {
 	var k keyspaceSettings
-	cmd := c.onKeyspaces("create NAME", "Make an empty keyspace; after the first one no member can go back to an older version", 1,
+	cmd := c.onKeyspaces("create NAME", "Create an empty keyspace (after the first, members cannot be downgraded)", 1,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
 			settings, err := k.given(cmd.Flags())
 			if err != nil {
@@ -128,7 +132,7 @@ func (c *connection) createKeyspace() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "The keyspace %s is ready.\n", r.Keyspace.Name)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Keyspace %s is ready.\n", r.Keyspace.Name)
 			return err
 		})
 	k.register(cmd.Flags())
@@ -137,7 +141,7 @@ func (c *connection) createKeyspace() *cobra.Command {
 
 func (c *connection) setKeyspace() *cobra.Command {
 	var k keyspaceSettings
-	cmd := c.onKeyspaces("set NAME", "Change settings of a keyspace; those without a flag stay as they are", 1,
+	cmd := c.onKeyspaces("set NAME", "Update the specified settings of a keyspace", 1,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
 			settings, err := k.given(cmd.Flags())
 			if err != nil {
@@ -155,7 +159,7 @@ func (c *connection) setKeyspace() *cobra.Command {
 
 func (c *connection) getKeyspace() *cobra.Command {
 	var asJSON bool
-	cmd := c.onKeyspaces("get NAME", "Tell the settings and the size of a keyspace", 1,
+	cmd := c.onKeyspaces("get NAME", "Show the settings and size of a keyspace", 1,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
 			r, err := s.Get(ctx, &metastorepb.KeyspaceGetRequest{Name: args[0]})
 			if err != nil {
@@ -166,13 +170,13 @@ func (c *connection) getKeyspace() *cobra.Command {
 			}
 			return printKeyspace(cmd.OutOrStdout(), r.Keyspace)
 		})
-	cmd.Flags().BoolVar(&asJSON, "json", false, "Print JSON.")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "Print the output as JSON.")
 	return cmd
 }
 
 func (c *connection) listKeyspaces() *cobra.Command {
 	var asJSON, deleted bool
-	cmd := c.onKeyspaces("list", "List all keyspaces but the default one", 0,
+	cmd := c.onKeyspaces("list", "List all keyspaces except the default keyspace", 0,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, _ []string) error {
 			r, err := s.List(ctx, &metastorepb.KeyspaceListRequest{Deleted: deleted, OmitClientCa: !asJSON})
 			if err != nil {
@@ -186,71 +190,72 @@ func (c *connection) listKeyspaces() *cobra.Command {
 				return printJSON(out, r.Keyspaces...)
 			}
 			w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-			fmt.Fprintln(w, "NAME\tREVISION\tKEYS\tSIZE\tQUOTA\tWATCHERS\tALARMS") // Flush has the error
+			fmt.Fprintln(w, "NAME\tREVISION\tKEYS\tSIZE\tQUOTA\tWATCHERS\tALARMS") // Flush reports any write error
 			for _, k := range r.Keyspaces {
 				fmt.Fprintf(w, "%s\t%d\t%d\t%s\t%s\t%d\t%s\n", k.Name, k.Revision, k.Keys, size(k.SizeBytes), size(k.QuotaBytes), k.Watchers, condition(k))
 			}
 			return w.Flush()
 		})
-	cmd.Flags().BoolVar(&asJSON, "json", false, "Print JSON, a keyspace a line.")
-	cmd.Flags().BoolVar(&deleted, "deleted", false, "List the deleted keyspaces that can come back.")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "Print the output as JSON, one keyspace per line.")
+	cmd.Flags().BoolVar(&deleted, "deleted", false, "List the soft-deleted keyspaces, which can be undeleted.")
 	return cmd
 }
 
 func (c *connection) compactKeyspace() *cobra.Command {
 	var rev int64
-	cmd := c.onKeyspaces("compact NAME", "Give up old revisions of a keyspace", 1,
+	cmd := c.onKeyspaces("compact NAME", "Compact the history of a keyspace", 1,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
 			r, err := s.Compact(ctx, &metastorepb.KeyspaceCompactRequest{Name: args[0], Revision: rev})
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "The keyspace %s is compacted to revision %d.\n", r.Keyspace.Name, r.Keyspace.CompactRevision)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Keyspace %s is compacted to revision %d.\n", r.Keyspace.Name, r.Keyspace.CompactRevision)
 			return err
 		})
-	cmd.Flags().Int64Var(&rev, "revision", 0, "The oldest revision to keep; 0 is the newest one.")
+	cmd.Flags().Int64Var(&rev, "revision", 0, "Oldest revision to keep (0 means the current revision).")
 	return cmd
 }
 
 func (c *connection) disarmKeyspace() *cobra.Command {
-	return c.onKeyspaces("disarm NAME", "End the alarms of a keyspace", 1,
+	return c.onKeyspaces("disarm NAME", "Disarm the alarms of a keyspace", 1,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
 			if _, err := s.Disarm(ctx, &metastorepb.KeyspaceDisarmRequest{Name: args[0]}); err != nil {
 				return err
 			}
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "The keyspace %s has no alarms.\n", args[0])
+			_, err := fmt.Fprintf(cmd.OutOrStdout(), "Keyspace %s has no alarms.\n", args[0])
 			return err
 		})
 }
 
 func (c *connection) moveKeyspace() *cobra.Command {
-	return withoutTimeout(c, c.onKeyspaces("move NAME GROUP", "Move a keyspace to another Raft group while it is in use", 2,
+	return withoutTimeout(c, c.onKeyspaces("move NAME GROUP", "Move a keyspace to another Raft group while it stays online", 2,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
 			group, err := strconv.ParseUint(args[1], 10, 32)
 			if err != nil || group == 0 {
-				return usage(fmt.Errorf("the group %q is not valid: a number that \"metastore group list\" shows is allowed", args[1]))
+				return usage(fmt.Errorf("group %q is not valid: expected a group number from \"metastore group list\"", args[1]))
 			}
 			r, err := s.Move(ctx, &metastorepb.KeyspaceMoveRequest{Name: args[0], Group: uint32(group)})
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "The keyspace %s is in group %d.\n", r.Keyspace.Name, r.Keyspace.Group)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Keyspace %s is in group %d.\n", r.Keyspace.Name, r.Keyspace.Group)
 			return err
 		}))
 }
 
-// confirm asks a person at a terminal to type a word. It does not ask programs.
+// confirm prints the consequence and asks the user to type word. It does nothing if standard input is not a
+// terminal.
 func confirm(cmd *cobra.Command, consequence, word string) error {
 	if !isTerminal(cmd) {
 		return nil
 	}
-	fmt.Fprintf(cmd.ErrOrStderr(), "%s Type %s to go on: ", consequence, word)
+	fmt.Fprintf(cmd.ErrOrStderr(), "%s Type %s to confirm: ", consequence, word)
 	answer, err := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
 	if strings.TrimSpace(answer) != word {
-		return errors.New("nothing was changed")
+		return errors.New("not confirmed; nothing was changed")
 	}
 	return nil
 }
@@ -260,7 +265,7 @@ func isTerminal(cmd *cobra.Command) bool {
 	return ok && term.IsTerminal(int(in.Fd()))
 }
 
-// withoutTimeout lets a command take as long as it needs, unless --timeout was given.
+// withoutTimeout disables the default timeout of a command. An explicit --timeout still applies.
 func withoutTimeout(c *connection, cmd *cobra.Command) *cobra.Command {
 	before := cmd.PreRunE
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
@@ -275,7 +280,8 @@ func withoutTimeout(c *connection, cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// asksFirst has a command ask before it begins. The consequence has %s for the name of the keyspace.
+// withConfirmation makes a command ask for confirmation before it runs. consequence is a format string with
+// %s for the keyspace name.
 func asksFirst(cmd *cobra.Command, consequence string) *cobra.Command {
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
 		return confirm(cmd, fmt.Sprintf(consequence, args[0]), args[0])
@@ -290,7 +296,7 @@ func printJSON[M proto.Message](out io.Writer, all ...M) error {
 			return err
 		}
 		var line json.RawMessage = b
-		if b, err = json.Marshal(line); err != nil { // protojson puts spaces at random
+		if b, err = json.Marshal(line); err != nil { // compact the output: protojson adds random whitespace
 			return err
 		}
 		if _, err := fmt.Fprintln(out, string(b)); err != nil {
@@ -303,9 +309,9 @@ func printJSON[M proto.Message](out io.Writer, all ...M) error {
 func printKeyspace(out io.Writer, k *metastorepb.Keyspace) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	s := k.Settings
-	ca := "that of the members"
+	ca := "same as the members"
 	if len(s.ClientCa) > 0 {
-		ca = "its own"
+		ca = "keyspace-specific"
 	}
 	for _, line := range [][2]string{
 		{"Name", k.Name},
@@ -316,13 +322,13 @@ func printKeyspace(out io.Writer, k *metastorepb.Keyspace) error {
 		{"Size", size(k.SizeBytes)},
 		{"Quota", size(k.QuotaBytes)},
 		{"Requests per second", limit(s.GetRequestsPerSecond())},
-		{"Watchers", fmt.Sprintf("%d here, limit %s", k.Watchers, limit(s.GetWatchers()))},
+		{"Watchers", fmt.Sprintf("%d on this member, limit %s", k.Watchers, limit(s.GetWatchers()))},
 		{"Leases", fmt.Sprint(k.Leases)},
 		{"History", history(s.GetHistorySeconds())},
 		{"Client CA", ca},
 		{"Alarms", condition(k)},
 	} {
-		fmt.Fprintf(w, "%s:\t%s\n", line[0], line[1]) // Flush has the error
+		fmt.Fprintf(w, "%s:\t%s\n", line[0], line[1]) // Flush reports any write error
 	}
 	return w.Flush()
 }
@@ -337,7 +343,7 @@ func size(bytes int64) string {
 func limit(n int64) string {
 	switch {
 	case n == 0:
-		return "by default"
+		return "default"
 	case n < 0:
 		return "none"
 	}
@@ -347,7 +353,7 @@ func limit(n int64) string {
 func history(seconds int64) string {
 	switch {
 	case seconds == 0:
-		return "by default"
+		return "default"
 	case seconds < 0:
 		return "all"
 	}

@@ -20,7 +20,7 @@ import (
 func (c *connection) importKeyspace() *cobra.Command {
 	var k keyspaceSettings
 	var skipHash bool
-	cmd := c.onKeyspaces("import NAME FILE", "Make a keyspace of a snapshot file of etcd or MetaStore", 2,
+	cmd := c.onKeyspaces("import NAME FILE", "Create a keyspace from an etcd or MetaStore snapshot file", 2,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
 			settings, err := k.given(cmd.Flags())
 			if err != nil {
@@ -34,39 +34,40 @@ func (c *connection) importKeyspace() *cobra.Command {
 }
 
 func registerSkipHash(fs *pflag.FlagSet, skip *bool) {
-	fs.BoolVar(skip, "skip-hash-check", false, "The file is copied from a data dir of etcd, and has no checksum at its end.")
+	fs.BoolVar(skip, "skip-hash-check", false, "Skip the checksum check. Required if the file was copied from an etcd data directory.")
 }
 
 func (c *connection) restoreKeyspace() *cobra.Command {
 	var skipHash bool
-	cmd := c.onKeyspaces("restore NAME FILE", "Replace the contents of a keyspace by those of a snapshot file", 2,
+	cmd := c.onKeyspaces("restore NAME FILE", "Replace the contents of a keyspace with a snapshot file", 2,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) error {
 			return upload(ctx, cmd.OutOrStdout(), s, args[1], &metastorepb.KeyspaceImportRequest{Name: args[0], Restore: true, SkipHashCheck: skipHash})
 		})
 	registerSkipHash(cmd.Flags(), &skipHash)
-	return withoutTimeout(c, asksFirst(cmd, "All that the keyspace %s holds now will be replaced."))
+	return withoutTimeout(c, asksFirst(cmd, "All current data in keyspace %s will be replaced."))
 }
 
-// upload sends a file to a keyspace. r is the first request.
+// upload streams a snapshot file to the Import RPC and prints the result. r is the first request of the
+// stream.
 func upload(ctx context.Context, out io.Writer, s metastorepb.KeyspacesClient, path string, r *metastorepb.KeyspaceImportRequest) error {
 	f, err := etcdsnap.OpenSource(path)
 	if err != nil {
 		return usage(err)
 	}
-	defer func() { _ = f.Close() }() // only read from
+	defer func() { _ = f.Close() }() // read-only
 	done, err := backup.Upload(ctx, s, f, r)
 	if err != nil {
 		return err
 	}
 	if done.Leaseless > 0 {
-		fmt.Fprintf(out, "%d keys were imported without their lease, which the file does not have.\n", done.Leaseless)
+		fmt.Fprintf(out, "%d keys were imported without their lease, which the file does not contain.\n", done.Leaseless)
 	}
-	_, err = fmt.Fprintf(out, "The keyspace %s is ready: %d keys at revision %d.\n", done.Keyspace.Name, done.Keyspace.Keys, done.Keyspace.Revision)
+	_, err = fmt.Fprintf(out, "Keyspace %s is ready: %d keys at revision %d.\n", done.Keyspace.Name, done.Keyspace.Keys, done.Keyspace.Revision)
 	return err
 }
 
 func (c *connection) exportKeyspace() *cobra.Command {
-	return withoutTimeout(c, c.onKeyspaces("export NAME FILE", "Write a keyspace to a snapshot file, which etcd's tools can restore", 2,
+	return withoutTimeout(c, c.onKeyspaces("export NAME FILE", "Export a keyspace to a snapshot file that etcd's tools can restore", 2,
 		func(ctx context.Context, cmd *cobra.Command, s metastorepb.KeyspacesClient, args []string) (err error) {
 			f, err := os.CreateTemp(filepath.Dir(args[1]), filepath.Base(args[1])+".part-*")
 			if err != nil {
@@ -94,7 +95,7 @@ func (c *connection) exportKeyspace() *cobra.Command {
 			if err := os.Rename(f.Name(), args[1]); err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "The keyspace %s is in %s.\n", args[0], args[1])
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Keyspace %s was exported to %s.\n", args[0], args[1])
 			return err
 		}))
 }

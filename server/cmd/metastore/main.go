@@ -1,4 +1,10 @@
-// Command metastore is a replicated metadata store that speaks the etcd v3 API.
+// Command metastore is a replicated metadata store that implements the etcd v3 API.
+//
+// Without a subcommand, it runs a member, and accepts etcd's flags (see package serverflags). The subcommands
+// cover etcd's other binaries (ctl for etcdctl, snapshot for etcdutl, grpc-proxy and gateway) and MetaStore's
+// own features (backup, keyspace, group, upgrade, check, dashboard and bench), so that a container image
+// needs only one binary. This package parses arguments and formats output; the work is done in the packages
+// that it calls. Exit codes are defined in package exit.
 package main
 
 import (
@@ -60,7 +66,7 @@ func newRoot() *cobra.Command {
 	var f serverflags.Flags
 	root := &cobra.Command{
 		Use:           "metastore",
-		Short:         "A replicated metadata store that speaks the etcd v3 API",
+		Short:         "A replicated metadata store that implements the etcd v3 API",
 		Args:          cobra.NoArgs,
 		SilenceUsage:  true,
 		SilenceErrors: true,
@@ -69,17 +75,18 @@ func newRoot() *cobra.Command {
 	}
 	root.SetVersionTemplate(versionText())
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return usage(fmt.Errorf("%w; %s --help lists the flags", err, cmd.CommandPath()))
+		return usage(fmt.Errorf("%w; see %s --help for the available flags", err, cmd.CommandPath()))
 	})
 	root.Args = func(_ *cobra.Command, args []string) error {
 		if len(args) == 0 {
 			return nil
 		}
-		return usage(fmt.Errorf("%q is not a valid command line argument; metastore --help lists commands and flags; metastore ctl has the commands of etcdctl", args[0]))
+		return usage(fmt.Errorf("%q is not a valid command line argument; see metastore --help for commands and flags, or use "+
+			"metastore ctl for etcdctl commands", args[0]))
 	}
 	f.Register(root.Flags())
 	root.AddCommand(newCtl(), newSnapshot(), newBackup(), newCheck(), newUpgrade(), newKeyspace(), newGroup(), newDashboard(), newGRPCProxy(), newGateway(), newBench(), &cobra.Command{
-		Use: "version", Short: "Print the versions", Args: cobra.NoArgs,
+		Use: "version", Short: "Print version information", Args: cobra.NoArgs,
 		Run: func(cmd *cobra.Command, _ []string) { fmt.Fprint(cmd.OutOrStdout(), versionText()) },
 	})
 	return root
@@ -90,7 +97,7 @@ func versionText() string {
 		rpc.EtcdVersion, rpc.Version, commit(), runtime.Version(), runtime.GOOS, runtime.GOARCH, rocksdb.Version())
 }
 
-// commit is the commit that this binary was built from, if the build knew it.
+// gitCommit returns the commit that the binary was built from, if the build recorded it.
 func commit() string {
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, s := range info.Settings {
@@ -99,10 +106,10 @@ func commit() string {
 			}
 		}
 	}
-	return "not known"
+	return "unknown"
 }
 
-// serve runs a member until a signal or a failure ends it.
+// serve runs a member until it receives a signal or fails.
 func serve(cmd *cobra.Command, f *serverflags.Flags) (err error) {
 	c, err := f.Config(cmd.Flags())
 	if coded := new(*exit.Error); errors.As(err, coded) {
@@ -113,7 +120,7 @@ func serve(cmd *cobra.Command, f *serverflags.Flags) (err error) {
 	c.MemoryBytes = limitMemory(&c)
 	started, stopPacing := goheap.Tune(c.MemoryBytes)
 	defer stopPacing()
-	signal.Ignore(syscall.SIGPIPE) // the member goes on when the reader of its log has ended
+	signal.Ignore(syscall.SIGPIPE) // keep running if the reader of the log exits
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	defer func() {
@@ -125,17 +132,17 @@ func serve(cmd *cobra.Command, f *serverflags.Flags) (err error) {
 	if err != nil {
 		return err
 	}
-	defer processors.Follow()() // only now, since the start sizes some limits by the number of processors
+	defer processors.Follow()() // only after startup, which sizes some limits by the number of CPUs
 	var notifying sync.WaitGroup
 	notifying.Go(func() {
 		tellSystemd(ctx, n.Ready(), c.Logger)
 		started()
 	})
 	failure := n.Wait(ctx)
-	stop() // a second signal ends the process at once
+	stop() // a second signal terminates the process immediately
 	notifying.Wait()
 	if errors.Is(failure, context.Canceled) {
-		c.Logger.Info("stopping after a signal")
+		c.Logger.Info("received signal; shutting down")
 		failure = nil
 	}
 	return errors.Join(failure, n.Stop(context.Background()))

@@ -13,9 +13,9 @@ import (
 	"metastore.io/metastore/server/sys/goheap"
 )
 
-// limitMemory keeps the Go heap within the container. Without GOMEMLIMIT, the limit is the
-// memory limit of the cgroup minus the memory for RocksDB. The operator sets the same limit
-// for its pods. The result is the memory that the node may use; 0 when there is no limit.
+// limitMemory sets the Go memory limit so that the heap fits into the container. Unless GOMEMLIMIT is set,
+// the limit is the cgroup's memory limit minus the memory reserved for RocksDB; the operator computes the
+// same limit for its pods. It returns the limit, or 0 if there is none.
 func limitMemory(c *config.Config) int64 {
 	if os.Getenv("GOMEMLIMIT") != "" {
 		return logGoLimit(c.Logger, "GOMEMLIMIT", debug.SetMemoryLimit(-1))
@@ -25,7 +25,7 @@ func limitMemory(c *config.Config) int64 {
 	case errors.Is(err, memlimit.ErrNoLimit), errors.Is(err, memlimit.ErrNoCgroup), errors.Is(err, memlimit.ErrCgroupsNotSupported):
 		return logGoLimit(c.Logger, "none", math.MaxInt64)
 	case err != nil:
-		c.Logger.Warn("memory limit of the cgroup not read", "error", err)
+		c.Logger.Warn("failed to read the cgroup memory limit", "error", err)
 		return logGoLimit(c.Logger, "none", math.MaxInt64)
 	}
 	limit := goheap.Limit(int64(min(total, math.MaxInt64)), c.NativeBytes())

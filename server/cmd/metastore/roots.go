@@ -1,6 +1,5 @@
 package main
 
-// On a system without certificates of public authorities, Mozilla's list is used, which
-// is linked in. So backups reach https endpoints there, too. The system's own
-// certificates come first.
+// Link in Mozilla's CA bundle as a fallback, so that backups can reach https endpoints on a system
+// without CA certificates. The system's own CAs take precedence.
 import _ "golang.org/x/crypto/x509roots/fallback"

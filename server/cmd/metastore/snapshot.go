@@ -17,25 +17,25 @@ import (
 	"metastore.io/metastore/server/store/etcdsnap"
 )
 
-// newSnapshot has etcdutl's commands and flags for snapshot files.
+// newSnapshotCommand returns the equivalent of etcdutl's snapshot command.
 func newSnapshot() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "snapshot",
-		Short: "Look at a snapshot of etcd or MetaStore, or make a data dir from it",
+		Short: "Inspect or restore an etcd or MetaStore snapshot file",
 		Args:  cobra.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	c.PersistentFlags().StringP("write-out", "w", "simple", "Output format of status: "+strings.Join(statusFormats, ", ")+".")
+	c.PersistentFlags().StringP("write-out", "w", "simple", "Output format of the status command: "+strings.Join(statusFormats, ", ")+".")
 	c.AddCommand(newSnapshotRestore(), newSnapshotStatus())
 	return c
 }
 
-// oneFile wants one argument.
+// requireOneFile is a cobra argument validator that requires exactly one snapshot file.
 func oneFile(_ *cobra.Command, args []string) error {
 	if len(args) == 1 {
 		return nil
 	}
-	return usage(fmt.Errorf("one snapshot file is needed, %d arguments are given", len(args)))
+	return usage(fmt.Errorf("expected one argument, the snapshot file, but got %d", len(args)))
 }
 
 func usage(err error) error { return &exit.Error{Code: exit.Usage, Err: err} }
@@ -47,23 +47,24 @@ func newSnapshotRestore() *cobra.Command {
 	var markCompacted, skipHash bool
 	cmd := &cobra.Command{
 		Use:   "restore FILE --data-dir DIR",
-		Short: "Make a new data dir from a snapshot of etcd v3.5 to v3.7 or of MetaStore",
+		Short: "Create a data directory from a snapshot of etcd v3.5 to v3.7 or MetaStore",
 		Args:  oneFile,
 	}
 	fs := cmd.Flags()
 	fs.StringVar(&c.Name, "name", c.Name, "Human-readable name for this member.")
-	fs.StringVar(&c.DataDir, "data-dir", "", "Path to the new data directory; ${name}.metastore when not given.")
+	fs.StringVar(&c.DataDir, "data-dir", "", "Path to the new data directory (default ${name}.metastore).")
 	serverflags.RegisterEngine(fs, &c.StorageEngine)
-	fs.StringVar(&c.InitialCluster, "initial-cluster", "", "Members of the new cluster, as name=URL pairs; this member alone when not given.")
-	fs.StringVar(&c.InitialClusterToken, "initial-cluster-token", c.InitialClusterToken, "Token of the new cluster.")
-	fs.StringVar(&peerURLs, "initial-advertise-peer-urls", "http://localhost:2380", "This member's peer URLs.")
-	fs.BoolVar(&skipHash, "skip-hash-check", false, "Do not look for the file's sha256 (needed if it was copied from a data dir of etcd).")
-	fs.Uint64Var(&o.BumpRevision, "bump-revision", 0, "Revisions to add to the newest one; goes with --mark-compacted.")
-	fs.BoolVar(&markCompacted, "mark-compacted", false, "Mark the newest revision as compacted; goes with --bump-revision.")
-	fs.StringVar(&level, "log-level", "info", "debug, info, warn, error, dpanic, panic or fatal.")
+	fs.StringVar(&c.InitialCluster, "initial-cluster", "", "Members of the new cluster, as name=URL pairs (default: only this member).")
+	fs.StringVar(&c.InitialClusterToken, "initial-cluster-token", c.InitialClusterToken, "Initial cluster token of the new cluster.")
+	fs.StringVar(&peerURLs, "initial-advertise-peer-urls", "http://localhost:2380", "List of this member's peer URLs to advertise to "+
+		"the rest of the cluster.")
+	fs.BoolVar(&skipHash, "skip-hash-check", false, "Skip the snapshot's SHA-256 check. Required if the file was copied from an etcd data directory.")
+	fs.Uint64Var(&o.BumpRevision, "bump-revision", 0, "Increase the latest revision by this amount. Requires --mark-compacted.")
+	fs.BoolVar(&markCompacted, "mark-compacted", false, "Mark the latest revision as compacted. Requires --bump-revision.")
+	fs.StringVar(&level, "log-level", "info", "Log level: debug, info, warn, error, dpanic, panic or fatal.")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if markCompacted != (o.BumpRevision > 0) {
-			return usage(errors.New("--mark-compacted and a --bump-revision above 0 go together: give both or none"))
+			return usage(errors.New("--mark-compacted and a --bump-revision greater than 0 must be specified together"))
 		}
 		if c.Logger, err = logging.NewStderr(level); err != nil {
 			return usage(err)

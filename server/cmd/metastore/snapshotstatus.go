@@ -18,19 +18,19 @@ import (
 	"metastore.io/metastore/server/store/etcdsnap"
 )
 
-// statusFormats are the formats in which etcdutl prints the status of a snapshot.
+// statusFormats lists the output formats of etcdutl snapshot status.
 var statusFormats = []string{"fields", "json", "simple", "table"}
 
-// newSnapshotStatus needs a parent with the flag --write-out.
+// newSnapshotStatusCommand returns the snapshot status command. Its parent must define --write-out.
 func newSnapshotStatus() *cobra.Command {
 	return &cobra.Command{
 		Use:   "status FILE",
-		Short: "Print hash, revision, total keys, total size and storage version of a snapshot",
+		Short: "Print the hash, revision, total keys, total size and storage version of a snapshot",
 		Args:  oneFile,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			format := cmd.Flag("write-out").Value.String()
 			if !slices.Contains(statusFormats, format) {
-				return usage(fmt.Errorf("--write-out=%s is not valid: one of %s is allowed", format, strings.Join(statusFormats, ", ")))
+				return usage(fmt.Errorf("--write-out=%s is not valid: expected one of %s", format, strings.Join(statusFormats, ", ")))
 			}
 			f, err := etcdsnap.OpenInput(cmd.Context(), args[0], etcdsnap.HashIfPresent, os.TempDir(), filepath.Dir(args[0]), ".")
 			if errors.Is(err, etcdsnap.ErrBehindWAL) {
@@ -40,7 +40,7 @@ func newSnapshotStatus() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			defer func() { _ = f.Close() }() // only read from
+			defer func() { _ = f.Close() }() // read-only
 			s, err := f.Status()
 			if err != nil {
 				return err
@@ -50,7 +50,7 @@ func newSnapshotStatus() *cobra.Command {
 	}
 }
 
-// printStatus prints what etcdutl prints.
+// printSnapshotStatus prints the status in the same form as etcdutl.
 func printStatus(w io.Writer, s etcdsnap.Status, format string) (err error) {
 	row := []string{fmt.Sprintf("%x", s.Hash), fmt.Sprint(s.Revision), fmt.Sprint(s.TotalKey), humanize.Bytes(uint64(s.TotalSize)), s.Version}
 	switch format {

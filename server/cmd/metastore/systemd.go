@@ -7,8 +7,8 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 )
 
-// tellSystemd says that this program serves, once it does: a unit with Type=notify
-// waits for that. Without systemd nothing happens.
+// notifySystemd waits until ready is closed and then reports readiness to systemd, which a unit with
+// Type=notify requires. Without systemd, the notification does nothing.
 func tellSystemd(ctx context.Context, ready <-chan struct{}, lg *slog.Logger) {
 	select {
 	case <-ctx.Done():

@@ -23,8 +23,9 @@ import (
 	"gopkg.in/natefinch/lumberjack.v2"
 )
 
+// Values and defaults of the logging flags.
 const (
-	OutputDefault = "default" // is stderr
+	OutputDefault = "default" // equivalent to stderr
 	OutputStderr  = "stderr"
 	OutputStdout  = "stdout"
 	OutputJournal = "systemd/journal"
@@ -35,20 +36,21 @@ const (
 	DefaultRotation = `{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}`
 )
 
-// logOptions are the flags about logging.
+// Options holds the values of the logging flags.
 type Options struct {
 	Level, Format, Outputs string
 	Rotate                 bool
-	Rotation               string // JSON, of lumberjack's fields
+	Rotation               string // a lumberjack.Logger in JSON
 }
 
-// logs is one log with two interfaces: the server writes to slog, etcd's libraries to
-// zap. Lines look like etcd's: level, ts, caller and msg come first.
+// Loggers provides two interfaces to the same log: Slog for the server, and Zap for etcd's libraries. As in
+// etcd, each line starts with the fields level, ts, caller and msg.
 type Loggers struct {
 	Slog *slog.Logger
 	Zap  *zap.Logger
 }
 
+// New opens the log outputs and returns the loggers. It also redirects the standard logger and gRPC's logger.
 func New(o Options) (Loggers, error) {
 	level, err := zapcore.ParseLevel(o.Level)
 	if err != nil {
@@ -66,7 +68,7 @@ func New(o Options) (Loggers, error) {
 	if err != nil {
 		return Loggers{}, err
 	}
-	log.SetOutput(openOutput(os.Stderr, lostLines)) // for libraries that know no other log
+	log.SetOutput(openOutput(os.Stderr, lostLines)) // for libraries that use the standard logger
 	core := zapcore.NewCore(encoder, sink, level)
 	l := Loggers{
 		Zap:  zap.New(core, zap.AddCaller(), zap.ErrorOutput(sink)),
@@ -80,15 +82,17 @@ func New(o Options) (Loggers, error) {
 	return l, nil
 }
 
-// lostLines makes the line that reports lost lines if there is no log.
-func lostLines(lost int) []byte { return fmt.Appendf(nil, "metastore: %d lines were lost\n", lost) }
+// plainDropNotice formats the notice about dropped lines for an output that has no log encoder.
+func lostLines(lost int) []byte {
+	return fmt.Appendf(nil, "metastore: %d log lines were dropped\n", lost)
+}
 
-// lostLinesIn makes the same line in the log's format.
+// encodedDropNotice returns a function that formats the notice about dropped lines as a log entry.
 func lostLinesIn(encoder zapcore.Encoder) func(lost int) []byte {
 	return func(lost int) []byte {
 		e := zapcore.Entry{
 			Level: zapcore.WarnLevel, Time: time.Now(), Caller: zapcore.NewEntryCaller(runtime.Caller(0)),
-			Message: "lines of this log were lost, since they could not be written",
+			Message: "log lines were dropped because the output could not be written",
 		}
 		text, err := encoder.Clone().EncodeEntry(e, []zapcore.Field{zap.Int("lines", lost)})
 		if err != nil {
@@ -98,8 +102,8 @@ func lostLinesIn(encoder zapcore.Encoder) func(lost int) []byte {
 	}
 }
 
-// open opens the outputs. Each may hang without stopping the others. tell makes the
-// line about lost lines.
+// open opens the configured outputs. An output that blocks does not affect the others. dropNotice formats the
+// notice about dropped lines.
 func (o Options) open(tell func(lost int) []byte) (zapcore.WriteSyncer, error) {
 	names := slices.Compact(slices.Sorted(slices.Values(strings.Split(o.Outputs, ","))))
 	alone := len(names) == 1
@@ -124,7 +128,7 @@ func (o Options) open(tell func(lost int) []byte) (zapcore.WriteSyncer, error) {
 				return nil, fmt.Errorf("--log-outputs=%s: %w", o.Outputs, err)
 			}
 		case name == OutputDefault, name == OutputJournal, name == "":
-			return nil, refuse("log-outputs", o.Outputs, "default or systemd/journal alone, or stdout, stderr and files with commas between,")
+			return nil, refuse("log-outputs", o.Outputs, "either default or systemd/journal on its own, or a comma-separated list of stdout, stderr and files")
 		case file != nil:
 			file.Filename = name
 			sink = file
@@ -138,8 +142,8 @@ func (o Options) open(tell func(lost int) []byte) (zapcore.WriteSyncer, error) {
 	return zapcore.NewMultiWriteSyncer(sinks...), nil
 }
 
-// openLogFile opens a file to append to it. A named pipe is opened for reading, too:
-// otherwise the start would wait until somebody reads it.
+// openLogFile opens a file for appending. A named pipe is opened read-write, because a write-only open would
+// block startup until the pipe has a reader.
 func openLogFile(name string) (io.Writer, error) {
 	if info, err := os.Stat(name); err == nil && info.Mode()&os.ModeNamedPipe != 0 {
 		return os.OpenFile(name, os.O_RDWR, 0)
@@ -148,8 +152,7 @@ func openLogFile(name string) (io.Writer, error) {
 	return sink, err
 }
 
-// rotated returns the settings of the rotating log file, without its name; nil: no file
-// rotates.
+// rotatingFile returns the rotating log file, with its file name still unset, or nil if rotation is disabled.
 func (o Options) rotated(names []string) (*lumberjack.Logger, error) {
 	if !o.Rotate {
 		return nil, nil
@@ -161,7 +164,7 @@ func (o Options) rotated(names []string) (*lumberjack.Logger, error) {
 		}
 	}
 	if files != 1 {
-		return nil, refuse("log-outputs", o.Outputs, "exactly one file, with --enable-log-rotation,")
+		return nil, refuse("log-outputs", o.Outputs, "exactly one file when --enable-log-rotation is set")
 	}
 	l := &lumberjack.Logger{}
 	if err := json.Unmarshal([]byte(o.Rotation), l); err != nil {
@@ -173,30 +176,31 @@ func (o Options) rotated(names []string) (*lumberjack.Logger, error) {
 		case errors.As(err, &wrong):
 			err = fmt.Errorf("invalid log rotation config: %w", err)
 		}
-		return nil, fmt.Errorf("--log-rotation-config-json=%s is not valid: %w; JSON such as %s is allowed", o.Rotation, err, DefaultRotation)
+		return nil, fmt.Errorf("--log-rotation-config-json=%s is not valid: %w; expected JSON such as %s", o.Rotation, err, DefaultRotation)
 	}
 	return l, nil
 }
 
-// stderrLogger returns the logger for the subcommands.
+// NewStderr returns a logger for subcommands, which writes JSON to standard error.
 func NewStderr(level string) (*slog.Logger, error) {
 	l, err := New(Options{Level: level, Outputs: OutputStderr})
 	return l.Slog, err
 }
 
-// tellFatal logs why the process ends. Scripts look for a line of the level fatal, as etcd writes it.
+// LogFatal logs the error that terminates the member, without exiting. It uses the level fatal because
+// scripts written for etcd look for that level.
 func LogFatal(l *zap.Logger, err error) {
-	l.WithOptions(zap.WithFatalHook(goesOn{}), zap.WithCaller(false)).Fatal("the member ends", zap.Error(err))
+	l.WithOptions(zap.WithFatalHook(goesOn{}), zap.WithCaller(false)).Fatal("member terminated with an error", zap.Error(err))
 }
 
-// goesOn leaves it to main to end the process, with its exit code.
+// noExitHook keeps zap from exiting after a fatal entry, so that main can choose the exit code.
 type goesOn struct{}
 
 // OnWrite implements zapcore.CheckWriteHook.
 func (goesOn) OnWrite(*zapcore.CheckedEntry, []zapcore.Field) {}
 
 func refuse(flag string, value any, allowed string) error {
-	return fmt.Errorf("--%s=%v is not valid: %s is allowed", flag, value, allowed)
+	return fmt.Errorf("--%s=%v is not valid: expected %s", flag, value, allowed)
 }
 
 // WriteExitMessage queues the last line of the process for standard error, even if the queue is full.

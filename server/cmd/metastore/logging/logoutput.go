@@ -10,52 +10,51 @@ import (
 )
 
 const (
-	// linePatience is how long the caller that logs a line waits for it to be written. As a rule
-	// it is written at once, so that a crash loses nothing.
+	// lineWriteTimeout is how long a logging call waits for its line to be written. Normally the line is
+	// written immediately, so a crash loses no lines.
 	linePatience = 100 * time.Millisecond
-	// maxWaitingBytes is how much may wait for an output that takes nothing; more
-	// is lost.
+	// maxQueuedBytes limits the queue of a blocked output. Further lines are dropped.
 	maxWaitingBytes = 1 << 20
-	// When the process ends, it waits for endPatience if an output accepts nothing, and for
-	// endLimit if an output is slow.
+	// At process exit, Sync gives up after syncStallTimeout without progress, or after syncTimeout in total.
 	endPatience, endLimit = 3 * time.Second, 20 * time.Second
-	// retryDelay is the time between two tries to finish a line.
+	// retryDelay is the delay before retrying the rest of a partially written line.
 	retryDelay = 50 * time.Millisecond
 )
 
-// output writes lines to one target of the log, in order. The target may hang, for example a
-// pipe without a reader, a stopped terminal, or a lost disk. Then lines wait, and are lost if
-// there is no room for them. The server goes on. The next line that can be written says how
-// many were lost. All methods may run concurrently.
+// output writes lines to one log destination, in order. The destination may block, for example a pipe that
+// nobody reads, a suspended terminal or a failed disk. Lines are then queued, and dropped once the queue is
+// full, so that the server keeps running. The number of dropped lines is reported when writing resumes. All
+// methods are safe for concurrent use.
 type output struct {
 	w io.Writer
-	// tell makes the line about lost lines.
+	// dropNotice formats the notice about dropped lines.
 	tell func(lost int) []byte
 
 	mu      sync.Mutex
 	waiting []line
 	bytes   int
-	// lost counts the lost lines after the last waiting one.
+	// dropped counts the lines dropped after the last queued line.
 	lost int
-	// slow: a line was not written within linePatience, and nobody waits any more.
+	// slow is set after a line took longer than lineWriteTimeout. Callers then stop waiting until the queue
+	// is empty.
 	slow bool
-	// writing: a goroutine writes what waits. It ends when there is nothing left.
+	// writing reports that the drainQueue goroutine is running. It exits when the queue is empty.
 	writing bool
 	written int
 
-	// unwritten counts lines that the target refused. The goroutine that writes
-	// owns it.
+	// unreported counts the dropped or failed lines for which no notice has been written yet. It is owned by
+	// the drainQueue goroutine.
 	unwritten int
 }
 
 type line struct {
 	text []byte
-	// lost counts the lines directly before this one that found no room.
+	// droppedBefore counts the lines dropped immediately before this one.
 	lost int
 	done chan struct{}
 }
 
-// Write takes a whole line and never fails.
+// Write queues one complete line. It never fails.
 func (o *output) Write(text []byte) (int, error) {
 	l := line{text: slices.Clone(text), done: make(chan struct{})}
 	if !o.add(l, maxWaitingBytes) {
@@ -73,14 +72,14 @@ func (o *output) Write(text []byte) (int, error) {
 	return len(text), nil
 }
 
-// WriteLast takes the line that says why the process ends, whatever waits before it.
+// WriteLast queues the process's exit message, even if the queue is full.
 func (o *output) WriteLast(text string) {
 	o.add(line{text: []byte(text), done: make(chan struct{})}, math.MaxInt)
 }
 
-// add queues a line if there is room, and tells whether to wait for it. Once lines are lost,
-// half of the room has to be free for the next one. Otherwise every second line would report
-// lost lines.
+// enqueue queues a line if it fits within limitBytes, and reports whether the caller should wait for it.
+// After a line was dropped, the queue must drain to half the limit first. Otherwise every other line would be
+// a drop notice.
 func (o *output) add(l line, room int) (wait bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -122,8 +121,8 @@ func (o *output) writeWaiting() {
 	}
 }
 
-// next takes the first line that waits. If lines were lost after the last one, an empty line
-// reports them.
+// dequeue removes the first queued line. If the queue is empty but lines were dropped, it returns a line
+// without text that carries their count.
 func (o *output) next() (l line, ok bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -139,8 +138,7 @@ func (o *output) next() (l line, ok bool) {
 	return l, true
 }
 
-// write writes a complete line or nothing. If a part is written, it keeps trying until the
-// rest is written, too.
+// write writes either the whole line or nothing. After a partial write, it retries until the rest is written.
 func (o *output) write(text []byte) bool {
 	awaitRoom(o.w, len(text))
 	n, err := o.w.Write(text)
@@ -155,8 +153,7 @@ func (o *output) write(text []byte) bool {
 	return true
 }
 
-// Sync waits until all lines are written, or for as long as the end of the process
-// would.
+// Sync waits until all queued lines are written, within the limits of syncStallTimeout and syncTimeout.
 func (o *output) Sync() error {
 	begin := time.Now()
 	for last, since := 0, begin; time.Since(since) < endPatience && time.Since(begin) < endLimit; time.Sleep(time.Millisecond) {
@@ -173,13 +170,13 @@ func (o *output) Sync() error {
 	return os.ErrDeadlineExceeded
 }
 
-// outputs are all that this process has opened.
+// outputs holds all outputs that the process has opened.
 var outputs struct {
 	sync.Mutex
 	all []*output
 }
 
-// openOutput returns the output for a target, and makes it if there is none.
+// openOutput returns the output for w. Outputs for the same *os.File are shared.
 func openOutput(w io.Writer, tell func(lost int) []byte) *output {
 	outputs.Lock()
 	defer outputs.Unlock()
@@ -193,14 +190,14 @@ func openOutput(w io.Writer, tell func(lost int) []byte) *output {
 	return o
 }
 
-// syncOutputs waits until the outputs have written all lines, except on targets that hang.
+// Sync waits until all outputs have written their queued lines, and gives up on outputs that are blocked.
 func Sync() {
 	outputs.Lock()
 	all := slices.Clone(outputs.all)
 	outputs.Unlock()
 	var waiting sync.WaitGroup
 	for _, o := range all {
-		waiting.Go(func() { _ = o.Sync() }) // nobody is left to tell
+		waiting.Go(func() { _ = o.Sync() }) // there is nowhere left to report the error
 	}
 	waiting.Wait()
 }

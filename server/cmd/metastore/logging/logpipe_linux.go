@@ -8,13 +8,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pipeLine is the longest text that the system writes to a pipe either whole or not at
-// all: PIPE_BUF.
+// pipeBufBytes is PIPE_BUF, the largest write to a pipe that is atomic.
 const pipeLine = 4096
 
-// awaitRoom waits until a long line fits into a pipe. Otherwise only a part of it would
-// be written if the process ends before somebody reads. It does nothing for other
-// targets.
+// waitForPipeSpace blocks until a long line fits into the pipe. Otherwise the line would be truncated if the
+// process exited before the pipe was read. It returns immediately if w is not a pipe.
 func awaitRoom(w io.Writer, lineBytes int) {
 	file, ok := w.(*os.File)
 	if !ok || lineBytes <= pipeLine {
@@ -22,7 +20,7 @@ func awaitRoom(w io.Writer, lineBytes int) {
 	}
 	conn, err := file.SyscallConn()
 	if err != nil {
-		return // closed: the write says so
+		return // the file is closed; the write will report that
 	}
 	fits := false
 	for !fits {
@@ -36,13 +34,13 @@ func awaitRoom(w io.Writer, lineBytes int) {
 	}
 }
 
-// fitsIntoPipe assumes that pages are half full. A write that does not fit into the rest of a
-// page leaves this rest empty. A line that is longer than the pipe is written once the pipe is
-// empty.
+// fitsIntoPipe reports whether a line can be written without blocking. It assumes that the pipe's pages are
+// only half full, because a write that does not fit into the current page starts a new one. A line that is
+// larger than the pipe is accepted once the pipe is empty.
 func fitsIntoPipe(fd, lineBytes int) bool {
 	size, err := unix.FcntlInt(uintptr(fd), unix.F_GETPIPE_SZ, 0)
 	if err != nil {
-		return true // no pipe
+		return true // not a pipe
 	}
 	held, err := unix.IoctlGetInt(fd, unix.TIOCINQ)
 	return err != nil || held == 0 || 2*held+2*pipeLine+lineBytes <= size

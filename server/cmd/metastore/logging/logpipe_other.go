@@ -4,5 +4,5 @@ package logging
 
 import "io"
 
-// awaitRoom does nothing on systems that do not report how full a pipe is.
+// waitForPipeSpace does nothing on systems that cannot report how full a pipe is.
 func awaitRoom(io.Writer, int) {}

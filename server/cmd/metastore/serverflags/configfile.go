@@ -18,8 +18,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// section is a nested part of etcd's config file: the flags of its keys, and
-// further sections.
+// section is a nested mapping in etcd's config file. flags maps its keys to flag names, and sections holds
+// its subsections.
 type section struct {
 	flags    map[string]string
 	sections map[string]section
@@ -59,18 +59,17 @@ var sections = map[string]section{
 	},
 }
 
-// listFlags may be sequences in a config file; elsewhere they have commas.
+// listFlags are the comma-separated flags that may be written as YAML sequences in a config file.
 var listFlags = []string{
 	"log-outputs", "cipher-suites", "discovery-endpoints", "cors", "host-whitelist", "feature-gates",
 	"listen-client-urls", "listen-client-http-urls", "advertise-client-urls", "listen-peer-urls", "initial-advertise-peer-urls",
 	"listen-metrics-urls", "initial-cluster", "peer-cert-allowed-cn", "peer-cert-allowed-hostname", "client-cert-allowed-hostname", clientCNsFlag,
 }
 
-// blank matches lines of spaces and tabs alone, at which the parser stops.
+// blankLinePattern matches whitespace-only lines, which the YAML parser can reject.
 var blank = regexp.MustCompile(`(?m)^[ \t]+\r?$`)
 
-// readConfigFile sets the flag with the name of each key. An empty value leaves the
-// default.
+// readConfigFile sets the flag that corresponds to each key in the file. An empty value keeps the default.
 func (f *Flags) readConfigFile(fs *pflag.FlagSet, name string) error {
 	b, err := os.ReadFile(name)
 	if err != nil {
@@ -85,7 +84,7 @@ func (f *Flags) readConfigFile(fs *pflag.FlagSet, name string) error {
 		err = file.Decode(&keys)
 	}
 	if err != nil {
-		return fmt.Errorf("--config-file=%s is not YAML with settings: %w%s", name, err, where(b))
+		return fmt.Errorf("--config-file=%s is not a valid YAML mapping: %w%s", name, err, where(b))
 	}
 	top := section{sections: sections}
 	if err := f.readSection(fs, "", top, keys); err != nil {
@@ -94,8 +93,7 @@ func (f *Flags) readConfigFile(fs *pflag.FlagSet, name string) error {
 	return nil
 }
 
-// dropRepeated keeps the last of several keys with the same name, as etcd does. It
-// makes all keys lower case, since etcd ignores their case.
+// dropDuplicateKeys lowercases all keys and keeps only the last of any duplicates, as etcd does.
 func (f *Flags) dropRepeated(n *yaml.Node) {
 	if n.Kind == yaml.MappingNode {
 		last := map[string]int{}
@@ -106,7 +104,7 @@ func (f *Flags) dropRepeated(n *yaml.Node) {
 		var kept []*yaml.Node
 		for i := 0; i+1 < len(n.Content); i += 2 {
 			if key := n.Content[i]; last[key.Value] != i {
-				f.note(slog.LevelWarn, "a key is in the config file more than once - only the last one counts", "key", key.Value, "line", key.Line)
+				f.note(slog.LevelWarn, "duplicate key in the config file - using the last value", "key", key.Value, "line", key.Line)
 				continue
 			}
 			kept = append(kept, n.Content[i:i+2]...)
@@ -118,18 +116,18 @@ func (f *Flags) dropRepeated(n *yaml.Node) {
 	}
 }
 
-// where returns the first setting that is not valid YAML by itself. For many mistakes, the
-// parser does not even report the line.
+// locateSyntaxError returns a message suffix that names the first top-level setting that is not valid YAML on
+// its own. For many errors, the parser does not report a line number.
 func where(file []byte) string {
 	var setting []byte
 	first := 0
 	lines := bytes.SplitAfter(file, []byte("\n"))
 	if i := slices.IndexFunc(lines, func(l []byte) bool { return !utf8.Valid(l) }); i >= 0 {
 		text, _, _ := bytes.Cut(bytes.TrimSpace(lines[i]), []byte(":"))
-		return fmt.Sprintf(" (in %q, line %d: the file has to be in UTF-8)", text, i+1)
+		return fmt.Sprintf(" (in %q, line %d: the file must be UTF-8 encoded)", text, i+1)
 	}
 	for i, l := range append(lines, []byte("end")) {
-		// Comments, and the ends of lists over several lines, begin no setting.
+		// Indented lines, comments, list items and closing brackets continue the current setting.
 		if begins := len(l) > 0 && !bytes.ContainsAny(l[:1], " \t\r\n#]}-"); !begins {
 			setting = append(setting, l...)
 			continue
@@ -152,7 +150,7 @@ func (f *Flags) readSection(fs *pflag.FlagSet, path string, s section, keys map[
 		case nested:
 			var below map[string]yaml.Node
 			if err := value.Decode(&below); err != nil {
-				errs = append(errs, badValue(path+key, &value, "a section with keys of its own"))
+				errs = append(errs, badValue(path+key, &value, "a section with nested keys"))
 				continue
 			}
 			errs = append(errs, f.readSection(fs, path+key+".", inner, below))
@@ -169,22 +167,23 @@ func (f *Flags) readSection(fs *pflag.FlagSet, path string, s section, keys map[
 	return errors.Join(errs...)
 }
 
-// setFromFile sets a flag to a value whose type fits to it. An unknown key has no effect, as with etcd.
+// setFromFile sets a flag from a YAML value of a matching type. As in etcd, an unknown key is ignored.
 func (f *Flags) setFromFile(fs *pflag.FlagSet, key, flag string, v *yaml.Node) error {
 	fl := fs.Lookup(flag)
 	if fl == nil || fl.Hidden || slices.Contains(notFromEnvironment, flag) {
 		if begins := key[:min(len(key), 4)]; slices.ContainsFunc(ownSettings, func(s string) bool { return strings.HasPrefix(s, begins) }) {
-			// No file of etcd has this key.
-			return fmt.Errorf("line %d: %q is not a setting; metastore --help lists them", v.Line, key)
+			// The key looks like a misspelled MetaStore setting, which no etcd config file would contain, so
+			// reject it.
+			return fmt.Errorf("line %d: unknown setting %q; see metastore --help for the available settings", v.Line, key)
 		}
-		f.note(slog.LevelWarn, "the config file has a key that is not a setting - ignoring; metastore --help lists them", "key", key, "line", v.Line)
+		f.note(slog.LevelWarn, "unknown key in the config file - ignoring; see metastore --help for the available settings", "key", key, "line", v.Line)
 		return nil
 	}
 	text, allowed, ok := scalarText(fl, v)
 	if !ok {
 		plain := yaml.Node{Kind: v.Kind, Value: v.Value}
 		if _, _, fits := scalarText(fl, &plain); fits && isQuoted(v) {
-			allowed += ", without quotes,"
+			allowed += ", without quotes"
 		}
 		return badValue(key, v, allowed)
 	}
@@ -197,8 +196,8 @@ func (f *Flags) setFromFile(fs *pflag.FlagSet, key, flag string, v *yaml.Node) e
 	return nil
 }
 
-// scalarText returns a value as text for a flag. If the type is wrong, it describes the
-// allowed values.
+// scalarText converts a YAML value to a flag value. If the value has the wrong type, ok is false and allowed
+// describes the expected type.
 func scalarText(fl *pflag.Flag, v *yaml.Node) (text, allowed string, ok bool) {
 	if v.Kind == yaml.AliasNode {
 		v = v.Alias
@@ -215,19 +214,19 @@ func scalarText(fl *pflag.Flag, v *yaml.Node) (text, allowed string, ok bool) {
 	case "int", "int64":
 		var n int64
 		err := v.Decode(&n)
-		return strconv.FormatInt(n, 10), "a whole number", err == nil && whole
+		return strconv.FormatInt(n, 10), "an integer", err == nil && whole
 	case "uint", "uint32", "uint64":
 		var n uint64
 		err := v.Decode(&n)
-		return strconv.FormatUint(n, 10), "a whole number from 0 on", err == nil && whole
+		return strconv.FormatUint(n, 10), "a non-negative integer", err == nil && whole
 	case "duration":
-		if whole { // etcd's files have nanoseconds
+		if whole { // etcd's config files give durations in nanoseconds
 			var n int64
 			err := v.Decode(&n)
-			return time.Duration(n).String(), "a whole number of nanoseconds or a duration such as 10s", err == nil
+			return time.Duration(n).String(), "an integer number of nanoseconds or a duration such as 10s", err == nil
 		}
 		d, err := time.ParseDuration(v.Value)
-		return d.String(), "a whole number of nanoseconds or a duration such as 10s", err == nil
+		return d.String(), "an integer number of nanoseconds or a duration such as 10s", err == nil
 	}
 	if v.Kind == yaml.SequenceNode && slices.Contains(listFlags, fl.Name) {
 		var list []string
@@ -252,5 +251,5 @@ func badValue(key string, v *yaml.Node, allowed string) error {
 			text = strings.Join(strings.Fields(string(b)), " ")
 		}
 	}
-	return fmt.Errorf("line %d: %s: %s is not valid: %s is allowed", v.Line, key, text, allowed)
+	return fmt.Errorf("line %d: %s: %s is not valid: expected %s", v.Line, key, text, allowed)
 }

@@ -11,18 +11,17 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// retiredKeys were in the config files of etcd's earlier releases, from v3.4 on; the
-// present release ignores them.
+// retiredKeys are config file keys of older etcd releases (v3.4 and later) that the current etcd release
+// ignores.
 var retiredKeys = []string{
 	"debug", "discovery", "discovery-proxy", "enable-v2", "experimental-enable-v2v3", "log-output", "log-package-levels",
 	"proxy", "proxy-dial-timeout", "proxy-failure-wait", "proxy-read-timeout", "proxy-refresh-interval", "proxy-write-timeout",
 }
 
-// retiredValues were allowed for keys that have only one valid value now.
+// retiredValues holds the formerly valid values of keys that now have only one valid value.
 var retiredValues = map[string]string{"discovery-fallback": "proxy", "logger": "capnslog"}
 
-// experimental began the names of settings that now have the same name without it,
-// or became a feature gate.
+// experimentalPrefix is the former prefix of settings that have since dropped it or become feature gates.
 const experimental = "experimental-"
 
 var gatesOfKeys = map[string]string{
@@ -34,7 +33,7 @@ var gatesOfKeys = map[string]string{
 	"experimental-txn-mode-write-with-shared-buffer": "TxnModeWriteWithSharedBuffer",
 }
 
-// readOldKey takes a key of an earlier release, and warns; ok is false for any other.
+// readLegacyKey handles a key from an older etcd release and logs a warning. ok is false for any other key.
 func (f *Flags) readOldKey(fs *pflag.FlagSet, key string, v *yaml.Node) (ok bool, err error) {
 	if slices.Contains(retiredKeys, key) {
 		f.note(slog.LevelWarn, "key is no longer supported - ignoring", "key", key)
@@ -50,26 +49,25 @@ func (f *Flags) readOldKey(fs *pflag.FlagSet, key string, v *yaml.Node) (ok bool
 			return true, badValue(key, v, "true or false")
 		}
 		f.oldGates = append(f.oldGates, fmt.Sprintf("%s=%v", gate, on))
-		f.note(slog.LevelWarn, "key has become a feature gate", "key", key, "feature-gate", gate)
+		f.note(slog.LevelWarn, "key has been replaced by a feature gate", "key", key, "feature-gate", gate)
 		return true, nil
 	}
 	name, found := strings.CutPrefix(key, experimental)
 	if !found || fs.Lookup(name) == nil {
 		return false, nil
 	}
-	f.note(slog.LevelWarn, "key has another name now", "key", key, "name", name)
+	f.note(slog.LevelWarn, "key has been renamed", "key", key, "name", name)
 	return true, f.setFromFile(fs, key, name, v)
 }
 
-// renamed are flags of earlier releases that have another name now, and perhaps a value.
+// renamedFlags maps flags of older etcd releases to their replacement, as NAME or NAME=VALUE.
 var renamed = map[string]string{
 	"ca-file": "trusted-ca-file", "peer-ca-file": "peer-trusted-ca-file",
 	"debug": "log-level=debug", "log-output": "log-outputs",
 }
 
-// successor returns the present name of a flag of an earlier release, with its value if that
-// has changed, too. It returns "" for a flag that has no meaning any more. ok is false if no
-// release had a flag with this name.
+// replacementFlag returns the replacement for a flag of an older etcd release, as NAME or NAME=VALUE. It
+// returns "" if the flag was removed without a replacement. ok is false if the flag never existed.
 func successor(fs *pflag.FlagSet, name, value string) (now string, ok bool) {
 	if gate := gatesOfKeys[name]; gate != "" {
 		return fmt.Sprintf("feature-gates=%s=%s", gate, cmp.Or(value, "true")), true
@@ -83,8 +81,8 @@ func successor(fs *pflag.FlagSet, name, value string) (now string, ok bool) {
 	return "", slices.Contains(retiredKeys, name)
 }
 
-// checkEarlierFlags refuses the flags of earlier releases all at once, and names the
-// present ones: a command line that was written for such a release often has several.
+// CheckRemovedFlags returns an error that lists all flags of older etcd releases in args, along with their
+// replacements. They are reported together because an old command line often contains several.
 func CheckRemovedFlags(fs *pflag.FlagSet, args []string) error {
 	var found []string
 	for i := 0; i < len(args) && args[i] != "--"; i++ {
@@ -94,7 +92,7 @@ func CheckRemovedFlags(fs *pflag.FlagSet, args []string) error {
 		name, value, hasValue := strings.Cut(strings.TrimLeft(args[i], "-"), "=")
 		if fl := fs.Lookup(name); fl != nil {
 			if !hasValue && fl.NoOptDefVal == "" {
-				i++ // the next argument is its value
+				i++ // skip the flag's value
 			}
 			continue
 		}
@@ -102,11 +100,11 @@ func CheckRemovedFlags(fs *pflag.FlagSet, args []string) error {
 		case ok && now != "":
 			found = append(found, fmt.Sprintf("--%s is now --%s", name, now))
 		case ok:
-			found = append(found, fmt.Sprintf("--%s has no meaning any more", name))
+			found = append(found, fmt.Sprintf("--%s has been removed", name))
 		}
 	}
 	if len(found) == 0 {
 		return nil
 	}
-	return fmt.Errorf("flags of an earlier etcd: %s", strings.Join(found, ", "))
+	return fmt.Errorf("unsupported flags from an older etcd release: %s", strings.Join(found, ", "))
 }

@@ -9,19 +9,22 @@ import (
 	"metastore.io/metastore/server/store/engine/rocksdb"
 )
 
+// EngineFlag is the name of the flag that selects the storage engine.
 const EngineFlag = "storage-engine"
 
+// RegisterEngine defines --storage-engine in fs.
 func RegisterEngine(fs *pflag.FlagSet, value *string) {
-	usage := "rocksdb, which keeps the data on disk, or memory."
+	usage := "Storage engine: rocksdb (on disk) or memory."
 	if !rocksdb.Built {
-		usage += " This program was built without RocksDB."
+		usage += " This binary was built without RocksDB."
 	}
 	fs.Var(Enum(value, config.EngineRocksDB, config.EngineMemory), EngineFlag, usage)
 }
 
-// warnOfMemory warns when memory is the engine only because this program has no other.
+// WarnIfMemoryFallback logs a warning if the memory engine is used only because the binary was built without
+// RocksDB.
 func WarnIfMemoryFallback(l *slog.Logger, fs *pflag.FlagSet) {
 	if !rocksdb.Built && !fs.Changed(EngineFlag) {
-		l.Warn("this program was built without RocksDB, so all data are kept in memory; "+rocksdb.HowToGet, EngineFlag, config.EngineMemory)
+		l.Warn("this binary was built without RocksDB, so all data is kept in memory; "+rocksdb.HowToGet, EngineFlag, config.EngineMemory)
 	}
 }

@@ -13,13 +13,13 @@ import (
 
 const variablePrefix = "ETCD_"
 
-// variable is the environment variable of a flag.
+// envVarName returns the name of the environment variable for a flag.
 func variable(flag string) string {
 	return variablePrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// readEnvironment sets the flags that were not given from the environment, and notes
-// unknown variables for the log.
+// readEnvironment sets flags from their environment variables, and queues a warning for each unrecognized
+// ETCD_* variable.
 func (f *Flags) readEnvironment(fs *pflag.FlagSet) error {
 	if err := f.readEnvironmentOf(fs, func(string) bool { return true }); err != nil {
 		return err
@@ -45,8 +45,9 @@ func (f *Flags) readEnvironment(fs *pflag.FlagSet) error {
 	return nil
 }
 
-// readEnvironmentOf sets the flags for which wanted is true. If a flag is given, too,
-// its variable is refused, even with the same value: one of the two was forgotten.
+// readEnvironmentFor sets the flags for which wanted returns true from their environment variables. Setting
+// both a flag and its variable is an error, even with the same value, because one of the two was probably
+// overlooked.
 func (f *Flags) readEnvironmentOf(fs *pflag.FlagSet, wanted func(name string) bool) error {
 	var errs []error
 	fs.VisitAll(func(fl *pflag.Flag) {
@@ -58,7 +59,7 @@ func (f *Flags) readEnvironmentOf(fs *pflag.FlagSet, wanted func(name string) bo
 		switch {
 		case v == "":
 		case fl.Changed:
-			errs = append(errs, fmt.Errorf("%s=%s and --%s=%s are both given: only one of them is allowed", name, v, fl.Name, fl.Value))
+			errs = append(errs, fmt.Errorf("%s=%s conflicts with --%s=%s: set only one of them", name, v, fl.Name, fl.Value))
 		default:
 			if err := fs.Set(fl.Name, v); err != nil {
 				errs = append(errs, fmt.Errorf("%s=%s is not valid: %w", name, v, err))
@@ -70,5 +71,5 @@ func (f *Flags) readEnvironmentOf(fs *pflag.FlagSet, wanted func(name string) bo
 	return errors.Join(errs...)
 }
 
-// notFromEnvironment lists the flags that work only on the command line.
+// commandLineOnlyFlags lists the flags that cannot be set through the environment or a config file.
 var notFromEnvironment = []string{"help", "version", "config-file"}

@@ -21,29 +21,28 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// flags are etcd's, by etcd's names, and MetaStore's own. A flag that is not given may
-// come from the environment as ETCD_NAME_IN_CAPITALS. A config file replaces both, as
-// in etcd.
+// Flags holds the values of a member's flags: etcd's flags, under the same names, and MetaStore's own. See
+// the package documentation for the precedence of flags, environment variables and the config file.
 type Flags struct {
 	configFile string
 	log        logging.Options
 	c          config.Config
 
-	// Lists, as they are given.
+	// Raw flag values, which parse converts.
 	listenClient, listenClientHTTP, advertiseClient, listenPeer, advertisePeer, listenMetrics string
 	cors, hostWhitelist, cipherSuites                                                         string
 	clientHosts, clientCNs, peerHosts, peerCNs                                                string
 	discoveryEndpoints                                                                        string
 	featureGates, compression                                                                 string
 
-	// oldGates are feature gates that a config file sets by their earlier names.
+	// legacyGates holds the feature gates that a config file sets through their former experimental-* keys.
 	oldGates []string
 
-	// notes are to be logged when there is a logger.
+	// pendingLogs holds messages to be logged once the logger exists.
 	notes []note
 }
 
-// note is a line for a logger that is not there yet.
+// pendingLog is a log message produced before the logger exists.
 type note struct {
 	level slog.Level
 	text  string
@@ -54,7 +53,8 @@ func (f *Flags) note(level slog.Level, text string, attrs ...any) {
 	f.notes = append(f.notes, note{level, text, attrs})
 }
 
-// config returns the configuration of the member.
+// Config returns the member's validated configuration, and opens its log. fs must be the parsed flag set that
+// was passed to Register.
 func (f *Flags) Config(fs *pflag.FlagSet) (config.Config, error) {
 	f, fs, err := f.gather(fs)
 	if err != nil {
@@ -81,8 +81,8 @@ func Inspect(args []string) (config.Config, error) {
 	return c, err
 }
 
-// gather brings flags, environment and config file together, in the flags that it
-// returns.
+// mergeSources merges flags, environment variables and the config file. If there is a config file, the result
+// is a new Flags and flag set.
 func (f *Flags) gather(fs *pflag.FlagSet) (*Flags, *pflag.FlagSet, error) {
 	file := f.configFile
 	if file == "" {
@@ -108,23 +108,23 @@ func (f *Flags) gather(fs *pflag.FlagSet) (*Flags, *pflag.FlagSet, error) {
 	}
 	fromFile.note(slog.LevelInfo, "loaded server configuration, other configuration command line flags and environment variables will be ignored if provided", "path", file)
 	if names := replacedByFile(fs); len(names) > 0 {
-		fromFile.note(slog.LevelWarn, "these flags have no effect beside a config file: write them into it", "flags", names, "path", file)
+		fromFile.note(slog.LevelWarn, "these flags are ignored because a config file is used; move them into the file", "flags", names, "path", file)
 	}
 	return fromFile, all, nil
 }
 
-// own tells whether a flag is MetaStore's own. A config file of etcd does not know
-// these flags, so it does not replace them either.
+// isMetaStoreFlag reports whether a flag is specific to MetaStore. etcd's config files do not contain these
+// settings, so a config file does not override the flags.
 func own(name string) bool {
 	return slices.Contains(ownSettings, name) || strings.HasPrefix(name, rocksDBSettings)
 }
 
-// rocksDBSettings is how the names of RocksDB's settings begin.
+// rocksDBFlagPrefix is the prefix of all RocksDB flags.
 const rocksDBSettings = "rocksdb-"
 
 var ownSettings = []string{EngineFlag, "admin-trusted-ca-file", "force-new-cluster-once", "keyspace-domain", "raft-groups", rocksDBSettings}
 
-// replacedByFile are the flags of the command line that a config file replaces.
+// flagsIgnoredWithFile returns the flags on the command line that a config file overrides.
 func replacedByFile(fs *pflag.FlagSet) (names []string) {
 	fs.Visit(func(fl *pflag.Flag) {
 		if !own(fl.Name) && fl.Name != "config-file" {
@@ -144,7 +144,7 @@ func copyOwn(from, to *pflag.FlagSet) error {
 	return errors.Join(errs...)
 }
 
-// build makes the configuration from the present values of the flags.
+// build creates the configuration from the merged flag values.
 func (f *Flags) build(fs *pflag.FlagSet) (config.Config, error) {
 	c := f.c
 	logs, err := logging.New(f.log)
@@ -162,7 +162,7 @@ func (f *Flags) build(fs *pflag.FlagSet) (config.Config, error) {
 		}
 		c.Logger.Warn("'data-dir' was empty; using default", "data-dir", c.DataDir)
 	}
-	if c.WatchProgressInterval == 0 { // as etcd takes it
+	if c.WatchProgressInterval == 0 { // as in etcd, 0 means the default
 		c.WatchProgressInterval = config.Default().WatchProgressInterval
 	}
 	c.InitialTokenExplicit = fs.Changed("initial-cluster-token")
@@ -205,14 +205,14 @@ func (f *Flags) parse(c *config.Config) error {
 		{"peer-cert-allowed-hostname", f.peerHosts, &c.PeerTLS.AllowedHostnames},
 		{"peer-cert-allowed-cn", f.peerCNs, &c.PeerTLS.AllowedCNs},
 	} {
-		if *l.into = split(l.list); len(*l.into) == 0 && l.list != "" { // no names would let everybody in
-			errs = append(errs, refuse(l.flag, l.list, "a list with a name in it"))
+		if *l.into = split(l.list); len(*l.into) == 0 && l.list != "" { // an empty list would allow everyone
+			errs = append(errs, refuse(l.flag, l.list, "a list with at least one name"))
 		}
 	}
 	c.Discovery.Spec.Endpoints = split(f.discoveryEndpoints)
 	c.RocksDB.Compression = rocksdb.Compression(f.compression)
 	if err := c.Features.Set(strings.Join(append(f.oldGates, split(f.featureGates)...), ",")); err != nil {
-		errs = append(errs, fmt.Errorf("--feature-gates=%s is not valid: %w; NAME=true|false pairs are allowed, of %s",
+		errs = append(errs, fmt.Errorf("--feature-gates=%s is not valid: %w; expected NAME=true|false pairs for these gates: %s",
 			f.featureGates, err, strings.Join(c.Features.KnownFeatures(), ", ")))
 	}
 	origins, err := parseOrigins(f.cors)
@@ -220,7 +220,7 @@ func (f *Flags) parse(c *config.Config) error {
 	return errors.Join(append(errs, err)...)
 }
 
-// split reads a comma-separated list. It leaves out empty parts.
+// splitList splits a comma-separated list and drops empty elements.
 func split(list string) (parts []string) {
 	for _, part := range strings.Split(list, ",") {
 		if part = strings.TrimSpace(part); part != "" {
@@ -230,20 +230,20 @@ func split(list string) (parts []string) {
 	return parts
 }
 
-// parseOrigins reads URLs, or a star.
+// parseOrigins parses the value of --cors: a list of URLs, or "*".
 func parseOrigins(list string) ([]string, error) {
 	if list == "" || list == "*" {
 		return split(list), nil
 	}
 	urls, err := types.NewURLs(split(list))
 	if err != nil {
-		return nil, fmt.Errorf("--cors=%s is not valid: %w; * or URLs with scheme, host and port are allowed", list, err)
+		return nil, fmt.Errorf("--cors=%s is not valid: %w; expected * or URLs with a scheme, host and port", list, err)
 	}
 	return slices.Compact(urls.StringSlice()), nil
 }
 
-// useDefaultHost advertises the machine's own address if a member listens on all
-// addresses and no flag says what to advertise. etcd does the same.
+// useDefaultHost advertises the host's default address if the member listens on 0.0.0.0 and no advertise URL
+// was specified, as etcd does.
 func (f *Flags) useDefaultHost(c *config.Config, fs *pflag.FlagSet) {
 	for _, l := range []struct {
 		flag      string
@@ -268,14 +268,14 @@ func (f *Flags) useDefaultHost(c *config.Config, fs *pflag.FlagSet) {
 	}
 }
 
-// tellIgnored warns about given flags that have no effect.
+// logIgnoredFlags warns about flags that were set but have no effect.
 func tellIgnored(c *config.Config, fs *pflag.FlagSet) {
 	fs.Visit(func(fl *pflag.Flag) {
 		if text, ok := deprecated[fl.Name]; ok {
 			c.Logger.Warn(text)
 		} else if i, ok := ignored[fl.Name]; ok && fl.Value.String() != fl.DefValue {
 			level := slog.LevelWarn
-			if fl.Name == "wal-dir" { // somebody expects data on another disk, where there are none
+			if fl.Name == "wal-dir" { // the user expects the WAL on another disk, and it is not there
 				level = slog.LevelError
 			}
 			c.Logger.Log(context.Background(), level, "--"+fl.Name+" has no effect: "+i.why, "flag", fl.Name, "value", fl.Value.String())

@@ -8,16 +8,17 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// integer is a flag for a whole number. It also takes 8.589934592e+09, as Helm writes large ones.
+// integerValue wraps an integer flag so that it also accepts scientific notation such as 8.589934592e+09,
+// which Helm uses for large numbers.
 type integer struct{ pflag.Value }
 
 // Set implements pflag.Value.
 func (i integer) Set(s string) error { return i.Value.Set(withoutExponent(s)) }
 
-// withoutExponent writes a whole number without an exponent or a fraction. It returns anything else
-// as it is.
+// withoutExponent rewrites an integer given in floating-point notation as plain digits. It returns any other
+// input unchanged.
 func withoutExponent(s string) string {
-	const exact = 1 << 53 // from here on, a float64 may be another number
+	const exact = 1 << 53 // float64 cannot represent all larger integers
 	n, err := strconv.ParseFloat(s, 64)
 	if err != nil || !strings.ContainsAny(s, ".eE") || n != math.Trunc(n) || math.Abs(n) > exact {
 		return s
@@ -25,7 +26,7 @@ func withoutExponent(s string) string {
 	return strconv.FormatFloat(n, 'f', 0, 64)
 }
 
-// takeExponents lets all flags for whole numbers be an integer.
+// acceptExponents wraps all integer flags in integerValue.
 func takeExponents(fs *pflag.FlagSet) {
 	fs.VisitAll(func(fl *pflag.Flag) {
 		switch fl.Value.Type() {
@@ -35,27 +36,28 @@ func takeExponents(fs *pflag.FlagSet) {
 	})
 }
 
-// choice is a flag whose value is one of a few words. It also takes them as a
-// MetaStoreCluster or a MetaStoreBackup spells them: RocksDB, Periodic, RestoreTest.
+// enumValue is a flag value from a fixed set of words. It also accepts the spellings that the
+// MetaStoreCluster and MetaStoreBackup resources use, such as RocksDB, Periodic and RestoreTest.
 type choice struct {
 	value *string
 	words []string
 }
 
-// Enum returns a flag value that stores one of the allowed words in value. See choice for the accepted spellings.
+// Enum returns a flag value that stores one of the allowed words in value. See enumValue for the accepted spellings.
 func Enum(value *string, allowed ...string) pflag.Value { return choice{value, allowed} }
 
 func (c choice) String() string {
-	if c.value == nil { // pflag also calls this for a zero value
+	if c.value == nil { // pflag also calls String on a zero value
 		return ""
 	}
 	return *c.value
 }
 
-// Type makes config files treat the flag as any text.
+// Type implements pflag.Value. Config files treat the flag as a string.
 func (c choice) Type() string { return "string" }
 
-// Set keeps an unknown word unchanged. Validate then refuses it and lists the allowed words.
+// Set implements pflag.Value. It stores an unknown word unchanged, so that validation can reject it with the
+// list of allowed words.
 func (c choice) Set(s string) error {
 	*c.value = s
 	for _, word := range c.words {
@@ -66,8 +68,7 @@ func (c choice) Set(s string) error {
 	return nil
 }
 
-// gates is the value of --feature-gates. Each use of the flag adds to those before, as
-// with etcd.
+// featureGatesValue is the value of --feature-gates. As in etcd, repeated flags accumulate.
 type gates struct{ list *string }
 
 func (g gates) String() string {
@@ -77,10 +78,10 @@ func (g gates) String() string {
 	return *g.list
 }
 
-// Type makes config files treat the flag as any text.
+// Type implements pflag.Value. Config files treat the flag as a string.
 func (g gates) Type() string { return "string" }
 
-// Set keeps unknown gates, which are refused later.
+// Set implements pflag.Value. Unknown gates are rejected later.
 func (g gates) Set(s string) error {
 	*g.list = strings.Trim(*g.list+","+s, ",")
 	return nil

@@ -11,44 +11,43 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// An ignoredFlag is a flag of etcd that has no effect here: its default, which also
-// gives its type, and the reason.
+// ignoredFlag is an etcd flag that has no effect in MetaStore. defaultValue also determines the flag's type.
 type ignoredFlag struct {
 	value any
 	why   string
 }
 
 var ignored = map[string]ignoredFlag{
-	"backend-batch-interval":            {time.Duration(0), "commands are batched by how long a sync of the log takes"},
-	"backend-batch-limit":               {0, "commands are batched by how long a sync of the log takes"},
-	"backend-bbolt-freelist-type":       {"", "there is no bbolt"},
-	"compaction-batch-limit":            {0, "compaction goes in small steps that stop for writes"},
-	"compaction-sleep-interval":         {time.Duration(0), "compaction goes in small steps that stop for writes"},
-	"discovery-fallback":                {"exit", "etcd has no other choice left"},
-	"distributed-tracing-address":       {"localhost:4317", "no spans are made"},
-	"distributed-tracing-instance-id":   {"", "no spans are made"},
-	"distributed-tracing-sampling-rate": {0, "no spans are made"},
-	"distributed-tracing-service-name":  {"etcd", "no spans are made"},
-	"downgrade-check-time":              {5 * time.Second, "there is no downgrade to watch over"},
-	"enable-distributed-tracing":        {false, "no spans are made"},
-	"logger":                            {"zap", "etcd has no other choice left"},
+	"backend-batch-interval":            {time.Duration(0), "writes are batched based on the WAL fsync latency"},
+	"backend-batch-limit":               {0, "writes are batched based on the WAL fsync latency"},
+	"backend-bbolt-freelist-type":       {"", "MetaStore does not use bbolt"},
+	"compaction-batch-limit":            {0, "compaction runs in small steps and yields to writes"},
+	"compaction-sleep-interval":         {time.Duration(0), "compaction runs in small steps and yields to writes"},
+	"discovery-fallback":                {"exit", "etcd supports only this one value"},
+	"distributed-tracing-address":       {"localhost:4317", "tracing is not implemented"},
+	"distributed-tracing-instance-id":   {"", "tracing is not implemented"},
+	"distributed-tracing-sampling-rate": {0, "tracing is not implemented"},
+	"distributed-tracing-service-name":  {"etcd", "tracing is not implemented"},
+	"downgrade-check-time":              {5 * time.Second, "there is no downgrade monitor"},
+	"enable-distributed-tracing":        {false, "tracing is not implemented"},
+	"logger":                            {"zap", "etcd supports only this one value"},
 	"max-snapshots":                     {uint(5), "a snapshot is deleted as soon as the next one is durable"},
-	"max-wals":                          {uint(5), "segments of the log are used again as soon as nobody needs them"},
-	"memory-mlock":                      {false, "no database is mapped into memory"},
-	"raft-read-timeout":                 {5 * time.Second, "a peer that is silent is noticed after 3 s"},
-	"raft-write-timeout":                {5 * time.Second, "a peer that does not read is given up after 5 s"},
-	"unsafe-no-fsync":                   {false, "nothing is acknowledged before it is durable"},
-	"v2-deprecation":                    {"write-only", "there is no v2 store; etcd ignores it, too"},
-	"wal-dir":                           {"", "the log is in the data dir, on the same disk as all other data"},
+	"max-wals":                          {uint(5), "WAL segments are recycled as soon as they are no longer needed"},
+	"memory-mlock":                      {false, "the database is not memory-mapped"},
+	"raft-read-timeout":                 {5 * time.Second, "an unresponsive peer is detected after 3s"},
+	"raft-write-timeout":                {5 * time.Second, "a peer that stops reading is disconnected after 5s"},
+	"unsafe-no-fsync":                   {false, "writes are never acknowledged before they are durable"},
+	"v2-deprecation":                    {"write-only", "there is no v2 store; etcd also ignores this flag"},
+	"wal-dir":                           {"", "the WAL is always in the data directory, on the same disk as all other data"},
 }
 
-// deprecated flags are warned about in etcd's words.
+// deprecationWarnings holds etcd's own warnings for deprecated flags.
 var deprecated = map[string]string{
 	"max-snapshots":  "--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8.",
 	"v2-deprecation": "--v2-deprecation is deprecated and scheduled for removal in v3.8. The default value is enforced, ignoring user input.",
 }
 
-// retired flags are those that etcd itself ignores, however they are given.
+// retiredFlags lists the flags that etcd itself accepts and ignores.
 var retired = []string{
 	"cluster-active-size", "cluster-remove-delay", "cluster-sync-interval", "config", "force", "max-result-buffer",
 	"max-retry-attempts", "peer-heartbeat-interval", "peer-election-timeout", "retry-interval", "snapshot", "v", "vv",
@@ -58,7 +57,7 @@ var retired = []string{
 func registerIgnored(fs *pflag.FlagSet) {
 	for _, name := range slices.Sorted(maps.Keys(ignored)) {
 		f := ignored[name]
-		usage := "Has no effect here: " + f.why + "."
+		usage := "Accepted for etcd compatibility, but has no effect: " + f.why + "."
 		switch v := f.value.(type) {
 		case bool:
 			fs.Bool(name, v, usage)
@@ -71,7 +70,7 @@ func registerIgnored(fs *pflag.FlagSet) {
 		case string:
 			fs.String(name, v, usage)
 		default:
-			panic(fmt.Sprintf("flag %s has the type %T", name, v))
+			panic(fmt.Sprintf("flag %s has unsupported type %T", name, v))
 		}
 	}
 	for _, name := range retired {
@@ -81,7 +80,7 @@ func registerIgnored(fs *pflag.FlagSet) {
 	}
 }
 
-// checkIgnored refuses the same values as etcd.
+// validateIgnoredFlags rejects the same values of ignored flags that etcd rejects.
 func checkIgnored(fs *pflag.FlagSet) error {
 	var errs []error
 	for name, allowed := range map[string][]string{
@@ -103,5 +102,5 @@ func checkIgnored(fs *pflag.FlagSet) error {
 }
 
 func refuse(flag string, value any, allowed string) error {
-	return fmt.Errorf("--%s=%v is not valid: %s is allowed", flag, value, allowed)
+	return fmt.Errorf("--%s=%v is not valid: expected %s", flag, value, allowed)
 }

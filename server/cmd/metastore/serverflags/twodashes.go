@@ -6,8 +6,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// twoDashes writes flags of the form -name as --name: etcd takes both. Values, and arguments
-// after "--", stay unchanged.
+// NormalizeDashes rewrites flags of the form -name to --name, because etcd accepts both. Flag values and
+// arguments after "--" are left unchanged.
 func NormalizeDashes(fs *pflag.FlagSet, args []string) []string {
 	out := make([]string, 0, len(args))
 	for i := 0; i < len(args); i++ {
