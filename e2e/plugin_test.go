@@ -46,7 +46,7 @@ var _ = Describe("The plugin", func() {
 		Eventually(followed).WithContext(ctx).WithTimeout(progressTimeout).Should(HavePrefix("store-1 "))
 		c.replacePod(ctx, 1)
 		first := t.run(ctx, "kubectl logs store-1 | sed -n 1p")
-		Eventually(followed).WithContext(ctx).WithTimeout(progressTimeout).Should(MatchRegexp(`(?s)stopping after a signal.*store-1 %s`, regexp.QuoteMeta(first)))
+		Eventually(followed).WithContext(ctx).WithTimeout(progressTimeout).Should(MatchRegexp(`(?s)received signal; shutting down.*store-1 %s`, regexp.QuoteMeta(first)))
 	}, NodeTimeout(2*readyTimeout))
 
 	It("looks after a cluster with TLS, users and keyspaces, and keeps their secrets", func(ctx context.Context) {

@@ -119,7 +119,7 @@ func TestRestoreToARevision(t *testing.T) {
 		wantMoment(t, dest, of(rev), first, map[string]string{"": before, "a": byRev[rev]})
 	}
 	wantMoment(t, dest, of(6), second, map[string]string{"": keysOf(t, client), "a": byRev[6]})
-	for rev, nearest := range map[int64]string{2: "can: revision 3", 7: "can: revision 6"} {
+	for rev, nearest := range map[int64]string{2: "nearest recovery points: revision 3", 7: "nearest recovery points: revision 6"} {
 		_, _, err := restoreUntil(t, dest, of(rev), nil)
 		if failure.ReasonOf(err) != failure.TargetUnreachable || !strings.HasSuffix(err.Error(), nearest) {
 			t.Errorf("revision %d: %v; want %q", rev, err, nearest)
@@ -206,9 +206,9 @@ func TestGap(t *testing.T) {
 	wantMoment(t, dest, at(pitr.Target{Latest: true}), after, map[string]string{"": keysOf(t, client)})
 	berlin := time.FixedZone("", 3600)
 	for wanted, nearest := range map[time.Time]string{
-		longAgo.Add(-time.Minute):                      "can: 2020-01-02T14:00:01.001Z",
-		longAgo.Add(time.Minute).In(berlin):            "can: 2020-01-02T15:00:01.001+01:00 and 2020-01-02T15:59:03.001+01:00",
-		after.Add(pitr.MaxPointDistance + time.Second): "can: 2020-01-02T14:59:03.001Z",
+		longAgo.Add(-time.Minute):                      "nearest recovery points: 2020-01-02T14:00:01.001Z",
+		longAgo.Add(time.Minute).In(berlin):            "nearest recovery points: 2020-01-02T15:00:01.001+01:00 and 2020-01-02T15:59:03.001+01:00",
+		after.Add(pitr.MaxPointDistance + time.Second): "nearest recovery points: 2020-01-02T14:59:03.001Z",
 	} {
 		_, _, err := restoreUntil(t, dest, at(pitr.Target{Time: wanted}), nil)
 		if failure.ReasonOf(err) != failure.TargetUnreachable || !strings.HasSuffix(err.Error(), nearest) {

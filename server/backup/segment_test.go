@@ -53,7 +53,7 @@ func TestChangesOfEachFormat(t *testing.T) {
 		wantMoment(t, dir, at(pitr.Target{Latest: true}), last, lastKeys)
 		wantMoment(t, dir, at(pitr.Target{Revision: 4}), last, lastKeys)
 		_, _, err := restoreUntil(t, dir, at(pitr.Target{}), nil)
-		if failure.ReasonOf(err) != failure.InvalidArgument || !strings.Contains(err.Error(), "give --until") {
+		if failure.ReasonOf(err) != failure.InvalidArgument || !strings.Contains(err.Error(), "specify --until") {
 			t.Errorf("format %d without a point: %v", format, err)
 		}
 	}

@@ -99,10 +99,10 @@ func TestUndoneRestoreWithoutDataDir(t *testing.T) {
 	}
 	run(t, k.options.Member, k.dir, true)
 	told, err := Undo(k.dir, "w1")
-	if err != nil || !strings.Contains(told, "delete the folder") {
+	if err != nil || !strings.Contains(told, "delete the directory") {
 		t.Errorf("undo says %q: %v", told, err)
 	}
-	refused(k, "; take another word")
+	refused(k, "; use a different --once ID")
 	k.options.Once = "w2"
 	if _, err := k.restore(-1); err != nil {
 		t.Error(err)

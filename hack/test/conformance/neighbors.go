@@ -26,7 +26,7 @@ const (
 	// A member prints readyLine when it serves clients, which tests wait for, and stopLine when it
 	// is told to stop.
 	readyLine      = "ready to serve client requests"
-	stopLine       = "stopping after a signal"
+	stopLine       = "received signal; shutting down"
 	createTimeout  = 10 * time.Second
 	createInterval = 20 * time.Millisecond
 	// putInterval keeps the neighbors busy, but leaves enough of a small machine to the tests.

@@ -124,10 +124,10 @@ func TestInvalidS3Settings(t *testing.T) {
 	for want, l := range map[string]Location{
 		"AWS_ENDPOINT_URL_S3=no-scheme.test is not valid": {bucket, S3{}},
 		"--s3-addressing-style=dns is not valid":          {bucket, S3{Endpoint: endpoint, AddressingStyle: "dns"}},
-		"needs an endpoint with a DNS name":               {bucket, S3{Endpoint: endpoint, AddressingStyle: "virtual"}},
+		"requires an endpoint with a DNS name":            {bucket, S3{Endpoint: endpoint, AddressingStyle: "virtual"}},
 		"--s3-sse=kms is not valid":                       {bucket, S3{Endpoint: endpoint, SSE: "kms"}},
-		"--s3-sse-kms-key-id=k needs":                     {bucket, S3{Endpoint: endpoint, SSE: "AES256", SSEKMSKeyID: "k"}},
-		"do not apply to the directory":                   {t.TempDir(), S3{SSE: "AES256"}},
+		"--s3-sse-kms-key-id=k requires":                  {bucket, S3{Endpoint: endpoint, SSE: "AES256", SSEKMSKeyID: "k"}},
+		"do not apply to directory":                       {t.TempDir(), S3{SSE: "AES256"}},
 	} {
 		if _, err := l.Open(); failure.ReasonOf(err) != failure.InvalidArgument || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)

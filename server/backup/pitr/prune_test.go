@@ -24,7 +24,7 @@ func TestClockThatJumpsAheadPrunesNothing(t *testing.T) {
 			m.run(5 * time.Minute)
 		}
 		m.want(Target{Time: first}, "", first)
-		if log := m.log.String(); !strings.Contains(log, "the clock has jumped ahead") || strings.Contains(log, "deleting") {
+		if log := m.log.String(); !strings.Contains(log, "the clock jumped ahead") || strings.Contains(log, "deleting") {
 			t.Errorf("the log is\n%s", log)
 		}
 
@@ -77,7 +77,7 @@ func TestLatestNeedsTheNewestRound(t *testing.T) {
 	early := m.run(30 * time.Second)
 	m.run(time.Minute)
 	must(t)(nil, m.archive.dropRound(t.Context(), m.currentRound().dir))
-	m.wantRefused(Target{Latest: true}, "", failure.Corrupt, "newest round is missing")
+	m.wantRefused(Target{Latest: true}, "", failure.Corrupt, "newest generation is missing")
 	m.want(Target{Time: early}, "", early)
 }
 

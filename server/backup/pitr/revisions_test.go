@@ -81,7 +81,7 @@ func TestSearchAgreesWithTheWholeTimeline(t *testing.T) {
 			u := Target{Revision: max(o.revision-int64(r.IntN(2)), 1)}
 			switch points := lastPointsWith(timeline, u.Revision); {
 			case len(points) == 0:
-				m.wantRefused(u, name, failure.TargetUnreachable, "cannot be restored")
+				m.wantRefused(u, name, failure.TargetUnreachable, "cannot restore")
 			case len(points) > 1:
 				for _, at := range points {
 					m.wantRefused(u, name, failure.TargetUnreachable, "--until="+at.Format(TimeFormat))

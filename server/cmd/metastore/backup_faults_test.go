@@ -126,7 +126,7 @@ func takeWithLostMember(t *testing.T, size int, to ...string) {
 	follower.Kill()
 	c.release()
 	r, code := p.result(t)
-	if code != 0 || !strings.Contains(p.out.String(), "a member was lost") {
+	if code != 0 || !strings.Contains(p.out.String(), "snapshot from member failed") {
 		t.Fatalf("the backup ends with %d, %+v\n%s", code, r, p.out.String())
 	}
 	wantHolds(t, lead, r.Manifest)
@@ -156,7 +156,7 @@ func TestSoakBackupOfCompactedMember(t *testing.T) {
 	if code != 0 {
 		t.Fatalf("the backup ends with %d, %+v\n%s", code, r, p.out.String())
 	}
-	if again := strings.Contains(p.out.String(), "taking the snapshot again"); again {
+	if again := strings.Contains(p.out.String(), "retaking the snapshot"); again {
 		wantHolds(t, m, r.Manifest)
 	} else if r.Manifest.CompactRevision != 0 || r.Manifest.Hash != before.Hash {
 		t.Errorf("the manifest is %+v, the hash was %d", r.Manifest, before.Hash)
@@ -348,10 +348,10 @@ func TestBackupFlags(t *testing.T) {
 		{"metastore backup list --from DESTINATION", []string{"list", t.TempDir()}},
 		{"metastore backup take --help", []string{"take", "b", "--too", "x"}},
 		{"--write-out=xml", []string{"list", "--from", t.TempDir(), "-w", "xml"}},
-		{"--once is needed", []string{"undo", "--data-dir", m.Dir}},
-		{"--once is needed", []string{"finish", "--data-dir", m.Dir}},
-		{"--data-dir is needed", []string{"undo", "--once", "w"}},
-		{"go together", restoreArgs(m, "b", t.TempDir(), "--bump-revision=5")},
+		{"--once is required", []string{"undo", "--data-dir", m.Dir}},
+		{"--once is required", []string{"finish", "--data-dir", m.Dir}},
+		{"--data-dir is required", []string{"undo", "--once", "w"}},
+		{"must be specified together", restoreArgs(m, "b", t.TempDir(), "--bump-revision=5")},
 		{"--storage-engine=paper", restoreArgs(m, "b", t.TempDir(), "--storage-engine=paper")},
 		{"--initial-advertise-peer-urls=ftp://x:1", restoreArgs(m, "b", t.TempDir(), "--initial-advertise-peer-urls=ftp://x:1")},
 		{"--cluster-id", restoreArgs(m, "b", t.TempDir(), "--etcd-snapshot", "--cluster-id=1")},

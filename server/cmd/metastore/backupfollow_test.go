@@ -87,7 +87,7 @@ func followAndGoBack(t *testing.T, dest string, place ...string) {
 	}
 	restore := restoreArgs(member.New(t, "other", config.EngineMemory), "c", dest, place...)
 	wantRefused(t, failure.TargetUnreachable, "nearest", append(restore, "--until=2001-02-03T04:05Z")...)
-	wantRefused(t, failure.InvalidArgument, "give --until", restore...)
+	wantRefused(t, failure.InvalidArgument, "specify --until", restore...)
 }
 
 func TestBackupFollowsAndGoesBack(t *testing.T) {

@@ -79,8 +79,8 @@ func TestBackupIsLoadedIntoAKeyspace(t *testing.T) {
 	load := func(args ...string) []string {
 		return append([]string{"load", "--from", dest, "--endpoints", own}, args...)
 	}
-	wantRefused(t, failure.NotFound, "choose another one with --keyspace: default, 127", load("all", "--keyspace=other")...)
-	wantRefused(t, failure.NotFound, "there is no backup", load("none")...)
+	wantRefused(t, failure.NotFound, "use --keyspace to select one of: default, 127", load("all", "--keyspace=other")...)
+	wantRefused(t, failure.NotFound, `backup "none" not found`, load("none")...)
 	wantRefused(t, failure.InvalidArgument, "--etcd-snapshot", load("k.db", "--etcd-snapshot", "--keyspace=a")...)
 	wantRefused(t, failure.InvalidArgument, "this endpoint serves the default keyspace", "load", "all", "--from", dest, "--endpoints", admin, "--keyspace="+atAddress)
 	archives, err := filepath.Glob(filepath.Join(dest, "all", "*.zst"))
@@ -98,7 +98,7 @@ func TestBackupIsLoadedIntoAKeyspace(t *testing.T) {
 		if file == snapshot {
 			wantRefused(t, failure.Corrupt, "", load("k.db", "--etcd-snapshot")...)
 		} else {
-			wantRefused(t, failure.Corrupt, "is damaged", load("all")...)
+			wantRefused(t, failure.Corrupt, "is corrupt", load("all")...)
 		}
 		if err := os.WriteFile(file, b, 0o600); err != nil {
 			t.Fatal(err)
@@ -120,7 +120,7 @@ func TestLoadWaitsForASlowMember(t *testing.T) {
 	slow := newChoke(t, m.ClientAddr, 0, false)
 	p := startBackup(t, "load", "own", "--from", dest, "--endpoints", "http://"+slow.address)
 	member.Eventually(t, member.Patience, func() error {
-		if out := p.out.String(); !strings.Contains(out, "the members get more time") {
+		if out := p.out.String(); !strings.Contains(out, "retrying with a longer timeout") {
 			return errors.New(out)
 		}
 		return nil

@@ -121,12 +121,12 @@ func TestCheckPrints(t *testing.T) {
 	if code != 0 || errOut != "" {
 		t.Fatalf("code %d: %s", code, errOut)
 	}
-	for _, want := range []string{"engine: ", m.Engine + "\n", "cluster ID: ", "member ID: ", "incarnations: ", "applied: ", "revision: ", "compacted: ", "keys: ", "leases: ", "hash: ", " at revision 2\n", "keyspace tenant: ", "no damage found\n"} {
+	for _, want := range []string{"engine: ", m.Engine + "\n", "cluster ID: ", "member ID: ", "incarnations: ", "applied: ", "revision: ", "compacted: ", "keys: ", "leases: ", "hash: ", " at revision 2\n", "keyspace tenant: ", "no corruption found\n"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("%q is not in:\n%s", want, out)
 		}
 	}
-	if _, _, errOut := runCheck(t, "--no-such-flag", m.Dir); !strings.Contains(errOut, "metastore check --help lists the flags") {
+	if _, _, errOut := runCheck(t, "--no-such-flag", m.Dir); !strings.Contains(errOut, "see metastore check --help for the available flags") {
 		t.Errorf("an unknown flag: %s", errOut)
 	}
 	for _, args := range [][]string{{}, {m.Dir, m.Dir}, {"--no-such-flag", m.Dir}, {m.Dir + "/missing"}, {m.Dir + "/MARKER"}, {"--rev=7", m.Dir}, {"--rev=-1", m.Dir}} {

@@ -12,10 +12,10 @@ func TestReadPassword(t *testing.T) {
 		{user: "root", in: "top\n", password: "top"},
 		{user: "root", in: "top\r\n", password: "top"},
 		{user: "root", in: "top\n\x00value\x00\n", password: "top\n", rest: "value\x00\n"},
-		{user: "root", in: "\n", err: "has no password"},
+		{user: "root", in: "\n", err: "no password on standard input"},
 		{user: "root", in: strings.Repeat("x", maxPasswordBytes+1), err: "too long"},
-		{user: "root:top", err: "needs --user=NAME"},
-		{user: "", err: "needs --user=NAME"},
+		{user: "root:top", err: "requires --user=NAME"},
+		{user: "", err: "requires --user=NAME"},
 	} {
 		in := strings.NewReader(c.in)
 		password, err := readPassword(in, c.user)

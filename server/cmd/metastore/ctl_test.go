@@ -68,7 +68,7 @@ func TestCtlWithACertificateForServers(t *testing.T) {
 		t.Errorf("no client has to show a certificate: got %+v, %v", got, err)
 	}
 	config.ClientTLS.ClientCertAuth = true
-	if got, err := accessTo(&config); err != nil || !strings.Contains(got.warning, "name another with --cert and --key") {
+	if got, err := accessTo(&config); err != nil || !strings.Contains(got.warning, "specify another with --cert and --key") {
 		t.Errorf("got %+v, %v", got, err)
 	}
 	config.ClientTLS.ClientCertFile, config.ClientTLS.ClientKeyFile = "client.pem", "client.key"

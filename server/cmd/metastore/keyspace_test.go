@@ -113,11 +113,11 @@ func TestKeyspaceOfAnEtcd(t *testing.T) {
 		m.StartArgs(append(m.Args(), "--keyspace-domain="+testDomain))
 		m.WaitServing()
 		k := subcommands{t, []string{"keyspace", "--endpoints=http://" + m.ClientAddr}}
-		k.want("The keyspace moved is ready", "import", "moved", file)
+		k.want("Keyspace moved is ready", "import", "moved", file)
 		out := filepath.Join(t.TempDir(), "out.db")
-		k.want("is in "+out, "export", "moved", out)
+		k.want("was exported to "+out, "export", "moved", out)
 		k.want("is ready", "create", "restored", "--history=1h")
-		k.want("The keyspace restored is ready", "restore", "restored", out)
+		k.want("Keyspace restored is ready", "restore", "restored", out)
 		k.want("1h0m0s", "get", "restored")
 		k.want("is compacted to revision", "compact", "restored")
 		k.want("has no alarms", "disarm", "restored")
@@ -196,7 +196,7 @@ func TestUndeleteCommands(t *testing.T) {
 	if _, err := tenant(t, m, "a").Put(member.Within(t, time.Minute), "k", "v"); err != nil {
 		t.Fatal(err)
 	}
-	k.want("this brings it back: metastore keyspace undelete a\n", "delete", "a")
+	k.want("run: metastore keyspace undelete a\n", "delete", "a")
 	k.want("a     65536", "list", "--deleted")
 	k.want(`"name":"a"`, "list", "--deleted", "--json")
 	if out, _, code := k.run("list"); code != 0 || strings.Count(out, "\n") != 1 {
@@ -204,13 +204,13 @@ func TestUndeleteCommands(t *testing.T) {
 	}
 	k.refuse(1, `soft-deleted keyspace "b" not found`, "undelete", "b")
 	k.refuse(1, `soft-deleted keyspace "a" not found`, "undelete", "a", "--id=7")
-	k.want("The keyspace b is back.", "undelete", "a", "--as=b")
+	k.want("Keyspace b is undeleted.", "undelete", "a", "--as=b")
 	if r, err := tenant(t, m, "b").Get(member.Within(t, time.Minute), "k"); err != nil || r.Count != 1 {
 		t.Errorf("it has %v, %v", r, err)
 	}
 	k.want("is deleted", "delete", "b")
 	k.refuse(1, "to purge it, specify its ID, 65536", "delete", "b", "--now")
-	k.want("The keyspace b is deleted.\n", "delete", "b", "--now", "--id=65536")
+	k.want("Keyspace b is deleted.\n", "delete", "b", "--now", "--id=65536")
 	k.refuse(1, `soft-deleted keyspace "b" not found`, "undelete", "b")
 }
 
@@ -220,9 +220,9 @@ func TestConsequenceOfDelete(t *testing.T) {
 		now, comesBack bool
 		want, not      string
 	}{
-		{false, true, "can come back for a day", "upgrade"},
-		{false, false, "metastore upgrade finish", "will be refused"},
-		{true, false, "cannot come back", "upgrade"},
+		{false, true, "can be undeleted for one day", "upgrade"},
+		{false, false, "metastore upgrade finish", "will be rejected"},
+		{true, false, "cannot be undeleted", "upgrade"},
 	} {
 		if got := consequenceOfDelete("a", c.now, c.comesBack); !strings.Contains(got, c.want) || strings.Contains(got, c.not) {
 			t.Errorf("%+v: %s", c, got)

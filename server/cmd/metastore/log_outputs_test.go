@@ -85,7 +85,7 @@ func TestLogThatNobodyReads(t *testing.T) {
 		t.Fatal(err)
 	}
 	all := strings.Fields(strings.ReplaceAll(strings.TrimSpace(<-read), " ", "_"))
-	if len(all) == 0 || !strings.Contains(strings.Join(all, "\n"), "stopping_after_a_signal") {
+	if len(all) == 0 || !strings.Contains(strings.Join(all, "\n"), "received_signal;_shutting_down") {
 		t.Errorf("the end is missing of %d lines", len(all))
 	}
 	for _, l := range all {

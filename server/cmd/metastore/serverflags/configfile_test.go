@@ -119,8 +119,8 @@ func TestConfigFilesAsPeopleSaveThem(t *testing.T) {
 	for text, key := range map[string]string{
 		"name: a\ncipher-suites: [A,, B]\npre-vote: true\n":                    `"cipher-suites", line 2`,
 		"name: a\nlog-level: 'info\npre-vote: true\n":                          `"log-level", line 2`,
-		"# \ufeff\nname: caf\xe9\n":                                            `"name", line 2: the file has to be in UTF-8`,
-		"# caf\xe9\nname: a\n":                                                 `line 1: the file has to be in UTF-8`,
+		"# \ufeff\nname: caf\xe9\n":                                            `"name", line 2: the file must be UTF-8 encoded`,
+		"# caf\xe9\nname: a\n":                                                 `line 1: the file must be UTF-8 encoded`,
 		"name: a\npeer-transport-security:\n\tauto-tls: true\npre-vote: yes\n": `"peer-transport-security", line 2`,
 	} {
 		if _, _, err := readFile(t, text); err == nil || !strings.Contains(err.Error(), key) {

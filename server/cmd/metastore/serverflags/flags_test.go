@@ -291,21 +291,21 @@ func TestBadConfigFiles(t *testing.T) {
 		file string
 		says []string
 	}{
-		"no YAML":            {"name: [", []string{"is not YAML"}},
-		"no settings":        {"- a\n- b\n", []string{"is not YAML with settings"}},
-		"tab":                {"name:\n\tx\n", []string{"is not YAML"}},
-		"own key misspelt":   {"keyspace-domian: a.test\n", []string{"line 2", `"keyspace-domian" is not a setting`}},
+		"no YAML":            {"name: [", []string{"is not a valid YAML"}},
+		"no settings":        {"- a\n- b\n", []string{"is not a valid YAML mapping"}},
+		"tab":                {"name:\n\tx\n", []string{"is not a valid YAML"}},
+		"own key misspelt":   {"keyspace-domian: a.test\n", []string{"line 2", `unknown setting "keyspace-domian"`}},
 		"no section":         {"peer-transport-security: a\n", []string{"peer-transport-security: a is not valid", "section"}},
 		"string for number":  {"heartbeat-interval: fast\n", []string{"line 2: heartbeat-interval: fast is not valid", "an integer"}},
 		"fraction":           {"heartbeat-interval: 1.5\n", []string{"heartbeat-interval: 1.5 is not valid"}},
-		"negative":           {"heartbeat-interval: -1\n", []string{"heartbeat-interval: -1 is not valid", "from 0 on"}},
+		"negative":           {"heartbeat-interval: -1\n", []string{"heartbeat-interval: -1 is not valid", "non-negative"}},
 		"too large":          {"max-concurrent-streams: 5000000000\n", []string{"max-concurrent-streams: 5000000000 is not valid"}},
 		"number for bool":    {"pre-vote: 1\n", []string{"pre-vote: 1 is not valid", "true or false"}},
-		"quoted bool":        {"pre-vote: 'true'\n", []string{`pre-vote: "true" is not valid: true or false, without quotes, is allowed`}},
-		"quoted number":      {"quota-backend-bytes: \"4294967296\"\n", []string{`line 2: quota-backend-bytes: "4294967296" is not valid: a whole number, without quotes, is allowed`}},
+		"quoted bool":        {"pre-vote: 'true'\n", []string{`pre-vote: "true" is not valid: expected true or false, without quotes`}},
+		"quoted number":      {"quota-backend-bytes: \"4294967296\"\n", []string{`line 2: quota-backend-bytes: "4294967296" is not valid: expected an integer, without quotes`}},
 		"quoted nanoseconds": {"warning-apply-duration: '5000000'\n", []string{"without quotes"}},
-		"quoted nonsense":    {"snapshot-count: 'many'\n", []string{`snapshot-count: "many" is not valid: a whole number from 0 on is allowed`}},
-		"list for string":    {"name: [a, b]\n", []string{"name: [a, b] is not valid", "a string is allowed"}},
+		"quoted nonsense":    {"snapshot-count: 'many'\n", []string{`snapshot-count: "many" is not valid: expected a non-negative integer`}},
+		"list for string":    {"name: [a, b]\n", []string{"name: [a, b] is not valid", "expected a string"}},
 		"map for number":     {"snapshot-count: {a: 1}\n", []string{"snapshot-count: {a: 1} is not valid"}},
 		"map in a list":      {"log-outputs: [{a: 1}]\n", []string{"log-outputs: [{a: 1}] is not valid", "a list of strings"}},
 		"a list of nothing":  {"peer-transport-security: {allowed-cn: ['']}\n", []string{"allowed-cn: [''] is not valid", "a list of strings"}},
@@ -368,16 +368,16 @@ func TestBadFlags(t *testing.T) {
 		{[]string{"--listen-peer-urls=https://127.0.0.1:1"}, "(--peer-cert-file, --peer-key-file) must be provided"},
 		{[]string{"--initial-cluster=default=http://localhost:2380", "--discovery-srv=a.test"}, "only one of --initial-cluster"},
 		{[]string{"--discovery-token=a"}, "both --discovery-token and --discovery-endpoints"},
-		{[]string{"--peer-cert-allowed-cn=,"}, "--peer-cert-allowed-cn=, is not valid: a list with a name in it is allowed"},
-		{[]string{"--discovery-fallback=proxy"}, "--discovery-fallback=proxy is not valid: exit is allowed"},
-		{[]string{"--logger=capnslog"}, "--logger=capnslog is not valid: zap is allowed"},
+		{[]string{"--peer-cert-allowed-cn=,"}, "--peer-cert-allowed-cn=, is not valid: expected a list with at least one name"},
+		{[]string{"--discovery-fallback=proxy"}, "--discovery-fallback=proxy is not valid: expected exit"},
+		{[]string{"--logger=capnslog"}, "--logger=capnslog is not valid: expected zap"},
 		{[]string{"--v2-deprecation=not-yet"}, "--v2-deprecation=not-yet is not valid"},
 		{[]string{"--enable-distributed-tracing", "--distributed-tracing-sampling-rate=1000001"}, "--distributed-tracing-sampling-rate=1000001 is not valid"},
 		{[]string{"--max-snapshots=-1"}, `"-1" for "--max-snapshots"`},
 		{[]string{"--pre-vote=maybe"}, `"maybe" for "--pre-vote"`},
 		{[]string{"--backend-batch-interval=soon"}, `"soon" for "--backend-batch-interval"`},
 		{[]string{"--log-level=loud"}, "--log-level=loud is not valid"},
-		{[]string{"--log-format=xml"}, "--log-format=xml is not valid: json or console is allowed"},
+		{[]string{"--log-format=xml"}, "--log-format=xml is not valid: expected json or console"},
 		{[]string{"--log-outputs=default,stderr"}, "--log-outputs=default,stderr is not valid"},
 		{[]string{"--log-outputs=/no/such/dir/log"}, "/no/such/dir/log"},
 		{[]string{"--log-outputs=stderr", "--enable-log-rotation"}, "exactly one file"},
@@ -418,7 +418,7 @@ func TestEnvironmentRules(t *testing.T) {
 	if c, err := build(t, []string{"--storage-engine=memory"}, ""); err != nil || c.MaxLearners != 3 {
 		t.Errorf("%d learners, %v", c.MaxLearners, err)
 	}
-	if _, err := build(t, []string{"--max-learners=3"}, ""); err == nil || !strings.Contains(err.Error(), "ETCD_MAX_LEARNERS=3 and --max-learners=3 are both given") {
+	if _, err := build(t, []string{"--max-learners=3"}, ""); err == nil || !strings.Contains(err.Error(), "ETCD_MAX_LEARNERS=3 conflicts with --max-learners=3") {
 		t.Errorf("variable and flag: %v", err)
 	}
 	t.Setenv("ETCD_RAFT_GROUPS", "3")

@@ -100,7 +100,7 @@ func TestFlagsBesideAConfigFile(t *testing.T) {
 		}
 	})
 	log := buildLog(t, []string{"--storage-engine=memory", "--pre-vote=false"}, "name: a\n")
-	if !strings.Contains(log, "have no effect beside a config file") || !strings.Contains(log, "--pre-vote") || strings.Contains(log, "--storage-engine") {
+	if !strings.Contains(log, "are ignored because a config file is used") || !strings.Contains(log, "--pre-vote") || strings.Contains(log, "--storage-engine") {
 		t.Errorf("the log is %s", log)
 	}
 }
@@ -118,7 +118,7 @@ func TestFlagsOfEarlierReleases(t *testing.T) {
 	for _, c := range []struct{ args, says string }{
 		{"--name=m --experimental-initial-corrupt-check=true --experimental-watch-progress-notify-interval=5s --snapshot-count=10000",
 			"--experimental-initial-corrupt-check is now --feature-gates=InitialCorruptCheck=true, --experimental-watch-progress-notify-interval is now --watch-progress-notify-interval"},
-		{"-enable-v2 -peer-ca-file x", "--enable-v2 has no meaning any more, --peer-ca-file is now --peer-trusted-ca-file"},
+		{"-enable-v2 -peer-ca-file x", "--enable-v2 has been removed, --peer-ca-file is now --peer-trusted-ca-file"},
 		{"--name --enable-v2 --pre-vote", ""},
 		{"--no-such-flag --experimental-nonsense", ""},
 		{"-- --enable-v2", ""},
