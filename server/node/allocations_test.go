@@ -65,7 +65,8 @@ func TestAllocationsOfRequests(t *testing.T) {
 		var n int
 		fmt.Sscan(line[at+1:], &n)
 		was, ok := budget[line[:at]]
-		// Background work takes a few, and so do pools that a garbage collection has emptied.
+		// Allow for a few allocations by background tasks, and by pools that a garbage collection has
+		// emptied.
 		slack := 2 + was/50
 		switch {
 		case !ok:
@@ -103,7 +104,7 @@ func measureAllocations(t *testing.T, engine string, each func(request string, c
 	}
 }
 
-// allocationsOf returns the average allocations of a call in the best of some runs.
+// averageAllocations returns the average allocations per call in the best of several runs.
 func allocationsOf(t *testing.T, do func(i int) error) int {
 	t.Helper()
 	const calls, runs = 50, 3

@@ -35,7 +35,7 @@ func hashDir(t *testing.T, dir string) string {
 			return nil
 		}
 		b, err := os.ReadFile(filepath.Join(dir, name))
-		_, _ = h.Write(b) // a hash takes everything
+		_, _ = h.Write(b) // writing to a hash never fails
 		return err
 	})
 	if err != nil {
@@ -53,8 +53,8 @@ func checkDir(dir string) (found content, err error) {
 	return found, err
 }
 
-// The check finds everything in data dirs without damage, and does not change them. Their member
-// was closed in order or killed, or has received a snapshot.
+// The check reads all content of intact data directories without modifying them. The member was shut down
+// gracefully, was killed, or has received a snapshot.
 func TestCheckOfWholeDirs(t *testing.T) {
 	t.Parallel()
 	eachEngine(t, func(t *testing.T, engine string) {
@@ -97,7 +97,7 @@ func TestCheckOfWholeDirs(t *testing.T) {
 	})
 }
 
-// wantCode expects Check to fail with an exit code and a text, and to change nothing.
+// wantCode expects the check to fail with the given exit code and message, without modifying the directory.
 func wantCode(t *testing.T, dir string, o check.Options, code int, text string) {
 	t.Helper()
 	before := hashDir(t, dir)
@@ -155,7 +155,7 @@ func TestCheckRefusesWhatIsNoDataDir(t *testing.T) {
 	}
 }
 
-// Damage to the log and to the engine is reported at once, each with its file.
+// Corruption in both the WAL and the engine is reported in one run, with the file names.
 func TestCheckTellsAllDamage(t *testing.T) {
 	t.Parallel()
 	d := storedDirs(t, config.EngineMemory)[0]
@@ -167,7 +167,7 @@ func TestCheckTellsAllDamage(t *testing.T) {
 	wantCode(t, dir, check.Options{DataDir: dir}, exit.Corrupt, filepath.Join(dir, log))
 }
 
-// An append that a power failure has cut off is reported, but not as damage.
+// An append torn by a power failure is reported, but not as corruption.
 func TestCheckNamesATornTail(t *testing.T) {
 	t.Parallel()
 	d := storedDirs(t, config.EngineMemory)[1]
@@ -176,7 +176,7 @@ func TestCheckNamesATornTail(t *testing.T) {
 	if len(d.files["log"]) != 1 {
 		t.Fatalf("the log has the segments %v", d.files["log"])
 	}
-	// Erase the mark behind the last append, and the end of that append.
+	// Erase the marker after the last append, and the end of that append.
 	f, err := os.OpenFile(filepath.Join(dir, part.name), os.O_WRONLY, 0)
 	if err != nil {
 		t.Fatal(err)

@@ -11,8 +11,8 @@ import (
 	"metastore.io/metastore/server/tools/check"
 )
 
-// TestCheckCoversAllGroups: the check reads the keyspaces of all groups, from a data dir that a
-// member has closed and from one that a kill has left. It finds damage in any of them.
+// The check reads the keyspaces of all groups, after both a graceful shutdown and a kill, and finds
+// corruption in any of them.
 func TestCheckCoversAllGroups(t *testing.T) {
 	t.Parallel()
 	eachEngine(t, func(t *testing.T, engine string) {

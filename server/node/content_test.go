@@ -28,11 +28,11 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// group is state.FirstGroup without a type, since log and engine have different types for IDs of
-// groups.
+// group is state.FirstGroup as an untyped constant, because the WAL and the engine use different types for
+// group IDs.
 const group = 1
 
-// damageEngines are the storage engines that this build has.
+// builtEngines returns the storage engines in this build.
 func damageEngines() []string {
 	if rocksdb.Built {
 		return []string{config.EngineMemory, config.EngineRocksDB}
@@ -95,7 +95,7 @@ func contentOf(m *state.Machine) (content, error) {
 	return c, nil
 }
 
-// text is a message's bytes, since its String is not stable.
+// text returns a message's encoded bytes, because its String output is not stable.
 func text(m proto.Message) string {
 	b, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
 	if err != nil {
@@ -121,18 +121,18 @@ func diffContent(got, want content) string {
 	return ""
 }
 
-// storedDir is a data dir that a member left.
+// storedDir is a data directory that a member left behind.
 type storedDir struct {
 	name, engine, dir string
 	truth             content
-	// files are the parts of files of each class.
+	// files holds the file regions of each class.
 	files map[string][]part
 }
 
-// config returns the config of the member that the dirs belong to.
+// config returns the configuration of the member that owns the directory.
 func (d *storedDir) config(dir string) config.Config { return loneConfig(d.engine, dir) }
 
-// loneConfig returns the config of a cluster of one member, whose ports are chosen at each start.
+// singleMemberConfig returns the configuration of a single-member cluster, with ports chosen at each start.
 func loneConfig(engine, dir string) config.Config {
 	c := baseConfig()
 	c.StorageEngine, c.DataDir = engine, dir
@@ -143,8 +143,8 @@ func loneConfig(engine, dir string) config.Config {
 	return c
 }
 
-// copyRunning copies the data dir of a running member as a kill would leave it. It repeats the copy
-// until no file has changed meanwhile.
+// copyRunning copies the data directory of a running member, as a kill would leave it. It retries until no
+// file changes during the copy.
 func copyRunning(t *testing.T, from, to string) {
 	t.Helper()
 	until(t, "a copy without a change", func() bool {
@@ -159,7 +159,7 @@ func copyRunning(t *testing.T, from, to string) {
 	})
 }
 
-// listing has the names, sizes and times of all files in a folder.
+// listing returns the names, sizes and modification times of all files in a directory.
 func listing(dir string) (string, error) {
 	var b strings.Builder
 	err := fs.WalkDir(os.DirFS(dir), ".", func(name string, e fs.DirEntry, err error) error {
@@ -175,8 +175,8 @@ func listing(dir string) (string, error) {
 	return b.String(), err
 }
 
-// storedDirs makes data dirs of one engine with everything in them: one was closed in order, one
-// was left by a kill, and one has a state that came as a snapshot.
+// storedDirs creates fully populated data directories for one engine: one after a graceful shutdown, one
+// after a kill, and one whose state came from a snapshot.
 func storedDirs(t *testing.T, engine string) []*storedDir {
 	t.Helper()
 	base := t.TempDir()
@@ -254,8 +254,8 @@ func (d *storedDir) list(t *testing.T) {
 	}
 }
 
-// receiveSnapshot replaces the state of a data dir with a snapshot of itself, as if another member
-// had sent it.
+// receiveSnapshot replaces the state of a data directory with a snapshot of itself, as if another member had
+// sent it.
 func receiveSnapshot(t *testing.T, c config.Config) {
 	t.Helper()
 	check := func(err error) {
@@ -285,8 +285,8 @@ func receiveSnapshot(t *testing.T, c config.Config) {
 	check(s.First.Engines.RemoveReplaced())
 }
 
-// fillMember writes keys with history, leases and users. The engine is flushed on
-// the way, so that tables and log each hold a part.
+// fillMember writes keys with history, leases and users. The engine is flushed partway, so that some data is
+// in the engine and some only in the WAL.
 func fillMember(t *testing.T, n *Node) {
 	t.Helper()
 	<-n.Ready()
@@ -329,7 +329,7 @@ func (f *filler) leases(count int) {
 	}
 }
 
-// writes puts, deletes and does both in transactions.
+// writes performs puts, deletes and transactions.
 func (f *filler) writes(count int) {
 	f.t.Helper()
 	for range count {

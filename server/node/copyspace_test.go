@@ -98,7 +98,8 @@ func TestDeletedKeyspacesDoNotBlockATenantsRestore(t *testing.T) {
 	until(t, "the restore is aborted", func() bool { return n.host.Machine().FindID(target.ID()) == nil })
 }
 
-// The source of a finished move stays until all members can have heard of the move. It is not a copy.
+// The source of a finished move is kept until all members can have applied the move. It must not be aborted
+// like a copy.
 func TestFullMemberKeepsTheSourceOfAMove(t *testing.T) {
 	t.Parallel()
 	n := startWithLargeKeyspace(t, 56)

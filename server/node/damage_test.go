@@ -23,11 +23,10 @@ var (
 	damageSeed  = flag.Uint64("damage.seed", 0, "seed of the places; 0 takes a new one")
 )
 
-// TestDamage flips single bits at many random places of real data dirs. Each time, the member
-// either starts with exactly what was stored, or stops with the exit code for damage and a line
-// that names the file and what to do. It never serves other data and never panics. Check runs
-// before: it changes nothing, and finds all that a start finds. With -v, each place is printed
-// first.
+// TestDamage flips single bits at many random positions in real data directories. Each time, the member must
+// either start with exactly the stored data, or exit with the corruption code and a message that names the
+// file and the remedy. It must never serve other data or panic. The offline check runs first: it must modify
+// nothing and find everything that a start finds. With -v, each position is printed before it is tested.
 func TestDamage(t *testing.T) {
 	t.Parallel()
 	testDamage(t, *damageFlips)
@@ -67,13 +66,13 @@ func testDamage(t *testing.T, flips int) {
 	t.Log("\n" + results.String())
 }
 
-// TestOlderCopyOfADisk: a member's disk is replaced by an older copy. Every record in it verifies,
-// but the leader knows that the member had more.
+// A member's disk is replaced by an older copy. Every record on it is valid, but the leader knows that the
+// member had more entries.
 func TestOlderCopyOfADisk(t *testing.T) {
 	t.Parallel()
 	configs := threeConfigs(t)
 	for i := range configs {
-		configs[i].ElectionMillis = 10_000 // another leader would not know what the member had
+		configs[i].ElectionMillis = 10_000 // a new leader would not know the member's match index
 	}
 	nodes := startReady(t, configs...)
 	c, copied := configs[2], filepath.Join(t.TempDir(), "copy")
@@ -98,17 +97,17 @@ func TestOlderCopyOfADisk(t *testing.T) {
 type outcome int
 
 const (
-	// detected: the member stopped as it should.
+	// detected means that the member stopped with a correct error.
 	detected outcome = iota
-	// recovered: everything that was stored is there, and nothing else.
+	// recovered means that the member has exactly the stored data.
 	recovered
-	// wrong: anything else.
+	// wrong is any other outcome.
 	wrong
 )
 
 var outcomes = [...]string{"detected", "recovered", "wrong"}
 
-// damageTable counts outcomes by what was damaged.
+// damageTable counts outcomes by the class of the corrupted file.
 type damageTable map[string]*[len(outcomes)]int
 
 func (d damageTable) count(what string, o outcome) {
@@ -142,7 +141,7 @@ func (d damageTable) String() string {
 	return b.String()
 }
 
-// place is one bit of a file, by its path in the data dir.
+// bitPosition is one bit of a file, identified by its path in the data directory.
 type place struct {
 	class, file string
 	bit         int64
@@ -152,8 +151,8 @@ func (p place) String() string {
 	return fmt.Sprintf("%s: offset %d, bit %d (%s)", p.file, p.bit/8, p.bit%8, p.class)
 }
 
-// classes are the kinds of files, with a weight for how often each is chosen. Most of a log is
-// unused room for further records, which has a class of its own.
+// classes lists the kinds of files, weighted by how often each is chosen. Most of a WAL segment is
+// preallocated space, which has its own class.
 var classes = []struct {
 	name   string
 	weight int
@@ -172,11 +171,11 @@ var classes = []struct {
 	{"other files", 3, func(string) bool { return true }},
 }
 
-// Every fourth place lies within edgeBytes of an end of a file, since headers and footers are small
+// Every fourth position is within edgeBytes of either end of a file, because headers and footers are small
 // and matter most.
 const edgeBytes = 64
 
-// place chooses a bit.
+// randomPosition chooses a bit.
 func (d *storedDir) place(r *rand.Rand) place {
 	total := 0
 	for _, c := range classes {
@@ -220,13 +219,13 @@ func chooseBit(r *rand.Rand, class string, files []part) place {
 	panic("unreachable: the place is within the sizes' sum")
 }
 
-// part is a piece of a file.
+// fileRegion is a byte range of a file.
 type part struct {
 	name       string
 	start, end int64
 }
 
-// flip damages a copy, and tells how a member deals with it.
+// flip corrupts a copy of the directory and reports how a member handles it.
 func (d *storedDir) flip(t *testing.T, p place) (outcome, string) {
 	dir := filepath.Join(t.TempDir(), "data")
 	if err := os.CopyFS(dir, os.DirFS(d.dir)); err != nil {
@@ -257,7 +256,7 @@ func (d *storedDir) flip(t *testing.T, p place) (outcome, string) {
 	return detected, err.Error()
 }
 
-// misjudged tells why an error is not a correct report of damage; "" if it is correct.
+// checkCorruptionError returns why err is not a correct corruption report, or "" if it is correct.
 func (d *storedDir) misjudged(err error, dir string) string {
 	var coded *exit.Error
 	switch {
@@ -273,8 +272,8 @@ func (d *storedDir) misjudged(err error, dir string) string {
 	return ""
 }
 
-// check runs Check, which must not change a byte. If it finds no damage, it must have read exactly
-// what was stored.
+// check runs the offline check, which must not modify anything. If it finds no corruption, it must have read
+// exactly the stored data.
 func (d *storedDir) check(t *testing.T, dir string) error {
 	t.Helper()
 	before := hashDir(t, dir)
@@ -308,7 +307,7 @@ func flipBit(t *testing.T, name string, bit int64) {
 	}
 }
 
-// readDir starts a member on a data dir, reads everything and stops it.
+// readDir starts a member on a data directory, reads everything and stops the member.
 func readDir(c config.Config) (content, error) {
 	n, err := Start(context.Background(), c)
 	if err != nil {
@@ -335,7 +334,7 @@ func readMember(n *Node) (content, error) {
 	}
 	if err != nil {
 		if err := <-failed; !errors.Is(err, context.DeadlineExceeded) {
-			return nil, err // why the member stops
+			return nil, err // the reason why the member is stopping
 		}
 		return nil, fmt.Errorf("reads fail and the member goes on: %w", err)
 	}

@@ -18,7 +18,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// TestUnusedSpaceOfAllGroupsIsGivenBack: a member gives it back by itself.
+// A member automatically reclaims the unused space of all groups.
 func TestUnusedSpaceOfAllGroupsIsGivenBack(t *testing.T) {
 	t.Parallel()
 	if !rocksdb.Built {
@@ -43,7 +43,7 @@ func TestUnusedSpaceOfAllGroupsIsGivenBack(t *testing.T) {
 	until(t, "the space is given back", func() bool { return sizeOf(further).TotalBytes < 1<<20 })
 }
 
-// TestClientsDefragmentAllGroups: they ask the member, not a group.
+// Defragment addresses a member, so it covers all groups.
 func TestClientsDefragmentAllGroups(t *testing.T) {
 	t.Parallel()
 	c := loneConfig(config.EngineMemory, filepath.Join(t.TempDir(), "data"))

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// farAway forwards connections to a host, and delays all data in both directions.
+// delayProxy forwards connections to a host and delays all data in both directions.
 func farAway(t *testing.T, host string, delay time.Duration) url.URL {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -46,8 +46,8 @@ func farAway(t *testing.T, host string, delay time.Duration) url.URL {
 	return url.URL{Scheme: "http", Host: l.Addr().String()}
 }
 
-// The last member of a new cluster starts late, when the others have a leader. It takes part, even
-// if a round trip between the members takes more than 200 ms.
+// The last member of a new cluster starts after the others have elected a leader. It is admitted even if the
+// round-trip time between members exceeds 200 ms.
 func TestSoakLateFirstStartFarAway(t *testing.T) {
 	t.Parallel()
 	configs := threeConfigs(t)

@@ -16,14 +16,14 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// oneOfThree makes the data dir of one of three members, with three groups.
+// oneOfThree creates the data directory of one of three members, with three groups.
 func oneOfThree(t *testing.T) *memdisk.FS {
 	t.Helper()
 	groups := []state.Command{state.AddGroup(2), state.AddGroup(3)}
 	return stored(t, []uint64{1, 2, 3}, state.Entry{Index: 2, Term: 1, Commands: groups})
 }
 
-// stored makes the data dir of member 1 after some entries. first are the first members.
+// stored creates the data directory of member 1 after applying the entries. first lists the initial members.
 func stored(t *testing.T, first []uint64, entries ...state.Entry) *memdisk.FS {
 	t.Helper()
 	d := memdisk.New(1)
@@ -49,11 +49,11 @@ func stored(t *testing.T, first []uint64, entries ...state.Entry) *memdisk.FS {
 	m.Ready, m.Starts = true, 1
 	check(n.dir.Write(m))
 	check(n.storage.Close())
-	check(d.SyncDir(".")) // nobody else makes the name of the data dir durable
+	check(d.SyncDir(".")) // nothing else makes the data directory's entry durable
 	return d
 }
 
-// onDisk opens the data dir as a start with --force-new-cluster-once=word does.
+// onDisk opens the data directory as a start with --force-new-cluster-once does.
 func onDisk(t *testing.T, d *memdisk.FS, word string) *Node {
 	t.Helper()
 	c := config.Default()
@@ -67,8 +67,7 @@ func onDisk(t *testing.T, d *memdisk.FS, word string) *Node {
 	return n
 }
 
-// votersOf starts a member as far as that works without the others, and returns the voters of each
-// group.
+// votersOf starts a member as far as possible without its peers, and returns the voters of each group.
 func votersOf(t *testing.T, d *memdisk.FS, word string) (all [][]uint64) {
 	t.Helper()
 	n := onDisk(t, d, word)
@@ -89,9 +88,8 @@ func votersOf(t *testing.T, d *memdisk.FS, word string) (all [][]uint64) {
 	return all
 }
 
-// TestForceSurvivesPowerFailures cuts the power at each operation of a start that makes the member
-// the only one. The next start has no such setting. Then either all groups have the old members, or
-// all groups have this one alone.
+// TestForceSurvivesPowerFailures cuts the power at each disk operation of a start that forces a new cluster.
+// After a restart without the flag, either all groups have the old members or all have only this member.
 func TestForceSurvivesPowerFailures(t *testing.T) {
 	t.Parallel()
 	base := oneOfThree(t)
@@ -104,7 +102,7 @@ func TestForceSurvivesPowerFailures(t *testing.T) {
 		if err != nil && !errors.Is(err, memdisk.ErrCrashed) {
 			t.Fatal(err)
 		}
-		_ = n.storage.Close() // without power, this fails
+		_ = n.storage.Close() // fails after the power failure
 		d.Crash()
 		groups := votersOf(t, d, "")
 		if len(groups) != 3 || !slices.Equal(groups[1], groups[0]) || !slices.Equal(groups[2], groups[0]) {
@@ -127,8 +125,8 @@ func TestForceSurvivesPowerFailures(t *testing.T) {
 	}
 }
 
-// TestForceWithoutAGroupsData: when the others are lost, a member may have joined only the first
-// group. The other group begins anew with it.
+// When the other members are lost, the survivor may have joined only the first group. The other group then
+// starts empty.
 func TestForceWithoutAGroupsData(t *testing.T) {
 	joined := state.MemberChange{Kind: state.AddVoter, Member: state.Member{ID: 1, PeerURLs: []string{"http://127.0.0.1:1"}}}
 	d := stored(t, []uint64{2, 3},
@@ -144,8 +142,7 @@ func TestForceWithoutAGroupsData(t *testing.T) {
 	}
 }
 
-// TestForcedWordStays: a word forces only once, even if another start was forced without a word
-// since.
+// A --force-new-cluster-once token takes effect only once, even if --force-new-cluster was used in between.
 func TestForcedWordStays(t *testing.T) {
 	d := oneOfThree(t)
 	votersOf(t, d, "word")
@@ -163,7 +160,7 @@ func TestForcedWordStays(t *testing.T) {
 	}
 }
 
-// TestForceTakesAllGroups: the last member of three goes on with the keyspaces of all groups.
+// The last of three members continues with the keyspaces of all groups.
 func TestForceTakesAllGroups(t *testing.T) {
 	t.Parallel()
 	eachEngine(t, func(t *testing.T, engine string) {
@@ -194,12 +191,12 @@ func TestForceTakesAllGroups(t *testing.T) {
 	})
 }
 
-// missedID is a keyspace that group 2 has, and that the first group has never heard of.
+// missedID is a keyspace that exists in group 2 but is unknown to the first group.
 const missedID = state.KeyspaceID(engine.FirstKeyspace) + 16
 
-// A member that goes on alone may lack the newest entries of the first group, but have those of another one. A
-// keyspace that only the other group knows is kept, and no new one gets its ID and its data. The power fails at
-// each operation of the start.
+// The surviving member may lack the latest entries of the first group but have those of another group. A
+// keyspace that only the other group knows is kept, and no new keyspace gets its ID or its data. The power
+// fails at each disk operation of the start.
 func TestSoakForceKeepsAKeyspaceThatTheFirstGroupMissed(t *testing.T) {
 	t.Parallel()
 	for _, level := range []state.Level{state.GroupsLevel, state.NewestLevel} {
@@ -212,7 +209,7 @@ func TestSoakForceKeepsAKeyspaceThatTheFirstGroupMissed(t *testing.T) {
 			if done = err == nil; !done && !errors.Is(err, memdisk.ErrCrashed) {
 				t.Fatal(err)
 			}
-			_ = n.storage.Close() // without power, this fails
+			_ = n.storage.Close() // fails after the power failure
 			d.Crash()
 			if voters := votersOf(t, d, "")[0]; len(voters) == 1 {
 				checkMissed(t, d)
@@ -249,7 +246,7 @@ func oneThatMissedAKeyspace(t *testing.T, level state.Level) *memdisk.FS {
 	return d
 }
 
-// checkMissed checks a member that goes on alone.
+// checkMissed checks the surviving member after a new cluster was forced.
 func checkMissed(t *testing.T, d *memdisk.FS) {
 	t.Helper()
 	n := onDisk(t, d, "")

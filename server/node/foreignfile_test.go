@@ -22,7 +22,7 @@ import (
 // etcdBuckets are buckets of etcd with their rows.
 type etcdBuckets map[string]map[string][]byte
 
-// databaseOf returns the content of a database as it is in a data dir of etcd.
+// etcdDatabase returns the bytes of a database as found in an etcd data directory.
 func databaseOf(t *testing.T, buckets etcdBuckets) []byte {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "db")
@@ -65,7 +65,7 @@ func encoded(t *testing.T, m proto.Message) []byte {
 
 func number(i int) string { return string(binary.BigEndian.AppendUint64(nil, uint64(i))) }
 
-// manyRanges has users who have more ranges together than the members have memory for.
+// manyRanges returns users with more permission ranges than the members have memory for.
 func manyRanges(t *testing.T) etcdBuckets {
 	role, users := &authpb.Role{Name: []byte("r")}, map[string][]byte{}
 	for i := range 1000 {
@@ -84,8 +84,7 @@ func manyLeases() etcdBuckets {
 	return etcdBuckets{"lease": leases}
 }
 
-// TestOwnRestoreTakesOnlyWhatCallsCouldMake: a tenant who has made a file by other means than a backup gets
-// nothing into the members that they would refuse from a call.
+// A tenant cannot use a handcrafted file to restore anything that the members would reject in a request.
 func TestOwnRestoreTakesOnlyWhatCallsCouldMake(t *testing.T) {
 	t.Parallel()
 	n := startWithKeyspaces(t, "a")

@@ -26,7 +26,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// fillGolden writes some of everything that a member can store. It returns the members that it has
+// fillGolden writes a sample of everything that a member can store. It returns the IDs of the members that it
 // removed.
 func fillGolden(t *testing.T, n *Node) (removed []uint64) {
 	t.Helper()
@@ -46,8 +46,7 @@ func fillGolden(t *testing.T, n *Node) (removed []uint64) {
 	return removed
 }
 
-// fillRest writes more after a restart. If the member is killed then, only its log has these
-// entries.
+// fillRest writes more after a restart. If the member is then killed, these entries are only in its WAL.
 func fillRest(t *testing.T, n *Node) {
 	t.Helper()
 	<-n.Ready()
@@ -77,7 +76,7 @@ func (g *goldenFiller) must(_ any, err error) {
 	}
 }
 
-// groups makes a second group. One keyspace begins there, and one has moved there.
+// groups adds a second group, with one keyspace created in it and one moved to it.
 func (g *goldenFiller) groups(n *Node) {
 	g.t.Helper()
 	g.must(n.groups.AddGroup(g.t.Context(), auth.Identity{}))
@@ -95,7 +94,7 @@ func (g *goldenFiller) groups(n *Node) {
 	until(g.t, "its group has heard of the deletion", func() bool { return len(n.groups.Get(2).Machine().Retired()) == 1 })
 }
 
-// keyspaces makes keyspaces with some data, and deletes the last two. One of them can come back.
+// keyspaces creates keyspaces with some data and deletes the last two, one of them softly.
 func (g *goldenFiller) keyspaces(n *Node, names ...string) {
 	g.t.Helper()
 	s := metastorepb.NewKeyspacesClient(g.c.ActiveConnection())
@@ -117,7 +116,7 @@ func (g *goldenFiller) keyspaces(n *Node, names ...string) {
 	g.retire(n, names[len(names)-2])
 }
 
-// retire deletes a keyspace that can come back for as long as anybody may read the golden dirs.
+// retire soft-deletes a keyspace with a retention that outlasts the golden directories.
 func (g *goldenFiller) retire(n *Node, name string) {
 	g.t.Helper()
 	k := n.groups.Find(name)
@@ -157,7 +156,7 @@ func (g *goldenFiller) put(key, value string, opts ...clientv3.OpOption) (rev in
 	return r.Header.Revision
 }
 
-// writes makes changes of every kind, one after the other.
+// writes makes sequential changes of every kind.
 func (g *goldenFiller) writes(count int) {
 	g.t.Helper()
 	for range count {
@@ -197,7 +196,7 @@ func (g *goldenFiller) users() {
 	g.must(g.c.RoleGrantPermission(ctx, "reader", "txn/", "txn0", clientv3.PermissionType(clientv3.PermReadWrite)))
 }
 
-// members adds learners that never come, and removes one for good.
+// members adds learners that never start, and permanently removes one.
 func (g *goldenFiller) members() (removed []uint64) {
 	g.t.Helper()
 	for port := range 3 {
@@ -209,7 +208,7 @@ func (g *goldenFiller) members() (removed []uint64) {
 	return removed
 }
 
-// keep writes a new file, and never replaces one.
+// writeNewFile writes a file and fails if it already exists.
 func keep(t *testing.T, name string, content []byte) {
 	t.Helper()
 	if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {

@@ -28,10 +28,10 @@ import (
 	"metastore.io/metastore/server/tools/check"
 )
 
-// Golden data dirs were written at each level, by the first version that knew it. goldenDir has a
-// tar of each, named level-engine-kind (the first ones are named after their version), and the
-// member's answers as JSON. Later versions have to open all of them. make golden writes the dirs of
-// the newest level.
+// Golden data directories were written at each feature level by the first version that supported it.
+// goldenDir holds a tar file of each, named level-engine-kind (the earliest are named after their version),
+// and the member's expected responses as JSON. Later versions must open all of them. "make golden" writes the
+// directories for the newest level.
 const (
 	goldenDir      = "testdata/golden"
 	goldenMaxBytes = 100_000
@@ -39,11 +39,11 @@ const (
 
 var writeGolden = flag.Bool("golden.write", false, "write the golden data dirs of the newest level")
 
-// goldenKinds are how the dirs were left: closed in order, killed with a log that
-// is not applied, and with a state that came as a snapshot.
+// goldenKinds lists how the directories were left: after a graceful shutdown, after a kill with unapplied WAL
+// entries, and after receiving a snapshot.
 var goldenKinds = []string{"closed", "killed", "received"}
 
-// golden has the answers of a member.
+// golden holds a member's expected responses.
 type golden struct {
 	Version, Engine string
 	Level           state.Level `json:",omitempty"` // missing for the first
@@ -54,10 +54,9 @@ type golden struct {
 	Removed        []uint64
 	Alarms         []*pb.AlarmMember
 	Keyspaces      []goldenKeyspace `json:",omitempty"`
-	// Retired has the deleted keyspaces that can come back. Those in other groups have only their entry
-	// in the catalogue.
+	// Retired holds the soft-deleted keyspaces. For those in other groups, it has only the catalog entry.
 	Retired []goldenKeyspace `json:",omitempty"`
-	// Placed has the keyspaces in other groups than the first one.
+	// Placed holds the keyspaces in groups other than the first.
 	Placed []check.Keyspace `json:",omitempty"`
 	// DeletedAt is the newest revision of the deleted keyspace; 0 below HostingLevel.
 	DeletedAt int64 `json:",omitempty"`
@@ -174,7 +173,7 @@ func (g golden) text(t *testing.T) []byte {
 	return append(b, '\n')
 }
 
-// same expects the same answers. Otherwise it reports the first line that differs.
+// same expects identical responses, and otherwise reports the first line that differs.
 func (g golden) same(t *testing.T, want golden) {
 	t.Helper()
 	got, wanted := g.text(t), want.text(t)
@@ -186,7 +185,7 @@ func (g golden) same(t *testing.T, want golden) {
 	}
 }
 
-// goldenConfig returns the config of the member whose dirs are kept.
+// goldenConfig returns the configuration of the member that owns the golden directories.
 func goldenConfig(engine, dir string) config.Config {
 	c := loneConfig(engine, dir)
 	c.MaxLearners, c.KeyspaceDomain = 3, keyspaceDomain
@@ -206,11 +205,9 @@ func (n *Node) client(t *testing.T, user, password string) *clientv3.Client {
 	return c
 }
 
-// This version reads the same answers from every golden data dir as the one that wrote it. It can
-// write to the dir, and has both after a restart.
-//
-// TestGolden opens the dirs that a kill left at the first release and at the newest level.
-// TestSoakGolden opens the rest.
+// This version must read the same data from every golden directory as the version that wrote it, must be able
+// to write to it, and must have both old and new data after a restart. TestGolden opens the directories left
+// by a kill at the first release and at the newest level. TestSoakGolden opens the rest.
 func TestGolden(t *testing.T) {
 	t.Parallel()
 	testGoldenDirs(t, isGoldenSample)
@@ -366,7 +363,7 @@ func wantUnusedID(t *testing.T, c *clientv3.Client, id uint32) {
 	}
 }
 
-// sameAs expects the recorded answers. Only the cluster's version may be newer.
+// sameAs expects the recorded responses. Only the cluster version may be newer.
 func (n *Node) sameAs(t *testing.T, want golden) {
 	t.Helper()
 	if err := n.host.ReadBarrier(t.Context()); err != nil {
@@ -431,8 +428,8 @@ func TestWriteGolden(t *testing.T) {
 	}
 }
 
-// answersOf returns the answers after a restart. Before it, a member that has compacted reports
-// another hash of the compacted revision.
+// recordAfterRestart returns the responses after a restart. Before a restart, a member that has compacted
+// reports a different hash for the compacted revision.
 func answersOf(t *testing.T, dir string, removed []uint64) (g golden) {
 	t.Helper()
 	r, err := check.Run(check.Options{DataDir: dir, Read: func(m *state.Machine) error {

@@ -103,8 +103,8 @@ func valueIn(t *testing.T, n *Node, name, key string) string {
 	return string(r.KVs[0].Value)
 }
 
-// When the quorum is lost, the operator asks each member that is left where its logs end. A member that was
-// restarted refuses the call, but tells it all the same.
+// After quorum loss, the operator asks each surviving member for its last log indexes. A restarted member
+// rejects the request, but still reports them.
 func TestRestartedWithoutAQuorumTellsTheEndsOfAllLogs(t *testing.T) {
 	t.Parallel()
 	configs := threeConfigs(t)
@@ -119,7 +119,7 @@ func TestRestartedWithoutAQuorumTellsTheEndsOfAllLogs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = n.Stop(context.Background()) }() // without a quorum, it may not end in order
+	defer func() { _ = n.Stop(context.Background()) }() // without a quorum, it may not shut down cleanly
 	member := pb.NewMaintenanceClient(clientFor(t, n, "127.0.0.1").ActiveConnection())
 	until(t, "the member tells where the log of group 2 ends", func() bool {
 		var header metadata.MD

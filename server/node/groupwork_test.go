@@ -25,7 +25,7 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// TestKeyspacesSpreadOverGroups: a new one goes to the group with the fewest.
+// A new keyspace is placed in the group with the fewest keyspaces.
 func TestKeyspacesSpreadOverGroups(t *testing.T) {
 	t.Parallel()
 	n := startReady(t, loneConfig(config.EngineMemory, t.TempDir()))[0] // its groups always have a leader
@@ -38,7 +38,7 @@ func TestKeyspacesSpreadOverGroups(t *testing.T) {
 	}
 }
 
-// TestKeyspacesOfAllGroupsAreCompacted: the leader of each group does it.
+// Each group's leader compacts that group's keyspaces.
 func TestKeyspacesOfAllGroupsAreCompacted(t *testing.T) {
 	t.Parallel()
 	configs := engineConfigs(t, config.EngineMemory)
@@ -55,7 +55,7 @@ func TestKeyspacesOfAllGroupsAreCompacted(t *testing.T) {
 	}
 }
 
-// TestGroupsWithoutLeader: the metric tells which groups have none.
+// The metric shows which groups have no leader.
 func TestGroupsWithoutLeader(t *testing.T) {
 	t.Parallel()
 	nodes := startReady(t, engineConfigs(t, config.EngineMemory)...)
@@ -72,8 +72,8 @@ func TestGroupsWithoutLeader(t *testing.T) {
 	}
 }
 
-// TestCorruptKeyspaceInAnotherGroup: a member's data are changed while it is stopped. If it
-// compares them first, it does not start. Otherwise the group's leader finds the difference.
+// A member's data is modified while it is stopped. With the initial corruption check, the member refuses to
+// start. Otherwise the group's leader detects the difference.
 func TestCorruptKeyspaceInAnotherGroup(t *testing.T) {
 	t.Parallel()
 	eachEngine(t, func(t *testing.T, engine string) {
@@ -110,7 +110,7 @@ func TestCorruptKeyspaceInAnotherGroup(t *testing.T) {
 		if len(a) != 1 || a[0].Alarm != pb.AlarmType_CORRUPT || a[0].MemberID != odd {
 			t.Errorf("the alarms are %v, want CORRUPT of %x", a, odd)
 		}
-		putIn(t, nodes[0], "g1", "k", "v") // the others go on
+		putIn(t, nodes[0], "g1", "k", "v") // other keyspaces keep serving
 	})
 }
 
@@ -144,8 +144,7 @@ func changeStored(t *testing.T, c config.Config) {
 	}
 }
 
-// TestClusterGetsItsGroups: members add groups by themselves until there are as many as configured,
-// and no more.
+// Members add groups automatically until the configured number is reached, and no more.
 func TestClusterGetsItsGroups(t *testing.T) {
 	t.Parallel()
 	configs := engineConfigs(t, config.EngineMemory)
@@ -171,7 +170,7 @@ func TestClusterGetsItsGroups(t *testing.T) {
 	}
 }
 
-// TestMissingGroupsAreExplained: as long as a member does not answer, the log names it.
+// While an unresponsive member blocks the addition of groups, the log names that member.
 func TestMissingGroupsAreExplained(t *testing.T) {
 	t.Parallel()
 	configs := engineConfigs(t, config.EngineMemory)
@@ -187,7 +186,7 @@ func TestMissingGroupsAreExplained(t *testing.T) {
 	until(t, "there are two groups", func() bool { return len(nodes[0].groups.All()) == 2 })
 }
 
-// TestOnlyRootAddsGroups: with users, a flag is not enough.
+// With authentication enabled, the flag is not enough to add groups.
 func TestOnlyRootAddsGroups(t *testing.T) {
 	t.Parallel()
 	c := defaultConfig(t)

@@ -19,8 +19,8 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// TestImpatientClients: clients that give up their calls at any moment do not affect other clients,
-// which get every answer.
+// Clients that cancel their requests at arbitrary times do not affect other clients, which get every
+// response.
 func TestImpatientClients(t *testing.T) { testImpatientClients(t, 400*time.Millisecond) }
 
 func TestSoakImpatientClients(t *testing.T) { testImpatientClients(t, 2*time.Second) }
@@ -50,18 +50,18 @@ func testImpatientClients(t *testing.T, duration time.Duration) {
 	})
 }
 
-// dialHost connects to a member by a host name. Its calls are never repeated.
+// dialHost connects to a member by host name, without retries.
 func dialHost(t *testing.T, n *Node, host string) *grpc.ClientConn {
 	conn, err := grpc.NewClient("passthrough:///"+host+":2379", dialTo(n), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithDisableRetry())
 	if err != nil {
 		t.Error(err)
 		return nil
 	}
-	t.Cleanup(func() { _ = conn.Close() }) // a client that gives up has closed it
+	t.Cleanup(func() { _ = conn.Close() }) // a canceling client may have closed it
 	return conn
 }
 
-// giveUp makes calls that end after a random time, sometimes with the connection.
+// cancelRandomly sends requests and cancels them after a random time, sometimes by closing the connection.
 func giveUp(ctx context.Context, t *testing.T, n *Node, host string, seed uint64) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	key := fmt.Appendf(nil, "given-up-%d", seed)
@@ -79,8 +79,8 @@ func giveUp(ctx context.Context, t *testing.T, n *Node, host string, seed uint64
 	}
 }
 
-// callOnce makes a call of some kind. Half of them are reads, which wait together. Errors do not
-// matter: the caller has given up.
+// callOnce sends one request of the given kind. Half of the kinds are reads, which are batched. Errors are
+// ignored, because the caller cancels.
 func callOnce(ctx context.Context, conn *grpc.ClientConn, key []byte, kind int) {
 	kv := pb.NewKVClient(conn)
 	put := &pb.PutRequest{Key: key, Value: key}
@@ -125,14 +125,14 @@ func watchOf(prefix []byte) *pb.WatchRequest {
 	return &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: prefix, RangeEnd: end}}}
 }
 
-// exactClient expects the right answer to each call.
+// verifyingClient expects the correct response to every request.
 type exactClient struct {
 	t    *testing.T
 	conn *grpc.ClientConn
 	name string
 }
 
-// do makes a call. Like other clients, it repeats the call while no member leads.
+// do sends a request and, like other clients, retries while there is no leader.
 func (c *exactClient) do(what string, call func(context.Context) error) bool {
 	for {
 		ctx, cancel := context.WithTimeout(c.t.Context(), 30*time.Second)
@@ -156,7 +156,7 @@ func (c *exactClient) run(ctx context.Context) {
 		err = events.Send(watchOf(key))
 	}
 	if err == nil {
-		_, err = events.Recv() // it is created
+		_, err = events.Recv() // the create response
 	}
 	if err != nil {
 		c.t.Errorf("%s: watch: %v", c.name, err)
@@ -203,8 +203,7 @@ func (c *exactClient) run(ctx context.Context) {
 	}
 }
 
-// TestTurnsThatWereGivenUp: calls that are given up while they wait for their turn don't use up
-// the requests that others may make.
+// Requests that are canceled while they wait for the rate limiter do not consume the rate of other requests.
 func TestTurnsThatWereGivenUp(t *testing.T) {
 	n := startWithKeyspaces(t, "a")
 	setKeyspace(t, n, "a", &metastorepb.KeyspaceSettings{RequestsPerSecond: ptr(1)})

@@ -17,7 +17,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// TestKeyspacesAreCompacted: the members' setting for compaction applies to all keyspaces.
+// The member-wide compaction setting applies to all keyspaces.
 func TestKeyspacesAreCompacted(t *testing.T) {
 	t.Parallel()
 	c := defaultConfig(t)
@@ -36,7 +36,7 @@ func TestKeyspacesAreCompacted(t *testing.T) {
 	}
 }
 
-// TestMembersCompareKeyspaces: each member tells the others the hash of any keyspace.
+// Every member can report the hash of any keyspace to its peers.
 func TestMembersCompareKeyspaces(t *testing.T) {
 	t.Parallel()
 	configs := threeConfigs(t)
@@ -45,7 +45,7 @@ func TestMembersCompareKeyspaces(t *testing.T) {
 	}
 	nodes := startReady(t, configs...)
 	createKeyspaces(t, nodes[0], "a")
-	// A member that does not know the keyspace yet asks before it refuses a call.
+	// A member that does not know the keyspace yet catches up before it rejects a request.
 	if _, err := clientFor(t, nodes[1], "a."+keyspaceDomain).Put(t.Context(), "k", "v"); err != nil {
 		t.Fatal(err)
 	}
@@ -78,8 +78,7 @@ func TestMembersCompareKeyspaces(t *testing.T) {
 	})
 }
 
-// TestSoakSilentPeerHoldsUpOnce: a member that compares its data before it serves waits only once for a
-// silent peer, not once for each keyspace.
+// The initial corruption check waits only once for an unresponsive peer, not once per keyspace.
 func TestSoakSilentPeerHoldsUpOnce(t *testing.T) {
 	t.Parallel()
 	configs := threeConfigs(t)
@@ -114,8 +113,8 @@ func TestSoakSilentPeerHoldsUpOnce(t *testing.T) {
 	}
 }
 
-// TestUnfinishedImportIsDeleted: an incomplete keyspace is deleted if no member imports it. For
-// example, the member has stopped, or had given up before the keyspace was created.
+// An incomplete keyspace is deleted if no member is importing it, for example because the member stopped or
+// aborted before the keyspace was created.
 func TestUnfinishedImportIsDeleted(t *testing.T) {
 	t.Parallel()
 	configs := threeConfigs(t)

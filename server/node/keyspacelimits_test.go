@@ -28,8 +28,7 @@ func setKeyspace(t *testing.T, n *Node, name string, s *metastorepb.KeyspaceSett
 
 func ptr(n int64) *int64 { return &n }
 
-// TestKeyspaceLimits: a client that reaches a limit gets etcd's error for it, and no other keyspace
-// is affected.
+// A client that reaches a limit gets etcd's error for it, and no other keyspace is affected.
 func TestKeyspaceLimits(t *testing.T) {
 	t.Parallel()
 	n := startWithKeyspaces(t, "a", "b")
@@ -75,7 +74,7 @@ func TestKeyspaceLimits(t *testing.T) {
 	}
 }
 
-// until repeats a try until it succeeds.
+// until retries try until it succeeds.
 func until(t *testing.T, what string, try func() bool) {
 	t.Helper()
 	for end := time.Now().Add(30 * time.Second); !try(); time.Sleep(5 * time.Millisecond) {
@@ -85,7 +84,7 @@ func until(t *testing.T, what string, try func() bool) {
 	}
 }
 
-// TestRequestRate: requests beyond the rate wait for their turn.
+// Requests beyond the rate limit are delayed.
 func TestRequestRate(t *testing.T) {
 	n := startWithKeyspaces(t, "a", "b")
 	setKeyspace(t, n, "a", &metastorepb.KeyspaceSettings{RequestsPerSecond: ptr(40)})
@@ -102,10 +101,10 @@ func TestRequestRate(t *testing.T) {
 	}
 }
 
-// TestLargeAnswers: after too many large answers, lists have to wait, and nothing else has to.
+// After too many large responses, lists are delayed but other requests are not.
 func TestLargeAnswers(t *testing.T) {
 	n := startWithKeyspaces(t, "a")
-	const rate, value = 100, 1 << 20 // 3,000 units of 4 KiB in advance: 11.7 answers of 1 MiB
+	const rate, value = 100, 1 << 20 // a burst of 3,000 units of 4 KiB: 11.7 responses of 1 MiB
 	a, ctx := clientFor(t, n, "a."+keyspaceDomain), t.Context()
 	if _, err := a.Put(ctx, "k", strings.Repeat("v", value)); err != nil {
 		t.Fatal(err)
@@ -129,7 +128,7 @@ func TestLargeAnswers(t *testing.T) {
 	}
 }
 
-// TestDeletedKeyspaceEndsItsClients: calls fail with a reason, and watches end.
+// When a keyspace is deleted, requests fail with a reason and watches are canceled.
 func TestDeletedKeyspaceEndsItsClients(t *testing.T) {
 	t.Parallel()
 	n := startWithKeyspaces(t, "a")
@@ -165,8 +164,7 @@ func TestDeletedKeyspaceEndsItsClients(t *testing.T) {
 	}
 }
 
-// TestKeyspacesOverHTTP: the host name decides which keyspace the JSON API, health and metrics are
-// about, whatever other headers say.
+// The host name selects the keyspace for the JSON API, health and metrics, regardless of other headers.
 func TestKeyspacesOverHTTP(t *testing.T) {
 	t.Parallel()
 	n := startWithKeyspaces(t, "a", "b")
@@ -197,7 +195,7 @@ func TestKeyspacesOverHTTP(t *testing.T) {
 	}
 }
 
-// ask sends an HTTP request with a host name, and returns status and body.
+// httpRequest sends an HTTP request with the given host name, and returns the status and body.
 func (n *Node) ask(t *testing.T, host, path, body, header, value string) string {
 	t.Helper()
 	method := http.MethodGet

@@ -11,8 +11,7 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// TestDeletedKeyspaceLeavesMemory: the index of a deleted keyspace is freed, even if nobody uses
-// another keyspace and a client stays connected.
+// The index of a deleted keyspace is freed, even if no other keyspace is used and a client stays connected.
 func TestDeletedKeyspaceLeavesMemory(t *testing.T) {
 	n := startWithKeyspaces(t, "a", "b")
 	c := clientFor(t, n, "a."+keyspaceDomain)
@@ -36,7 +35,7 @@ func TestDeletedKeyspaceLeavesMemory(t *testing.T) {
 	}
 }
 
-// TestDeletedAgainLeavesMemory: that is also so if the keyspace was deleted before, and has moved since.
+// The index is also freed if the keyspace was deleted once before and has since been moved.
 func TestDeletedAgainLeavesMemory(t *testing.T) {
 	n := startWithKeyspaces(t, "a")
 	addGroups(t, n, 2)
@@ -46,7 +45,7 @@ func TestDeletedAgainLeavesMemory(t *testing.T) {
 		t.Fatal(err)
 	}
 	deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: "a"})
-	time.Sleep(500 * time.Millisecond) // the member lets go of what it can
+	time.Sleep(500 * time.Millisecond) // let the member release its references
 	if _, err := s.Undelete(t.Context(), &metastorepb.KeyspaceUndeleteRequest{Name: "a"}); err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +58,7 @@ func TestDeletedAgainLeavesMemory(t *testing.T) {
 	deleteAndWait(t, n, "a")
 }
 
-// deleteAndWait deletes a keyspace for good, and waits until its index has left the memory.
+// deleteAndWait purges a keyspace and waits until its index has been garbage-collected.
 func deleteAndWait(t *testing.T, n *Node, name string) {
 	t.Helper()
 	index := weak.Make(n.groups.Find(name).KV())

@@ -17,7 +17,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// TestKeyspaceHistory: each keyspace keeps its history for as long as it says.
+// Each keyspace retains its history according to its own setting.
 func TestKeyspaceHistory(t *testing.T) {
 	t.Parallel()
 	n := startWithKeyspaces(t, "all")
@@ -39,8 +39,8 @@ func TestKeyspaceHistory(t *testing.T) {
 	}
 }
 
-// TestOwnerHelpsAKeyspace: the owner of the cluster compacts a keyspace and ends its alarms, although
-// it only lets its own users in.
+// The cluster administrator can compact a keyspace and disarm its alarms, although the keyspace admits only
+// its own users.
 func TestOwnerHelpsAKeyspace(t *testing.T) {
 	t.Parallel()
 	n := startWithKeyspaces(t, "a")
@@ -82,13 +82,13 @@ func TestOwnerHelpsAKeyspace(t *testing.T) {
 	}
 	defer user.Close()
 	c = user
-	// Old values may still take room for a moment. That raises no new alarm.
+	// Old values may briefly still use space. That must not raise a new alarm.
 	until(t, "there is room", func() bool { _, err := c.Put(ctx, "k", "v"); return err == nil })
 	fill()
 	if size, most := gathered(t, n.metrics.Registry, "metastore_keyspace_size_bytes{a}"), gathered(t, n.metrics.Registry, "metastore_keyspace_quota_bytes{a}"); size < most*0.9 || most != float64(quota) {
 		t.Errorf("the metrics of a full keyspace: %v of %v bytes", size, most)
 	}
-	// A larger quota ends the alarm by itself.
+	// Raising the quota disarms the alarm automatically.
 	quota *= 10
 	setKeyspace(t, n, "a", &metastorepb.KeyspaceSettings{QuotaBytes: &quota})
 	if _, err := user.Put(ctx, "k", "v"); err != nil {
@@ -110,7 +110,7 @@ func (k *failsOnce) Propose(ctx context.Context, c state.Command) (state.Result,
 	return k.keyspace.Propose(ctx, c)
 }
 
-// TestFailedCompactionIsRepeated: it does not have to wait until history has grown by another period.
+// A failed compaction is retried without waiting for another retention period.
 func TestFailedCompactionIsRepeated(t *testing.T) {
 	t.Parallel()
 	n := startWithKeyspaces(t, "a")

@@ -54,8 +54,7 @@ func sendFile(t *testing.T, n *Node, r *metastorepb.KeyspaceImportRequest, file 
 	return err
 }
 
-// informer has what a client like a kube-apiserver knows: the keys, and the revision up to which it
-// has seen them.
+// informer models a client like kube-apiserver: it has the keys and the last revision that it has seen.
 type informer struct {
 	*clientv3.Client
 	t    *testing.T
@@ -106,8 +105,8 @@ func (i *informer) follow(key, value string) {
 	i.t.Fatalf("%s does not become %s: it knows %v at revision %d", key, value, i.keys, i.rev)
 }
 
-// TestRestoreInPlace: running clients notice that their keyspace has older contents, in each group and
-// at each member. Revisions never go back, and no write is lost that comes later.
+// Running clients notice that their keyspace was restored, in every group and on every member. Revisions
+// never go backwards, and no later write is lost.
 func TestRestoreInPlace(t *testing.T) {
 	t.Parallel()
 	nodes := threeGroups(t)
@@ -149,8 +148,8 @@ func TestRestoreInPlace(t *testing.T) {
 	}
 }
 
-// TestNameUsedAgain: a new keyspace goes on after the revisions of the deleted one with its name,
-// whether it is empty or has a backup.
+// A new keyspace starts above the revisions of a deleted keyspace with the same name, whether it is empty or
+// imported from a backup.
 func TestNameUsedAgain(t *testing.T) {
 	t.Parallel()
 	n := startWithKeyspaces(t, "a")
@@ -189,7 +188,7 @@ func TestNameUsedAgain(t *testing.T) {
 	}
 }
 
-// TestRefusedRestore: a restore that cannot be done leaves the keyspace as it was.
+// A rejected restore leaves the keyspace unchanged.
 func TestRefusedRestore(t *testing.T) {
 	t.Parallel()
 	n := startWithKeyspaces(t, "a")

@@ -65,9 +65,8 @@ func startWithKeyspaces(t *testing.T, names ...string) *Node {
 	return n
 }
 
-// TestTenantsSeeNothingOfEachOther: one tenant makes every call of every service, with the names,
-// leases and keys that another one and the default keyspace have. No answer may have anything from
-// them, and they may not change.
+// One tenant calls every RPC of every service, using the names, leases and keys of another tenant and of the
+// default keyspace. No response may contain their data, and their data must not change.
 func TestTenantsSeeNothingOfEachOther(t *testing.T) {
 	t.Parallel()
 	n := startWithKeyspaces(t, "a", "b")
@@ -138,7 +137,7 @@ func fillSecrets(t *testing.T, c *clientv3.Client) {
 	}
 }
 
-// heldBy describes all that a keyspace holds.
+// describeKeyspace describes everything that a keyspace holds.
 func heldBy(t *testing.T, c *clientv3.Client) string {
 	t.Helper()
 	ctx, maintenance := t.Context(), pb.NewMaintenanceClient(c.ActiveConnection())
@@ -154,11 +153,11 @@ func heldBy(t *testing.T, c *clientv3.Client) string {
 		keys.Header.Revision, keys.Hash, users.Roles, role.Perm, lease.Keys, lease.GrantedTTL, alarms.Alarms)
 }
 
-// tryCall makes a call and looks for secrets in its answers. choice varies the request.
+// tryCall calls an RPC and looks for secrets in its responses. choice varies the request.
 func tryCall(t *testing.T, n *Node, conn *grpc.ClientConn, m protoreflect.MethodDescriptor, choice int) {
 	t.Helper()
-	patience := time.Second                                                                              // some calls wait for ever
-	refused := strings.HasPrefix(string(m.FullName()), "metastore.v1") && m.Parent().Name() != "Changes" // a tenant may follow its own
+	patience := time.Second                                                                              // some RPCs block forever
+	refused := strings.HasPrefix(string(m.FullName()), "metastore.v1") && m.Parent().Name() != "Changes" // a tenant may read its own change feed
 	if refused {
 		patience = time.Minute
 	}
@@ -204,7 +203,7 @@ func tryCall(t *testing.T, n *Node, conn *grpc.ClientConn, m protoreflect.Method
 	}
 }
 
-// guess fills a request with what others may have: all keys, or the names that they use.
+// guess fills a request with values that other tenants may use: the full key range, or their names.
 func guess(m protoreflect.Message, choice, depth int) {
 	fields := m.Descriptor().Fields()
 	for i := range fields.Len() {

@@ -15,8 +15,8 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// TestPreviousValuesOfALargeDelete: a watcher gets the previous value of each key, although the
-// member does not read them while it applies the delete.
+// A watcher gets the previous value of each key, although the member does not read those values while it
+// applies the delete.
 func TestPreviousValuesOfALargeDelete(t *testing.T) {
 	t.Parallel()
 	const txns, ops = 20, 100
@@ -53,7 +53,7 @@ func TestPreviousValuesOfALargeDelete(t *testing.T) {
 	})
 }
 
-// TestLargeDeleteInSteps: whatever follows a large delete finds all of it, on every member.
+// Every operation after a large delete sees the whole delete, on every member.
 func TestLargeDeleteInSteps(t *testing.T) {
 	t.Parallel()
 	const txns, ops = 50, 100
@@ -117,8 +117,8 @@ func TestLargeDeleteInSteps(t *testing.T) {
 	}
 }
 
-// The answer of a write has all its pairs, although the member reads most of them after it has applied the
-// write. The keys of a large lease end in one revision.
+// A write's response contains all its key-value pairs, although the member reads most of them after applying
+// the write. The keys of a large lease are deleted in one revision.
 func TestLargeAnswersAndLeases(t *testing.T) {
 	t.Parallel()
 	const txns, ops = 50, 100

@@ -8,8 +8,8 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// A group may be opened while the cluster goes to another level, which changes the marker. The
-// race detector watches this.
+// A group may be opened while the feature level is being raised, which modifies the marker. This test relies
+// on the race detector.
 func TestGroupOpensWhileTheLevelRises(t *testing.T) {
 	n := onDisk(t, oneOfThree(t), "")
 	if err := n.recover(t.Context(), peer.Dialer{}); err != nil {

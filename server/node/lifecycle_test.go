@@ -25,9 +25,9 @@ import (
 	"metastore.io/metastore/server/node/config"
 )
 
-// TestMain also looks for goroutines that nobody ends.
+// TestMain also checks for leaked goroutines.
 func TestMain(m *testing.M) {
-	_ = flag.Set("test.parallel", "12") // they wait more than they work; the command line may say otherwise
+	_ = flag.Set("test.parallel", "12") // the tests mostly wait; the command line can override this
 	goleak.VerifyTestMain(m)
 }
 
@@ -120,7 +120,7 @@ func startReady(t *testing.T, configs ...config.Config) []*Node {
 	return nodes
 }
 
-// The only member can hand over to nobody, so its stop does not wait for a new leader.
+// A sole member has nobody to transfer leadership to, so Stop does not wait for a new leader.
 func TestNobodyTakesOver(t *testing.T) {
 	t.Parallel()
 	n := startReady(t, loneConfig(config.EngineMemory, t.TempDir()))[0]
@@ -182,7 +182,7 @@ func TestStopLeavesNothingRunning(t *testing.T) {
 	}
 }
 
-// A client that has not said yet which protocol it speaks does not keep a member from stopping.
+// A client that has not sent its protocol preface does not block shutdown.
 func TestStopWithSilentClients(t *testing.T) {
 	t.Parallel()
 	n := startReady(t, loneConfig(config.EngineMemory, t.TempDir()))[0]

@@ -79,7 +79,8 @@ func (s *etcdScript) wantKeys(want int64) {
 	}
 }
 
-// follow requires that the member refuses to start, and runs the command that it gives for a goal.
+// follow requires that the member refuses to start, and runs the command that the error suggests for the
+// goal.
 func (s *etcdScript) follow(goal string) {
 	s.Helper()
 	_, err := s.start()

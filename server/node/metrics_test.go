@@ -18,8 +18,8 @@ import (
 	"metastore.io/metastore/server/node/config"
 )
 
-// gathered adds up all values of a metric. Of a histogram, it takes the number of observations.
-// name{value} selects those with the value in a label.
+// gathered sums all values of a metric, using the observation count for a histogram. name{value} selects the
+// series that have value in a label.
 func gathered(t *testing.T, r *prometheus.Registry, name string) float64 {
 	t.Helper()
 	return sumOf(gather(t, r), name)
@@ -69,8 +69,8 @@ func wantMoved(t *testing.T, r *prometheus.Registry, do func(), names ...string)
 	}
 }
 
-// waitMetric waits until a metric has a wanted value. It may change only after the caller has got
-// an answer.
+// waitMetric waits until a metric has an accepted value. A metric may change only after the response has been
+// sent.
 func waitMetric(t *testing.T, r *prometheus.Registry, name string, wanted func(float64) bool) {
 	t.Helper()
 	wait := time.NewTicker(50 * time.Millisecond) // gathering all metrics takes milliseconds
@@ -95,7 +95,7 @@ func clientOf(t *testing.T, address string) *clientv3.Client {
 	return c
 }
 
-// Each metric moves when what it measures happens.
+// Each metric changes when the event that it measures occurs.
 func TestMetricsOfOneMember(t *testing.T) {
 	t.Parallel()
 	eachEngine(t, func(t *testing.T, engine string) {
@@ -212,7 +212,7 @@ func metricSteps(ctx context.Context, t *testing.T, c *clientv3.Client) []metric
 	}
 }
 
-// Metrics that do not change describe this member.
+// Constant metrics describe this member.
 func TestMetricsThatTell(t *testing.T) {
 	t.Parallel()
 	n := startReady(t, loneConfig(config.EngineMemory, t.TempDir()))[0]
@@ -231,8 +231,8 @@ func TestMetricsThatTell(t *testing.T) {
 	}
 }
 
-// Metrics of the network move on both sides, also when a member needs a snapshot because it was
-// away for too long.
+// Network metrics change on both sides, including when a member needs a snapshot because it was down for too
+// long.
 func TestMetricsOfThreeMembers(t *testing.T) {
 	t.Parallel()
 	configs := threeConfigs(t)

@@ -25,7 +25,7 @@ func threeGroups(t *testing.T) []*Node {
 	configs := threeConfigs(t)
 	for i := range configs {
 		configs[i].KeyspaceDomain = keyspaceDomain
-		configs[i].ElectionMillis = 10_000 // a new leader gives up a move, and ends calls
+		configs[i].ElectionMillis = 10_000 // a leader change would abort moves and requests
 	}
 	nodes := startReady(t, configs...)
 	for range 2 {
@@ -36,7 +36,7 @@ func threeGroups(t *testing.T) []*Node {
 	return nodes
 }
 
-// TestKeyspaceMovesWhileInUse: clients of all members notice nothing but a short wait.
+// While a keyspace moves, clients of all members notice only a short delay.
 func TestKeyspaceMovesWhileInUse(t *testing.T) {
 	t.Parallel()
 	nodes := threeGroups(t)
@@ -143,8 +143,7 @@ func countUp(ctx context.Context, t *testing.T, c *clientv3.Client, key string, 
 	}
 }
 
-// TestInterruptedMove: if the member that moves a keyspace stops, the keyspace stays where it is
-// and can be used.
+// If the member that is moving a keyspace stops, the keyspace stays in its source group and remains usable.
 func TestInterruptedMove(t *testing.T) {
 	t.Parallel()
 	nodes := threeGroups(t)
@@ -182,7 +181,7 @@ func TestInterruptedMove(t *testing.T) {
 	}
 }
 
-// TestTokensMove: whoever has logged in stays logged in, at each member.
+// Auth tokens stay valid on every member after a move.
 func TestTokensMove(t *testing.T) {
 	t.Parallel()
 	nodes := threeGroups(t)
@@ -213,7 +212,7 @@ func TestTokensMove(t *testing.T) {
 			}
 		}
 	}
-	// A new password ends the login, even if the old place still knows it.
+	// A password change invalidates the token, even if the source group still knows it.
 	if err := nodes[0].groups.Move(t.Context(), auth.Identity{}, "a", 2); err != nil {
 		t.Fatal(err)
 	}

@@ -8,7 +8,8 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// A keyspace can also move to the first group while default has users. That group has their rights.
+// A keyspace can move to the first group while the default keyspace, whose permissions that group holds, has
+// authentication enabled.
 func TestMoveBesideUsersOfDefault(t *testing.T) {
 	t.Parallel()
 	nodes := threeGroups(t)

@@ -22,7 +22,7 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// lose stops a member and removes its data.
+// stopAndWipe stops a member and removes its data.
 func lose(t *testing.T, n *Node) {
 	t.Helper()
 	if err := n.Stop(t.Context()); err != nil {
@@ -33,7 +33,7 @@ func lose(t *testing.T, n *Node) {
 	}
 }
 
-// silent accepts connections at a URL and never answers.
+// listenSilently accepts connections at a URL and never responds.
 func silent(t *testing.T, u url.URL) {
 	t.Helper()
 	l, err := net.Listen("tcp", u.Host)
@@ -51,8 +51,8 @@ func wantEmpty(t *testing.T, err error) {
 	}
 }
 
-// A member that has lost its data does not take part until others confirm that it never did. A peer
-// that accepts the connection and never answers does not count.
+// A member with an empty data directory does not join Raft until its peers confirm that it never did before.
+// A peer that accepts the connection but never responds does not count.
 func TestEmptyMemberAwaitsAnswers(t *testing.T) {
 	t.Parallel()
 	eachEngine(t, func(t *testing.T, engine string) {
@@ -90,12 +90,12 @@ func TestEmptyMemberAwaitsAnswers(t *testing.T) {
 	})
 }
 
-// grown starts a member alone, and then two others that join it.
+// startGrownCluster starts a single-member cluster and then adds two members.
 func grown(t *testing.T, engine string) []*Node {
 	t.Helper()
 	configs := threeConfigs(t)
 	for i := range configs {
-		configs[i].StorageEngine, configs[i].StrictReconfigCheck = engine, false // the check requires connections that have lasted a while
+		configs[i].StorageEngine, configs[i].StrictReconfigCheck = engine, false // the check requires connections that have been up for a while
 	}
 	first := configs[0].Name + "=" + configs[0].AdvertisePeerURLs[0].String()
 	configs[0].InitialCluster = first
@@ -112,15 +112,15 @@ func grown(t *testing.T, engine string) []*Node {
 	return nodes
 }
 
-// A member that began its cluster alone knows no others. If it has lost its data, the calls of
-// those that have joined it show that.
+// A member that bootstrapped a single-member cluster knows no peers. If it has lost its data, requests from
+// the members that joined it reveal that.
 func TestEmptyFirstMemberHearsOthers(t *testing.T) {
 	t.Parallel()
 	eachEngine(t, func(t *testing.T, engine string) {
 		nodes := grown(t, engine)
 		lose(t, nodes[0])
 		empty, err := Start(t.Context(), *nodes[0].c)
-		if err == nil { // on a busy machine, their calls come after the start
+		if err == nil { // on a busy machine, their requests arrive after the start
 			ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 			defer cancel()
 			err = empty.Wait(ctx)
@@ -130,8 +130,8 @@ func TestEmptyFirstMemberHearsOthers(t *testing.T) {
 	})
 }
 
-// If the others do not run, such a member begins anew. Their calls stop it later, also after
-// further starts.
+// If its peers are down, such a member bootstraps again. Their requests stop it later, even after further
+// restarts.
 func TestEmptyFirstMemberHearsOthersLater(t *testing.T) {
 	t.Parallel()
 	nodes := grown(t, "memory")
@@ -159,7 +159,7 @@ func TestEmptyFirstMemberHearsOthersLater(t *testing.T) {
 	wantEmpty(t, err)
 }
 
-// The others may have moved since a member was configured. They call it from their new addresses.
+// The peers may have moved since the member was configured. They contact it from their new addresses.
 func TestEmptyMemberFindsMovedPeer(t *testing.T) {
 	t.Parallel()
 	configs := threeConfigs(t)
@@ -192,7 +192,7 @@ func TestEmptyMemberFindsMovedPeer(t *testing.T) {
 	wantEmpty(t, err)
 }
 
-// Somebody has emptied the folders of a member to get a fresh copy, but has kept its marker.
+// Someone has wiped a member's data to get a fresh copy, but has kept its marker.
 func TestMemberWithNothingButItsMarker(t *testing.T) {
 	t.Parallel()
 	configs := threeConfigs(t)
@@ -212,8 +212,8 @@ func TestMemberWithNothingButItsMarker(t *testing.T) {
 	wantEmpty(t, err)
 }
 
-// A member joined, and was stopped before its first state came. Its settings name no other member
-// that could send one.
+// A member joined and was stopped before it received its initial state. Its configuration names no other
+// member that could send it.
 func TestMemberWithoutStateNamesNobody(t *testing.T) {
 	t.Parallel()
 	c := memoryConfig(t)
@@ -230,7 +230,7 @@ func TestMemberWithoutStateNamesNobody(t *testing.T) {
 	}
 }
 
-// A new member's settings may still have the word by which an earlier cluster was forced.
+// A new member's configuration may still contain the token with which an earlier cluster was forced.
 func TestNewMemberDoesNotForce(t *testing.T) {
 	t.Parallel()
 	configs := threeConfigs(t)
@@ -245,7 +245,7 @@ func TestNewMemberDoesNotForce(t *testing.T) {
 	}
 }
 
-// All members are restored from a backup, and one still has the word of an earlier recovery.
+// All members are restored from a backup, and one still has the force token of an earlier recovery.
 func TestRestoredMemberDoesNotForce(t *testing.T) {
 	t.Parallel()
 	configs, file := threeConfigs(t), emptySnapshot(t)
@@ -264,8 +264,8 @@ func TestRestoredMemberDoesNotForce(t *testing.T) {
 	}
 }
 
-// The others' logs may have proposals from before a member lost its data. It must not take them for
-// its own.
+// The peers' logs may contain proposals from before a member lost its data. The member must not mistake them
+// for its own.
 func TestEmptyMemberIsANewIncarnation(t *testing.T) {
 	t.Parallel()
 	c := threeConfigs(t)[0]
@@ -279,8 +279,7 @@ func TestEmptyMemberIsANewIncarnation(t *testing.T) {
 	}
 }
 
-// An older version keeps only the number of starts. The next start of this one chooses a new
-// random number.
+// An older version keeps only the number of starts. The next start of this version chooses a new epoch.
 func TestIncarnationAfterAnOlderVersion(t *testing.T) {
 	t.Parallel()
 	c := threeConfigs(t)[0]
@@ -303,8 +302,8 @@ func TestIncarnationAfterAnOlderVersion(t *testing.T) {
 	}
 }
 
-// An unknown member may call late. The called one then stops and keeps its data. Only an
-// administrator can decide that these are the right data.
+// A request from an unknown member may arrive late. The receiver then stops and keeps its data. Only an
+// administrator can decide that this data is correct.
 func TestCallOfUnknownMember(t *testing.T) {
 	t.Parallel()
 	c := threeConfigs(t)[0]
@@ -326,7 +325,7 @@ func TestCallOfUnknownMember(t *testing.T) {
 	startReady(t, c)
 }
 
-// The first call of a member may still arrive after the member was removed. It stops nobody.
+// A member's first request may arrive after the member was removed. It must not stop the receiver.
 func TestCallOfRemovedMember(t *testing.T) {
 	t.Parallel()
 	c := threeConfigs(t)[0]
@@ -346,8 +345,8 @@ func TestCallOfRemovedMember(t *testing.T) {
 	}
 }
 
-// The first of two voters cannot reach the second one, since that was started with a wrong
-// address. There is no quorum that could remove it, so it may begin again with an empty disk.
+// The first of two voters cannot reach the second, which was started with a wrong address. No quorum could
+// remove the second voter, so it may restart with an empty data directory.
 func TestSecondVoterBeginsAgain(t *testing.T) {
 	t.Parallel()
 	configs := threeConfigs(t)
@@ -370,8 +369,8 @@ func TestSecondVoterBeginsAgain(t *testing.T) {
 	startReady(t, second)
 }
 
-// A learner may lose its data before it has told the cluster its name. It may begin again, unless
-// the leader knows that it had something.
+// A learner may lose its data before it has published its name. It may start again, unless the leader knows
+// that it had entries.
 func TestLearnerThatLostItsData(t *testing.T) {
 	t.Parallel()
 	configs := threeConfigs(t)

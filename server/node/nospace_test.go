@@ -10,8 +10,8 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// If clients write through other members, a member still finds that its own data have reached the
-// quota. It reports that once, and only while the data grow.
+// Even if clients write through other members, a member detects that its own data has reached the quota. It
+// reports that once, and only while the data grows.
 func TestFullness(t *testing.T) {
 	e, err := memory.Opener{}.Open(t.TempDir())
 	if err != nil {

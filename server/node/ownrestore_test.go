@@ -23,7 +23,7 @@ import (
 	"metastore.io/metastore/server/store/auth"
 )
 
-// restoreAt restores through the address that a client has.
+// restoreAt restores a keyspace through the client's endpoint.
 func restoreAt(ctx context.Context, c *clientv3.Client, r *metastorepb.KeyspaceImportRequest, file []byte) (*metastorepb.KeyspaceImportResponse, error) {
 	s, err := metastorepb.NewKeyspacesClient(c.ActiveConnection()).Import(ctx)
 	for more := true; err == nil && more; more = len(file) > 0 {
@@ -38,7 +38,7 @@ func restoreAt(ctx context.Context, c *clientv3.Client, r *metastorepb.KeyspaceI
 	return s.CloseAndRecv()
 }
 
-// loginAt returns a client that is a user at an address.
+// loginAt returns a client that is authenticated as user at a host name.
 func loginAt(t *testing.T, n *Node, host, user string) *clientv3.Client {
 	t.Helper()
 	c, err := clientv3.New(clientv3.Config{
@@ -52,7 +52,7 @@ func loginAt(t *testing.T, n *Node, host, user string) *clientv3.Client {
 	return c
 }
 
-// switchUsersOn makes the users root and, without any right, guest.
+// enableAuth creates the users root and guest, who has no permissions, and enables authentication.
 func switchUsersOn(t *testing.T, c *clientv3.Client) {
 	t.Helper()
 	_, err1 := c.UserAdd(t.Context(), "guest", "pw")
@@ -76,8 +76,8 @@ func value(t *testing.T, c *clientv3.Client, key string) string {
 	return string(r.Kvs[0].Value)
 }
 
-// TestClientsRestoreTheirKeyspace: whoever may do everything in a keyspace replaces its contents, also in a
-// cluster whose administrators have passwords. Nobody else does, and no other keyspace changes.
+// A client with full permissions in a keyspace can restore it, even if the cluster's administrators need
+// passwords. Nobody else can, and no other keyspace changes.
 func TestClientsRestoreTheirKeyspace(t *testing.T) {
 	t.Parallel()
 	eachEngine(t, func(t *testing.T, engine string) {
@@ -145,7 +145,7 @@ func TestClientsRestoreTheirKeyspace(t *testing.T) {
 	})
 }
 
-// TestOwnRestoreKeepsTheQuota: a tenant gets no more room by a restore than by puts.
+// A tenant cannot get more space through a restore than through puts.
 func TestOwnRestoreKeepsTheQuota(t *testing.T) {
 	t.Parallel()
 	n := startWithKeyspaces(t, "large", "a")
@@ -169,7 +169,7 @@ func TestOwnRestoreKeepsTheQuota(t *testing.T) {
 	}
 }
 
-// TestOwnRestoresShareTheMembersQuota: the files of many tenants together do not fill a member.
+// The uploads of many tenants together cannot fill a member.
 func TestOwnRestoresShareTheMembersQuota(t *testing.T) {
 	t.Parallel()
 	c := defaultConfig(t)
@@ -184,7 +184,7 @@ func TestOwnRestoresShareTheMembersQuota(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Send returns before the member has the part. The next file could then take its room.
+	// Send returns before the member has received the chunk. The next upload could then take its space.
 	until(t, "the member has all parts", func() bool {
 		files, err := filepath.Glob(filepath.Join(n.dir.TmpPath(), "import-*.db"))
 		if err != nil || len(files) == 0 {
@@ -236,8 +236,8 @@ func compactedAt(t *testing.T, rev uint64) []byte {
 	return file
 }
 
-// TestOwnRestoreLeavesRevisions: after a restore of the cluster, new keyspaces begin above the revisions of all others.
-// So a tenant must not use up the revisions. Its own backups are taken all the same.
+// After a cluster restore, new keyspaces start above the revisions of all others, so a tenant must not be
+// able to exhaust the revision space. Its own backups are still accepted.
 func TestOwnRestoreLeavesRevisions(t *testing.T) {
 	t.Parallel()
 	n := startWithKeyspaces(t, "a")
@@ -260,8 +260,7 @@ func TestOwnRestoreLeavesRevisions(t *testing.T) {
 	}
 }
 
-// TestOwnRestoreAfterOneThatNobodyEnded: if a member stops while it restores a keyspace, the client can try
-// again through another one.
+// If a member stops while it restores a keyspace, the client can retry through another member.
 func TestOwnRestoreAfterOneThatNobodyEnded(t *testing.T) {
 	t.Parallel()
 	n := startWithKeyspaces(t, "a")
@@ -270,7 +269,7 @@ func TestOwnRestoreAfterOneThatNobodyEnded(t *testing.T) {
 		t.Fatal(err)
 	}
 	file := exported(t, n, "a")
-	end := n.groups.BeginImport("a") // else the leader may give up the restore before it has begun
+	end := n.groups.BeginImport("a") // otherwise the leader may abandon the restore before it has started
 	_, err := n.groups.BeginRestore(t.Context(), auth.Identity{}, "a")
 	end()
 	if err != nil {

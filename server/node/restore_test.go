@@ -67,7 +67,7 @@ func memoryConfig(t *testing.T) config.Config {
 	return c
 }
 
-// After a restore was cut off, no member starts on the data dir, but another restore succeeds.
+// After an interrupted restore, no member starts on the data directory, but another restore succeeds.
 func TestRestoreCutOff(t *testing.T) {
 	t.Parallel()
 	c, file := memoryConfig(t), emptySnapshot(t)
@@ -98,7 +98,7 @@ func TestRestoreCutOff(t *testing.T) {
 	}
 }
 
-// A restore that is killed while it writes its first marker can be called again.
+// A restore that is killed while it writes its first marker can be retried.
 func TestRestoreCutOffInItsMarker(t *testing.T) {
 	c, file := memoryConfig(t), emptySnapshot(t)
 	left := filepath.Join(c.DataDir, "MARKER.new")
@@ -113,7 +113,7 @@ func TestRestoreCutOffInItsMarker(t *testing.T) {
 	}
 }
 
-// A restore that fails leaves the data dir as empty as it was.
+// A failed restore leaves the data directory empty.
 func TestRestoreFails(t *testing.T) {
 	c, file := memoryConfig(t), emptySnapshot(t)
 	if err := os.MkdirAll(filepath.Join(c.DataDir, "lost+found"), 0o700); err != nil {
@@ -153,8 +153,8 @@ func TestTmpIsClearedAtStart(t *testing.T) {
 	}
 }
 
-// A keyspace that a backup lacks is made again after the restore. Its clients watch from revisions that it had
-// before. They hear that these are compacted, instead of waiting for them.
+// A keyspace that is missing from a backup is recreated after the restore. Its clients watch from revisions
+// that it had before, and must get a compaction error instead of waiting for them.
 func TestKeyspaceThatTheBackupLacks(t *testing.T) {
 	t.Parallel()
 	file := emptySnapshot(t)
@@ -183,8 +183,8 @@ func TestKeyspaceThatTheBackupLacks(t *testing.T) {
 	}
 }
 
-// An import after a restore keeps the revisions and the history of its file. To bring back a keyspace that clients
-// know from before, one creates it and restores it in place: then its revisions do not go back.
+// An import after a restore keeps the revisions and history of its file. To bring back a keyspace that
+// clients already know, create it and restore it in place, so that its revisions do not go backwards.
 func TestImportIntoARestoredCluster(t *testing.T) {
 	t.Parallel()
 	from := startWithKeyspaces(t, "a")

@@ -89,8 +89,8 @@ func TestEmptyFirstMemberOfRestoredCluster(t *testing.T) {
 	wantEmpty(t, err)
 }
 
-// An archiver takes a cluster that is younger than its last record for a restored one. A new member or a
-// restart must not look like that.
+// An archiver treats a cluster that is younger than its last record as restored. Adding or restarting a
+// member must not look like that.
 func TestAgeOfTheCluster(t *testing.T) {
 	t.Parallel()
 	configs := threeConfigs(t)

@@ -32,8 +32,8 @@ func TestSizesTogether(t *testing.T) {
 	}
 }
 
-// TestQuotaIsOfAllGroups: the keyspaces of all groups count towards a member's quota. A full member
-// refuses puts in all groups until the alarm is disarmed.
+// The keyspaces of all groups count toward a member's quota. A full member rejects puts in all groups until
+// the alarm is disarmed.
 func TestQuotaIsOfAllGroups(t *testing.T) {
 	t.Parallel()
 	testQuotaIsOfAllGroups(t, func(t *testing.T, engine string) []config.Config {

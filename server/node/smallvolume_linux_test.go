@@ -41,7 +41,7 @@ func TestSoakSmallVolumeWithGroups(t *testing.T) {
 		c.SnapshotCount, c.SnapshotCatchUp = config.Default().SnapshotCount, config.Default().SnapshotCatchUp
 		n := startReady(t, c)[0]
 		addGroups(t, n, 3)
-		for round := range 2 { // the second one with the shares of a start with three groups
+		for round := range 2 { // the second round uses the budgets of a start with three groups
 			var filling sync.WaitGroup
 			for id := 1; id <= 3; id++ {
 				filling.Go(func() {
@@ -76,7 +76,7 @@ func TestSoakSmallVolumeWithGroups(t *testing.T) {
 	})
 }
 
-// makeRoom empties the keyspaces of three groups and takes the alarm back.
+// freeSpaceAndDisarm empties the keyspaces of three groups and disarms the alarm.
 func makeRoom(t *testing.T, n *Node) {
 	t.Helper()
 	for id := 1; id <= 3; id++ {
@@ -98,8 +98,8 @@ func makeRoom(t *testing.T, n *Node) {
 	}
 }
 
-// TestSoakStartOnFullVolume: something else has filled the volume while the member was stopped. A start
-// removes spare files of the log, and so has some room.
+// Something else has filled the volume while the member was stopped. Startup removes spare WAL files, which
+// frees some space.
 func TestSoakStartOnFullVolume(t *testing.T) {
 	t.Parallel()
 	eachEngine(t, func(t *testing.T, engine string) {

@@ -34,7 +34,7 @@ func deleteKeyspace(t *testing.T, n *Node, r *metastorepb.KeyspaceDeleteRequest)
 	return time.Unix(d.KeptUntil, 0)
 }
 
-// undeleted is a keyspace with a lease that its client renews until the deletion.
+// undeleted is a keyspace with a lease that its client keeps alive until the deletion.
 type undeleted struct {
 	name  string
 	c     *clientv3.Client
@@ -52,8 +52,8 @@ func contents(t *testing.T, k *state.Keyspace) string {
 	return fmt.Sprintf("revision %d, hash %x", k.KV().Rev(), hash)
 }
 
-// TestUndelete: a deleted keyspace is gone for its clients. It comes back with all that it had, in whatever
-// group it is, and through any member. Its leases do not expire meanwhile.
+// A deleted keyspace is gone for its clients. Undelete restores all its content, in any group and through any
+// member. Its leases do not expire in the meantime.
 func TestUndelete(t *testing.T) {
 	t.Parallel()
 	const ttl = 5
@@ -98,7 +98,7 @@ func TestUndelete(t *testing.T) {
 	if err != nil || len(list.Deleted) != 3 || list.Deleted[2].Name != "g3" || list.Deleted[2].SizeBytes == 0 || list.Deleted[2].KeptUntil == 0 {
 		t.Errorf("deleted: %v, %v", list, err)
 	}
-	time.Sleep((ttl + 2) * time.Second) // longer than the leases have
+	time.Sleep((ttl + 2) * time.Second) // longer than the lease TTL
 	for _, u := range all {
 		if _, err := keyspacesOf(t, nodes[2]).Undelete(ctx, &metastorepb.KeyspaceUndeleteRequest{Name: u.name}); err != nil {
 			t.Fatal(err)
@@ -119,8 +119,7 @@ func TestUndelete(t *testing.T) {
 	}
 }
 
-// TestUndeleteUnderAnotherName: a new keyspace may have the name of a deleted one, which then gets another
-// name.
+// A new keyspace may take the name of a deleted one, which can then be undeleted under another name.
 func TestUndeleteUnderAnotherName(t *testing.T) {
 	t.Parallel()
 	n := startWithKeyspaces(t, "a")
@@ -148,7 +147,7 @@ func TestUndeleteUnderAnotherName(t *testing.T) {
 	deleteKeyspace(t, n, &metastorepb.KeyspaceDeleteRequest{Name: "a"})
 	undelete(&metastorepb.KeyspaceUndeleteRequest{Name: "b", NewName: "a"}, codes.FailedPrecondition, "never been used")
 	last := n.groups.Retired()[1]
-	for _, id := range []uint32{0, uint32(last.ID) + 1} { // the call may be a repeated one
+	for _, id := range []uint32{0, uint32(last.ID) + 1} { // the request may be a retry
 		if _, err := s.Delete(ctx, &metastorepb.KeyspaceDeleteRequest{Name: "a", Now: true, Id: id}); status.Code(err) != codes.NotFound || len(n.groups.Retired()) != 2 {
 			t.Errorf("a deletion with the ID %d: %v", id, err)
 		}
@@ -159,8 +158,7 @@ func TestUndeleteUnderAnotherName(t *testing.T) {
 	undelete(&metastorepb.KeyspaceUndeleteRequest{Name: "a"}, codes.NotFound, "")
 }
 
-// TestDeletedKeyspacesMakeRoom: when a member is almost full, the keyspaces that were deleted first go, until
-// there is room.
+// When a member is almost full, soft-deleted keyspaces are purged, oldest first, until there is enough space.
 func TestDeletedKeyspacesMakeRoom(t *testing.T) {
 	t.Parallel()
 	c := defaultConfig(t)
@@ -184,7 +182,7 @@ func TestDeletedKeyspacesMakeRoom(t *testing.T) {
 		t.Errorf("left are %v", left)
 	}
 
-	// A snapshot that finds no room tells who holds it.
+	// A snapshot that fails for lack of space says which keyspaces use it.
 	file, err := keyspacesOf(t, n).Import(t.Context())
 	for i := 0; i < 12 && err == nil; i++ {
 		err = file.Send(&metastorepb.KeyspaceImportRequest{Name: "d", Blob: make([]byte, 1<<20)})
@@ -194,8 +192,8 @@ func TestDeletedKeyspacesMakeRoom(t *testing.T) {
 	}
 }
 
-// Deleted keyspaces also go because of unused space that counts, or of a full volume. Then the engine gets time
-// to give space back before the next one goes.
+// Soft-deleted keyspaces are also purged because of counted unused space or a full volume. The engine then
+// gets time to reclaim space before the next purge.
 func TestNeedsRoom(t *testing.T) {
 	for _, c := range []struct {
 		total, used, quota int64
@@ -217,7 +215,7 @@ func TestNeedsRoom(t *testing.T) {
 	}
 }
 
-// Any deleted keyspace can be the one that has ended, not only the oldest.
+// Any soft-deleted keyspace can be the one that was purged, not only the oldest.
 func TestAnyEnded(t *testing.T) {
 	var all []replica.RetiredKeyspace
 	for id := state.KeyspaceID(20); id < 23; id++ {

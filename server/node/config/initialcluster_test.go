@@ -2,7 +2,7 @@ package config
 
 import "testing"
 
-// FuzzInitialCluster: if --initial-cluster is accepted, it has this member, and a URL for each
+// FuzzInitialCluster checks that an accepted --initial-cluster contains this member and a URL for every
 // member.
 func FuzzInitialCluster(f *testing.F) {
 	f.Add("a=http://localhost:2380", "a", "http://localhost:2380")

@@ -14,9 +14,9 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// compared is a group whose members answer as a test says.
+// fakeHashSource is a hashSource whose results the test controls.
 type compared struct {
-	own    []driver.KeysHash // one a call; the last one stays
+	own    []driver.KeysHash // one per call; the last one repeats
 	peers  []driver.PeerHash
 	hashes []mvcc.Hash
 	asked  []int64
@@ -113,8 +113,8 @@ func TestPeriodicCheck(t *testing.T) {
 	}
 }
 
-// A compaction that all members have compared is not compared again. If a member has not made it
-// yet, an older one is compared.
+// A compaction that matched on all members is not compared again. If a member has not run it yet, an older
+// one is compared.
 func TestCompactionHashCheck(t *testing.T) {
 	g := &compared{
 		hashes: []mvcc.Hash{{Rev: 9, CompactRev: 3, Sum: 7}, {Rev: 3, CompactRev: -1, Sum: 6}},
@@ -184,7 +184,7 @@ func TestInitialCheck(t *testing.T) {
 	}
 }
 
-// lateKeyspace is a keyspace whose hash a peer may not have in time.
+// slowKeyspace is a keyspace whose hash a peer may not compute in time.
 type lateKeyspace struct {
 	View
 	late  bool
@@ -202,7 +202,7 @@ func (k *lateKeyspace) PeerHashes(_ context.Context, _ driver.Peers, _ int64, si
 	return []driver.PeerHash{peerAt(2, 7)}
 }
 
-// A peer that is late with the hash of one large keyspace is still asked for the others.
+// A peer that times out on the hash of one large keyspace is still asked for the others.
 func TestLatePeerIsAskedAgain(t *testing.T) {
 	silent := Silent{}
 	for i, c := range []struct{ late, asked bool }{{true, true}, {false, true}, {true, true}, {false, false}} {

@@ -12,8 +12,7 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// TestClearKnowsAllEngines: Clear removes what a restore or a first start has left of all groups,
-// and nothing else.
+// Clear removes what a restore or a first start has left for all groups, and nothing else.
 func TestClearKnowsAllEngines(t *testing.T) {
 	d := &Dir{fs: memdisk.New(1), path: "data"}
 	for _, n := range []string{"log", "engine", "engine-2", "engine-17", "engine-old", "fixtures", "lost+found"} {
@@ -29,7 +28,7 @@ func TestClearKnowsAllEngines(t *testing.T) {
 	}
 }
 
-// A new member starts beside files that scripts have put into its data dir, but not beside data.
+// A new member starts if scripts have put other files in its data directory, but not if it contains data.
 func TestDataDirHoldsOtherFiles(t *testing.T) {
 	for _, c := range []struct {
 		file string

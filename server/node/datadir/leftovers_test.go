@@ -10,8 +10,8 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// A snapshot can be restored into a folder that has only files that systems and tools leave
-// anywhere. A new member also starts beside other files, but not beside etcd's.
+// A snapshot can be restored into a directory that contains only ignored files. A new member also tolerates
+// other files, but not etcd's.
 func TestLeftoversAreNobodysData(t *testing.T) {
 	for name, unused := range map[string]bool{
 		".gitkeep": true, "lost+found": true, ".DS_Store": true, "._data": true, ".nfs000000000000a1": true, ".Trash-1000": true,

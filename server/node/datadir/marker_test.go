@@ -15,7 +15,7 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// fuzzDataDir returns a data dir with this marker file.
+// fuzzDataDir returns a data directory with the given marker file.
 func fuzzDataDir(t *testing.T, content []byte) *Dir {
 	t.Helper()
 	d := &Dir{fs: memdisk.New(1), path: "/data"}
@@ -32,8 +32,8 @@ func withSum(text []byte) []byte {
 	return fmt.Appendf(nil, "%s\n%08x\n", text, crc32.Checksum(text, castagnoli))
 }
 
-// FuzzMarker reads any marker, and with sum gives it the right checksum. If the marker is refused,
-// the error has an exit code. Otherwise it is the same after it was written and read again.
+// FuzzMarker reads an arbitrary marker, with a valid checksum if sum is set. A rejected marker must give an
+// error with an exit code, and an accepted one must survive a round trip.
 func FuzzMarker(f *testing.F) {
 	good := []byte(`{"format":1,"engine":"memory","cluster_id":"c1","member_id":"a1","initial_cluster_token":"t","starts":3,"ready":true}`)
 	f.Add(withSum(good), false)
@@ -65,8 +65,8 @@ func FuzzMarker(f *testing.F) {
 	})
 }
 
-// FuzzMarkerDamage changes up to four bytes of a marker file. It is then refused, or still the same
-// marker.
+// FuzzMarkerDamage changes up to four bytes of a marker file, which must then be rejected or decode to the
+// same marker.
 func FuzzMarkerDamage(f *testing.F) {
 	d := &Dir{fs: memdisk.New(1), path: "/data"}
 	want := Marker{Format: int(state.FirstLevel), Engine: config.EngineMemory, ClusterID: "c1", MemberID: "a1", Token: "t", Starts: 3, Ready: true}

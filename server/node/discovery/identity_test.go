@@ -9,7 +9,7 @@ import (
 	"metastore.io/metastore/server/raft/peer"
 )
 
-// A voter may lose its data before it has told the cluster its name.
+// A voter may lose its data before it has published its name.
 func TestJoinerThatHasVoted(t *testing.T) {
 	c := config.Default()
 	self := peer.MemberInfo{ID: "a", PeerURLs: config.URLStrings(c.AdvertisePeerURLs)}

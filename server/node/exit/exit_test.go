@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// If a quota of the file system is used up, the volume counts as full.
+// An exceeded file system quota counts as a full volume.
 func TestUsedUpQuotaHasItsExitCode(t *testing.T) {
 	var coded *Error
 	if err := WithCode(fmt.Errorf("append to the log: %w", syscall.EDQUOT)); !errors.As(err, &coded) || coded.Code != Full {

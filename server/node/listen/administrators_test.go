@@ -24,11 +24,11 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// administered is a member whose administrators have an authority of their own.
+// adminCAMember is a member whose administrators have their own CA.
 type administered struct {
 	*testMember
 	t *testing.T
-	// clients and admins are the authorities at the start. file is what the member reads for admins.
+	// clients and admins are the initial CAs. file is the member's administrator CA bundle.
 	clients, admins *authority
 	file            string
 }
@@ -49,13 +49,13 @@ func newAdministered(t *testing.T, change func(*config.Config)) *administered {
 	return a
 }
 
-// as connects with a certificate for a name.
+// dialAs connects with a certificate for the given name.
 func (a *administered) as(of *authority, name string) *grpc.ClientConn {
 	c := of.issue(name, name, nil)
 	return a.tlsConn(a.t, "localhost", a.clients.client(&c))
 }
 
-// create makes a keyspace, to see whether the caller may.
+// create creates a keyspace, to test whether the caller is allowed to.
 func create(ctx context.Context, conn *grpc.ClientConn, name string) error {
 	_, err := metastorepb.NewKeyspacesClient(conn).Create(ctx, &metastorepb.KeyspaceCreateRequest{Name: name})
 	return err
@@ -68,8 +68,8 @@ func wantRefused(t *testing.T, what string, err error) {
 	}
 }
 
-// TestOnlyAdministratorsManage: a client's certificate opens no method of MetaStore's own services, and
-// an administrator's certificate is also good for the keys of the default keyspace.
+// A client certificate grants access to none of MetaStore's own services. An administrator certificate also
+// grants access to the keys of the default keyspace.
 func TestOnlyAdministratorsManage(t *testing.T) {
 	t.Parallel()
 	a := newAdministered(t, nil)
@@ -104,8 +104,7 @@ func TestOnlyAdministratorsManage(t *testing.T) {
 	}
 }
 
-// TestClientsCannotMakeThemselvesAdministrators: root of the default keyspace is an administrator, so
-// that only administrators switch users on.
+// The default keyspace's root user is an administrator, so only administrators may enable authentication.
 func TestClientsCannotMakeThemselvesAdministrators(t *testing.T) {
 	t.Parallel()
 	a := newAdministered(t, nil)
@@ -135,7 +134,7 @@ func TestClientsCannotMakeThemselvesAdministrators(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// Now users are checked. The name in an administrator's certificate need not be a user.
+	// Authentication is now enabled. The name in an administrator certificate need not be a user.
 	wantRefused(t, "a user without the role root", create(ctx, client, "refused"))
 	token, err := users.Authenticate(ctx, &pb.AuthenticateRequest{Name: "root", Password: "secret"})
 	if err != nil {
@@ -155,8 +154,8 @@ func TestClientsCannotMakeThemselvesAdministrators(t *testing.T) {
 	}
 }
 
-// TestAdministratorsChange: a changed file counts at once, also for open connections and for an export
-// under way.
+// A change to the administrator CA bundle takes effect immediately, even for open connections and a running
+// export.
 func TestAdministratorsChange(t *testing.T) {
 	t.Parallel()
 	a := newAdministered(t, nil)
@@ -194,7 +193,7 @@ func TestAdministratorsChange(t *testing.T) {
 	if status.Code(err) != codes.Unavailable {
 		t.Errorf("an export under way ends with %v", err)
 	}
-	// The export has ended its connection, so that the client shows its new certificate.
+	// The export closed its connection, so the client now presents its new certificate.
 	if err := create(t.Context(), admin, "b"); err != nil {
 		t.Errorf("a renewed certificate: %v", err)
 	}
@@ -205,8 +204,7 @@ func TestAdministratorsChange(t *testing.T) {
 	}
 }
 
-// TestAdministratorsAmongClientsWithoutCertificates: if the members ask clients for no certificate, only
-// administrators need one.
+// If the members do not require client certificates, only administrators need one.
 func TestAdministratorsAmongClientsWithoutCertificates(t *testing.T) {
 	t.Parallel()
 	a := newAdministered(t, func(c *config.Config) { c.ClientTLS.TrustedCAFile, c.ClientTLS.ClientCertAuth = "", false })
@@ -225,7 +223,7 @@ func TestAdministratorsAmongClientsWithoutCertificates(t *testing.T) {
 		t.Error(err)
 	}
 
-	// After a refusal, a client shows its newest certificate.
+	// After a rejection, a client presents its latest certificate.
 	old, renewed := a.clients.issue("old", "client", nil), a.admins.issue("renewed", "admin", nil)
 	var shown atomic.Pointer[tls.Config]
 	shown.Store(a.clients.client(&old))
@@ -241,7 +239,7 @@ func TestAdministratorsAmongClientsWithoutCertificates(t *testing.T) {
 	}
 }
 
-// If only certificates with some names are allowed, that counts for administrators, too.
+// A restriction to allowed certificate names also applies to administrators.
 func TestNamesOfAdministrators(t *testing.T) {
 	t.Parallel()
 	a := newAdministered(t, func(c *config.Config) {

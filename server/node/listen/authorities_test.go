@@ -15,7 +15,7 @@ import (
 	"metastore.io/metastore/server/raft/peer"
 )
 
-// copyFiles makes one file of several.
+// copyFiles concatenates several files into one.
 func copyFiles(t *testing.T, to string, from ...string) {
 	t.Helper()
 	var all []byte
@@ -31,8 +31,8 @@ func copyFiles(t *testing.T, to string, from ...string) {
 	}
 }
 
-// The clients' authorities may change while the member runs: one is added, another is dropped, and
-// a file without any changes nothing.
+// The client CA bundle may change while the member runs: one CA is added, another is removed, and an empty
+// file changes nothing.
 func TestClientAuthoritiesAreReadAnew(t *testing.T) {
 	t.Parallel()
 	a, b := newAuthority(t, "a"), newAuthority(t, "b")
@@ -59,9 +59,9 @@ func TestClientAuthoritiesAreReadAnew(t *testing.T) {
 	let(second, true, "the second authority's with an empty file")
 }
 
-// Peers move to a new authority without a restart. First they trust both, then they show
-// certificates from the new one, and at last they trust only that. A member that knows only the new
-// authority can connect to the others, and they to it.
+// Peers rotate to a new CA without a restart. First they trust both CAs, then they present certificates from
+// the new one, and finally they trust only the new one. A member that knows only the new CA can connect to
+// the others and vice versa.
 func TestPeerAuthorityIsReplaced(t *testing.T) {
 	t.Parallel()
 	a, b := newAuthority(t, "a"), newAuthority(t, "b")

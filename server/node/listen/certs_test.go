@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// authority makes certificates in files, for tests.
+// testCA issues certificate files for tests.
 type authority struct {
 	t      *testing.T
 	dir    string
@@ -63,13 +63,13 @@ func writePEM(t *testing.T, file, kind string, der []byte) {
 	}
 }
 
-// issued is a certificate and its key, in files.
+// certFiles is a certificate and its key, as files.
 type issued struct {
 	cert, key string
 	x509      *x509.Certificate
 }
 
-// issue makes a certificate for 127.0.0.1 and localhost. change may alter it before.
+// issue creates a certificate for 127.0.0.1 and localhost. change may modify the template.
 func (a *authority) issue(file, commonName string, change func(*x509.Certificate)) issued {
 	a.t.Helper()
 	a.serial++
@@ -109,7 +109,7 @@ func elsewhere(c *x509.Certificate) {
 	c.IPAddresses, c.DNSNames = []net.IP{net.IPv4(192, 0, 2, 7)}, nil
 }
 
-// revoke writes the list of revoked certificates, in DER as etcd reads it.
+// revoke writes a CRL in DER format, which etcd reads.
 func (a *authority) revoke(file string, certs ...issued) string {
 	a.t.Helper()
 	list := &x509.RevocationList{Number: big.NewInt(1), ThisUpdate: time.Now().Add(-time.Minute), NextUpdate: time.Now().Add(time.Hour)}
@@ -128,8 +128,7 @@ func (a *authority) revoke(file string, certs ...issued) string {
 	return name
 }
 
-// client returns the config of a client for servers of this authority. c is the client's
-// certificate; nil: it has none.
+// client returns a client configuration that trusts this CA. c is the client certificate, or nil for none.
 func (a *authority) client(c *issued) *tls.Config {
 	a.t.Helper()
 	pool := x509.NewCertPool()
@@ -140,7 +139,7 @@ func (a *authority) client(c *issued) *tls.Config {
 		if err != nil {
 			a.t.Fatal(err)
 		}
-		// Show it even if the server asks for another authority's.
+		// Present the certificate even if the server asks for one from another CA.
 		out.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 	}
 	return out

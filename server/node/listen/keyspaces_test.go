@@ -48,8 +48,7 @@ func read(t *testing.T, conn *grpc.ClientConn, o ...grpc.CallOption) error {
 	return err
 }
 
-// TestKeyspaceAuthority: certificates of a keyspace's own authority open only that keyspace, and no
-// other certificates open it.
+// Certificates from a keyspace's own CA grant access only to that keyspace, and no other certificates do.
 func TestKeyspaceAuthority(t *testing.T) {
 	t.Parallel()
 	members, tenant := newAuthority(t, "members"), newAuthority(t, "tenant a")
@@ -92,7 +91,7 @@ func TestKeyspaceAuthority(t *testing.T) {
 	// Each client offers its newest TLS session to every server name.
 	own.ClientSessionCache, admin.ClientSessionCache = &anySession{}, &anySession{}
 	for range 2 {
-		for host, opens := range map[string][2]bool{ // by the tenant's certificate, and by the members'
+		for host, opens := range map[string][2]bool{ // with the tenant's certificate, and with one from the members' CA
 			"a." + keyspaceDomain: {true, false}, "b." + keyspaceDomain: {false, true}, "localhost": {false, true},
 		} {
 			for i, c := range []*tls.Config{own, admin} {
@@ -103,7 +102,7 @@ func TestKeyspaceAuthority(t *testing.T) {
 		}
 	}
 
-	// Clients pool connections, so a call may be for another name than the handshake.
+	// Clients pool connections, so a request may use a different host name than the handshake.
 	for host, conn := range map[string]*grpc.ClientConn{
 		"b." + keyspaceDomain: m.tlsConn(t, "a."+keyspaceDomain, own), "a." + keyspaceDomain: m.tlsConn(t, "b."+keyspaceDomain, admin),
 		"localhost": m.tlsConn(t, "b."+keyspaceDomain, admin),
@@ -114,8 +113,8 @@ func TestKeyspaceAuthority(t *testing.T) {
 	}
 }
 
-// beginPut sends the header of a put as JSON, which the member accepts. finish sends the rest, and
-// returns the answer.
+// beginPut sends the headers of a JSON put, which the member accepts. finish sends the body and returns the
+// response.
 func (m *testMember) beginPut(t *testing.T, host string, c *tls.Config) (finish func() string) {
 	t.Helper()
 	c = c.Clone()

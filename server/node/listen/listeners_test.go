@@ -97,7 +97,7 @@ func TestClientEndpoints(t *testing.T) {
 	http.DefaultClient.CloseIdleConnections()
 }
 
-// Clients are told the limit of streams, even if they also offer HTTP/1.
+// The stream limit is advertised to clients, even if they also offer HTTP/1.
 func TestStreamLimitIsTold(t *testing.T) {
 	t.Parallel()
 	a := newAuthority(t, "ca")

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 )
 
-// DNS may answer only after the caller has given up. The caller's next call then succeeds without
+// DNS may respond only after the client has given up. The client's next connection then succeeds without
 // another lookup.
 func TestOriginIsRemembered(t *testing.T) {
 	cert := &x509.Certificate{Raw: []byte("certificate"), DNSNames: []string{"member.test"}}

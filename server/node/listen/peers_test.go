@@ -66,8 +66,8 @@ func waitReady(t *testing.T, n *node.Node, log *logBuffer) {
 	}
 }
 
-// Two members find each other. A third one has a certificate that they refuse. It does not get in,
-// and the log says why.
+// Two members connect to each other. A third has a certificate that they reject, so it cannot join, and the
+// log says why.
 func TestPeerCertificates(t *testing.T) {
 	t.Parallel()
 	a, stranger := newAuthority(t, "ca"), newAuthority(t, "ca")
@@ -75,7 +75,7 @@ func TestPeerCertificates(t *testing.T) {
 	crl := a.revoke("crl", revoked)
 	for _, c := range []struct {
 		name string
-		bad  issued                        // what the third member shows
+		bad  issued                        // the certificate that the third member presents
 		all  func(info *transport.TLSInfo) // changes all
 		says string                        // what a good member logs
 	}{
@@ -127,8 +127,8 @@ func TestPeerCertificates(t *testing.T) {
 
 func use(info *transport.TLSInfo, c issued) { info.CertFile, info.KeyFile = c.cert, c.key }
 
-// Members may show their peers another certificate than they serve with. It may also be for another
-// address, if that check is switched off.
+// Members may use a peer client certificate that differs from their server certificate. It may even be for
+// another address, if the SAN check is disabled.
 func TestPeerClientCertificates(t *testing.T) {
 	t.Parallel()
 	a := newAuthority(t, "ca")
@@ -147,8 +147,8 @@ func TestPeerClientCertificates(t *testing.T) {
 	waitReady(t, second, members[1].log)
 }
 
-// Peers' certificates are read again, too. A member with an expired certificate joins with its next
-// connection after the certificate was replaced.
+// Peer certificates are reloaded too. A member with an expired certificate joins on its next connection after
+// the certificate is replaced.
 func TestPeerCertificateIsRotated(t *testing.T) {
 	t.Parallel()
 	a := newAuthority(t, "ca")

@@ -10,7 +10,7 @@ import (
 	"metastore.io/metastore/server/node/config"
 )
 
-// Probes without TLS don't fill the log, whether they only connect or ask over plain HTTP.
+// Plaintext probes do not flood the log, whether they only connect or send an HTTP request.
 func TestPlainProbesOfATLSPort(t *testing.T) {
 	t.Parallel()
 	a := newAuthority(t, "ca")

@@ -26,7 +26,7 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// rotation is a member with the keyspace a, and clients with certificates of several authorities.
+// rotation is a member with keyspace a, and clients with certificates from several CAs.
 type rotation struct {
 	*testMember
 	t       *testing.T
@@ -53,13 +53,13 @@ func newRotation(t *testing.T, changes ...func(*config.Config)) *rotation {
 	return r
 }
 
-// config returns the config of a client with a certificate from an authority.
+// config returns the configuration of a client with a certificate from the given CA.
 func (r *rotation) config(of *authority) *tls.Config {
 	client := of.issue("client", "client", nil)
 	return r.members.client(&client)
 }
 
-// take makes the keyspace accept certificates from these authorities; nil: from the members' own.
+// trust makes the keyspace accept certificates from these CAs, or from the members' CA if there are none.
 func (r *rotation) take(of ...*authority) {
 	r.t.Helper()
 	ca := []byte{}
@@ -85,8 +85,7 @@ func (r *rotation) put(conn *grpc.ClientConn, value string) error {
 	return err
 }
 
-// TestRotateClientAuthority: clients that have a new certificate notice nothing, and those that have
-// the old one get nothing more.
+// Clients with a new certificate notice nothing, and clients with the old one lose access.
 func TestRotateClientAuthority(t *testing.T) {
 	r := newRotation(t)
 	authorities := []*authority{newAuthority(t, "first"), newAuthority(t, "second"), nil, r.members, nil}
@@ -123,7 +122,7 @@ func TestRotateClientAuthority(t *testing.T) {
 			err = silent.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("k")}}})
 		}
 		if err == nil {
-			_, err = silent.Recv() // it is created
+			_, err = silent.Recv() // the create response
 		}
 		if err != nil {
 			t.Fatalf("change %d: watch: %v", i, err)
@@ -151,7 +150,7 @@ func TestRotateClientAuthority(t *testing.T) {
 	}
 }
 
-// TestRotateWhileClientsWrite: no write fails during the steps in docs/keyspaces.md.
+// No write fails during the rotation steps in docs/keyspaces.md.
 func TestRotateWhileClientsWrite(t *testing.T) { testRotateWhileClientsWrite(t, 1) }
 
 func TestSoakRotateWhileClientsWrite(t *testing.T) { testRotateWhileClientsWrite(t, 3) }
@@ -206,8 +205,7 @@ func testRotateWhileClientsWrite(t *testing.T, changes int) {
 	}
 }
 
-// TestRevokedInKeyspaces: a revoked certificate opens no keyspace, not even one with an authority
-// of its own.
+// A revoked certificate grants access to no keyspace, not even one with its own CA.
 func TestRevokedInKeyspaces(t *testing.T) {
 	own := newAuthority(t, "own")
 	own.serial = 100 // the list has only serial numbers
@@ -221,8 +219,7 @@ func TestRevokedInKeyspaces(t *testing.T) {
 	}
 }
 
-// TestSilentConnectionsEnd: a connection ends when its certificate no longer counts, even if nobody
-// uses it.
+// A connection is closed when its certificate is no longer valid, even if it is idle.
 func TestSilentConnectionsEnd(t *testing.T) {
 	r := newRotation(t)
 	silent, err := pb.NewWatchClient(r.tlsConn(t, "a."+keyspaceDomain, r.config(r.members))).Watch(t.Context())
@@ -235,7 +232,7 @@ func TestSilentConnectionsEnd(t *testing.T) {
 	}
 }
 
-// TestRotateBehindTheGateway: a watch over HTTP ends like any other.
+// A watch over HTTP is terminated like any other.
 func TestRotateBehindTheGateway(t *testing.T) {
 	r := newRotation(t)
 	first := newAuthority(t, "first")
@@ -260,7 +257,7 @@ func TestRotateBehindTheGateway(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer watch.Body.Close()
-		if _, err := watch.Body.Read(make([]byte, 1000)); err != nil { // it is created
+		if _, err := watch.Body.Read(make([]byte, 1000)); err != nil { // the create response
 			t.Fatal(err)
 		}
 		second := newAuthority(t, "second")

@@ -30,9 +30,9 @@ import (
 	"metastore.io/metastore/server/node/exit"
 )
 
-// TestMain also looks for goroutines that nobody ends.
+// TestMain also checks for leaked goroutines.
 func TestMain(m *testing.M) {
-	_ = flag.Set("test.parallel", "8") // they wait more than they work; the command line may say otherwise
+	_ = flag.Set("test.parallel", "8") // the tests mostly wait; the command line can override this
 	goleak.VerifyTestMain(m)
 }
 
@@ -60,8 +60,8 @@ func (l *logBuffer) String() string {
 	return l.b.String()
 }
 
-// wait returns when the log has all texts behind the offset after. A client may get a refusal
-// before the member logs it.
+// wait blocks until the log contains all texts after the given offset. A client may see a rejection before
+// the member logs it.
 func (l *logBuffer) wait(t *testing.T, after int, texts ...string) {
 	t.Helper()
 	limit := time.After(30 * time.Second)
@@ -135,7 +135,7 @@ func startMember(t *testing.T, change func(*config.Config)) *testMember {
 	return m
 }
 
-// getHTTP asks for the version over HTTP/1 or HTTP/2, and returns the protocol of the answer.
+// getHTTP requests the version over HTTP/1 or HTTP/2, and returns the protocol of the response.
 func (m *testMember) getHTTP(t *testing.T, c *tls.Config, http2 bool) (proto string, err error) {
 	t.Helper()
 	tr := &http.Transport{TLSClientConfig: c.Clone(), ForceAttemptHTTP2: http2}
@@ -167,8 +167,8 @@ func (m *testMember) get(t *testing.T, c *tls.Config) error {
 	return err
 }
 
-// handshake tells whether a client gets in. It also makes a request, since with TLS 1.3 a refusal
-// comes only with the first answer.
+// handshake returns an error if the client is rejected. It also sends a request, because with TLS 1.3 a
+// rejection arrives only with the first response.
 func (m *testMember) handshake(t *testing.T, c *tls.Config) error {
 	t.Helper()
 	_, err := m.getHTTP(t, c, false)
@@ -206,7 +206,7 @@ func TestTLSServesAll(t *testing.T) {
 	}
 }
 
-// The certificate decides which clients get in.
+// The certificate determines which clients are accepted.
 func TestClientCertificates(t *testing.T) {
 	t.Parallel()
 	a, stranger := newAuthority(t, "ca"), newAuthority(t, "ca")
@@ -225,7 +225,7 @@ func TestClientCertificates(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		cert *issued
-		says string // in the log; "" for one that gets in
+		says string // expected log text; "" for an accepted client
 	}{
 		{"good", &good, ""},
 		{"none", nil, "client didn't provide a certificate"},
@@ -256,7 +256,7 @@ func TestClientCertificates(t *testing.T) {
 	}
 }
 
-// Certificates, and the list of revoked ones, are read at each handshake.
+// Certificates and the CRL are reloaded on every handshake.
 func TestCertificatesAreReadAnew(t *testing.T) {
 	t.Parallel()
 	a := newAuthority(t, "ca")
@@ -288,7 +288,7 @@ func TestCertificatesAreReadAnew(t *testing.T) {
 	if err := m.handshake(t, a.client(&client)); err == nil {
 		t.Error("a certificate that was revoked meanwhile is let in")
 	}
-	// While its files are broken, a server refuses everybody.
+	// While its files are invalid, a server rejects all clients.
 	a.revoke("crl")
 	good, err := os.ReadFile(server.cert)
 	if err != nil {
@@ -346,7 +346,7 @@ func TestTLSVersionsAndSuites(t *testing.T) {
 	}
 }
 
-// Automatic TLS makes a certificate that is valid for as many years as configured.
+// Auto TLS generates a certificate that is valid for the configured number of years.
 func TestAutoTLS(t *testing.T) {
 	t.Parallel()
 	m := startMember(t, func(c *config.Config) {
@@ -368,7 +368,7 @@ func TestAutoTLS(t *testing.T) {
 	}
 }
 
-// Files that cannot be used stop the start. The error names the flags and the file.
+// Unusable files fail the start. The error names the flags and the file.
 func TestBadTLSFiles(t *testing.T) {
 	a := newAuthority(t, "ca")
 	good, other := a.issue("good", "good", nil), a.issue("other", "other", nil)

@@ -12,8 +12,7 @@ import (
 
 const mib, gib = 1 << 20, 1 << 30
 
-// Whatever the size of the volume, its parts fit: the data, with the memory engine twice,
-// and the log at its longest.
+// For any volume size, all parts fit: the data (twice with the memory engine) and the WAL at its largest.
 func TestPartsFitTheVolume(t *testing.T) {
 	for _, size := range []volumeBytes{200 * mib, 256 * mib, 512 * mib, gib, 5 * gib, 8 * gib, 20 * gib, 1 << 40} {
 		limits := size.logLimits(1)
@@ -46,8 +45,8 @@ func TestPartsFitTheVolume(t *testing.T) {
 	}
 }
 
-// While the log keeps entries for members that catch up after a snapshot, a volume that is as full
-// as its quota allows still has room for what is not flushed yet, and for writing that twice.
+// While the WAL retains entries for members that are catching up after a snapshot, a volume filled to its
+// quota still has space for the unflushed entries, and for writing them twice.
 func TestLogLeavesRoom(t *testing.T) {
 	for _, size := range []volumeBytes{200 * mib, 256 * mib, gib, 5 * gib} {
 		unflushed := size.logLimits(1).MaxUnflushedBytes / 2

@@ -10,8 +10,7 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// Scripts for etcd can see whether a member has begun, unless it has settings that only MetaStore
-// knows.
+// Scripts written for etcd can detect that a member has started, unless it has MetaStore-specific settings.
 func TestLooksUsedToScripts(t *testing.T) {
 	for _, asEtcd := range []bool{true, false} {
 		f := memdisk.New(1)

@@ -62,7 +62,7 @@ func (m *member) put(key, value string) {
 	m.do(state.KindPut, &pb.PutRequest{Key: []byte(key), Value: []byte(value)})
 }
 
-// compact compacts all revisions, and takes more steps than that needs.
+// compact compacts all revisions, and runs more compaction steps than necessary.
 func (m *member) compact() {
 	m.t.Helper()
 	m.do(state.KindCompact, &pb.CompactionRequest{Revision: m.KV().Rev()})
@@ -72,7 +72,7 @@ func (m *member) compact() {
 	}
 }
 
-// read gives the contents the next answer.
+// read reads the next response and adds it to c.
 func (m *member) read(c *Contents, maxBytes int, now time.Time) *metastorepb.ChangesResponse {
 	m.t.Helper()
 	r, err := Read([]Source{{Name: DefaultName, Keyspace: m.Keyspace}}, c.Request(1), ReadOptions{ClusterID: 7, MaxBytes: maxBytes, Now: now})
@@ -112,7 +112,7 @@ func newContents(t *testing.T) *Contents {
 	return c
 }
 
-// Copies and revisions come in many small parts while the keys change. Rows go through files.
+// Base snapshots and revisions arrive in many small chunks while the keys change. Rows spill to files.
 func TestContentsFollowAChangingStore(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
@@ -150,7 +150,7 @@ func TestContentsFollowAChangingStore(t *testing.T) {
 	}
 }
 
-// A compaction waits for a caller that has just read, and not for one that has read long ago.
+// A compaction waits for a client that has just read, but not for one that last read long ago.
 func TestCompactionWaitsForAShortTime(t *testing.T) {
 	for ago, want := range map[time.Duration]metastorepb.ChangesBeginning{
 		0:              metastorepb.ChangesBeginning_CHANGES_GO_ON,
@@ -172,7 +172,7 @@ func TestCompactionWaitsForAShortTime(t *testing.T) {
 	}
 }
 
-// A caller that stays behind cannot make a compaction wait for longer.
+// A client that stays behind cannot delay a compaction any longer.
 func TestSlowCallerDoesNotKeepRows(t *testing.T) {
 	m, c := newMember(t), newContents(t)
 	m.read(c, 1<<20, time.Now().Add(-state.KeepTime))
@@ -201,7 +201,7 @@ func TestCallersThatTakeTurnsDoNotKeepRows(t *testing.T) {
 	})
 }
 
-// The time that a compaction takes does not count as the wait of the next one.
+// The duration of a compaction does not count toward the wait of the next one.
 func TestNextCompactionWaitsAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMember(t)
@@ -249,7 +249,8 @@ func TestTenantsCallersLeaveRoomForTheOwners(t *testing.T) {
 	}
 }
 
-// After --force-new-cluster on a member that lacked some revisions, these numbers stand for other changes.
+// After --force-new-cluster on a member that was missing some revisions, those revision numbers refer to
+// different changes.
 func TestAnotherHistoryIsAGap(t *testing.T) {
 	for _, revisions := range []int{1, 2, 3} {
 		old, m, c := newMember(t), newMember(t), newContents(t)

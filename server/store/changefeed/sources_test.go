@@ -20,7 +20,7 @@ func (replacedCatalog) Find(string) *state.Keyspace                  { return ni
 func (replacedCatalog) InfoOf(k *state.Keyspace) *state.KeyspaceInfo { return k.Info() }
 func (replacedCatalog) Origin(id state.KeyspaceID) state.KeyspaceID  { return id }
 
-// A keyspace that moves during a call loses the ID by which the member would find its origin.
+// A keyspace that moves during a request loses the ID by which the member would find its origin.
 func TestReplacedKeyspaceIsNotDeleted(t *testing.T) {
 	const origin = 65536
 	m := newMember(t)
@@ -40,7 +40,7 @@ func TestReplacedKeyspaceIsNotDeleted(t *testing.T) {
 	}
 }
 
-// A call has found its sources, and waits for its turn. Meanwhile the rows of one of them are removed.
+// A request has found its sources and is queued. Meanwhile, the rows of one source are removed.
 func TestKeyspaceIsRemovedDuringACall(t *testing.T) {
 	m := newMember(t)
 	m.apply(state.CreateKeyspace("one", state.KeyspaceSettings{}, false))

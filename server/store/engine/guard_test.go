@@ -32,7 +32,7 @@ func (f failing) ScanStep(Space, []byte, []byte, int, func(key, value []byte) er
 	return nil, f.err
 }
 
-// Damage that any call finds is reported. Other errors are only returned.
+// Corruption found by any method is reported. Other errors are only returned.
 func TestGuard(t *testing.T) {
 	for _, c := range []struct {
 		err  error

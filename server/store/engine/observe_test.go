@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// diary writes down what it is told.
+// recordingObserver records the calls that it receives.
 type diary struct{ lines []string }
 
 func (d *diary) add(line string, took time.Duration) {
@@ -23,8 +23,7 @@ func (d *diary) DefragmentEnds(took time.Duration) { d.add("defragment ends", to
 func (d *diary) SnapshotOpened()                   { d.add("view opened", 0) }
 func (d *diary) SnapshotClosed()                   { d.add("view closed", 0) }
 
-// An observer is told of all calls, including those that fail, and only once of the end of
-// a snapshot.
+// An observer is notified of all calls, including failed ones, and only once when a snapshot is closed.
 func TestObserve(t *testing.T) {
 	for _, fails := range []error{nil, fmt.Errorf("disk on fire")} {
 		d := &diary{}

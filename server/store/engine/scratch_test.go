@@ -2,8 +2,8 @@ package engine
 
 import "testing"
 
-// Memory that was taken since the last Reset never overlaps. Reset makes it available
-// again, but keeps only a limited amount.
+// Allocations since the last Reset never overlap. Reset makes the memory available again, but retains only a
+// limited amount.
 func TestScratch(t *testing.T) {
 	var s Scratch
 	sizes := []int{100, 2000, 50, 2000, 1}

@@ -15,7 +15,7 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// foreign opens a file as a member does that got it from a client.
+// openUntrusted opens a file as a member opens a client's upload.
 func foreign(t *testing.T, path string, check HashCheck, rowBytes int) (*File, error) {
 	t.Helper()
 	f, err := OpenForeign(path, check, rowBytes, nil)
@@ -39,7 +39,7 @@ func pageSizeOf(t *testing.T, path string) (size int, root uint64) {
 	return size, root
 }
 
-// Whoever makes a file with pages in a circle can also compute its SHA-256.
+// Anyone who crafts a file with a page cycle can also compute its SHA-256 hash.
 func TestCircularPagesWithTheRightHash(t *testing.T) {
 	s := newStore(t)
 	for range 100 {
@@ -94,7 +94,7 @@ func TestEmptyLeaves(t *testing.T) {
 	}
 }
 
-// A file says itself how large its pages are, and some of them are in memory at the same time.
+// A file declares its own page size, and several pages are in memory at the same time.
 func TestPagesOfAnySize(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "db")
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{PageSize: 2 * maxPageBytes})

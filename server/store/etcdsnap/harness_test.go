@@ -83,8 +83,8 @@ func (s *store) put(key, value string, lease int64) {
 	s.do(state.KindPut, &pb.PutRequest{Key: []byte(key), Value: []byte(value), Lease: lease})
 }
 
-// newFullStore returns a store with data of every kind, and with a compaction that is not
-// swept yet.
+// newFullStore returns a store with data of every kind, and with a compaction whose rows have not been
+// removed yet.
 func newFullStore(t testing.TB) *store {
 	s := newStore(t)
 	if err := s.Bootstrap(77, []state.Member{{ID: 0xa, PeerURLs: []string{"http://a:2380"}}, {ID: 0xb, PeerURLs: []string{"http://b:2380"}}}); err != nil {

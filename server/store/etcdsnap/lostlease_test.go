@@ -14,8 +14,8 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// A snapshot in which leases of keys are missing can be restored, as with etcd. The keys
-// have no lease then, and nothing else changes.
+// A snapshot in which the leases of some keys are missing can be restored, as in etcd. Those keys lose their
+// lease, and nothing else changes.
 func TestKeysWhoseLeaseIsMissing(t *testing.T) {
 	s := newFullStore(t)
 	s.put("again", "with", 7)
@@ -23,7 +23,7 @@ func TestKeysWhoseLeaseIsMissing(t *testing.T) {
 	s.put("gone", "", 7)
 	s.do(state.KindDeleteRange, &pb.DeleteRangeRequest{Key: []byte("gone")})
 	s.put("leased too", "value", 7)
-	for more := true; more; { // an image is made of a settled state only
+	for more := true; more; { // an index checkpoint requires a finished compaction
 		var err error
 		if more, err = s.Step(1000, nil); err != nil {
 			t.Fatal(err)

@@ -70,7 +70,7 @@ func TestWriteHoldsOneBatch(t *testing.T) {
 	}
 }
 
-// looking calls a function from time to time while rows are read.
+// samplingReader calls a function periodically while rows are read.
 type looking struct {
 	engine.Snapshot
 	look func()

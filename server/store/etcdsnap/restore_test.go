@@ -22,8 +22,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// A snapshot that is written and restored has the same rows, except for the members and the
-// place in the log.
+// A snapshot that is written and restored has the same rows, except for the members and the Raft position.
 func TestCopyIsTheSame(t *testing.T) {
 	s := newFullStore(t)
 	f := open(t, s.file(), HashRequired)
@@ -91,8 +90,7 @@ func TestBumpCountsFromTheCompaction(t *testing.T) {
 	}
 }
 
-// bolt makes a database in a data dir, as an old etcd would, with only the buckets key and
-// meta.
+// bolt creates a database with only the key and meta buckets, as an old etcd would.
 func bolt(t testing.TB, fill func(tx *bbolt.Tx) error) string {
 	t.Helper()
 	name := writeFile(t, nil)
@@ -159,8 +157,8 @@ func TestBadFiles(t *testing.T) {
 	}
 }
 
-// A key of more than 64 MiB, or with millions of revisions, does not fit into an image of the index. A
-// snapshot with one can be restored nevertheless, and the keys after it do not keep a lost lease.
+// A key larger than 64 MiB, or with millions of revisions, does not fit in an index checkpoint. A snapshot
+// with such a key can still be restored, and later keys are still detached from missing leases.
 func TestSoakKeyTooLongForAnImage(t *testing.T) {
 	f := open(t, bolt(t, func(tx *bbolt.Tx) error {
 		for i, key := range [][]byte{make([]byte, 65<<20), []byte("leased")} {
@@ -210,7 +208,7 @@ func TestBadRows(t *testing.T) {
 	}
 }
 
-// No damage causes a panic, and the check of the hash notices all of it.
+// No corruption causes a panic, and the hash check detects all of it.
 func TestDamageIsFound(t *testing.T) {
 	content, err := os.ReadFile(newFullStore(t).file())
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
-// still is a source whose history nobody reads.
+// staticSource is a Source whose history is never read.
 type still struct{ Source }
 
 func (still) Rev() int64 { return 1 }
@@ -18,8 +18,8 @@ func (still) Rev() int64 { return 1 }
 // benchRun is how many revisions are published together.
 const benchRun = 16
 
-// BenchmarkPublish publishes runs of 16 puts of one key and waits until all watchers have
-// them; ns/event is the time for an event to reach a watcher.
+// BenchmarkPublish publishes batches of 16 puts of one key and waits until all watchers have them. ns/event
+// is the time for an event to reach a watcher.
 func BenchmarkPublish(b *testing.B) {
 	for _, c := range []struct{ streams, watchers, matching int }{{1, 1, 1}, {100, 1000, 1000}, {1000, 1000, 1000}, {100, 10_000, 100}} {
 		b.Run(fmt.Sprintf("streams=%d/watchers=%d/matching=%d", c.streams, c.watchers, c.matching), func(b *testing.B) {

@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 )
 
-// Streams that nobody reads hold a bounded amount together, lose nothing, and
-// let go of all when they are read, or closed.
+// Streams that nobody reads hold a bounded total of memory, lose no events, and release everything when they
+// are read or closed.
 func TestOutboxesShareABudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const streams, revisions, valueBytes, budget = 20, 30, 400, 4000
@@ -55,7 +55,7 @@ func TestOutboxesShareABudget(t *testing.T) {
 	})
 }
 
-// Events that several streams share count only once, so no stream lags because of them.
+// Events that several streams share count only once, so they make no watcher unsynced.
 func TestSharedEventsCountOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
@@ -75,7 +75,7 @@ func TestSharedEventsCountOnce(t *testing.T) {
 	})
 }
 
-// Clients of one keyspace that read nothing do not make the watchers of another one lag.
+// Stalled clients of one keyspace do not make the watchers of another keyspace unsynced.
 func TestOtherHubsHaveRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit, valueBytes, streams = 1 << 20, 200 << 10, 10

@@ -10,7 +10,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// unfinished is a store whose history cannot be read until it has been asked for some times.
+// deletingStore is a store whose history fails with ErrDeleting for the first few reads.
 type unfinished struct {
 	*store
 	refusals atomic.Int32
@@ -23,7 +23,7 @@ func (u *unfinished) History(from, to int64, maxBytes, largeBytes int, wanted mv
 	return u.store.History(from, to, maxBytes, largeBytes, wanted, fn)
 }
 
-// The watchers of a large delete get its events from the history. Others stay live.
+// The watchers of a large delete get its events from the history. Other watchers stay synced.
 func TestLargeDeleteIsReplayed(t *testing.T) {
 	const all = "0@4 b=1/2 c=1/2 -b/3 -c/3 b=2/4"
 	for name, c := range map[string]struct {

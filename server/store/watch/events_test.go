@@ -11,9 +11,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
-// collect reads responses until n events came, and returns the events of each watcher.
-// How many events come together depends on how fast they are read. But each response
-// has whole revisions, up to its own.
+// collect reads responses until n events have arrived, and returns the events of each watcher. How events are
+// grouped depends on timing, but each response must contain whole revisions, up to its header revision.
 func (c *client) collect(n int) map[int64]string {
 	c.t.Helper()
 	events, until := map[int64]string{}, map[int64]int64{}
@@ -43,8 +42,8 @@ func (c *client) wantEvents(n int, want map[int64]string) {
 	}
 }
 
-// Events that wait for a watcher are sent as one response. But they do not move past
-// the answer to a request, and the response has a limited size.
+// Queued events for a watcher are sent as one response. They do not move past a reply to a request, and the
+// response size is limited.
 func TestWaitingEventsGoTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Streams send a large revision one after the other. A client that does not read delays the
-// others only for a limited time. A stream that ends does not wait for its turn.
+// Streams send a large revision one at a time. A stalled client delays the others only for a limited time,
+// and a closed stream stops waiting for the slot.
 func TestLargeRevisionsTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
@@ -23,13 +23,13 @@ func TestLargeRevisionsTakeTurns(t *testing.T) {
 			clients = append(clients, c)
 		}
 		begin := time.Now()
-		clients[1].close() // it waits for its turn
+		clients[1].close() // it is waiting for the slot
 		clients[0].want("0@2 k=v/2")
 		clients[2].want("0@2 k=v/2")
 		if took := time.Since(begin); took != 0 {
 			t.Errorf("two clients that read took %v", took)
 		}
-		synctest.Wait() // the last one has its turn, and reads nothing
+		synctest.Wait() // the last stream holds the slot, and its client does not read
 		late := connect(t, h)
 		late.create(Request{Key: []byte("k"), StartRevision: 2})
 		late.want("0@2 created", "0@2 k=v/2")
@@ -44,8 +44,7 @@ func TestLargeRevisionsTakeTurns(t *testing.T) {
 	})
 }
 
-// If many clients of one store do not read, clients of another store wait for only one of
-// them.
+// If many clients of one store are stalled, clients of another store wait for only one of them.
 func TestStoresTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
@@ -66,7 +65,7 @@ func TestStoresTakeTurns(t *testing.T) {
 	})
 }
 
-// A turn does not end while the revision is being read, even if this takes long.
+// The slot does not time out while the revision is being read, however long that takes.
 func TestTurnsLastWhileReading(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
@@ -90,8 +89,7 @@ func TestTurnsLastWhileReading(t *testing.T) {
 	})
 }
 
-// With many replaying streams, even smaller revisions are sent in turn, so that all streams
-// together use a limited amount of memory.
+// With many replaying streams, even smaller revisions need the slot, which bounds the total memory.
 func TestManyStreamsTakeTurnsEarlier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
@@ -114,7 +112,7 @@ func TestManyStreamsTakeTurnsEarlier(t *testing.T) {
 	})
 }
 
-// While a watcher waits for its turn, its stream serves all others, and the watcher then gets its
+// While a watcher waits for the slot, its stream serves all other watchers, and the watcher then gets its
 // events in order.
 func TestOthersAreServedBeforeTheTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -126,7 +124,7 @@ func TestOthersAreServedBeforeTheTurn(t *testing.T) {
 		stalled := connect(t, h)
 		stalled.create(k)
 		stalled.want("0@3 created")
-		synctest.Wait() // it has its turn, and reads nothing
+		synctest.Wait() // it holds the slot, and its client does not read
 		begin := time.Now()
 
 		c := connect(t, h)
@@ -157,8 +155,8 @@ func TestOthersAreServedBeforeTheTurn(t *testing.T) {
 	})
 }
 
-// A stream whose client reads nothing when its turn comes loses it, and asks again once the client
-// reads.
+// A stream whose client is stalled when it gets the slot loses the slot, and requests it again once the
+// client reads.
 func TestLostTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
@@ -192,8 +190,8 @@ func TestLostTurns(t *testing.T) {
 	})
 }
 
-// A stream finds a large revision, and then blocks while it sends live events. Whether its client stalls
-// or disconnects, other streams still get their turn.
+// A stream finds a large revision, and then blocks while it sends new events. Whether its client stalls or
+// disconnects, other streams still get the slot.
 func TestBlockedStreamDoesNotKeepTheTurn(t *testing.T) {
 	for name, disconnect := range map[string]bool{"stalled": false, "disconnected": true} {
 		t.Run(name, func(t *testing.T) {

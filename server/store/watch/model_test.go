@@ -117,8 +117,8 @@ func (m *model) watch(t *testing.T, rng *rand.Rand, last int64) {
 	}
 }
 
-// connection watches from r.StartRevision until progress says that it has all
-// up to until, and returns the revision to go on from.
+// connection watches from r.StartRevision until a progress notification reaches until, and returns the
+// revision to resume from.
 func (m *model) connection(t *testing.T, r Request, until int64, slow bool, got *[]string) int64 {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

@@ -10,8 +10,8 @@ import (
 	"metastore.io/metastore/server/sys/pace"
 )
 
-// TestReplayRestsWhileOthersAreServed has a watcher far behind beside a live one
-// of the same stream. Each response takes a millisecond to send.
+// One stream has a watcher that is far behind and a synced watcher. Each response takes a millisecond to
+// send.
 func TestReplayRestsWhileOthersAreServed(t *testing.T) {
 	const share, behind, sending = 0.2, 3 * farRevisions, time.Millisecond
 	synctest.Test(t, func(t *testing.T) {
@@ -30,7 +30,7 @@ func TestReplayRestsWhileOthersAreServed(t *testing.T) {
 		served := uint64(0)
 		pacer := pace.New(share, func() uint64 { served++; return served })
 		ctx, cancel := context.WithCancel(t.Context())
-		var far, near time.Duration // until the old watcher was near, and from then on
+		var far, near time.Duration // time until the old watcher has nearly caught up, and time after that
 		var farSteps, nearSteps int
 		var published, begin time.Time
 		ended := make(chan error)
@@ -41,7 +41,7 @@ func TestReplayRestsWhileOthersAreServed(t *testing.T) {
 				switch {
 				case r.Created:
 				case r.WatchID == 2:
-					// One step may be under way.
+					// One step may be in progress.
 					if wait := time.Since(published); wait > 2*sending {
 						t.Errorf("the live watcher waited %v for its event", wait)
 					}
@@ -71,8 +71,8 @@ func TestReplayRestsWhileOthersAreServed(t *testing.T) {
 	})
 }
 
-// Writers are faster than a replay with pauses, but slower than one without. The watcher catches up
-// before they have written as much again as it was behind.
+// Writers are faster than a throttled replay, but slower than an unthrottled one. The watcher catches up
+// before they have written as many revisions as it was behind.
 func TestReplayGainsOnWriters(t *testing.T) {
 	const behind, sending, writesPerSending = 2 * farRevisions, time.Millisecond, 200
 	synctest.Test(t, func(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// A watcher becomes live even if something is published during every step of its replay.
+// A watcher becomes synced even if something is published during every step of its replay.
 func TestReplayEndsWhileWritesContinue(t *testing.T) {
 	for name, written := range map[string]string{"of its key": "a", "of other keys": "b"} {
 		t.Run(name, func(t *testing.T) {
@@ -41,8 +41,8 @@ func TestReplayEndsWhileWritesContinue(t *testing.T) {
 	}
 }
 
-// Only Options.Readers streams read at a time, and hubs alternate. A stream that waits for a slot
-// serves its live watchers, and sends nothing to a watcher that was canceled meanwhile.
+// Only Options.Readers streams read at a time, and hubs alternate. A stream that waits for a slot serves its
+// synced watchers, and sends nothing to a watcher that was canceled meanwhile.
 func TestReadersAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := newStore()
@@ -108,7 +108,7 @@ func TestTailsAreBounded(t *testing.T) {
 	})
 }
 
-// Many watchers that wait for the rows of a large delete do not check for them more often than a few.
+// Many watchers that wait for the rows of a large delete poll no more often in total than a few watchers do.
 func TestWaitingForALargeDeleteHasAFixedCost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const streams, refusals, pauses = 5 * pollersPerPause, 1 << 30, 30

@@ -15,7 +15,7 @@ func TestReset(t *testing.T) {
 	publish(h, st.write(put("a", "1")))
 	c.want("0@2 a=1/2")
 
-	restored := st.clone() // the leader went on; we get its snapshot
+	restored := st.clone() // the leader has advanced, and this member gets its snapshot
 	r3, r4 := restored.write(put("a", "2")), restored.write(del("a"))
 	h.Reset(restored)
 	c.want("0@4 a=2/3(was 1) -a/4(was 2)")
@@ -56,11 +56,11 @@ func TestResetDuringReplay(t *testing.T) {
 	c.want("0@2 a=1/2")
 }
 
-// While a hub is held, its source may be closed.
+// While replay is suspended, the hub's source may be closed.
 func TestHold(t *testing.T) {
 	st, h, c := replaying(t)
 	h.Hold()
-	close(st.gate) // the replay that is under way fails
+	close(st.gate) // the replay in progress fails
 	c.create(Request{Key: []byte("b"), StartRevision: 2})
 	c.want("1@2 created")
 	if !h.Held() {

@@ -25,8 +25,8 @@ type store struct {
 	// waits until gate is closed.
 	reads, gate chan struct{}
 	fail        error
-	// Each revision that large divides is large whatever its size. Reading it takes largeTime.
-	// 0: only the size counts.
+	// Every revision divisible by large counts as large regardless of its size, and takes largeTime to read.
+	// If large is 0, only the size matters.
 	large     int64
 	largeTime time.Duration
 }

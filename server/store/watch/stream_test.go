@@ -156,7 +156,7 @@ func TestStartRevisions(t *testing.T) {
 	c.want("1@4 created", "1@4 a=2/3 -a/4")
 	c.create(Request{Key: []byte("a"), StartRevision: 6, ID: 7})
 	c.want("7@4 created")
-	// A watcher that still looks back would get both revisions at once.
+	// A watcher that was still replaying would get both revisions at once.
 	for deadline := time.Now().Add(20 * time.Second); h.Stats().Lagging != 0; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("%d watchers still look back", h.Stats().Lagging)
@@ -165,7 +165,7 @@ func TestStartRevisions(t *testing.T) {
 	publish(h, st.write(put("a", "5")), st.write(put("a", "6")))
 	c.wantEvents(5, map[int64]string{0: " a=5/5 a=6/6(was 5)", 1: " a=5/5 a=6/6", 7: " a=6/6"})
 
-	// Readable already, published only now: neither lost nor sent twice.
+	// This revision is already readable but only now published. It must be neither lost nor sent twice.
 	unpublished := st.write(put("n", "7"))
 	d := connect(t, h)
 	d.create(Request{Key: []byte("n"), StartRevision: 7})
@@ -204,7 +204,7 @@ func TestCancel(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	cancel(17) // not there: no answer
+	cancel(17) // unknown ID: no response
 	c.create(Request{Key: []byte("a")})
 	c.want("0@1 created")
 	publish(h, st.write(put("a", "1")))
@@ -213,9 +213,10 @@ func TestCancel(t *testing.T) {
 	cancel(0)
 	c.want("0@2 a=1/2", "0@2 canceled")
 	c.create(Request{Key: []byte("a"), ID: 5})
-	c.want("5@3 created") // nothing of 0 came after its end
+	c.want("5@3 created") // watcher 0 got nothing after it was canceled
 
-	// Compacted before it could replay: told so, and the ID is answered once.
+	// A watcher that is compacted before it can replay gets a compaction response, and one response to its
+	// cancellation.
 	st.setCompact(3)
 	c.create(Request{Key: []byte("a"), StartRevision: 2, ID: 6})
 	c.want("6@3 created", "6@3 canceled compacted 3")
@@ -238,12 +239,12 @@ func TestCancelWhileLagging(t *testing.T) {
 	c.want("0@11 created")
 	<-st.reads
 	c.want("0@2 a=v/2")
-	<-st.reads // a step is under way
+	<-st.reads // a step is in progress
 	if err := c.s.Cancel(t.Context(), 0); err != nil {
 		t.Fatal(err)
 	}
 	got := c.next()
-	if got == "0@3 a=v/3" { // that step's events come before the end
+	if got == "0@3 a=v/3" { // that step's events precede the cancellation
 		got = c.next()
 	}
 	if got != "0@11 canceled" {
@@ -284,7 +285,7 @@ func TestFullOutboxLagsAndRecovers(t *testing.T) {
 		}
 	}
 	publish(h, st.write(put("b", "live")))
-	if err := c.s.RequestProgress(t.Context()); err != nil { // answered when nobody lags
+	if err := c.s.RequestProgress(t.Context()); err != nil { // the response comes once all watchers are synced
 		t.Fatal(err)
 	}
 	c.want(fmt.Sprintf("1@%d b=live/%d", n+2, n+2), fmt.Sprintf("-1@%d", n+2))
@@ -303,7 +304,7 @@ func TestProgress(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	ask() // no watchers: no answer
+	ask() // no watchers: no response
 	c.create(Request{Key: []byte("a")})
 	c.want("0@1 created")
 	ask()
@@ -328,13 +329,13 @@ func TestProgress(t *testing.T) {
 		}
 	}
 
-	// Events that a client may have read are published before the answer.
+	// Revisions that a client may have read are published before the progress response.
 	r := st.write(put("b", "v"))
 	ask()
 	publish(h, r)
 	c.want("-1@7")
 
-	// A watcher of the future has no progress.
+	// A watcher at a future revision gets no progress response.
 	c.create(Request{Key: []byte("a"), StartRevision: 100})
 	ask()
 	c.create(Request{Key: []byte("z")})
@@ -405,7 +406,7 @@ func TestClose(t *testing.T) {
 	}
 }
 
-// A client that sends requests and reads no answers waits; it costs no memory.
+// A client that sends requests without reading the responses is blocked, so it uses no additional memory.
 func TestRequestsWaitForAReader(t *testing.T) {
 	h := NewHub(newStore(), Options{})
 	c := connect(t, h)

@@ -12,8 +12,7 @@ import (
 	"testing"
 )
 
-// Over an overlay everything reads as if it had been written, and on disk
-// nothing changes.
+// An overlay reads back its own writes, and nothing changes on disk.
 func TestOverlayKeepsWritesInMemory(t *testing.T) {
 	dir := t.TempDir()
 	at := func(name string) string { return filepath.Join(dir, name) }
@@ -62,7 +61,7 @@ func TestOverlayKeepsWritesInMemory(t *testing.T) {
 	}
 }
 
-// A file of an overlay reads as a slice that got the same writes.
+// An overlay file behaves like a byte slice that received the same writes.
 func TestOverlayFileIsAFile(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	random := func(n int) []byte {
@@ -145,7 +144,7 @@ func TestOverlayLock(t *testing.T) {
 	}
 }
 
-// treeOf is all files of a folder with their content.
+// treeOf returns all files in a directory with their contents.
 func treeOf(t *testing.T, dir string) string {
 	t.Helper()
 	var all bytes.Buffer

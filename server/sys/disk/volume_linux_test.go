@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// The size of a volume is the one that df tells.
+// The volume size matches the output of df.
 func TestVolumeIsAsDfSays(t *testing.T) {
 	dir := t.TempDir()
 	out, err := exec.Command("df", "--block-size=1", "--output=used,avail", dir).Output()

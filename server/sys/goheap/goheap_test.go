@@ -73,7 +73,7 @@ func TestPaceFollowsTheHeap(t *testing.T) {
 	runtime.KeepAlive(big)
 }
 
-// An idle member gives the memory of its last requests back.
+// An idle member returns the memory of its last requests to the OS.
 func TestGarbageGoesAtRest(t *testing.T) {
 	t.Setenv("GOGC", "")
 	defer debug.SetGCPercent(debug.SetGCPercent(100))

@@ -11,7 +11,7 @@ func TestLimit(t *testing.T) {
 		{512 * mib, 192 * mib, 243 * mib},
 		{16384 * mib, 4352 * mib, 9574 * mib},
 		{1024 * mib, 176 * mib, 694 * mib}, // RocksDB's defaults
-		{256 * mib, 176 * mib, 64 * mib},   // too small: the heap keeps its part
+		{256 * mib, 176 * mib, 64 * mib},   // too small: the heap keeps its minimum share
 	} {
 		if got := Limit(tc.total, tc.native); got != tc.want {
 			t.Errorf("of %d MiB with %d of RocksDB the heap gets %d, want %d", tc.total/mib, tc.native/mib, got/mib, tc.want/mib)

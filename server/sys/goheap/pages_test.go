@@ -11,8 +11,7 @@ import (
 	"testing"
 )
 
-// New objects of the heap lie in huge pages, and the memory that is set aside for later
-// ones takes no room.
+// New heap objects are backed by huge pages, and the address range reserved for later objects uses no memory.
 func TestHeapLiesInHugePages(t *testing.T) {
 	choice, err := os.ReadFile("/sys/kernel/mm/transparent_hugepage/enabled")
 	if err != nil || strings.Contains(string(choice), "[never]") {
@@ -35,8 +34,7 @@ func TestHeapLiesInHugePages(t *testing.T) {
 	runtime.KeepAlive(rows)
 }
 
-// The memory that is set aside takes no room, not even for a moment, if the program has
-// used its heap before.
+// The reserved address range uses no memory, not even briefly, if the process has used its heap before.
 func TestUsedHeapGrowsByNothing(t *testing.T) {
 	for range 20 {
 		runtime.KeepAlive(bytes.Repeat([]byte{1}, 8<<20))
@@ -52,7 +50,7 @@ func TestUsedHeapGrowsByNothing(t *testing.T) {
 	}
 }
 
-// memory returns a figure of the process's memory in kB.
+// memory returns the process's memory statistics in kB.
 func memory(t *testing.T) map[string]int {
 	t.Helper()
 	kinds := map[string]int{}

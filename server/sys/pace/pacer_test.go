@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// work does pieces of the given length, each followed by a pause, and returns how long
-// all took. During each piece, the given number of other requests is served.
+// work runs units of work of the given length, each followed by a pause, and returns the total time. During
+// each unit, the given number of requests is served.
 func work(t *testing.T, share float64, pieces int, piece time.Duration, others uint64) time.Duration {
 	t.Helper()
 	served, begin := uint64(0), time.Now()
@@ -49,11 +49,11 @@ func TestPauses(t *testing.T) {
 	}
 }
 
-// Requests that are served during a pause count for the next piece, which may be short.
+// Requests served during a pause count toward the next unit of work, which may be short.
 func TestServedDuringThePause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		begin := time.Now()
-		// One request each 9 ms, beside pieces of 2 ms.
+		// One request every 9 ms, during 2 ms units of work.
 		p := New(0.2, func() uint64 { return uint64(time.Since(begin) / (9 * time.Millisecond)) })
 		var paused int
 		for range 50 {
@@ -72,8 +72,8 @@ func TestServedDuringThePause(t *testing.T) {
 	})
 }
 
-// Crowded work may keep requests from being served, so it goes on with its pauses for a while. Other work
-// does not, or a few requests would slow it down as much as many.
+// A lingering Pacer keeps pausing for a while after a request. An ordinary Pacer does not, or a few requests
+// would slow it down as much as many.
 func TestPausesAfterARequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const piece = 5 * time.Millisecond

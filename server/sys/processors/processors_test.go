@@ -9,7 +9,7 @@ import (
 	"metastore.io/metastore/server/sys/pace"
 )
 
-// after takes in the same sample for some time, and tells whether one processor is used then.
+// after feeds the same sample for a duration, and reports whether a single CPU is then used.
 func after(c *choice, d time.Duration, s sample) bool {
 	for ; d > 0; d -= interval {
 		c.next(s)
@@ -44,7 +44,7 @@ func TestChoice(t *testing.T) {
 	step("as long as the heap is large", time.Hour, sample{heapBytes: largeHeapBytes + 1}, false)
 }
 
-// A member is not held on one processor while it has use for more, even if few goroutines wait.
+// A member leaves single-CPU mode when it could use more CPUs, even if few goroutines are waiting.
 func TestOneProcessorIsGivenUp(t *testing.T) {
 	for what, c := range map[string]struct {
 		s      sample
@@ -70,7 +70,7 @@ func TestPacedWorkIsNoticed(t *testing.T) {
 	}
 }
 
-// An idle process uses one processor, and all of them once goroutines have to wait.
+// An idle process uses one CPU, and switches to all CPUs once goroutines have to wait.
 func TestFollow(t *testing.T) {
 	all := runtime.GOMAXPROCS(0)
 	if all == 1 {
@@ -106,7 +106,7 @@ func TestFollow(t *testing.T) {
 	}
 }
 
-// A user's choice stays.
+// An explicit GOMAXPROCS is respected.
 func TestFollowObeys(t *testing.T) {
 	t.Setenv("GOMAXPROCS", "2")
 	defer runtime.SetDefaultGOMAXPROCS()

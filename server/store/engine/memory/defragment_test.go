@@ -20,8 +20,8 @@ func (f slowFS) Create(name string) (disk.File, error) {
 	return f.FS.Create(name)
 }
 
-// While a dump is written, rows that are deleted stay in memory. A defragmentation waits
-// for the dump, and then frees them.
+// While a snapshot file is being written, deleted rows stay in memory. Defragment waits for the flush and
+// then frees them.
 func TestDefragmentAwaitsADump(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // synctest.Wait returns when the dump waits for its file
 		f := slowFS{disk.OS(), make(chan struct{})}

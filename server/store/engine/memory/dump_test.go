@@ -15,7 +15,7 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// writeDump makes a folder with a dump of a few blocks and returns the file.
+// writeDump creates a directory with a snapshot file of a few blocks, and returns the file.
 func writeDump(t testing.TB, rows, valueBytes int) (dir, file string) {
 	t.Helper()
 	dir = t.TempDir()
@@ -76,7 +76,7 @@ func TestForeignBlocksOfADumpAreFound(t *testing.T) {
 	checkCorrupt(t, dir, file, join(1, 0, 2, last), "spaces in the wrong order")
 }
 
-// cutBlocks splits what follows the header of a good dump.
+// cutBlocks splits a valid snapshot file into the blocks after its header.
 func cutBlocks(dump []byte) (blocks [][]byte) {
 	for rest := dump[headerBytes:]; len(rest) > 0; {
 		n := blockHeaderBytes + int(binary.LittleEndian.Uint32(rest[4:]))
@@ -279,8 +279,7 @@ func FuzzDumpBlock(f *testing.F) {
 	})
 }
 
-// The cost of a flush is the size of the last dump. So an engine that only grows is dumped as
-// well.
+// The cost of a flush is the size of the last snapshot file, so an engine that only grows is flushed too.
 func TestFlushCostsWhatTheLastDumpHolds(t *testing.T) {
 	dir := t.TempDir()
 	e, err := Opener{}.Open(dir)

@@ -9,8 +9,8 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// FuzzDumpDamage changes up to four bytes of a dump, or cuts it. A damaged dump must always
-// be refused.
+// FuzzDumpDamage changes up to four bytes of a snapshot file, or truncates it. A corrupt file must always be
+// rejected.
 func FuzzDumpDamage(f *testing.F) {
 	_, file := writeDump(f, 40, 30)
 	good, err := os.ReadFile(file)

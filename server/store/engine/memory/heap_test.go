@@ -12,7 +12,7 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// checkHeap checks that the chunks account for exactly the rows that are there.
+// checkArena checks that the chunks account for exactly the existing rows.
 func checkHeap(t *testing.T, s *space) {
 	t.Helper()
 	chunks := *s.heap.chunks.Load()
@@ -51,8 +51,8 @@ func checkHeap(t *testing.T, s *space) {
 	}
 }
 
-// The memory of deleted rows is freed even if other rows beside them stay. Rows that a
-// snapshot or a reader holds do not change.
+// The memory of deleted rows is freed even if neighboring rows stay. Rows that a snapshot or a reader holds
+// do not change.
 func TestHeapEmptiesSparseChunks(t *testing.T) {
 	e := openMemory(t)
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -109,8 +109,8 @@ func TestHeapEmptiesSparseChunks(t *testing.T) {
 	}
 }
 
-// A batch that leaves much garbage does not move all the large rows beside it at once. The next ones
-// move the rest.
+// A batch that creates much garbage does not move all neighboring large rows at once. Later batches move the
+// rest.
 func TestApplyMovesALittleAtATime(t *testing.T) {
 	e := openMemory(t)
 	const rows, valueBytes = 2000, 20 << 10
@@ -197,7 +197,7 @@ func TestHeapKeepsKeys(t *testing.T) {
 	}
 }
 
-// Readers only see complete rows while a defragmentation moves rows and a writer adds some.
+// Readers see only complete rows while Defragment moves rows and a writer adds more.
 func TestDefragmentBesideWritersAndReaders(t *testing.T) {
 	e := openMemory(t)
 	const rows, rounds = 500, 200

@@ -25,7 +25,7 @@ func apply(t testing.TB, e *memory, fill func(b *engine.Batch)) {
 	}
 }
 
-// held counts the versions that are kept for snapshots.
+// retainedVersions counts the versions that are retained for snapshots.
 func held(e *memory) (keys, versions, retired int) {
 	for _, s := range e.spaces {
 		keys += len(s.older)
@@ -71,7 +71,7 @@ func TestHotRowKeepsOneVersionASnapshot(t *testing.T) {
 	if _, v, _ := held(e); v != 3 {
 		t.Errorf("kept %d versions for 3 snapshots", v)
 	}
-	// The one in the middle goes first: the next write drops its version.
+	// Close the middle snapshot first: the next write drops its version.
 	for i, want := range map[int]int{1: 2} {
 		if err := snaps[i].Close(); err != nil {
 			t.Fatal(err)

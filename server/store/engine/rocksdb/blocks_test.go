@@ -4,7 +4,7 @@ package rocksdb
 
 import "testing"
 
-// The memory of a memtable serves the next one, and goes back once none needs it.
+// A memtable's arena blocks are reused by the next memtable, and freed once none needs them.
 func TestBlocksServeAgain(t *testing.T) {
 	e := openRocks(t, DefaultOptions(), t.TempDir())
 	const rows = 20_000
@@ -17,7 +17,7 @@ func TestBlocksServeAgain(t *testing.T) {
 	putRows(t, e, rows)
 	flush()
 	freeUnusedBlocks()
-	spare := freeUnusedBlocks() // those that nobody has used since the last call are gone
+	spare := freeUnusedBlocks() // blocks unused since the last call are now freed
 	if spare != 0 {
 		t.Errorf("%d blocks are left that nobody uses", spare)
 	}

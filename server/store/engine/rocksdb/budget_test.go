@@ -63,7 +63,7 @@ func TestEnginesShareABudget(t *testing.T) {
 	if err := b.Divide(1); err != nil {
 		t.Fatal(err)
 	}
-	add() // the cache is made anew
+	add() // the cache is recreated
 	if err := engines[2].Close(); err != nil {
 		t.Fatal(err)
 	}

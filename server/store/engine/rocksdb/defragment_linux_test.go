@@ -18,8 +18,8 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// onSmallVolume opens an engine on a volume of its own and fills it with rows. told is the
-// size of the volume that the engine is given.
+// onSmallVolume opens an engine on its own volume and fills it with rows. reportedBytes is the volume size
+// that the engine is given.
 func onSmallVolume(t *testing.T, volumeMiB, rowsMiB int, told int64) (e engine.Engine, dir string) {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -68,9 +68,8 @@ func roomMiB(t *testing.T, dir string) int {
 	return int(s.Bavail * uint64(s.Bsize) >> 20)
 }
 
-// On a volume without room for a second copy, a defragmentation fails, leaves no files and
-// lets the engine go on. The second one begins nevertheless, since it is told that little
-// is in use.
+// On a volume without space for a second copy, Defragment fails, leaves no files behind and keeps the engine
+// usable. The second attempt does start, because it is given a small rowBytes.
 func TestDefragmentWithoutRoom(t *testing.T) {
 	e, dir := onSmallVolume(t, 160, 100, 0)
 	before := roomMiB(t, dir)
@@ -89,8 +88,8 @@ func TestDefragmentWithoutRoom(t *testing.T) {
 	}
 }
 
-// An engine that knows that its volume is small rewrites the data in pieces, without room
-// for a second copy. It gives back the space of deleted rows that are spread over all keys.
+// An engine that knows that its volume is small compacts incrementally, without space for a second copy. It
+// reclaims the space of deleted rows that are spread over all keys.
 func TestDefragmentInPieces(t *testing.T) {
 	const volumeMiB, rowsMiB = 160, 100
 	e, dir := onSmallVolume(t, volumeMiB, rowsMiB, volumeMiB<<20)
@@ -113,8 +112,8 @@ func TestDefragmentInPieces(t *testing.T) {
 	}
 }
 
-// Writes that are faster than compactions wait for them. A compaction rewrites all files of
-// flushed rows, and needs as much room again.
+// Writes that outpace compactions stall. A compaction rewrites all level-0 files, and needs as much free
+// space again.
 func TestSoakFillLeavesRoom(t *testing.T) {
 	const volumeMiB, rowsMiB = 160, 100
 	e, dir := onSmallVolume(t, volumeMiB, 0, volumeMiB<<20)
@@ -138,8 +137,8 @@ func TestSoakFillLeavesRoom(t *testing.T) {
 	}
 }
 
-// A slow reader, such as a snapshot that is sent to a member, does not keep the files that
-// a defragmentation has replaced. A small volume has no room for the data twice.
+// A slow reader, such as a snapshot being sent to a member, does not pin the files that Defragment has
+// replaced. A small volume cannot hold the data twice.
 func TestSoakDefragmentBesideSlowScan(t *testing.T) {
 	const volumeMiB, rowsMiB = 160, 100
 	e, _ := onSmallVolume(t, volumeMiB, rowsMiB, volumeMiB<<20)

@@ -12,7 +12,7 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// property returns a number that RocksDB knows about a space.
+// property returns a numeric RocksDB property of a space.
 func property(t *testing.T, e *rocks, s engine.Space, name string) (n int) {
 	t.Helper()
 	if _, err := fmt.Sscan(e.db.GetPropertyCF("rocksdb."+name, e.cfs[1+s]), &n); err != nil {
@@ -21,13 +21,13 @@ func property(t *testing.T, e *rocks, s engine.Space, name string) (n int) {
 	return n
 }
 
-// A compaction that begins while a batch is being written flushes all of the batch or nothing,
-// also if the batch has the first new row of a space.
+// A compaction that starts while a batch is being written flushes all of the batch or none of it, even if the
+// batch has the first new row of a space.
 func TestCompactionFlushesWholeBatches(t *testing.T) {
 	for s := range engine.Space(engine.SpaceCount) {
 		dir := t.TempDir()
 		e := openRocks(t, DefaultOptions(), dir)
-		const rows = 50_000 // to write them takes longer than to begin a compaction
+		const rows = 50_000 // writing them takes longer than starting a compaction
 		first, last := s, 1-s
 		b := engine.NewBatch()
 		for i := range rows {
@@ -86,7 +86,7 @@ func TestFlushesKeepTheirOrder(t *testing.T) {
 	}
 }
 
-// A flush may be requested while the flush of a compaction still waits for its turn.
+// A flush may be requested while a compaction's flush is still queued.
 func TestFlushBesideCompaction(t *testing.T) {
 	o := DefaultOptions()
 	o.WriteBufferBytes = 64 << 10 // so that RocksDB flushes by itself, too

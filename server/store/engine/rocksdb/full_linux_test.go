@@ -14,9 +14,8 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// After a flush has failed for lack of room, no later flush may claim that rows are durable
-// if they are not: the raft log would be shortened, and a crash would lose them. Here, there
-// is room again soon.
+// After a flush has failed for lack of space, no later flush may report rows as durable if they are not: the
+// Raft log would be truncated, and a crash would lose them. In this test, space becomes available again soon.
 func TestSoakFlushAfterOneWithoutRoom(t *testing.T) {
 	small, dir := onSmallVolume(t, 160, 0, 0)
 	e := small.(*rocks)
@@ -30,7 +29,7 @@ func TestSoakFlushAfterOneWithoutRoom(t *testing.T) {
 		}
 		return b
 	}
-	// RocksDB goes on by itself if there is room for a buffer of 8 MiB.
+	// RocksDB recovers by itself if there is space for an 8 MiB buffer.
 	const leftMiB, flushMiB = 12, 20
 	others := filepath.Join(dir, "others")
 	f, err := os.Create(others)
@@ -59,7 +58,7 @@ func TestSoakFlushAfterOneWithoutRoom(t *testing.T) {
 	last := rows(100, flushMiB)
 	for begin := time.Now(); e.Apply(last) != nil; time.Sleep(10 * time.Millisecond) {
 		if time.Since(begin) > 2*time.Second { // RocksDB needs one
-			return // the engine takes no more writes, so that the member stops
+			return // the engine rejects writes, which stops the member
 		}
 	}
 	if err := e.Flush(); err != nil {

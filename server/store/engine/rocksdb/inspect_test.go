@@ -13,7 +13,7 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// storedRows makes a folder with a closed database of two table files a space.
+// storedRows creates a directory with a closed database that has two SST files per space.
 func storedRows(t *testing.T, rows int) (dir string) {
 	t.Helper()
 	dir = filepath.Join(t.TempDir(), "1")
@@ -30,7 +30,7 @@ func storedRows(t *testing.T, rows int) (dir string) {
 	return dir
 }
 
-// readTree is all files of a folder by their names.
+// readTree returns the contents of all files in a directory, by name.
 func readTree(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	files, err := os.ReadDir(dir)
@@ -48,8 +48,7 @@ func readTree(t *testing.T, dir string) map[string]string {
 	return tree
 }
 
-// An inspected database can be read, written to, flushed and rewritten, and its folder does
-// not change.
+// An inspected database can be read, written, flushed and compacted without changing its directory.
 func TestInspectorLeavesTheDatabaseAsItIs(t *testing.T) {
 	const rows = 500
 	dir := storedRows(t, rows)
@@ -84,7 +83,7 @@ func TestInspectorLeavesTheDatabaseAsItIs(t *testing.T) {
 	}
 }
 
-// Damage of a table file is found wherever it is, even where no read would meet it.
+// Corruption anywhere in an SST file is detected, even where no read would reach it.
 func TestInspectorFindsDamageAnywhere(t *testing.T) {
 	dir := storedRows(t, 30)
 	tables, err := filepath.Glob(filepath.Join(dir, "*.sst"))

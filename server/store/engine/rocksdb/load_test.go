@@ -12,7 +12,7 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// loadLarge loads rows of a megabyte, and then what end returns.
+// loadLarge loads 1 MiB rows, and then returns end from the part.
 func loadLarge(e engine.Engine, rows int, end error) error {
 	value := bytes.Repeat([]byte("value"), 1<<20/5)
 	return e.Load(engine.Revisions, func(put func(key, value []byte) error) error {
@@ -25,8 +25,8 @@ func loadLarge(e engine.Engine, rows int, end error) error {
 	})
 }
 
-// Rows that fill several files are all there after the next opening. After an error, the
-// files of the load are removed, even if one is still being written.
+// Rows that fill several files are all present after reopening. After an error, the load's files are removed,
+// even one that is still being written.
 func TestSoakLoadOfSeveralFiles(t *testing.T) {
 	const rows = 150
 	for _, end := range []error{nil, errors.New("broken")} {

@@ -27,7 +27,7 @@ func TestLookupsBesideDeletedRows(t *testing.T) {
 	if err := e.Apply(b); err != nil {
 		t.Fatal(err)
 	}
-	shortest := time.Hour // others use the processor, too
+	shortest := time.Hour // other processes compete for the CPU
 	for range 20 {
 		values, began := make([][]byte, len(keys)), time.Now()
 		if _, err := e.GetMany(engine.Revisions, keys, values, nil); err != nil {

@@ -26,9 +26,8 @@ func damagedAt(t *testing.T, manifest []byte) int64 {
 	return at
 }
 
-// Every flipped bit of the manifest and of CURRENT is found before RocksDB reads them, and
-// the error names the file. A manifest with a torn end, as after a power failure, is left
-// to RocksDB.
+// Every flipped bit in the manifest and in CURRENT is detected before RocksDB reads them, and the error names
+// the file. A manifest with a torn tail, as after a power failure, is left to RocksDB.
 func TestManifestDamageIsFound(t *testing.T) {
 	dir := flushedDir(t)
 	for range 3 { // records beside the first ones

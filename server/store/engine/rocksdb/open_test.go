@@ -166,7 +166,7 @@ func TestSecondOpenIsRefused(t *testing.T) {
 	}
 }
 
-// flushedDir makes a folder with table files of a closed engine.
+// flushedDir creates a directory with the SST files of a closed engine.
 func flushedDir(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -178,7 +178,7 @@ func flushedDir(t *testing.T) string {
 	return dir
 }
 
-// newest is the last of the files with a name, and its content.
+// newest returns the last file that matches a pattern, and its content.
 func newest(t *testing.T, pattern string) (string, []byte) {
 	t.Helper()
 	files, err := filepath.Glob(pattern)
@@ -193,7 +193,7 @@ func newest(t *testing.T, pattern string) (string, []byte) {
 	return name, content
 }
 
-// readAll opens a folder and reads every row.
+// readAll opens the engine in dir and reads every row.
 func readAll(dir string) error {
 	e, err := Opener{}.Open(dir)
 	if err != nil {
@@ -248,8 +248,8 @@ func TestDamageIsReported(t *testing.T) {
 	}
 }
 
-// severalTables makes a folder whose rows lie in several table files, one after
-// the other in the order of keys, and returns the files.
+// severalTables creates a directory whose rows are in several SST files with consecutive key ranges, and
+// returns the files.
 func severalTables(t *testing.T, o Options) (dir string, tables []string) {
 	t.Helper()
 	dir = t.TempDir()
@@ -273,8 +273,8 @@ func severalTables(t *testing.T, o Options) (dir string, tables []string) {
 	return dir, tables
 }
 
-// A scan that meets a damaged table file returns an error, whatever the file's keys and
-// level. It never ends as if there were no more rows.
+// A scan that reaches a corrupt SST file returns an error, whatever the file's keys and level. It never stops
+// silently.
 func TestScanTellsOfEveryDamagedTable(t *testing.T) {
 	for name, trigger := range map[string]int{"level 0": 100, "deeper levels": 2} {
 		t.Run(name, func(t *testing.T) {
@@ -302,8 +302,7 @@ func TestScanTellsOfEveryDamagedTable(t *testing.T) {
 	}
 }
 
-// A compaction of a damaged table file fails; it does not go on with the rows of
-// the other ones.
+// A compaction of a corrupt SST file fails instead of continuing with the other files' rows.
 func TestCompactionTellsOfEveryDamagedTable(t *testing.T) {
 	for name, trigger := range map[string]int{"level 0": 100, "deeper levels": 2} {
 		t.Run(name, func(t *testing.T) {
@@ -374,7 +373,7 @@ func TestSizeIsMeasuredOnceASecond(t *testing.T) {
 	check(3, engine.Size{TotalBytes: 100, UsedBytes: 50, SpareBytes: 100})
 }
 
-// RocksDB's own logger aborts the process when it finds no room for a line.
+// RocksDB's own logger aborts the process if the disk is full.
 func TestRocksDBWritesNoLogFile(t *testing.T) {
 	dir := t.TempDir()
 	for range 2 {

@@ -144,7 +144,7 @@ func TestFailedSyncLosesTheBytesForGood(t *testing.T) {
 	if err := f.Sync(); !errors.Is(err, memdisk.ErrSync) {
 		t.Fatalf("sync: %v", err)
 	}
-	must(t, f.Sync()) // says yes and saves nothing
+	must(t, f.Sync()) // succeeds without saving anything
 	if got := read(t, f); got != "ABC" {
 		t.Fatalf("before the crash: %q", got)
 	}
@@ -163,7 +163,7 @@ func TestCapacityAndFlips(t *testing.T) {
 	if n, err := f.WriteAt([]byte("abcd"), 8); n != 2 || !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("write on a full disk: %d, %v", n, err)
 	}
-	_, err := f.WriteAt([]byte("abcd"), 0) // replaces, needs no room
+	_, err := f.WriteAt([]byte("abcd"), 0) // an overwrite needs no free space
 	must(t, err)
 	must(t, f.Sync())
 	must(t, d.SyncDir("/"))
