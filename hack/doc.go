@@ -1,5 +1,3 @@
-// Package hack holds the repository's own checks; it has no code that ships.
-//
-// One test keeps the rules of ARCHITECTURE.md: the allowed imports between rooms, and the
-// content of the root folder. Another tests run.sh.
+// Package hack holds the tests of the repository itself: the import layers of ARCHITECTURE.md, the
+// top-level entries, module versions, and the scripts behind `make run`. Nothing in it ships.
 package hack
