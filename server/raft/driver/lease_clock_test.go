@@ -23,7 +23,7 @@ type hurried struct {
 
 func (r *hurried) Now() time.Time { return time.Now().Add(time.Duration(r.ahead.Load())) }
 
-// stallingApplier blocks in the next Apply after hang is set, until goOn is closed.
+// stallingApplier blocks in the next Apply after stallNext is set, until resume is closed.
 type hangingApplier struct {
 	Applier
 	hang        atomic.Bool

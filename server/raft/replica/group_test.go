@@ -11,7 +11,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// testGroup is a Raft group whose messages arrive instantly, and whose disks can be stalled.
+// testCluster is a Raft group whose messages arrive instantly, and whose disks can be stalled.
 type group struct {
 	t       *testing.T
 	members []*Replica

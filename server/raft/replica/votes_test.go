@@ -101,8 +101,8 @@ func sent(t *testing.T, r *Replica) (messages []*raftpb.Message) {
 	return messages
 }
 
-// Only a voter tells a member that it was removed, since it knows durably that the
-// removal is committed. A learner, or a voter that was removed as well, does not.
+// Only a voter notifies a member of its removal, because it knows durably that the removal is committed. A
+// learner, or a voter that was also removed, does not.
 func TestOnlyVotersTellWhoWasRemoved(t *testing.T) {
 	m := newReplica(t, 1, 2, 3).storage.machine.Load()
 	changes := []state.MemberChange{
