@@ -14,7 +14,7 @@ import (
 )
 
 var _ = Describe("A client of a cluster with keyspaces", func() {
-	It("starts only with files that the members have, although somebody has taken the name of the authority's Secret", func(ctx SpecContext) {
+	It("references only mounted files, even if an unmanaged Secret has the name of the CA Secret", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.startOperator()
 		theirs := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "x-ca"}, Data: map[string][]byte{"a": []byte("b")}}
@@ -22,7 +22,7 @@ var _ = Describe("A client of a cluster with keyspaces", func() {
 		f.writeSecret("mine", authority(), f.memberNames()...)
 		f.create(1, withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, mine))
 		f.awaitReady()
-		// missing are the files that the settings name and the mounted Secret lacks.
+		// missing returns the files that the member config references but the mounted Secret lacks.
 		missing := func(g Gomega) (out []string) {
 			settings := &corev1.ConfigMap{}
 			g.Expect(kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: "x-members"}, settings)).To(Succeed())

@@ -16,19 +16,19 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// applyLog keeps what the operator has applied last to each object, and how often it
-// has written it, by kind and name.
+// applyLog records the operator's last apply of each object and counts its writes. The maps are keyed by
+// resource and name.
 type applyLog struct {
 	mu      sync.Mutex
 	applied map[string][]byte
 	writes  map[string]int
-	// repeats are the writes that changed nothing. The operator makes them while its cache is behind.
+	// repeats counts the no-op writes, which the operator makes while its cache is stale.
 	repeats  map[string]int
 	versions map[string]string
 	looked   int
 }
 
-// startLogged starts an operator whose writes are kept.
+// startOperatorWithApplyLog starts an operator whose writes are recorded.
 func (f *fixture) startLogged() *applyLog {
 	GinkgoHelper()
 	l := &applyLog{applied: map[string][]byte{}, writes: map[string]int{}, repeats: map[string]int{}, versions: map[string]string{}}
@@ -71,14 +71,14 @@ func (l *applyLog) before(next http.RoundTripper) http.RoundTripper {
 	})
 }
 
-// repeated tells whether a write was refused because the object had changed, or changed nothing.
+// isRepeat reports whether a write failed with a conflict or changed nothing.
 func (l *applyLog) repeated(object string, answer *http.Response) bool {
 	body, err := io.ReadAll(answer.Body)
 	answer.Body = io.NopCloser(bytes.NewReader(body))
 	var written struct {
 		Metadata struct{ ResourceVersion string }
 	}
-	if err != nil || json.Unmarshal(body, &written) != nil { // some answers are no JSON
+	if err != nil || json.Unmarshal(body, &written) != nil { // some responses are not JSON
 		return false
 	}
 	if answer.StatusCode >= http.StatusBadRequest {
@@ -102,7 +102,7 @@ func (l *applyLog) counts() map[string]int {
 	return maps.Clone(l.writes)
 }
 
-// changes are the writes without the repeated ones.
+// changes returns the write counts, excluding repeats.
 func (l *applyLog) changes() map[string]int {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -9,8 +9,8 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-var _ = Describe("The architectures of nodes that run members", func() {
-	It("change only with the image, since the members restart for that", func(ctx SpecContext) {
+var _ = Describe("The node architectures allowed for members", func() {
+	It("change only with the image, which restarts the members anyway", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.bootstrap(1)
 		nodes := func() []string {

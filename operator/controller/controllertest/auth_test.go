@@ -28,7 +28,7 @@ func withAuth(c *v1alpha1.MetaStoreCluster) {
 	c.Spec.Auth = &v1alpha1.AuthSpec{RootCredentialsSecretRef: v1alpha1.SecretRef{Name: "root"}}
 }
 
-// writePassword writes the Secret that withAuth names.
+// writePassword creates or updates the Secret that withAuth references.
 func (f *fixture) writePassword(password string) {
 	GinkgoHelper()
 	s := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "root"}}
@@ -43,8 +43,8 @@ func (f *fixture) writePassword(password string) {
 	Expect(err).NotTo(HaveOccurred())
 }
 
-// expectUsers waits until members check users with this password and the cluster
-// is Ready; an empty one stands for no users.
+// awaitAuth waits until the cluster is Ready and authentication is enabled with the given root password. An
+// empty password expects authentication to be disabled.
 func (f *fixture) expectUsers(password string) {
 	GinkgoHelper()
 	Eventually(func(g Gomega) {
@@ -62,18 +62,18 @@ func (f *fixture) expectUsers(password string) {
 	})
 }
 
-var _ = Describe("Users", func() {
+var _ = Describe("Authentication", func() {
 	var f *fixture
 	BeforeEach(func(ctx SpecContext) { f = newFixture(ctx) })
 	stalled := func() string { return f.condition(v1alpha1.ConditionStalled) }
 
-	It("are checked from the start, get another password, and are left alone again", func(ctx SpecContext) {
+	It("is enabled at bootstrap, follows password changes, and can be disabled", func(ctx SpecContext) {
 		f.ctx = ctx
 		stop := f.startOperator()
 		f.create(3, withAuth)
 		Eventually(stalled).WithTimeout(patience).Should(
 			Equal("True CredentialsMissing: spec.auth.rootCredentialsSecretRef references Secret root, which does not exist; create it, or reference another Secret"))
-		Expect(f.pods()).To(BeEmpty(), "a cluster that is to check users was begun open")
+		Expect(f.pods()).To(BeEmpty(), "the cluster was bootstrapped without the requested authentication")
 		f.writePassword("")
 		Eventually(stalled).WithTimeout(patience).Should(ContainSubstring("has no password; add one under the key password"))
 		f.writePassword("first")
@@ -83,7 +83,7 @@ var _ = Describe("Users", func() {
 		f.expectUsers("second")
 		Expect(f.secret("x-auth").Data).To(Equal(map[string][]byte{"password": []byte("second")}))
 
-		By("a Secret that is gone: the operator goes on with the password that it kept")
+		By("deleting the Secret: the operator continues with its saved password")
 		Expect(kube.Delete(ctx, f.secret("root"))).To(Succeed())
 		Eventually(stalled).WithTimeout(patience).Should(ContainSubstring("does not exist"))
 		Expect(f.condition(v1alpha1.ConditionAvailable)).To(HavePrefix("True"))
@@ -98,7 +98,7 @@ var _ = Describe("Users", func() {
 		f.expectNothingWritten()
 	})
 
-	It("stay as they are when somebody else has turned them on, and their password lets the operator in", func(ctx SpecContext) {
+	It("is left unchanged if enabled externally, and the operator accepts the existing password", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(1)
@@ -116,7 +116,7 @@ var _ = Describe("Users", func() {
 	})
 })
 
-var _ = Describe("An operator that dies after each call about users", func() {
+var _ = Describe("An operator that crashes after each authentication RPC", func() {
 	It("enables authentication, changes the password and disables authentication, once each", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.writePassword("first")

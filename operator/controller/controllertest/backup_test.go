@@ -23,7 +23,7 @@ import (
 )
 
 var _ = Describe("A backup", func() {
-	It("is complete with what its artifact says of itself, and its claim is made", mainPath, func(ctx SpecContext) {
+	It("creates its PVC and completes with the manifest of its artifact", mainPath, func(ctx SpecContext) {
 		f := newBackups(ctx)
 		f.serves()
 		f.start()
@@ -50,13 +50,13 @@ var _ = Describe("A backup", func() {
 		Expect(f.metric("metastore_operator_backups_total", "outcome")).To(HaveKeyWithValue("Complete", 1.0))
 		Expect(f.store.args[0]).To(ContainElements("--endpoints=http://x-0.x-peers."+f.namespace+".svc:2379", "--cluster-id=c1"))
 		Expect(f.events.actions()).NotTo(ContainElement(ContainSubstring("DropTake")), "cleaning up is no state change")
-		By("going without its artifact")
+		By("deleting the backup and retaining its artifact")
 		Expect(kube.Delete(ctx, b)).To(Succeed())
 		f.untilGone("a")
 		Expect(f.store.called()).To(Equal([]string{"take a"}))
 	})
 
-	It("is tried again, and several do not wait for one another", func(ctx SpecContext) {
+	It("is retried, and runs concurrently with other backups", func(ctx SpecContext) {
 		f := newBackups(ctx)
 		f.serves()
 		refusals := map[string]int{}
@@ -76,7 +76,7 @@ var _ = Describe("A backup", func() {
 		Expect(f.store.called()).To(HaveLen(4))
 	})
 
-	It("says so when Kubernetes does not make its pod", func(ctx SpecContext) {
+	It("reports that its pod cannot be created", func(ctx SpecContext) {
 		f := newBackups(ctx)
 		f.serves()
 		f.limit("pods", "1", "1")
@@ -90,7 +90,7 @@ var _ = Describe("A backup", func() {
 		}).WithTimeout(patience).Should(Succeed())
 	})
 
-	It("takes its artifact along", mainPath, func(ctx SpecContext) {
+	It("deletes its artifact when it is deleted", mainPath, func(ctx SpecContext) {
 		f := newBackups(ctx)
 		f.serves()
 		f.keep()
@@ -104,7 +104,7 @@ var _ = Describe("A backup", func() {
 		Expect(f.store.has(artifact)).To(BeFalse())
 	})
 
-	It("that has failed takes along what a killed try may have left", func(ctx SpecContext) {
+	It("that failed deletes the partial artifact of a killed attempt", func(ctx SpecContext) {
 		f := newBackups(ctx)
 		f.serves()
 		f.store.change(func(verb string) string {
@@ -123,7 +123,7 @@ var _ = Describe("A backup", func() {
 		Expect(f.store.args[1]).To(ContainElement("--incomplete"))
 	})
 
-	It("goes after its time", func(ctx SpecContext) {
+	It("is deleted when its TTL expires", func(ctx SpecContext) {
 		f := newBackups(ctx)
 		f.serves()
 		f.start()
@@ -132,7 +132,7 @@ var _ = Describe("A backup", func() {
 		Expect(f.store.called()).To(Equal([]string{"take a", "delete a"}))
 	})
 
-	DescribeTable("stays after its time while it is being restored", func(ctx SpecContext, byArtifact bool) {
+	DescribeTable("outlives its TTL while a restore uses it", func(ctx SpecContext, byArtifact bool) {
 		f := newBackups(ctx)
 		f.serves()
 		source := ofBackup("a")
@@ -149,9 +149,9 @@ var _ = Describe("A backup", func() {
 		f.untilEnd("a", backup.Complete)
 		Eventually(f.jobs).WithTimeout(patience).Should(BeEmpty())
 		Consistently(func() *metav1.Time { return f.get("a").DeletionTimestamp }).WithTimeout(time.Second).Should(BeNil())
-	}, Entry("by its name", false), Entry("by its artifact", true))
+	}, Entry("referenced by name", false), Entry("referenced by artifact", true))
 
-	It("goes although its artifact cannot be deleted, and says what is left", func(ctx SpecContext) {
+	It("is deleted even if its artifact cannot be, and reports the orphaned artifact", func(ctx SpecContext) {
 		f := newBackups(ctx)
 		f.serves()
 		f.keep()
@@ -165,7 +165,7 @@ var _ = Describe("A backup", func() {
 			ContainSubstring("the store says so"), ContainSubstring("pvc://backups/"+f.namespace+"/x/a"))))
 	})
 
-	It("that is deleted before its status and the cache show its Job, still stops that Job", func(ctx SpecContext) {
+	It("that is deleted before its status and the cache show its Job still stops the Job", func(ctx SpecContext) {
 		f := newBackups(ctx)
 		f.serves()
 		f.store.change(nil, func(verb string) bool { return verb == "take" })
@@ -186,13 +186,13 @@ var _ = Describe("A backup", func() {
 		Expect(f.get("a").Status.StartedAt).NotTo(BeNil())
 		job := &batchv1.Job{}
 		Expect(kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: "a-take"}, job)).To(Succeed())
-		Expect(job.DeletionTimestamp).To(BeNil(), "an operator that died before its report would forget the Job")
+		Expect(job.DeletionTimestamp).To(BeNil(), "an operator that crashed before its status update would orphan the Job")
 		f.start()
 		f.untilGone("a")
 		Expect(f.store.called()).To(Equal([]string{"delete a"}))
 	})
 
-	It("that is deleted in the midst stops, and takes along only what its own tries may have left", func(ctx SpecContext) {
+	It("that is deleted while running stops, and deletes only its own partial artifacts", func(ctx SpecContext) {
 		f := newBackups(ctx)
 		f.serves()
 		f.store.change(nil, func(verb string) bool { return verb == "take" })
@@ -211,7 +211,7 @@ var _ = Describe("A backup", func() {
 		Expect(f.store.has(other)).To(BeTrue())
 	})
 
-	It("that an older operator has begun ends where it began", func(ctx SpecContext) {
+	It("started by an older operator keeps its artifact name", func(ctx SpecContext) {
 		f := newBackups(ctx)
 		f.serves()
 		f.keep()
@@ -227,7 +227,7 @@ var _ = Describe("A backup", func() {
 		Expect(f.store.has(old)).To(BeFalse())
 	})
 
-	It("leaves what an older operator took for its own", func(ctx SpecContext) {
+	It("keeps another cluster's artifact that an older operator adopted", func(ctx SpecContext) {
 		f := newBackups(ctx)
 		f.serves()
 		f.keep()
@@ -246,7 +246,7 @@ var _ = Describe("A backup", func() {
 		Expect(f.store.has(other)).To(BeTrue())
 	})
 
-	It("whose Job has lost its pod finds its artifact again", func(ctx SpecContext) {
+	It("recovers its artifact if its Job's pod is lost", func(ctx SpecContext) {
 		f := newBackups(ctx)
 		f.serves()
 		f.start()
@@ -264,7 +264,7 @@ var _ = Describe("A backup", func() {
 	})
 })
 
-// secret makes a Secret with something under each key.
+// createSecret creates a Secret with a dummy value for each key.
 func (f *backups) secret(name string, keys ...string) {
 	GinkgoHelper()
 	s := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: name}, Data: map[string][]byte{}}
@@ -274,7 +274,7 @@ func (f *backups) secret(name string, keys ...string) {
 	Expect(kube.Create(f.ctx, s)).To(Succeed())
 }
 
-// untilWaiting waits until a backup waits for a reason.
+// awaitBackupWaiting waits until the backup's Reconciling condition has the given reason.
 func (f *backups) untilWaiting(name, reason string) {
 	GinkgoHelper()
 	Eventually(func() string {
@@ -286,7 +286,7 @@ func (f *backups) untilWaiting(name, reason string) {
 	}).WithTimeout(patience).Should(Equal(reason))
 }
 
-var _ = DescribeTable("Bad input of a backup fails with its reason", func(ctx SpecContext, prepare func(*backups), change func(*v1alpha1.MetaStoreBackupSpec), reason, message string) {
+var _ = DescribeTable("A backup with invalid input fails with a reason", func(ctx SpecContext, prepare func(*backups), change func(*v1alpha1.MetaStoreBackupSpec), reason, message string) {
 	f := newBackups(ctx)
 	f.serves()
 	if prepare != nil {
@@ -296,9 +296,9 @@ var _ = DescribeTable("Bad input of a backup fails with its reason", func(ctx Sp
 	f.take("a", once, change)
 	f.untilFailed("a", reason, message)
 },
-	Entry("no Secret", nil, toStore, "SecretMissing", "credentialsSecretRef references Secret s3, which does not exist"),
+	Entry("a missing Secret", nil, toStore, "SecretMissing", "credentialsSecretRef references Secret s3, which does not exist"),
 	Entry("a full destination", func(f *backups) { f.store.change(func(string) string { return "DestinationFull" }, nil) }, func(*v1alpha1.MetaStoreBackupSpec) {}, "DestinationFull", "the store says so"),
-	Entry("no time", func(f *backups) { f.store.change(nil, func(string) bool { return true }) },
+	Entry("an exceeded deadline", func(f *backups) { f.store.change(nil, func(string) bool { return true }) },
 		func(s *v1alpha1.MetaStoreBackupSpec) { s.ActiveDeadlineSeconds = ptr.To(int64(10)) }, "DeadlineExceeded", "activeDeadlineSeconds"),
 )
 

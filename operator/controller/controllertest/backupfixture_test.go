@@ -22,8 +22,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// backups is a fixture with a store for backups. Its cluster has no members; only its status
-// claims that it serves.
+// backupFixture extends fixture with a fake backup destination. Its cluster has no members; only the status
+// says that the cluster is available.
 type backups struct {
 	*fixture
 	store *store
@@ -36,7 +36,7 @@ func newBackups(ctx context.Context) *backups {
 	return b
 }
 
-// serves makes a cluster that seems to serve, with a pod that never runs.
+// createAvailableCluster creates a cluster with an Available status and a pod that never runs.
 func (f *backups) serves(change ...func(*v1alpha1.MetaStoreCluster)) {
 	GinkgoHelper()
 	f.create(1, change...)
@@ -47,7 +47,7 @@ func (f *backups) serves(change ...func(*v1alpha1.MetaStoreCluster)) {
 	f.addPod(0)
 }
 
-// addPod makes a member's pod that never runs.
+// addPod creates a member pod that never runs.
 func (f *backups) addPod(ordinal int) {
 	GinkgoHelper()
 	pod := &corev1.Pod{
@@ -67,7 +67,7 @@ func (f *backups) reconcilers(c client.Client, live client.Reader) (*controller.
 		&controller.ScheduleReconciler{Client: c, Live: live, Events: f.events, Pace: pace, Now: time.Now}
 }
 
-// start runs the controllers of backups and of schedules, with the operator's shipped rights.
+// start runs the backup and schedule controllers with the operator's RBAC permissions.
 func (f *backups) start() {
 	GinkgoHelper()
 	f.startThose(true)
@@ -108,7 +108,8 @@ func (f *backups) take(name string, change ...func(*v1alpha1.MetaStoreBackupSpec
 	return b
 }
 
-// keep makes another complete backup of the cluster, so that the artifacts of the others may go.
+// addCompleteBackup creates another complete backup of the cluster, so that the operator may delete the
+// artifacts of the other backups.
 func (f *backups) keep() {
 	GinkgoHelper()
 	b := f.take("kept")
@@ -124,7 +125,7 @@ func (f *backups) get(name string) *v1alpha1.MetaStoreBackup {
 	return b
 }
 
-// untilEnd waits for the end of a backup.
+// awaitOutcome waits until the backup finishes with the given outcome.
 func (f *backups) untilEnd(name string, want backup.Outcome) *v1alpha1.MetaStoreBackup {
 	GinkgoHelper()
 	Eventually(func() backup.Outcome { return outcomeOf(f.get(name)) }).WithTimeout(patience).
@@ -132,7 +133,7 @@ func (f *backups) untilEnd(name string, want backup.Outcome) *v1alpha1.MetaStore
 	return f.get(name)
 }
 
-// untilFailed waits for the end of a backup that fails for a reason.
+// awaitFailed waits until the backup fails with the given reason and message.
 func (f *backups) untilFailed(name, reason, message string) {
 	GinkgoHelper()
 	b := f.untilEnd(name, backup.Failed)
@@ -147,7 +148,7 @@ func (f *backups) untilFailed(name, reason, message string) {
 	Eventually(f.events.actions).WithTimeout(patience).Should(ContainElement(HavePrefix("Warning Backup " + reason + ": ")))
 }
 
-// ofBackup has a restore read a MetaStoreBackup.
+// fromBackup sets the source of a restore to a MetaStoreBackup.
 func ofBackup(name string) func(*v1alpha1.MetaStoreRestoreSpec) {
 	return func(s *v1alpha1.MetaStoreRestoreSpec) {
 		s.Source = &v1alpha1.RestoreSource{BackupRef: &v1alpha1.BackupRef{Name: name}}

@@ -10,8 +10,8 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
-var _ = Describe("Bad input", func() {
-	It("in the storage class is reported, and its correction takes effect at once", func(ctx SpecContext) {
+var _ = Describe("Invalid input", func() {
+	It("in the storage class is reported, and a fix takes effect immediately", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.startOperator()
 		f.create(1, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Storage.StorageClassName = ptr.To("nowhere") })
@@ -21,7 +21,7 @@ var _ = Describe("Bad input", func() {
 		Expect(meta.FindStatusCondition(f.cluster().Status.Conditions, v1alpha1.ConditionStalled)).To(BeNil())
 	})
 
-	It("is no storage class where Kubernetes has no default one, as on EKS", func(ctx SpecContext) {
+	It("is reported if no storage class is set and there is no default, as on EKS", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.startOperator()
 		f.create(1, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Storage.StorageClassName = nil })
@@ -30,7 +30,7 @@ var _ = Describe("Bad input", func() {
 		f.awaitReady()
 	})
 
-	It("in the image is reported, stops one member at most, and has no effect once it is removed", func(ctx SpecContext) {
+	It("in the image is reported, stops at most one member, and can be reverted", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.startOperator()
 		f.create(1, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/metastore" + missingTag })
@@ -52,12 +52,12 @@ var _ = Describe("Bad input", func() {
 		Expect(meta.FindStatusCondition(f.cluster().Status.Conditions, v1alpha1.ConditionStalled)).To(BeNil())
 		for name, p := range f.pods() {
 			Expect(p.Spec.Containers[0].Image).To(Equal("registry.test/metastore:1"), name)
-			Expect(p.UID == before[name].UID).To(Equal(name != "x-2"), "only the pod that could not start is made anew: %s", name)
+			Expect(p.UID == before[name].UID).To(Equal(name != "x-2"), "only the pod that could not start is recreated: %s", name)
 		}
 	})
 })
 
-// awaitStalled waits until the cluster is stalled for a reason, in these words.
+// awaitStalled waits until the Stalled condition has the given reason and message prefix.
 func (f *fixture) awaitStalled(reason, message string) {
 	GinkgoHelper()
 	Eventually(func(g Gomega) {

@@ -13,8 +13,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-var _ = Describe("The caches", func() {
-	It("omit the annotations of users, which survive the operator's writes", func(ctx SpecContext) {
+var _ = Describe("The informer caches", func() {
+	It("strip user annotations, which still survive the operator's writes", func(ctx SpecContext) {
 		const note, syncOptions = "example.org/note", "argocd.argoproj.io/sync-options"
 		f := newBackups(ctx)
 		f.bootstrap(1)

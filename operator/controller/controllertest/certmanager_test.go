@@ -17,7 +17,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// certificateCRD is the least that the API server needs to accept cert-manager's kind.
+// certificateCRD is a minimal CRD for cert-manager's Certificate.
 const certificateCRD = `
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -34,7 +34,7 @@ spec:
     schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
 `
 
-// issue does what cert-manager does with a Certificate.
+// issue issues the Secret of a Certificate, as cert-manager would.
 func (f *fixture) issue(name string, ca pki.Pair) {
 	GinkgoHelper()
 	c := &unstructured.Unstructured{}
@@ -61,7 +61,7 @@ func (f *fixture) issue(name string, ca pki.Pair) {
 }
 
 var _ = Describe("cert-manager", func() {
-	It("is missing at first, and then issues all that a cluster with TLS needs", func(ctx SpecContext) {
+	It("is reported as missing, and issues all certificates of a TLS cluster once installed", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		stop := f.startOperator()
 		source := v1alpha1.TLSSource{CertManager: &v1alpha1.CertManagerSource{IssuerRef: v1alpha1.CertManagerIssuer{Name: "ours", Kind: "ClusterIssuer"}}}
@@ -96,7 +96,7 @@ var _ = Describe("cert-manager", func() {
 		Expect(f.secret("x-client-tls").Data["tls.crt"]).To(Equal(f.secret("x-operator-cert").Data["tls.crt"]))
 		Expect(f.secret("x-tls").Data["peer.crt"]).To(Equal(f.secret("x-peer-cert").Data["tls.crt"]))
 
-		By("refusing the names of keyspaces")
+		By("rejecting the DNS names of keyspaces")
 		names := func() []string {
 			Expect(kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: "x-client-cert"}, certificate)).To(Succeed())
 			list, _, err := unstructured.NestedStringSlice(certificate.Object, "spec", "dnsNames")
@@ -114,7 +114,7 @@ var _ = Describe("cert-manager", func() {
 		Eventually(f.keyspacesReady).WithTimeout(patience).Should(And(HavePrefix("False CertificateLacksNames"),
 			HaveSuffix("the names were requested from cert-manager, and Certificate x-client-cert reports: the issuer allows no such name")))
 
-		By("taking spec.keyspaces away while members know the names")
+		By("removing spec.keyspaces while members still use the DNS names")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Keyspaces = nil })
 		Eventually(f.keyspacesReady).WithTimeout(patience).Should(BeEmpty())
 		f.awaitReady()

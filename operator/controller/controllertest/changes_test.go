@@ -22,10 +22,10 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// archiving is a schedule that stores changes. The test gives the answers of its archiver.
+// archiverFixture is a schedule with a change archive. The test supplies the archiver's responses.
 type archiving struct {
 	*scheduled
-	// progress is nil while the archiver does not answer.
+	// progress is the archiver's response, or nil while the archiver is unreachable.
 	progress *backup.Progress
 }
 
@@ -33,7 +33,8 @@ func storesChanges(s *v1alpha1.MetaStoreBackupSchedule) {
 	s.Spec.Schedule, s.Spec.Changes = "0 0 29 2 *", &v1alpha1.ChangesSpec{}
 }
 
-// settle makes passes with the shipped rights until one changes nothing, and returns how many did.
+// settle reconciles with the operator's RBAC permissions until a reconcile writes nothing. It returns the
+// number of reconciles that wrote.
 func (f *archiving) settle() (passes int) {
 	GinkgoHelper()
 	operator, err := client.NewWithWatch(shipped, client.Options{Scheme: scheme, Mapper: kube.RESTMapper()})
@@ -54,11 +55,11 @@ func (f *archiving) settle() (passes int) {
 			return passes
 		}
 	}
-	Fail("the schedule does not come to rest")
+	Fail("the schedule does not converge")
 	return passes
 }
 
-// deployment is nil if there is none.
+// deployment returns the archiver's Deployment, or nil if it does not exist.
 func (f *archiving) deployment() *appsv1.Deployment {
 	GinkgoHelper()
 	d := &appsv1.Deployment{}
@@ -69,7 +70,7 @@ func (f *archiving) deployment() *appsv1.Deployment {
 	return d
 }
 
-// runPod makes the pod of the Deployment, since no controller of Deployments runs here.
+// runPod creates the Deployment's pod, because the suite runs no Deployment controller.
 func (f *archiving) runPod() {
 	GinkgoHelper()
 	template := f.deployment().Spec.Template
@@ -82,7 +83,7 @@ func (f *archiving) runPod() {
 		return pod.Status.Phase
 	}).WithTimeout(patience).Should(Equal(corev1.PodRunning))
 	old := pod.DeepCopy()
-	pod.Status.PodIP = "192.0.2.1" // AskArchiver calls nobody
+	pod.Status.PodIP = "192.0.2.1" // never dialed, because AskArchiver is stubbed
 	pod.Status.Conditions = append(pod.Status.Conditions, corev1.PodCondition{Type: corev1.PodReady, Status: corev1.ConditionTrue})
 	Expect(kube.Status().Patch(f.ctx, pod, client.MergeFrom(old))).To(Succeed())
 }
@@ -91,7 +92,7 @@ func (f *archiving) current() string {
 	return conditionOf(f.schedule().Status.Conditions, v1alpha1.ConditionChangesCurrent)
 }
 
-var _ = Describe("A schedule that stores changes", func() {
+var _ = Describe("A schedule with a change archive", func() {
 	var f *archiving
 	BeforeEach(func(ctx SpecContext) {
 		f = &archiving{scheduled: newScheduled(context.WithoutCancel(ctx))}
@@ -99,7 +100,7 @@ var _ = Describe("A schedule that stores changes", func() {
 		f.settle()
 	})
 
-	It("reports how far its archiver is, and makes one backup for a gap", mainPath, func() {
+	It("reports the archiver's progress, and creates one backup per gap", mainPath, func() {
 		Expect(f.current()).To(HavePrefix("False Starting"))
 		artifact := f.namespace + "/x/hourly-changes/" + string(f.schedule().UID)[:8]
 		Expect(f.schedule().Status.Changes.Location).To(Equal("pvc://backups/" + artifact))
@@ -112,12 +113,12 @@ var _ = Describe("A schedule that stores changes", func() {
 		Expect(f.current()).To(HavePrefix("True"))
 		Expect(f.schedule().Status.Changes.Revision).To(BeEquivalentTo(7))
 
-		By("a few seconds later, nothing is written")
+		By("skipping the status update a few seconds later")
 		f.now = f.now.Add(20 * time.Second)
 		f.progress.Until, f.progress.Revision = f.now, 8
 		Expect(f.settle()).To(BeZero())
 
-		By("a gap")
+		By("reporting a gap")
 		f.store.change(nil, func(string) bool { return true })
 		f.progress.Gaps, f.progress.LastGap = 1, f.now
 		f.settle()
@@ -125,7 +126,7 @@ var _ = Describe("A schedule that stores changes", func() {
 		Expect(f.list()).To(ConsistOf(HaveField("Name", made)))
 		Expect(f.events.actions()).To(ContainElement(HavePrefix("Warning ChangesCurrent ChangesGap")))
 
-		By("the Job of the backup runs on the node that has the claim")
+		By("running the backup Job on the node that mounts the PVC")
 		job := &batchv1.Job{}
 		Eventually(func() error {
 			return kube.Get(f.ctx, client.ObjectKey{Namespace: f.namespace, Name: resources.TakeJobName(made)}, job)
@@ -133,7 +134,7 @@ var _ = Describe("A schedule that stores changes", func() {
 		Expect(job.Spec.Template.Spec.Affinity.PodAffinity).To(Equal(f.deployment().Spec.Template.Spec.Affinity.PodAffinity))
 	})
 
-	It("restarts its archiver only for what that cannot follow by itself", func() {
+	It("restarts the archiver only for changes that it cannot pick up at runtime", func() {
 		restarts := func(change func()) bool {
 			GinkgoHelper()
 			before := f.deployment().Generation
@@ -157,13 +158,13 @@ var _ = Describe("A schedule that stores changes", func() {
 		})).To(BeTrue())
 		Expect(restarts(func() { change(f.ctx, password, func(s *corev1.Secret) { s.Data["password"] = []byte("second") }) })).To(BeTrue())
 
-		By("somebody scales it down")
+		By("scaling the Deployment down externally")
 		change(f.ctx, f.deployment(), func(d *appsv1.Deployment) { d.Spec.Replicas = ptr.To(int32(0)) })
 		f.settle()
 		Expect(f.deployment().Spec.Replicas).To(HaveValue(BeEquivalentTo(1)))
 	})
 
-	It("stops its archiver when asked to, and says where the archive stays", func() {
+	It("stops the archiver on request, and reports where the archive remains", func() {
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Hibernated = true })
 		f.settle()
 		Expect(f.deployment()).To(BeNil())
@@ -179,7 +180,7 @@ var _ = Describe("A schedule that stores changes", func() {
 		Expect(f.schedule().Status.Changes).To(BeNil())
 		Expect(f.events.actions()).To(left)
 
-		By("a Deployment of somebody else has the name")
+		By("creating an unmanaged Deployment with the same name")
 		labels := map[string]string{"app": "other"}
 		Expect(kube.Create(f.ctx, &appsv1.Deployment{
 			ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "hourly-changes"},
@@ -208,14 +209,14 @@ var _ = Describe("A schedule that stores changes", func() {
 		f.settle()
 		Expect(f.deployment().Spec.Template.Spec.Containers[0].Args).To(ContainElement(HavePrefix("--age-recipients-file=")))
 
-		By("the recipients are withdrawn")
+		By("removing the age recipients")
 		change(f.ctx, age, func(s *corev1.Secret) { s.Data["recipients"] = nil })
 		f.settle()
 		Expect(f.deployment()).To(BeNil())
 		Expect(f.current()).To(HavePrefix("False SecretInvalid"))
 	})
 
-	It("stops an archiver whose new destination the API server refuses", func() {
+	It("stops the archiver if the API server rejects its new destination", func() {
 		f.change(func(s *v1alpha1.MetaStoreBackupSchedule) {
 			s.Spec.Template.Spec.Destination.PVC = &v1alpha1.PVCDestination{ClaimName: "Not_Valid", Create: &v1alpha1.CreatedClaim{Size: resource.MustParse("1Gi")}}
 		})
@@ -226,14 +227,14 @@ var _ = Describe("A schedule that stores changes", func() {
 		Expect(f.current()).To(HavePrefix("False ActionFailed"))
 	})
 
-	It("comes to rest while a finalizer holds its Deployment", func() {
+	It("converges while a finalizer blocks the deletion of its Deployment", func() {
 		change(f.ctx, f.deployment(), func(d *appsv1.Deployment) { d.Finalizers = []string{"example.org/held"} })
 		f.change(func(s *v1alpha1.MetaStoreBackupSchedule) { s.Spec.Suspend = true })
 		f.settle()
 		Expect(f.deployment().DeletionTimestamp).NotTo(BeNil())
 	})
 
-	It("says where the archive stays when the schedule is deleted", func() {
+	It("reports where the archive remains when the schedule is deleted", func() {
 		f.start()
 		f.change(func(s *v1alpha1.MetaStoreBackupSchedule) { s.Spec.Suspend = true })
 		Eventually(f.current).WithTimeout(patience).Should(HavePrefix("False Suspended"))
@@ -245,7 +246,7 @@ var _ = Describe("A schedule that stores changes", func() {
 	})
 })
 
-var _ = DescribeTable("An archiver lets go of the claim while the first member's volume is filled", func(ctx SpecContext, keyspace string) {
+var _ = DescribeTable("An archiver releases the PVC while a restore populates the first member's volume", func(ctx SpecContext, keyspace string) {
 	f := &archiving{scheduled: newScheduled(context.WithoutCancel(ctx))}
 	f.make(storesChanges, func(s *v1alpha1.MetaStoreBackupSchedule) {
 		if keyspace != "" {
@@ -263,11 +264,12 @@ var _ = DescribeTable("An archiver lets go of the claim while the first member's
 	Expect(f.current()).To(HavePrefix("False Restoring"))
 	Expect(f.deployment()).To(BeNil())
 },
-	Entry("that of the cluster", ""),
-	Entry("that of one of its keyspaces", "blue"),
+	Entry("the cluster's archiver", ""),
+	Entry("a keyspace's archiver", "blue"),
 )
 
-// archives makes the schedule "hourly", whose archive restores can read, and returns the archive's name.
+// createArchiveSchedule creates the schedule "hourly" with a change archive that restores can read, and
+// returns the archive's name.
 func (f *fixture) archives() string {
 	GinkgoHelper()
 	s := &scheduled{backups: &backups{fixture: f}}
@@ -281,14 +283,14 @@ func ofSchedule(until *v1alpha1.RestoreUntil) func(*v1alpha1.MetaStoreRestoreSpe
 	}
 }
 
-var _ = Describe("A restore to a moment", func() {
+var _ = Describe("Point-in-time recovery", func() {
 	var f *fixture
 	BeforeEach(func(ctx SpecContext) {
 		f = newFixture(context.WithoutCancel(ctx))
 		f.startOperator()
 	})
 
-	DescribeTable("fills a new cluster with the very moment that it has verified", func(asked *v1alpha1.RestoreUntil, verified string) {
+	DescribeTable("restores a new cluster to exactly the verified target time", func(asked *v1alpha1.RestoreUntil, verified string) {
 		f.reads(artifact{})
 		archive := f.archives()
 		f.restore(v1alpha1.RestoreNewCluster, ofSchedule(asked))
@@ -300,11 +302,11 @@ var _ = Describe("A restore to a moment", func() {
 		Expect(until.Time.UTC().Format(time.RFC3339Nano)).To(Equal(artifactMoment))
 		Expect(until.Revision).To(BeEquivalentTo(artifactRevision))
 	},
-		Entry("the newest one", nil, "latest"),
-		Entry("a time", &v1alpha1.RestoreUntil{Time: "2026-03-01T13:02:00Z"}, "2026-03-01T13:02:00Z"),
+		Entry("the latest point", nil, "latest"),
+		Entry("an explicit time", &v1alpha1.RestoreUntil{Time: "2026-03-01T13:02:00Z"}, "2026-03-01T13:02:00Z"),
 	)
 
-	It("reports the moment that it has filled in, if a revision leads to another one by then", func() {
+	It("reports the restored time if a revision resolves differently after verification", func() {
 		const later = "2026-03-02T02:00:00Z"
 		f.reads(artifact{filled: later})
 		f.archives()
@@ -312,7 +314,7 @@ var _ = Describe("A restore to a moment", func() {
 		f.create(1, beginsWith("r"))
 		f.awaitRestore(v1alpha1.ConditionComplete)
 		Expect(f.restored().Status.RestoredUntil.Time.UTC().Format(time.RFC3339)).To(Equal(later))
-		Expect(f.asked("restore")).NotTo(ContainElement(HavePrefix("--until=")), "an older image refuses both flags")
+		Expect(f.asked("restore")).NotTo(ContainElement(HavePrefix("--until=")), "an older image rejects the two flags together")
 	})
 
 	It("pins a revision to the verified time if the image accepts both", func() {
@@ -360,7 +362,7 @@ var _ = Describe("A restore to a moment", func() {
 		Expect(f.awaitRestore(v1alpha1.ConditionFailed).Reason).To(Equal("CarriedOut"))
 	})
 
-	It("changes nothing if the moment cannot be reached", func() {
+	It("changes nothing if the target is outside the recovery window", func() {
 		f.reads(artifact{refuse: map[string]string{"verify": "MomentUnreachable"}})
 		f.archives()
 		f.create(1)

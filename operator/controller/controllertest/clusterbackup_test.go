@@ -19,7 +19,7 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
-// settings returns the settings of a backup to a bucket.
+// bucketBackupSettings returns the settings of a backup to a bucket.
 func settings() *v1alpha1.BackupSettings {
 	var s v1alpha1.MetaStoreBackupSpec
 	toStore(&s)
@@ -31,7 +31,7 @@ func backedUp(c *v1alpha1.MetaStoreCluster) {
 	c.Spec.DeletionPolicy, c.Spec.DeletionBackup = v1alpha1.DeletionBackup, settings()
 }
 
-// withStore starts everything, and makes the cluster.
+// newClusterWithBackups starts all controllers and creates a Ready cluster.
 func withStore(ctx SpecContext, change func(*v1alpha1.MetaStoreCluster)) *backups {
 	GinkgoHelper()
 	f := newBackups(ctx)
@@ -46,8 +46,8 @@ func withStore(ctx SpecContext, change func(*v1alpha1.MetaStoreCluster)) *backup
 func full(verb string) string { return map[string]string{"take": "DestinationFull"}[verb] }
 func roomy(string) string     { return "" }
 
-var _ = Describe("A cluster that is backed up before it is deleted", func() {
-	It("stays while that fails, and goes with its volumes once it is done", mainPath, func(ctx SpecContext) {
+var _ = Describe("A cluster with a final backup", func() {
+	It("is kept while the backup fails, and is deleted with its volumes once it succeeds", mainPath, func(ctx SpecContext) {
 		f := withStore(ctx, backedUp)
 		Expect(f.cluster().Finalizers).To(ContainElement(v1alpha1.FinalizerBackup))
 		Expect(f.claims()["data-x-0"].OwnerReferences).To(BeEmpty())
@@ -55,7 +55,7 @@ var _ = Describe("A cluster that is backed up before it is deleted", func() {
 		Expect(kube.Delete(ctx, f.cluster())).To(Succeed())
 		f.awaitStalled(plan.ReasonLastBackupFailed, "deletion is blocked because the final backup x-final-")
 		Expect(f.pods()).To(HaveKey("x-0"))
-		By("trying again")
+		By("retrying the backup")
 		f.store.change(roomy, nil)
 		for _, b := range f.list() {
 			Expect(kube.Delete(ctx, &b)).To(Succeed())
@@ -68,7 +68,7 @@ var _ = Describe("A cluster that is backed up before it is deleted", func() {
 		Expect(f.store.artifacts).To(HaveLen(1))
 	})
 
-	It("stays while its only backup goes with a claim that somebody has deleted", func(ctx SpecContext) {
+	It("is kept if the PVC that holds its only backup is deleted", func(ctx SpecContext) {
 		f := withStore(ctx, func(c *v1alpha1.MetaStoreCluster) {
 			backedUp(c)
 			c.Spec.DeletionBackup.Destination = toClaim("backups", true)
@@ -77,7 +77,7 @@ var _ = Describe("A cluster that is backed up before it is deleted", func() {
 		f.awaitStalled(plan.ReasonLastBackupFailed, "deletion is blocked because the final backup x-final-")
 		Expect(f.condition(v1alpha1.ConditionReady)).To(ContainSubstring("PVC backups was deleted, and the backup with it"))
 		Expect(f.claims()["data-x-0"].DeletionTimestamp).To(BeNil())
-		By("trying again once the claim is gone, as no backup begins on one that is being deleted")
+		By("retrying after the PVC is gone, because no backup starts on a terminating PVC")
 		Eventually(kube.Get).WithArguments(ctx, client.ObjectKeyFromObject(claim), claim).WithTimeout(patience).Should(MatchError(apierrors.IsNotFound, "IsNotFound"))
 		Expect(kube.Delete(ctx, &f.list()[0])).To(Succeed())
 		f.untilClusterGone()
@@ -94,7 +94,7 @@ var _ = Describe("A cluster that is backed up before it is deleted", func() {
 		Expect(f.list()).To(HaveLen(2))
 	})
 
-	It("keeps its volumes when its namespace is deleted, and says how to go on", func(ctx SpecContext) {
+	It("keeps its volumes when its namespace is deleted, and reports how to proceed", func(ctx SpecContext) {
 		f := withStore(ctx, backedUp)
 		Eventually(func() []string { return f.claims()["data-x-0"].Finalizers }).WithTimeout(patience).Should(ContainElement(v1alpha1.FinalizerBackup))
 		Expect(kube.Delete(ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: f.namespace}})).To(Succeed())
@@ -106,7 +106,7 @@ var _ = Describe("A cluster that is backed up before it is deleted", func() {
 		Eventually(f.claims).WithTimeout(patience).Should(BeEmpty())
 	})
 
-	It("keeps its volumes when somebody deletes what it owns first", func(ctx SpecContext) {
+	It("keeps its volumes during foreground deletion", func(ctx SpecContext) {
 		f := withStore(ctx, backedUp)
 		f.store.change(full, nil)
 		Expect(kube.Delete(ctx, f.cluster(), client.PropagationPolicy(metav1.DeletePropagationForeground))).To(Succeed())
@@ -115,7 +115,7 @@ var _ = Describe("A cluster that is backed up before it is deleted", func() {
 	})
 })
 
-// deleteClaimDuring deletes the claim while a backup is stored on it.
+// deletePVCDuringBackup deletes the destination PVC while a backup is writing to it.
 func (f *backups) deleteClaimDuring(begin func()) *corev1.PersistentVolumeClaim {
 	GinkgoHelper()
 	f.store.change(nil, func(verb string) bool { return verb == "take" })
@@ -131,14 +131,14 @@ func (f *backups) deleteClaimDuring(begin func()) *corev1.PersistentVolumeClaim 
 	return claim
 }
 
-var _ = Describe("A cluster that is backed up before it gets another image", func() {
-	It("keeps its image while that goes on or fails", func(ctx SpecContext) {
+var _ = Describe("A cluster with a pre-update backup", func() {
+	It("keeps its image while the backup is running or has failed", func(ctx SpecContext) {
 		f := withStore(ctx, func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.Update = &v1alpha1.UpdateSpec{PreUpdateBackup: settings()}
 		})
 		image := func() string { return f.pods()["x-0"].Spec.Containers[0].Image }
 		old := image()
-		By("leaving other changes alone")
+		By("skipping the backup for other changes")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.Server = &v1alpha1.ServerSpec{SnapshotCount: ptr.To(int64(7000))}
 		})
@@ -149,7 +149,7 @@ var _ = Describe("A cluster that is backed up before it gets another image", fun
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/metastore:2" })
 		f.awaitStalled(plan.ReasonUpdateBackupFailed, "the image update is blocked because backup x-pre-update-")
 		Expect(image()).To(Equal(old))
-		By("going on")
+		By("running the backup again")
 		f.store.change(roomy, func(verb string) bool { return verb == "take" })
 		for _, b := range f.list() {
 			Expect(kube.Delete(ctx, &b)).To(Succeed())
@@ -166,8 +166,8 @@ var _ = Describe("A cluster that is backed up before it gets another image", fun
 	})
 })
 
-var _ = Describe("A cluster that gets another image while it sleeps", func() {
-	DescribeTable("wakes with the old one, and is backed up before its members get the other", func(ctx SpecContext, size string) {
+var _ = Describe("A cluster whose image changes during hibernation", func() {
+	DescribeTable("resumes with the old image, and is backed up before the update", func(ctx SpecContext, size string) {
 		f := withStore(ctx, func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.Update = &v1alpha1.UpdateSpec{PreUpdateBackup: settings()}
 		})
@@ -187,12 +187,12 @@ var _ = Describe("A cluster that gets another image while it sleeps", func() {
 		Expect(image()).To(Equal("registry.test/metastore:2"))
 	},
 		Entry("from its StatefulSet", "1Gi"),
-		Entry("from a new StatefulSet, since its volumes grow, too", "2Gi"),
+		Entry("from a new StatefulSet, because its volumes are also expanded", "2Gi"),
 	)
 })
 
 var _ = Describe("A cluster with schedules", func() {
-	It("says whether its backups are current", func(ctx SpecContext) {
+	It("reports whether its backups are current", func(ctx SpecContext) {
 		f := withStore(ctx, func(*v1alpha1.MetaStoreCluster) {})
 		Expect(meta.FindStatusCondition(f.cluster().Status.Conditions, v1alpha1.ConditionBackupCurrent)).To(BeNil())
 		Expect(kube.Status().Patch(ctx, f.cluster(), client.RawPatch("application/merge-patch+json", []byte(
@@ -225,8 +225,8 @@ func (f *backups) untilCurrent(status metav1.ConditionStatus, reason string) {
 		WithTimeout(patience).Should(HaveValue(SatisfyAll(HaveField("Status", status), HaveField("Reason", reason))))
 }
 
-var _ = Describe("A cluster whose operator dies after each call", func() {
-	It("is backed up once before another image, and once before its end", func(ctx SpecContext) {
+var _ = Describe("A cluster whose operator crashes after each write", func() {
+	It("is backed up once before an image update, and once before deletion", func(ctx SpecContext) {
 		f := newBackups(ctx)
 		f.secret("s3", v1alpha1.StoreKeyAccessKeyID, v1alpha1.StoreKeySecretAccessKey)
 		f.startThose(false)

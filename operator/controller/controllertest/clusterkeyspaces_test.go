@@ -22,10 +22,10 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// withKeyspaces lets a cluster have keyspaces.
+// withKeyspaces enables keyspaces on a cluster.
 func withKeyspaces(c *v1alpha1.MetaStoreCluster) { c.Spec.Keyspaces = &v1alpha1.KeyspacesSpec{} }
 
-// tenant makes a MetaStoreKeyspace of the cluster, and returns the name of its keyspace.
+// createTenant creates a MetaStoreKeyspace in the cluster and returns its keyspace name.
 func (f *fixture) tenant(namespace, name string) string {
 	GinkgoHelper()
 	Expect(kube.Create(f.ctx, &v1alpha1.MetaStoreKeyspace{
@@ -35,7 +35,7 @@ func (f *fixture) tenant(namespace, name string) string {
 	return resources.KeyspaceName(namespace, name)
 }
 
-// names are the addresses of each keyspace in the EndpointSlices, as DNS has them.
+// dnsRecords returns the addresses that DNS would serve for each keyspace, according to the EndpointSlices.
 func (f *fixture) names() map[string][]string {
 	GinkgoHelper()
 	list := &discoveryv1.EndpointSliceList{}
@@ -51,7 +51,7 @@ func (f *fixture) names() map[string][]string {
 	return out
 }
 
-// leadsTo are the names of some keyspaces that lead to the address of the Service for clients.
+// wantDNSRecords returns the records that resolve the given keyspaces to the client Service.
 func (f *fixture) leadsTo(keyspaces ...string) map[string][]string {
 	GinkgoHelper()
 	service := &corev1.Service{}
@@ -88,7 +88,7 @@ func (f *fixture) podIDs() []types.UID {
 	return out
 }
 
-// settingOfKeyspaces is what the members' settings say about the domains of keyspaces.
+// keyspaceDomainSetting returns the value of keyspace-domain in the member config.
 func (f *fixture) settingOfKeyspaces() string {
 	GinkgoHelper()
 	settings := &corev1.ConfigMap{}
@@ -102,7 +102,7 @@ func (f *fixture) settingOfKeyspaces() string {
 }
 
 var _ = Describe("The keyspaces of a cluster", func() {
-	It("have names that lead to the Service for clients, and restart the members once", func(ctx SpecContext) {
+	It("get DNS names that resolve to the client Service, with one rolling restart", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		stop := f.startOperator()
 		f.create(3)
@@ -117,7 +117,7 @@ var _ = Describe("The keyspaces of a cluster", func() {
 		Eventually(func() string {
 			if len(f.names()) > 0 {
 				for name, p := range f.pods() {
-					Expect(p.Annotations).To(HaveKey(resources.AnnotationKeyspaces), "%s would lead clients to the keyspace default", name)
+					Expect(p.Annotations).To(HaveKey(resources.AnnotationKeyspaces), "%s would route clients to the default keyspace", name)
 				}
 			}
 			return f.keyspacesReady()
@@ -129,7 +129,7 @@ var _ = Describe("The keyspaces of a cluster", func() {
 		restarts := slices.DeleteFunc(f.events.actions(), func(e string) bool { return !strings.HasPrefix(e, "Normal DeletePod") })
 		Expect(restarts).To(HaveLen(3))
 
-		By("making more keyspaces")
+		By("creating more keyspaces")
 		pods := f.podIDs()
 		all := []string{blue}
 		for i := range 110 {
@@ -143,12 +143,12 @@ var _ = Describe("The keyspaces of a cluster", func() {
 		f.expectOnlyStatusWritten()
 		stop = f.startOperator()
 
-		By("deleting one")
+		By("deleting a keyspace")
 		Expect(kube.Delete(ctx, &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "k7"}})).To(Succeed())
 		delete(wanted, resources.KeyspaceName(f.namespace, "k7"))
 		Eventually(f.names).WithTimeout(patience).Should(Equal(wanted))
 
-		By("losing all members for a while")
+		By("losing all members temporarily")
 		before := f.slices()
 		Expect(before).NotTo(BeEmpty())
 		for _, pod := range f.pods() {
@@ -160,14 +160,14 @@ var _ = Describe("The keyspaces of a cluster", func() {
 			f.kubelet.hold(&pod, false)
 		}
 		f.awaitReady()
-		Expect(f.slices()).To(Equal(before), "the names depend on pods")
+		Expect(f.slices()).To(Equal(before), "the DNS records depend on pods")
 
-		By("losing the Service for clients")
+		By("deleting the client Service")
 		Expect(kube.Delete(ctx, &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: f.name}})).To(Succeed())
 		Eventually(func() error { return kube.Get(ctx, f.key(), &corev1.Service{}) }).WithTimeout(patience).Should(Succeed())
 		Eventually(f.names).WithTimeout(patience).Should(Equal(f.leadsTo(slices.Collect(maps.Keys(wanted))...)))
 
-		By("taking spec.keyspaces away")
+		By("removing spec.keyspaces")
 		pods = f.podIDs()
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Keyspaces = nil })
 		Eventually(f.names).WithTimeout(patience).Should(BeEmpty())
@@ -175,12 +175,12 @@ var _ = Describe("The keyspaces of a cluster", func() {
 		Eventually(func() error { return kube.Get(ctx, service, &corev1.Service{}) }).WithTimeout(patience).ShouldNot(Succeed())
 		f.awaitReady()
 		Expect(f.podIDs()).To(Equal(pods))
-		Expect(f.settingOfKeyspaces()).To(HavePrefix(domain), "clients that still call would get to the keyspace default")
+		Expect(f.settingOfKeyspaces()).To(HavePrefix(domain), "remaining clients would reach the default keyspace")
 		stop()
 		f.expectOnlyStatusWritten()
 	})
 
-	It("have names only while the cluster admits their namespaces", func(ctx SpecContext) {
+	It("have DNS names only while the cluster allows their namespaces", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.create(1, withKeyspaces)
 		var tenants []*corev1.Namespace
@@ -190,7 +190,7 @@ var _ = Describe("The keyspaces of a cluster", func() {
 			tenants = append(tenants, n)
 		}
 		own, green, red := f.tenant(f.namespace, "own"), f.tenant(tenants[0].Name, "a"), f.tenant(tenants[1].Name, "a")
-		// It looks after all namespaces, and reconciles this cluster only.
+		// The reconciler reads all namespaces, but reconciles only this cluster.
 		r := f.reconciler(kube, kube, f.fake)
 		r.Namespace = ""
 		names := func() []string {
@@ -212,7 +212,7 @@ var _ = Describe("The keyspaces of a cluster", func() {
 		Eventually(names).WithTimeout(patience).Should(ConsistOf(own))
 	})
 
-	It("keep the name that a last backup needs until the deletion is over", func(ctx SpecContext) {
+	It("keep their DNS name for the final backup until deletion finishes", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.create(1, withKeyspaces)
 		saved, other := f.tenant(f.namespace, "saved"), f.tenant(f.namespace, "other")
@@ -246,7 +246,7 @@ var _ = Describe("The keyspaces of a cluster", func() {
 		Eventually(names).WithTimeout(patience).Should(BeEmpty())
 	})
 
-	It("are named by the members' certificate, or a condition says what it lacks", func(ctx SpecContext) {
+	It("are covered by the server certificate, or a condition lists the missing DNS names", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.startOperator()
 		ca := authority()
@@ -257,39 +257,39 @@ var _ = Describe("The keyspaces of a cluster", func() {
 		Eventually(f.keyspacesReady).WithTimeout(patience).Should(
 			Equal("False CertificateLacksNames: the members' server certificate does not cover " + name +
 				", so keyspace clients reject it; reissue it with these DNS names"))
-		By("naming them")
+		By("adding the DNS names to the certificate")
 		f.writeSecret("mine", ca, append(f.memberNames(), name)...)
 		Eventually(f.keyspacesReady).WithTimeout(patience).Should(HavePrefix("True"))
-		By("letting the operator make the certificate")
+		By("letting the operator issue the certificate")
 		f.edit(withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, selfSigned))
 		wanted := resources.ServerNames(f.cluster(), resources.EndClient, "kube.test")
 		Expect(wanted).To(ContainElement(name))
 		Eventually(func() []string { return pki.Lacks(f.secret("x-tls").Data["client.crt"], wanted...) }).WithTimeout(patience).Should(BeEmpty())
 	})
 
-	It("wait for members of a version that has them", func(ctx SpecContext) {
+	It("wait for a server version that supports keyspaces", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.startOperator()
 		f.create(1, withKeyspaces, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/metastore:0.1.0" })
 		f.awaitReady()
 		Eventually(f.keyspacesReady).WithTimeout(patience).Should(
 			Equal("False VersionTooOld: version 0.1.0 does not support keyspaces; set spec.version to 0.2.0 or later"))
-		Expect(f.settingOfKeyspaces()).To(BeEmpty(), "a member of that version does not start with it")
+		Expect(f.settingOfKeyspaces()).To(BeEmpty(), "a member of that version fails to start with the setting")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/metastore:0.2.0" })
 		Eventually(f.keyspacesReady).WithTimeout(patience).Should(HavePrefix("True"))
 
-		By("going back while there is a keyspace, and without one")
+		By("downgrading with and without a keyspace")
 		f.tenant(f.namespace, "blue")
 		Eventually(f.names).WithTimeout(patience).Should(HaveLen(1))
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/metastore:0.1.0" })
 		Eventually(f.keyspacesReady).WithTimeout(patience).Should(HavePrefix("False VersionTooOld"))
 		f.awaitReady()
-		Expect(f.settingOfKeyspaces()).NotTo(BeEmpty(), "a member that starts again would lead its clients to the keyspace default")
+		Expect(f.settingOfKeyspaces()).NotTo(BeEmpty(), "a restarted member would route its clients to the default keyspace")
 		Expect(kube.Delete(ctx, &v1alpha1.MetaStoreKeyspace{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "blue"}})).To(Succeed())
 		Eventually(f.settingOfKeyspaces).WithTimeout(patience).Should(BeEmpty())
 	})
 
-	It("cannot be reached by name while somebody else's Service has the name of their Service, and the cluster serves", func(ctx SpecContext) {
+	It("have no DNS names while an unmanaged Service conflicts, and the cluster stays available", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		foreign := &corev1.Service{
 			ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "x-keyspaces"},
@@ -304,7 +304,7 @@ var _ = Describe("The keyspaces of a cluster", func() {
 		Eventually(f.keyspacesReady).WithTimeout(patience).Should(HavePrefix("True"))
 	})
 
-	It("have no names while the operator's role is older than the operator, and the cluster serves", func(ctx SpecContext) {
+	It("have no DNS names while the operator's RBAC is outdated, and the cluster stays available", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		config, upgrade := f.olderRole(ctx, "endpointslices", "metastorekeyspaces")
 		f.startOperatorAs(config)
@@ -316,8 +316,8 @@ var _ = Describe("The keyspaces of a cluster", func() {
 	})
 })
 
-// olderRole returns a user with the operator's role, but without the rights to some resources.
-// upgrade gives them back.
+// outdatedRole returns the config of a user who has the operator's role without access to the given
+// resources. Calling upgrade grants the missing permissions.
 func (f *fixture) olderRole(ctx context.Context, without ...string) (config *rest.Config, upgrade func()) {
 	GinkgoHelper()
 	role := &rbacv1.ClusterRole{}

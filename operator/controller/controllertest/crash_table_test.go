@@ -10,9 +10,9 @@ import (
 	"metastore.io/metastore/operator/member"
 )
 
-// The operator dies after each single call that changes something. The result is the same as
-// without that: the same changes of the membership, once each and in the same order.
-var _ = DescribeTable("An operator that dies after each call", func(ctx SpecContext, from int32, change func(*fixture), changes []string, calls ...string) {
+// The operator crashes after every mutating call. The result must be the same as without crashes: the same
+// membership changes, once each and in the same order.
+var _ = DescribeTable("An operator that crashes after each write", func(ctx SpecContext, from int32, change func(*fixture), changes []string, calls ...string) {
 	f := newFixture(ctx)
 	if from == 1 { // these entries also cover a crash at each step of the bootstrap
 		f.create(from)
@@ -26,16 +26,16 @@ var _ = DescribeTable("An operator that dies after each call", func(ctx SpecCont
 	Expect(f.fake.Changes()[before:]).To(Equal(changes))
 	Expect(f.fake.CutOff()).To(BeEmpty(), "a member could not be reached by another")
 	for _, call := range calls {
-		Expect(died).To(ContainElement(HavePrefix(call)), "the table promises a crash there")
+		Expect(died).To(ContainElement(HavePrefix(call)), "the table expects a crash after this call")
 	}
 },
-	Entry("scaling out", int32(1), func(f *fixture) { f.scale(3) },
+	Entry("scaling up", int32(1), func(f *fixture) { f.scale(3) },
 		[]string{"add x-1", "promote x-1", "add x-2", "promote x-2"},
 		"add http://x-1", "patch x-members", "patch x", "patch data-x-1", "promote", "add http://x-2", "patch data-x-2", "status"),
-	Entry("scaling in", int32(3), func(f *fixture) { f.scale(1) },
+	Entry("scaling down", int32(3), func(f *fixture) { f.scale(1) },
 		[]string{"remove x-2", "remove x-1"},
 		"remove", "patch x-members", "patch x", "delete data-x-2", "delete data-x-1", "status"),
-	Entry("replacing a member of a silent node", int32(3), func(f *fixture) {
+	Entry("replacing a member on an unreachable node", int32(3), func(f *fixture) {
 		f.edit(func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.Repair = &v1alpha1.RepairSpec{LostNode: v1alpha1.LostNodeReplace}
 		})
@@ -43,7 +43,7 @@ var _ = DescribeTable("An operator that dies after each call", func(ctx SpecCont
 	},
 		[]string{"remove x-1", "add x-1", "promote x-1"},
 		"remove", "patch x-members", "delete data-x-1", "delete x-1", "add http://x-1", "patch data-x-1", "promote"),
-	Entry("beginning anew from the last member, which the spec allows", int32(3), func(f *fixture) {
+	Entry("forcing a new cluster from the last member, as the spec allows", int32(3), func(f *fixture) {
 		f.edit(func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.Repair = &v1alpha1.RepairSpec{QuorumLoss: v1alpha1.QuorumLossRecover}
 		})
@@ -51,10 +51,10 @@ var _ = DescribeTable("An operator that dies after each call", func(ctx SpecCont
 	},
 		[]string{"force x-2", "add x-0", "promote x-0", "add x-1", "promote x-1"},
 		"patch data-x-2", "patch x", "patch x-members", "delete data-x-0", "delete data-x-1", "add http://x-0", "add http://x-1", "status"),
-	Entry("turning TLS on", int32(3), func(f *fixture) { f.edit(withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, selfSigned)) },
+	Entry("enabling TLS", int32(3), func(f *fixture) { f.edit(withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, selfSigned)) },
 		[]string{"move x-1", "update x-0 https", "update x-1 https", "update x-2 https", "move x-0"},
 		"patch x-ca", "patch x-tls", "patch x-client-tls", "patch x-members", "patch x", "delete x-2", "update https://x-0", "status"),
-	Entry("and off", int32(1), func(f *fixture) {
+	Entry("disabling TLS", int32(1), func(f *fixture) {
 		f.edit(withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, selfSigned))
 		f.passUntilReady()
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.TLS = nil })
@@ -72,7 +72,7 @@ var _ = DescribeTable("An operator that dies after each call", func(ctx SpecCont
 	},
 		[]string{"remove x-2", "add x-2", "promote x-2", "remove x-1", "add x-1", "promote x-1", "move x-1", "remove x-0", "add x-0", "promote x-0"},
 		"delete x", "patch x", "remove", "delete data-x-2", "delete data-x-0", "promote"),
-	Entry("growing for data that need more than the quota", int32(3), func(f *fixture) {
+	Entry("expanding volumes when the data exceeds the quota", int32(3), func(f *fixture) {
 		f.edit(func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.Storage.AutoGrow = &v1alpha1.AutoGrowSpec{MaxSize: resource.MustParse("4Gi")}
 		})
@@ -81,13 +81,13 @@ var _ = DescribeTable("An operator that dies after each call", func(ctx SpecCont
 		[]string{"compact", "defragment x-0", "defragment x-1", "defragment x-2", "move x-1", "disarm NOSPACE"},
 		"compact", "defragment", "patch data-x-0", "patch data-x-1", "patch data-x-2", "patch x-members", "delete x", "patch x",
 		"delete x-2", "delete x-1", "move", "delete x-0", "disarm"),
-	Entry("replacing the member whose data differ, which leads", int32(3), func(f *fixture) { f.fake.Raise(member.Corrupt, "x-0") },
+	Entry("replacing a corrupt leader", int32(3), func(f *fixture) { f.fake.Raise(member.Corrupt, "x-0") },
 		[]string{"move x-1", "remove x-0", "disarm CORRUPT", "add x-0", "promote x-0"},
 		"move", "remove", "disarm", "delete data-x-0", "promote"),
 )
 
-// awaitUnready waits until the kubelet has reported that a server has failed. Before that,
-// the cluster would seem to be settled.
+// awaitUnready waits until the kubelet reports that the pod's server has failed. Until then, the cluster
+// would appear converged.
 func awaitUnready(f *fixture, pod string) {
 	Eventually(func() bool {
 		for _, s := range f.pods()[pod].Status.ContainerStatuses {

@@ -18,18 +18,18 @@ import (
 
 func request(f *fixture) ctrl.Request { return ctrl.Request{NamespacedName: f.key()} }
 
-// crash is the panic value of a counter. The panic imitates the death of the operator's
-// process, after a call has had its effect and before its answer arrives.
+// crash is the value with which a callRecorder panics. The panic simulates an operator crash after a call has
+// taken effect but before its response arrives.
 type crash struct{}
 
-// counter counts the calls that change something, in the API server and in the
-// cluster, and can end the operator after each of them.
+// callRecorder records mutating calls to the API server and to the members, and can crash the operator after
+// each one.
 type counter struct {
 	client.Client
 	members member.Access
 	crashes bool
-	// defragmented has the members whose defragmentation an operator has died from already. The
-	// next operator survives it, since only its report tells that the member has had its turn.
+	// defragmented contains the members whose defragmentation has already crashed an operator. The next
+	// operator survives that call, because only its status update records that the member was defragmented.
 	defragmented map[string]bool
 
 	mu   sync.Mutex
@@ -71,8 +71,8 @@ func (f *fixture) expectNothingWritten() {
 	Expect(counted.calls()).To(BeEmpty())
 }
 
-// expectOnlyStatusWritten allows one write of the status, and then none. A stopped operator may not have
-// made its last report.
+// expectOnlyStatusWritten allows one status update and no further writes. A stopped operator may not have
+// written its final status.
 func (f *fixture) expectOnlyStatusWritten() {
 	GinkgoHelper()
 	counted := counting(kube, f.fake)
@@ -146,15 +146,15 @@ func (c countedMembers) Disarm(ctx context.Context, e []string, a member.Alarm) 
 	return c.n.count("disarm", a.Type, c.n.members.Disarm(ctx, e, a))
 }
 
-// pass runs a reconcile of a fresh operator. The operator dies after its first changing call,
-// and pass returns this call.
+// reconcileAndCrash runs one reconcile with a new operator that crashes after its first mutating call, and
+// returns that call.
 func (f *fixture) pass() (died string) {
 	return f.dying(func(n *counter) {
-		_, _ = f.reconciler(n, kube, n.access()).Reconcile(f.ctx, request(f)) // a failed pass is retried, as always
+		_, _ = f.reconciler(n, kube, n.access()).Reconcile(f.ctx, request(f)) // a failed reconcile is retried, as in production
 	})
 }
 
-// dying runs a reconcile that dies after its first changing call, and returns this call.
+// runUntilCrash runs reconcile until its first mutating call, and returns that call, or "" if there is none.
 func (f *fixture) dying(reconcile func(*counter)) (died string) {
 	n := counting(kube, f.fake)
 	n.crashes, n.defragmented = true, f.defragmented
@@ -171,11 +171,11 @@ func (f *fixture) dying(reconcile func(*counter)) (died string) {
 	return ""
 }
 
-// pollingPasses is the time between passes that change nothing: each of them reads about 15 objects.
+// reconcilePollInterval is the delay between idle reconciles, each of which reads about 15 objects.
 const pollingPasses = 300 * time.Millisecond
 
-// untilQuiet makes passes until none changes anything, and returns the calls after which the
-// operator died.
+// reconcileUntilIdle repeats the reconciles until none changes anything, and returns the calls after which
+// the operator crashed.
 func untilQuiet(passes ...func() string) (died []string) {
 	GinkgoHelper()
 	for quiet := false; !quiet; {
@@ -185,13 +185,13 @@ func untilQuiet(passes ...func() string) (died []string) {
 				died, quiet = append(died, after), false
 			}
 		}
-		Expect(len(died)).To(BeNumerically("<", 1000), "it does not settle: %v", died)
+		Expect(len(died)).To(BeNumerically("<", 1000), "the operator does not converge: %v", died)
 	}
 	return died
 }
 
-// passUntilReady makes passes until one has nothing to do, so that the status is current, and
-// the cluster has settled. It returns the calls after which the operator died.
+// reconcileUntilReady reconciles until the operator is idle, so that the status is current, and the cluster
+// has converged. It returns the calls after which the operator crashed.
 func (f *fixture) passUntilReady() []string {
 	GinkgoHelper()
 	var died []string
@@ -199,7 +199,7 @@ func (f *fixture) passUntilReady() []string {
 		died = append(died, untilQuiet(f.pass)...)
 		return f.settled(f.cluster())
 	}).WithTimeout(patience).WithPolling(pollingPasses).Should(BeEmpty(), func() string {
-		return fmt.Sprintf("status %+v\nchanges %v\ndied after %v", f.cluster().Status, f.fake.Changes(), died)
+		return fmt.Sprintf("status %+v\nchanges %v\ncrashed after %v", f.cluster().Status, f.fake.Changes(), died)
 	})
 	return died
 }

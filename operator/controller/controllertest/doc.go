@@ -1,9 +1,9 @@
-// Package controllertest holds the tests of all controllers together: one ginkgo suite, so
-// that its API server starts once. They use package controller as the operator's main does.
+// Package controllertest contains the envtest specs of all controllers. They form one Ginkgo suite so that
+// the API server starts only once, and they use package controller the way the operator's main package does.
 //
-// The API server and the controllers of StatefulSets, Jobs and garbage are real. The kubelet
-// is imitated here, and the members by package membertest.
+// The API server, the StatefulSet and Job controllers and the garbage collector are real. This package fakes
+// the kubelet, and package membertest fakes the members.
 //
-// TestController runs the main path of each controller, and TestSoakController all other specs. A
-// decision that a planner test can check does not belong here.
+// TestController runs the happy path of each controller, and TestSoakController runs all other specs. A
+// decision that a planner unit test can check does not belong here.
 package controllertest

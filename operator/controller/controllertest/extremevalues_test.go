@@ -31,9 +31,9 @@ import (
 )
 
 var _ = Describe("Extreme values", func() {
-	// The API server judges each value in a dry run. If it accepts the value, the reconcilers see the
-	// resulting object in place of the stored one, and their writes are dry runs, too.
-	It("in any field of any CRD are refused, or decoded and reconciled without affecting other objects", func(ctx SpecContext) {
+	// The API server validates each value in a dry run. If it accepts the value, the reconcilers see the
+	// resulting object in place of the stored one, and their writes are dry runs too.
+	It("in any CRD field are rejected, or reconciled without affecting other objects", func(ctx SpecContext) {
 		const maxQuotaBytes = 1 << 20
 		f := &stores{fixture: newFixture(ctx), address: freeport.On("127.0.0.1")}
 		f.realMember = f.address
@@ -78,8 +78,8 @@ var _ = Describe("Extreme values", func() {
 		}
 	})
 
-	It("that an older CRD let in are reported, and stop neither lists nor the backup", func(ctx SpecContext) {
-		// The current CRDs refuse the value, so it is put into the API server's responses.
+	It("that an older CRD accepted are reported, and break neither lists nor the backup", func(ctx SpecContext) {
+		// The current CRDs reject the value, so it is injected into the API server's responses.
 		config := rest.CopyConfig(shipped)
 		config.Wrap(func(next http.RoundTripper) http.RoundTripper { return replaceInResponses{next, `"123m"`, `"1e0.5"`} })
 		c, err := client.New(sanitize.Config(config), client.Options{Scheme: scheme, Mapper: kube.RESTMapper()})
@@ -183,7 +183,7 @@ func forEachAcceptedVariant(ctx context.Context, stored client.Object, handle fu
 			return
 		}
 		Expect(err).NotTo(HaveOccurred(), what)
-		Expect(sanitize.Err(variant)).To(Succeed(), "the CRD has to refuse a spec that cannot be decoded")
+		Expect(sanitize.Err(variant)).To(Succeed(), "the CRD must reject a spec that cannot be decoded")
 		if path[0] == "spec" {
 			spec := reflect.ValueOf(variant).Elem().FieldByName("Spec")
 			variant = stored.DeepCopyObject().(client.Object)
@@ -199,12 +199,12 @@ func forEachAcceptedVariant(ctx context.Context, stored client.Object, handle fu
 			}
 		})
 	}
-	Expect(strings.Join(untested, "\n")).To(BeEmpty(), "refused because of other fields; extend examples or siblings")
+	Expect(strings.Join(untested, "\n")).To(BeEmpty(), "rejected because of other fields; extend examples or siblings")
 	Expect(accepted).To(BeNumerically(">", 50))
 	GinkgoWriter.Printf("%s: %d variants accepted\n", gvk.Kind, accepted)
 }
 
-// blames reports whether a refusal names the field at path.
+// mentionsField reports whether a validation error names the field at path.
 func blames(err error, path []string) bool {
 	names := slices.DeleteFunc(slices.Clone(path), func(name string) bool { return name == anyItem || name == anyKey })
 	var status apierrors.APIStatus
@@ -212,7 +212,7 @@ func blames(err error, path []string) bool {
 	return strings.Contains(strings.ToLower(fmt.Sprint(status.Status().Details.Causes)), strings.ToLower(names[len(names)-1]))
 }
 
-// substitute is a client that reads a variant in place of the stored object of the same kind and name.
+// variantClient is a client that returns a variant in place of the stored object with the same kind and name.
 type substitute struct {
 	client.Client
 	reader  client.Reader

@@ -12,8 +12,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// lose wipes pods, and waits until the kubelet has reported it. The operator must not be able to
-// repair them meanwhile.
+// loseData wipes the pods and waits until the kubelet reports their failure. The caller must keep the
+// operator from repairing them meanwhile.
 func (f *fixture) lose(pods ...string) {
 	GinkgoHelper()
 	f.wipe(pods...)
@@ -22,7 +22,7 @@ func (f *fixture) lose(pods ...string) {
 	}
 }
 
-// wipe empties the volumes of pods and ends their processes, all at once.
+// wipe empties the volumes of all given pods, then stops their processes.
 func (f *fixture) wipe(pods ...string) {
 	GinkgoHelper()
 	claims := f.claims()
@@ -34,8 +34,8 @@ func (f *fixture) wipe(pods ...string) {
 	}
 }
 
-// silence imitates a pod whose node is down: its process is gone, and nobody confirms its end
-// when it is deleted.
+// failNode simulates a pod whose node is down: the process is gone, and no kubelet confirms termination when
+// the pod is deleted.
 func (f *fixture) silence(pod string) {
 	GinkgoHelper()
 	p := f.pods()[pod]
@@ -46,7 +46,7 @@ func (f *fixture) silence(pod string) {
 	f.unready(p)
 }
 
-// nodeReady sets the condition Ready of the only node, as if it had changed a minute ago.
+// setNodeReady sets the node's Ready condition, with a transition time of one minute ago.
 func nodeReady(ctx context.Context, status corev1.ConditionStatus) {
 	GinkgoHelper()
 	n := &corev1.Node{}
@@ -57,7 +57,7 @@ func nodeReady(ctx context.Context, status corev1.ConditionStatus) {
 	Expect(kube.Status().Update(ctx, n)).To(Succeed())
 }
 
-// bind binds the claim of a pod to a local volume of a node.
+// bindToNode binds the pod's PVC to a local volume on the given node.
 func (f *fixture) bind(pod, node string) {
 	GinkgoHelper()
 	f.bindClaim("data-"+pod, node)
@@ -84,7 +84,7 @@ func (f *fixture) bindClaim(name, node string) {
 	Expect(kube.Patch(f.ctx, claim, client.MergeFrom(base))).To(Succeed())
 }
 
-// unready marks a pod as not ready, as the kubelet or the controller of nodes would.
+// markUnready marks a pod as not ready, as the kubelet or the node controller would.
 func (f *fixture) unready(pod corev1.Pod) {
 	GinkgoHelper()
 	base := pod.DeepCopy()

@@ -30,11 +30,11 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
-// record keeps the objects of the spec about kstatus, as test data of other tests:
+// recordDir is where the kstatus spec saves its objects as test data for other tests:
 // -record=../../../hack/test/install/testdata/health
-var record = flag.String("record", "", "folder to keep clusters in, in each state")
+var record = flag.String("record", "", "directory in which to save the cluster object in each state")
 
-// manifestOfX is a manifest as a person writes it, with some of the optional fields.
+// clusterManifest is a typical hand-written manifest with some optional fields.
 const manifestOfX = `apiVersion: metastore.io/v1alpha1
 kind: MetaStoreCluster
 metadata:
@@ -59,13 +59,13 @@ spec:
       annotations: {example.org/owner: a}
 `
 
-var _ = Describe("A manifest that is applied again and again", func() {
+var _ = Describe("A manifest that is applied repeatedly", func() {
 	var f *fixture
 	BeforeEach(func(ctx SpecContext) {
 		f = newFixture(ctx)
 	})
 
-	It("changes nothing, whoever applies it and however", func(ctx SpecContext) {
+	It("changes nothing, with any field manager and apply mode", func(ctx SpecContext) {
 		f.ctx = ctx
 		k := newKubectl(f.namespace)
 		k.apply(ctx, manifestOfX)
@@ -78,7 +78,7 @@ var _ = Describe("A manifest that is applied again and again", func() {
 			{"--server-side", "--field-manager=kustomize-controller"}, // Flux; a conflict would be an error
 		} {
 			By("kubectl apply " + strings.Join(how, " "))
-			k.apply(ctx, manifestOfX, how...) // the first time, the API server notes who owns what
+			k.apply(ctx, manifestOfX, how...) // the first apply records field ownership
 			f.awaitReady()
 			version := f.cluster().ResourceVersion
 			k.apply(ctx, manifestOfX, how...)
@@ -98,7 +98,7 @@ var _ = Describe("A manifest that is applied again and again", func() {
 		}
 	})
 
-	DescribeTable("rolls once for a change, also where a webhook rewrites images", func(ctx SpecContext, kinds ...string) {
+	DescribeTable("causes one rolling restart per change, even if a webhook rewrites images", func(ctx SpecContext, kinds ...string) {
 		f.ctx = ctx
 		rewriteImages(ctx, f.namespace, kinds...)
 		k := newKubectl(f.namespace)
@@ -125,7 +125,7 @@ var _ = Describe("A manifest that is applied again and again", func() {
 		Entry("of StatefulSets and pods", "statefulsets", "pods"),
 	)
 
-	It("is current, in progress or failed as kstatus judges it", func(ctx SpecContext) {
+	It("is Current, InProgress or Failed according to kstatus", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.create(1)
 		Expect(f.kstatus("new")).To(Equal(status.InProgressStatus), "no operator has seen it")
@@ -133,7 +133,7 @@ var _ = Describe("A manifest that is applied again and again", func() {
 		f.awaitReady()
 		Expect(f.kstatus("ready")).To(Equal(status.CurrentStatus))
 		pod := f.pods()["x-0"]
-		f.kubelet.hold(&pod, true) // the restarts cannot end before the spec has looked
+		f.kubelet.hold(&pod, true) // keeps the rolling restart in progress until the spec has checked it
 		f.edit(func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.Server = &v1alpha1.ServerSpec{SnapshotCount: ptr.To(int64(5000))}
 		})
@@ -158,8 +158,8 @@ var _ = Describe("A manifest that is applied again and again", func() {
 	})
 })
 
-// kstatus is the status of the cluster as Flux, kpt and similar tools judge it. With -record
-// the object is kept under the name of its state.
+// kstatus returns the cluster's status as Flux, kpt and similar tools compute it. With -record, it also saves
+// the object in a file named after state.
 func (f *fixture) kstatus(state string) status.Status {
 	GinkgoHelper()
 	o := &unstructured.Unstructured{}
@@ -194,7 +194,7 @@ func (f *fixture) awaitRolled(before int) {
 	Expect(restarted()).To(ConsistOf("DeletePod pod 0"))
 }
 
-// kubectl runs the real kubectl on the suite's API server.
+// kubectl runs the real kubectl against the suite's API server.
 type kubectl struct{ namespace, kubeconfig string }
 
 func newKubectl(namespace string) kubectl {
@@ -222,16 +222,16 @@ func (k kubectl) diff(ctx context.Context, manifest string) string {
 	GinkgoHelper()
 	out, err := k.run(ctx, manifest, "diff", "-f", "-")
 	if err != nil {
-		Expect(out).NotTo(BeEmpty(), "kubectl diff: %v", err) // 1 says that there is a difference
+		Expect(out).NotTo(BeEmpty(), "kubectl diff: %v", err) // exit code 1 means that there is a difference
 	}
 	return string(out)
 }
 
-// mirror is the registry that the webhook has images come from.
+// mirror is the registry to which the webhook rewrites images.
 const mirror = "mirror.test/"
 
-// rewriteImages installs a real webhook that changes the registry of images in a namespace, in
-// pods or in the templates of StatefulSets. Some companies do this in their clusters.
+// rewriteImages installs a mutating webhook that rewrites the image registry of pods or StatefulSet templates
+// in a namespace, as some companies do.
 func rewriteImages(ctx context.Context, namespace string, kinds ...string) {
 	GinkgoHelper()
 	server := httptest.NewTLSServer(http.HandlerFunc(rewrite))
@@ -261,7 +261,7 @@ func rewriteImages(ctx context.Context, namespace string, kinds ...string) {
 	DeferCleanup(func(ctx context.Context) { Expect(kube.Delete(ctx, hook)).To(Succeed()) })
 }
 
-// rewrite answers one admission review.
+// serveImageWebhook handles one AdmissionReview.
 func rewrite(w http.ResponseWriter, r *http.Request) {
 	review := admissionv1.AdmissionReview{}
 	if err := json.NewDecoder(r.Body).Decode(&review); err != nil {
@@ -285,5 +285,5 @@ func rewrite(w http.ResponseWriter, r *http.Request) {
 		review.Response.Patch = fmt.Appendf(nil, `[{"op":"replace","path":"/%s/0/image","value":%q}]`,
 			strings.Join(path, "/"), mirror+image[strings.Index(image, "/")+1:])
 	}
-	_ = json.NewEncoder(w).Encode(review) // the API server says so if it gets none
+	_ = json.NewEncoder(w).Encode(review) // the API server reports a missing response
 }

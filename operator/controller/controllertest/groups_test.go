@@ -29,7 +29,7 @@ func (c countedMembers) MoveKeyspace(ctx context.Context, e []string, name strin
 }
 
 var _ = Describe("The Raft groups of a cluster", func() {
-	It("get more when a leader has too much to do, and share its keyspaces", func(ctx SpecContext) {
+	It("are added when a leader is overloaded, and its keyspaces are rebalanced", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.bootstrap(3, withKeyspaces)
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Keyspaces.MaxGroups = ptr.To(int32(2)) })
@@ -41,7 +41,7 @@ var _ = Describe("The Raft groups of a cluster", func() {
 			_, err := r.Reconcile(ctx, request(f))
 			Expect(err).NotTo(HaveOccurred())
 		}
-		// after lets clients write for some time. Then the operator makes a pass.
+		// after simulates d of client writes, then reconciles once.
 		after := func(d time.Duration) v1alpha1.GroupsStatus {
 			GinkgoHelper()
 			ahead += d
@@ -54,7 +54,7 @@ var _ = Describe("The Raft groups of a cluster", func() {
 			Eventually(func() string {
 				pass()
 				if reason := ptr.Deref(f.cluster().Status.Groups, v1alpha1.GroupsStatus{}).Reason; reason != "Measuring" {
-					return "the groups wait: " + reason
+					return "the Raft groups are waiting: " + reason
 				}
 				return f.settled(f.cluster())
 			}).WithTimeout(patience).WithPolling(pollingPasses).Should(BeEmpty())
@@ -68,7 +68,7 @@ var _ = Describe("The Raft groups of a cluster", func() {
 		}
 		everywhere := func(a, b, c, d uint32) map[string]uint32 { return map[string]uint32{"a": a, "b": b, "c": c, "d": d} }
 
-		By("leaving an upgrade to its owner")
+		By("waiting for the user to finish an upgrade")
 		f.fake.SetUpgradeFinished(false)
 		Expect(after(5 * time.Minute).Reason).To(Equal("UpgradeUnfinished"))
 		Expect(after(time.Minute).Reason).To(Equal("UpgradeUnfinished"), "while the next measurement runs")
@@ -81,10 +81,10 @@ var _ = Describe("The Raft groups of a cluster", func() {
 		Expect(f.events.actions()).To(ContainElement("Normal AddGroup LeaderBusy: " + status.LastChange))
 		Expect(f.fake.Placed()).To(Equal(everywhere(1, 1, 1, 1)))
 
-		By("moving one keyspace after the other")
+		By("moving keyspaces one at a time")
 		f.fake.MoveSlowly(1)
 		after(11 * time.Second)
-		Expect(f.fake.Placed()).To(Equal(everywhere(1, 1, 1, 1)), "it takes a while")
+		Expect(f.fake.Placed()).To(Equal(everywhere(1, 1, 1, 1)), "the move is still in progress")
 		status = after(time.Second)
 		Expect(f.fake.Placed()).To(Equal(everywhere(2, 1, 1, 1)))
 		Expect(status.LastChange).To(Equal("moved keyspace a from Raft group 1 to the less loaded group 2"))
@@ -92,14 +92,14 @@ var _ = Describe("The Raft groups of a cluster", func() {
 		after(10 * time.Second)
 		Expect(f.fake.Placed()).To(Equal(everywhere(2, 2, 1, 1)))
 
-		By("coming to rest")
+		By("converging")
 		for range 20 {
 			status = after(time.Minute)
 		}
 		Expect(status.Reason).To(Equal("Even"))
 		Expect(f.fake.Placed()).To(Equal(everywhere(2, 2, 1, 1)))
 
-		By("saying why nothing is known")
+		By("reporting why the load is unknown")
 		f.fake.Fail(func(call string) error {
 			if call == "work" {
 				return errors.New("no metrics")
@@ -111,7 +111,7 @@ var _ = Describe("The Raft groups of a cluster", func() {
 		}
 		Expect(status.Reason + ": " + status.Message).To(Equal("LoadUnknown: cannot measure the load on the members: no metrics"))
 
-		By("leaving the groups alone again")
+		By("disabling group management")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Keyspaces.MaxGroups = nil })
 		pass()
 		Expect(f.cluster().Status.Groups).To(BeNil())
@@ -119,7 +119,7 @@ var _ = Describe("The Raft groups of a cluster", func() {
 })
 
 var _ = Describe("A member", func() {
-	It("tells the operator its load, and moves a keyspace for it", func(ctx SpecContext) {
+	It("reports its load to the operator, and moves a keyspace on request", func(ctx SpecContext) {
 		f := newStores(ctx, closed)
 		f.order("blue")
 		f.awaitKeyspace("blue")

@@ -17,11 +17,10 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// command imitates the command in the containers of Jobs. Its arguments decide how it ends. It
-// goes on running while done is false.
+// jobCommand fakes the command in a Job's container. The container keeps running while done is false.
 type command func(args []string) (message string, exit int32, done bool)
 
-// runs has Jobs run a command.
+// setJobCommand sets the command that Job pods run.
 func (k *kubelet) runs(c command) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -34,10 +33,10 @@ func (k *kubelet) runsNow() command {
 	return k.command
 }
 
-// runJob moves a Job's pod to its next state. The pod is scheduled once its claims exist,
-// starts once its Secrets exist, and ends with the result of the command.
+// runJob advances a Job's pod to its next state. The pod is scheduled once its PVCs exist, starts once its
+// Secrets exist, and terminates with the result of the command.
 func (k *kubelet) runJob(ctx context.Context, pod *corev1.Pod) error {
-	// A container runs once. The cache may not have its end yet.
+	// A container must run only once, and the cache may not show its termination yet.
 	if err := k.live.Get(ctx, client.ObjectKeyFromObject(pod), pod); err != nil {
 		return client.IgnoreNotFound(err)
 	}
@@ -91,8 +90,8 @@ func terminated(pod *corev1.Pod) bool {
 	return pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
 }
 
-var _ = Describe("The kubelet of these specs", func() {
-	It("runs the command of a Job once, also when its cache is behind", func(ctx SpecContext) {
+var _ = Describe("The fake kubelet", func() {
+	It("runs a Job's command once, even if its cache is stale", func(ctx SpecContext) {
 		pod := &corev1.Pod{
 			ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceDefault, GenerateName: "job-"},
 			Spec:       corev1.PodSpec{NodeName: nodeName, Containers: []corev1.Container{{Name: resources.Container, Image: "test"}}},
@@ -142,14 +141,14 @@ func (k *kubelet) missingSecret(ctx context.Context, pod *corev1.Pod) (string, e
 	return "", nil
 }
 
-// store imitates the destination of a namespace's backups and the commands on it.
+// fakeStore fakes a namespace's backup destination and the commands that operate on it.
 type store struct {
 	mu sync.Mutex
-	// artifacts are the times of creation, by name.
+	// artifacts maps artifact names to creation times.
 	artifacts map[string]metav1.Time
-	// refuse gives the reason of a refusal of a call such as "take"; empty for none.
+	// failureReason returns the reason for which a subcommand such as "take" fails, or "" for success.
 	refuse func(verb string) string
-	// hold keeps a call running.
+	// hold reports whether a subcommand should keep running.
 	hold  func(verb string) bool
 	calls []string
 	args  [][]string
@@ -188,8 +187,8 @@ func (s *store) run(args []string) (string, int32, bool) {
 	return fmt.Sprintf(`{"ok":true,"manifest":%s}`, manifestAt(s.artifacts[name])), 0, true
 }
 
-// backupOf is the backup in the name of an artifact, NAMESPACE/CLUSTER/BACKUP/ID. Older operators
-// left out the ID.
+// backupNameOf extracts the backup from an artifact name, NAMESPACE/CLUSTER/BACKUP/ID. Older operators
+// omitted the ID.
 func backupOf(artifact string) string { return strings.Split(artifact, "/")[2] }
 
 func manifestAt(at metav1.Time) string {
@@ -218,7 +217,7 @@ func (s *store) called() []string {
 	return slices.Clone(s.calls)
 }
 
-// change replaces how calls are answered.
+// setHooks replaces each hook for which the argument is not nil.
 func (s *store) change(refuse func(verb string) string, hold func(verb string) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

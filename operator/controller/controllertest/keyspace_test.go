@@ -27,7 +27,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// closed lets only clients with certificates in, and keeps others from the members' port.
+// withMutualTLS requires client certificates, and TLS on the peer port.
 func closed(c *v1alpha1.MetaStoreCluster) {
 	withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, selfSigned)(c)
 	c.Spec.TLS.Client.ClientCertificates = v1alpha1.ClientCertificatesRequired
@@ -35,12 +35,12 @@ func closed(c *v1alpha1.MetaStoreCluster) {
 
 func deletesData(k *v1alpha1.MetaStoreKeyspace) { k.Spec.DeletionPolicy = v1alpha1.KeyspaceDelete }
 
-// The specs have one cluster, since most of them need only a keyspace of their own.
+// These specs share one cluster, because most of them only need their own keyspace.
 var _ = Describe("A keyspace", mainPath, Ordered, func() {
 	var f *stores
 	BeforeAll(func(ctx SpecContext) { f = newStores(context.WithoutCancel(ctx), closed) })
 
-	It("is opened by its Secret, and by no other", func(ctx SpecContext) {
+	It("is accessible only with its own Secret", func(ctx SpecContext) {
 		f.order("blue")
 		f.order("red", func(k *v1alpha1.MetaStoreKeyspace) { k.Spec.SecretName = "etcd-of-red" })
 		f.awaitKeyspace("blue")
@@ -61,7 +61,7 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 		Expect(others.Count).To(BeZero())
 		ofDefault := red.DeepCopy()
 		ofDefault.Data["endpoint"] = []byte("https://localhost:2379")
-		Expect(f.opens(ofDefault, red)()).NotTo(Succeed(), "a tenant gets into the keyspace default")
+		Expect(f.opens(ofDefault, red)()).NotTo(Succeed(), "a tenant can access the default keyspace")
 
 		status := f.keyspace("blue").Status
 		Expect(status.Keyspace).To(Equal(name))
@@ -71,7 +71,7 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 		Expect(f.says("blue", v1alpha1.ConditionIsolated)()).To(HavePrefix("True"))
 	})
 
-	It("cannot be managed with the cluster's client certificate, which opens the default keyspace", func(ctx SpecContext) {
+	It("cannot be managed with the cluster's client certificate for the default keyspace", func(ctx SpecContext) {
 		f.order("guarded")
 		f.awaitKeyspace("guarded")
 		Expect(f.cluster().Status.TLS.Administrators).To(BeTrue())
@@ -95,7 +95,7 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 		Expect(f.says("guarded", v1alpha1.ConditionIsolated)()).To(HavePrefix("True"))
 	})
 
-	It("has the limits of the spec, and gets the defaults back", func(ctx SpecContext) {
+	It("applies the limits in its spec, and reverts to the defaults", func(ctx SpecContext) {
 		f.order("limited", func(k *v1alpha1.MetaStoreKeyspace) {
 			k.Spec.Quota, k.Spec.Watchers, k.Spec.History = ptr.To(resource.MustParse("8Mi")), ptr.To(int64(7)), "1h30m"
 		})
@@ -113,7 +113,7 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 		Eventually(limits).WithTimeout(patience).Should(Equal(member.KeyspaceSettings{RequestsPerSecond: 50}))
 	})
 
-	It("says that it is full, and goes on with a larger quota", func(ctx SpecContext) {
+	It("reports an exceeded quota, and recovers when the quota is raised", func(ctx SpecContext) {
 		f.order("full", func(k *v1alpha1.MetaStoreKeyspace) { k.Spec.Quota = ptr.To(resource.MustParse("1Mi")) })
 		f.awaitKeyspace("full")
 		s := f.secret("full-keyspace")
@@ -132,7 +132,7 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 		Expect(err).NotTo(HaveOccurred())
 	})
 
-	It("takes puts again after data were deleted", func(ctx SpecContext) {
+	It("accepts writes again after data is deleted", func(ctx SpecContext) {
 		f.order("cleaned", func(k *v1alpha1.MetaStoreKeyspace) { k.Spec.Quota = ptr.To(resource.MustParse("1Mi")) })
 		f.awaitKeyspace("cleaned")
 		s := f.secret("cleaned-keyspace")
@@ -151,7 +151,7 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 		Expect(err).NotTo(HaveOccurred())
 	})
 
-	It("gets another authority when its Secret is deleted", func(ctx SpecContext) {
+	It("gets a new CA when its Secret is deleted", func(ctx SpecContext) {
 		f.order("leaked")
 		f.awaitKeyspace("leaked")
 		old := f.secret("leaked-keyspace")
@@ -164,7 +164,7 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 		}).WithTimeout(patience).Should(Succeed())
 	})
 
-	It("does not fight with somebody who changes its Secret all the time", func(ctx SpecContext) {
+	It("backs off if another client keeps changing its Secret", func(ctx SpecContext) {
 		f.order("contested")
 		f.awaitKeyspace("contested")
 		stalled := f.says("contested", v1alpha1.ConditionStalled)
@@ -178,7 +178,7 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 		Expect(written).To(HaveLen(5))
 	})
 
-	It("leaves somebody else's Secret as it is", func(ctx SpecContext) {
+	It("leaves an unmanaged Secret unchanged", func(ctx SpecContext) {
 		foreign := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "taken-keyspace"}, StringData: map[string]string{"endpoint": "mine"}}
 		Expect(kube.Create(ctx, foreign)).To(Succeed())
 		f.order("taken")
@@ -190,7 +190,7 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 		f.awaitKeyspace("taken")
 	})
 
-	It("keeps its data for the next object of its name, or is deleted with them", func(ctx SpecContext) {
+	It("retains its data for a recreated object, or deletes it, according to the policy", func(ctx SpecContext) {
 		f.order("again")
 		f.awaitKeyspace("again")
 		first := f.secret("again-keyspace")
@@ -201,7 +201,7 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 		f.remove(ctx, "again")
 		Eventually(func() bool {
 			return apierrors.IsNotFound(kube.Get(ctx, client.ObjectKeyFromObject(first), &corev1.Secret{}))
-		}).WithTimeout(patience).Should(BeTrue(), "the Secret stays")
+		}).WithTimeout(patience).Should(BeTrue(), "the Secret was not deleted")
 
 		f.order("again", deletesData)
 		f.awaitKeyspace("again")
@@ -210,13 +210,13 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 		kept, err := f.connectTo(second, second).Get(ctx, "greeting")
 		Expect(err).NotTo(HaveOccurred())
 		Expect(kept.Count).To(BeEquivalentTo(1))
-		Expect(f.opens(first, first)()).NotTo(Succeed(), "the Secret of the deleted object still opens the keyspace")
+		Expect(f.opens(first, first)()).NotTo(Succeed(), "the deleted object's Secret still grants access")
 		f.remove(ctx, "again")
 		_, err = f.kept("again")
 		Expect(err).To(MatchError(member.ErrNoKeyspace))
 	})
 
-	It("is made again where the cluster has lost it, and says so", func(ctx SpecContext) {
+	It("is recreated with a warning if the cluster has lost it", func(ctx SpecContext) {
 		f.order("lost")
 		f.awaitKeyspace("lost")
 		r := f.keeper(kube, kube)
@@ -225,7 +225,7 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 		name := resources.KeyspaceName(f.namespace, "lost")
 		Expect(r.Members(found.Credentials).DeleteKeyspace(ctx, found.Endpoints, name)).To(Succeed())
 
-		By("leaving it its name while it can come back")
+		By("not reusing the name while the keyspace is soft-deleted")
 		Eventually(f.says("lost", v1alpha1.ConditionStalled)).WithTimeout(patience).Should(HavePrefix("True KeyspaceDeleted: "))
 		Expect(membertest.EndDeleted(ctx, found.Endpoints, found.Credentials.TLS)).To(Succeed())
 		Eventually(f.events.actions).WithTimeout(patience).Should(ContainElement(
@@ -234,7 +234,7 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 		Eventually(f.opens(s, s)).WithTimeout(patience).Should(Succeed())
 	})
 
-	It("waits for its cluster, and says for what", func(ctx SpecContext) {
+	It("waits for its cluster, and reports why", func(ctx SpecContext) {
 		f.order("early", func(k *v1alpha1.MetaStoreKeyspace) { k.Spec.ClusterRef.Name = "later" })
 		stalled := f.says("early", v1alpha1.ConditionStalled)
 		Eventually(stalled).WithTimeout(patience).Should(HavePrefix("True ClusterMissing: MetaStoreCluster " + f.namespace + "/later does not exist"))
@@ -245,7 +245,7 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 		change(ctx, later, withKeyspaces)
 		Eventually(f.says("early", v1alpha1.ConditionReconciling)).WithTimeout(patience).Should(HavePrefix("True ClusterUnavailable: "))
 
-		By("letting an object go whose cluster is gone")
+		By("removing the finalizer once the cluster is gone")
 		change(ctx, f.keyspace("early"), deletesData)
 		Eventually(func() []string { return f.keyspace("early").Finalizers }).WithTimeout(patience).Should(ContainElement(v1alpha1.FinalizerKeyspace))
 		Expect(kube.Delete(ctx, f.keyspace("early"))).To(Succeed())
@@ -254,7 +254,7 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 		f.awaitGone(ctx, "early")
 	})
 
-	It("of another namespace needs a cluster that allows it", func(ctx SpecContext) {
+	It("in another namespace must be allowed by the cluster", func(ctx SpecContext) {
 		n := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "t-"}}
 		Expect(kube.Create(ctx, n)).To(Succeed())
 		k := &v1alpha1.MetaStoreKeyspace{
@@ -298,7 +298,7 @@ var _ = Describe("A keyspace", mainPath, Ordered, func() {
 })
 
 var _ = Describe("A keyspace that is written to", func() {
-	It("reports its revision from time to time", func(ctx SpecContext) {
+	It("reports its revision periodically", func(ctx SpecContext) {
 		f := newStores(ctx, closed)
 		f.order("busy")
 		f.awaitKeyspace("busy")
@@ -307,7 +307,7 @@ var _ = Describe("A keyspace that is written to", func() {
 			_, err := f.connectTo(s, s).Put(ctx, "greeting", "hello")
 			Expect(err).NotTo(HaveOccurred())
 		}
-		f.stopThat() // during a put, a pass could see the new size with the old revision
+		f.stopThat() // during a put, a reconcile could see the new size with the old revision
 		r := f.keeper(kube, kube)
 		pass := func() int64 {
 			_, err := r.Reconcile(ctx, ctrl.Request{NamespacedName: client.ObjectKeyFromObject(k)})

@@ -15,8 +15,8 @@ import (
 	"metastore.io/metastore/operator/plan/backup"
 )
 
-// rents makes a MetaStoreKeyspace that seems to be served, with its Secret. Its cluster is in another
-// namespace, of which nothing is there.
+// createReadyKeyspace creates a MetaStoreKeyspace with a Ready status, and its Secret. The cluster that it
+// references in another namespace does not exist.
 func (f *backups) rents(name string, change ...func(*v1alpha1.MetaStoreKeyspace)) *v1alpha1.MetaStoreKeyspace {
 	GinkgoHelper()
 	k := &v1alpha1.MetaStoreKeyspace{
@@ -39,7 +39,7 @@ func ownedByKeyspace(k *v1alpha1.MetaStoreKeyspace) []metav1.OwnerReference {
 	return []metav1.OwnerReference{*metav1.NewControllerRef(k, v1alpha1.GroupVersion.WithKind(v1alpha1.KindMetaStoreKeyspace))}
 }
 
-// reports sets the condition Ready of a MetaStoreKeyspace.
+// setKeyspaceReady sets the Ready condition of a MetaStoreKeyspace.
 func (f *backups) reports(k *v1alpha1.MetaStoreKeyspace, status metav1.ConditionStatus, reason string) {
 	GinkgoHelper()
 	k.Status.Keyspace, k.Status.SecretName = k.Name, k.Name+"-keyspace"
@@ -47,7 +47,7 @@ func (f *backups) reports(k *v1alpha1.MetaStoreKeyspace, status metav1.Condition
 	Expect(kube.Status().Update(f.ctx, k)).To(Succeed())
 }
 
-// ofKeyspace has a backup save a keyspace alone.
+// forKeyspace restricts a backup to one keyspace.
 func ofKeyspace(name string) func(*v1alpha1.MetaStoreBackupSpec) {
 	return func(s *v1alpha1.MetaStoreBackupSpec) {
 		s.ClusterRef, s.KeyspaceRef = v1alpha1.ClusterRef{}, &v1alpha1.KeyspaceRef{Name: name}
@@ -87,7 +87,7 @@ var _ = Describe("A backup of a keyspace", func() {
 		}).WithTimeout(patience).Should(ContainSubstring("Secret green-keyspace does not belong to it"))
 	})
 
-	It("leaves its artifact if the other backups are of a cluster with the same name", func(ctx SpecContext) {
+	It("keeps its artifact if the only other backups are of a cluster with the same name", func(ctx SpecContext) {
 		f := newBackups(ctx)
 		f.serves()
 		f.keep()
@@ -99,7 +99,7 @@ var _ = Describe("A backup of a keyspace", func() {
 		f.untilGone("last")
 		Expect(f.store.has(artifact)).To(BeTrue())
 
-		By("letting it go beside another one of the keyspace")
+		By("deleting the artifact once the keyspace has another backup")
 		f.take("other", ofKeyspace(f.name))
 		f.untilEnd("other", backup.Complete)
 		next := f.take("next", deleted, ofKeyspace(f.name))
@@ -109,7 +109,7 @@ var _ = Describe("A backup of a keyspace", func() {
 		Expect(f.store.has(artifact)).To(BeFalse())
 	})
 
-	It("is made by a schedule, whose retention counts no other backups", func(ctx SpecContext) {
+	It("is created by a schedule whose retention ignores other backups", func(ctx SpecContext) {
 		f := newScheduled(ctx)
 		f.rents(f.name)
 		f.make(keepTwo, func(s *v1alpha1.MetaStoreBackupSchedule) { ofKeyspace(f.name)(&s.Spec.Template.Spec) })

@@ -18,7 +18,7 @@ import (
 )
 
 var _ = Describe("A keyspace whose cluster changes", func() {
-	It("follows at once", func(ctx SpecContext) {
+	It("is updated immediately", func(ctx SpecContext) {
 		f := &stores{fixture: newFixture(ctx), address: freeport.On("127.0.0.1")}
 		f.writeSecret("mine", authority(), append(f.memberNames(), "localhost", "*."+f.domain())...)
 		f.startStores(withTLS(v1alpha1.TLSPermissive, v1alpha1.TLSRequired, mine), func(c *v1alpha1.MetaStoreCluster) {
@@ -28,12 +28,12 @@ var _ = Describe("A keyspace whose cluster changes", func() {
 		f.order("blue")
 		f.awaitKeyspace("blue")
 
-		By("trusting a new authority before members have its certificates")
+		By("trusting a new CA before members present its certificates")
 		next := authority()
 		change(ctx, f.secret("mine"), func(s *corev1.Secret) { s.Data["ca.crt"] = append(s.Data["ca.crt"], next.Cert...) })
 		Eventually(func() string { return string(f.secret("blue-keyspace").Data["ca.crt"]) }).WithTimeout(patience).Should(ContainSubstring(string(next.Cert)))
 
-		By("closing when the members require TLS")
+		By("requiring client certificates once the members require TLS")
 		members, endpoints := f.asOperator()
 		name := resources.KeyspaceName(f.namespace, "blue")
 		closed, err := members.Keyspace(ctx, endpoints, name)
@@ -71,7 +71,7 @@ var _ = Describe("A MetaStoreKeyspace that its cluster never served", func() {
 		Expect(kube.Get(ctx, client.ObjectKeyFromObject(k), k)).To(Succeed())
 		Expect(k.Finalizers).To(BeEmpty())
 
-		By("leaving the data also if it has the finalizer")
+		By("keeping the data even if the object has the finalizer")
 		change(ctx, k, func(k *v1alpha1.MetaStoreKeyspace) { k.Finalizers = []string{v1alpha1.FinalizerKeyspace} })
 		Expect(kube.Delete(ctx, k)).To(Succeed())
 		Expect(f.passOnce(ctx, k)).To(Equal("patch blue"))

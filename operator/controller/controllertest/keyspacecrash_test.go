@@ -11,7 +11,7 @@ import (
 	"metastore.io/metastore/operator/member"
 )
 
-// dyingKeyspaces count the calls that change a keyspace, and end the operator after each.
+// crashingKeyspaces records the calls that change a keyspace, and crashes the operator after each one.
 type dyingKeyspaces struct {
 	member.Keyspaces
 	calls *counter
@@ -33,8 +33,8 @@ func (d dyingKeyspaces) DeleteKeyspace(ctx context.Context, endpoints []string, 
 	return d.calls.count("delete", "keyspace", d.Keyspaces.DeleteKeyspace(ctx, endpoints, name))
 }
 
-// passOnce makes one pass of an operator that has just started, looks after all namespaces, and ends
-// after its first call that changes something. It returns that call; empty if there was none.
+// reconcileKeyspaceAndCrash runs one reconcile with a new cluster-wide operator that crashes after its first
+// mutating call. It returns that call, or "" if there was none.
 func (f *stores) passOnce(ctx context.Context, k *v1alpha1.MetaStoreKeyspace) (call string) {
 	n := counting(kube, f.fake)
 	n.crashes = true

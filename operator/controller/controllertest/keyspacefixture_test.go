@@ -31,20 +31,20 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// callTime is how long a call to the member may take on a busy machine.
+// rpcTimeout is how long an RPC to the member may take on a busy machine.
 const callTime = patience / 3
 
-// stores is a cluster with keyspaces. Its objects are as in all other specs, but a real member has
-// the keyspaces, on an address of this machine.
+// keyspaceFixture is a cluster with keyspaces. Its Kubernetes objects are the same as in other specs, but a
+// real member on a local address hosts the keyspaces.
 type stores struct {
 	*fixture
-	// address is where the member serves clients.
+	// address is the member's client address.
 	address string
-	// stopThat stops the controller of keyspaces.
+	// stopKeyspaceController stops the controller that startKeyspaceController started.
 	stopThat func()
 }
 
-// newStores makes the cluster, its member, and the operator.
+// newKeyspaceFixture creates the cluster, and starts its member and the operator.
 func newStores(ctx context.Context, change ...func(*v1alpha1.MetaStoreCluster)) *stores {
 	GinkgoHelper()
 	f := &stores{fixture: newFixture(ctx), address: freeport.On("127.0.0.1")}
@@ -53,7 +53,8 @@ func newStores(ctx context.Context, change ...func(*v1alpha1.MetaStoreCluster)) 
 	return f
 }
 
-// startStores makes the cluster, its member, and the operator without the controller of keyspaces.
+// startCluster creates the cluster, and starts its member and the operator, except for the keyspace
+// controller.
 func (f *stores) startStores(change ...func(*v1alpha1.MetaStoreCluster)) {
 	GinkgoHelper()
 	f.realMember = f.address
@@ -86,7 +87,7 @@ func (f *stores) startMember() {
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()
 	DeferCleanup(func() {
-		_ = cmd.Process.Kill() // it may have ended by itself, which a spec has noticed
+		_ = cmd.Process.Kill() // the process may have exited already, which a spec has then noticed
 		<-ended
 	})
 	Eventually(func() error { _, err := f.kept("none"); return err }).WithTimeout(patience).Should(MatchError(member.ErrNoKeyspace))
@@ -94,8 +95,8 @@ func (f *stores) startMember() {
 
 func (f *stores) domain() string { return "x-keyspaces." + f.namespace + ".svc" }
 
-// keeper is a reconciler of keyspaces, as in an operator that has just started. It reaches the
-// cluster as it always does, except that the member is on this machine.
+// keyspaceReconciler returns a new keyspace reconciler. It connects to the cluster as in production, except
+// that the member is local.
 func (f *stores) keeper(c client.Client, live client.Reader) *controller.KeyspaceReconciler {
 	r := f.reconciler(c, live, f.fake)
 	pace := r.Pace
@@ -119,13 +120,13 @@ func (f *fixture) connector(c client.Client, live client.Reader) func(context.Co
 		if err == nil && len(found.Endpoints) > 0 && f.realMember != "" {
 			scheme, _, _ := strings.Cut(found.Endpoints[0], ":")
 			_, port, _ := net.SplitHostPort(f.realMember)
-			found.Endpoints = []string{scheme + "://localhost:" + port} // which the members' certificate names
+			found.Endpoints = []string{scheme + "://localhost:" + port} // the server certificate covers localhost
 		}
 		return found, err
 	}
 }
 
-// startThat runs the controller of keyspaces with the rights of the released operator.
+// startKeyspaceController runs the keyspace controller with the operator's RBAC permissions.
 func (f *stores) startThat(change ...func(*controller.KeyspaceReconciler)) {
 	GinkgoHelper()
 	mgr := newManager(shipped, f.namespace)
@@ -137,7 +138,7 @@ func (f *stores) startThat(change ...func(*controller.KeyspaceReconciler)) {
 	f.stopThat = startManager(mgr)
 }
 
-// order makes a MetaStoreKeyspace.
+// createKeyspace creates a MetaStoreKeyspace.
 func (f *stores) order(name string, change ...func(*v1alpha1.MetaStoreKeyspace)) {
 	GinkgoHelper()
 	k := &v1alpha1.MetaStoreKeyspace{
@@ -157,7 +158,8 @@ func (f *stores) keyspace(name string) *v1alpha1.MetaStoreKeyspace {
 	return k
 }
 
-// says returns a function for a condition of a MetaStoreKeyspace.
+// keyspaceCondition returns a function that polls a condition of a MetaStoreKeyspace. The function returns ""
+// while the status is stale.
 func (f *stores) says(name, conditionType string) func() string {
 	return func() string {
 		GinkgoHelper()
@@ -182,8 +184,8 @@ func (f *stores) awaitKeyspace(name string) {
 	Eventually(f.says(name, v1alpha1.ConditionReady)).WithTimeout(patience).Should(HavePrefix("True"), func() string { return strings.Join(f.events.actions(), "\n") })
 }
 
-// connectTo makes a client of a keyspace from a Secret alone, with the certificate of another one.
-// The names of keyspaces are in no DNS here, so the client always calls the member.
+// connectTo returns a client for the keyspace of Secret s that presents the client certificate in
+// certificate. The suite has no DNS for keyspace names, so the client always dials the member directly.
 func (f *stores) connectTo(s, certificate *corev1.Secret) *clientv3.Client {
 	GinkgoHelper()
 	config := clientv3.Config{
@@ -204,7 +206,8 @@ func (f *stores) connectTo(s, certificate *corev1.Secret) *clientv3.Client {
 	return c
 }
 
-// opens tries whether a client with the certificate of one Secret gets into the keyspace of another.
+// tryAccess returns a function that reads from the keyspace of Secret s with the client certificate in
+// certificate.
 func (f *stores) opens(s, certificate *corev1.Secret) func() error {
 	return func() error {
 		c := f.connectTo(s, certificate)
@@ -216,14 +219,14 @@ func (f *stores) opens(s, certificate *corev1.Secret) func() error {
 	}
 }
 
-// kept is what the member has for a MetaStoreKeyspace.
+// serverKeyspace returns the member's view of a MetaStoreKeyspace.
 func (f *stores) kept(name string) (member.Keyspace, error) {
 	GinkgoHelper()
 	members, endpoints := f.asOperator()
 	return members.Keyspace(f.ctx, endpoints, resources.KeyspaceName(f.namespace, name))
 }
 
-// asOperator is how the operator manages the member's keyspaces.
+// operatorClient returns the client and the endpoints with which the operator manages keyspaces.
 func (f *stores) asOperator() (member.Keyspaces, []string) {
 	GinkgoHelper()
 	r := f.keeper(kube, kube)

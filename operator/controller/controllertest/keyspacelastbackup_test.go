@@ -21,8 +21,8 @@ func savedFirst(k *v1alpha1.MetaStoreKeyspace) {
 	k.Spec.DeletionBackup = &v1alpha1.BackupSettings{Destination: toClaim("backups", true)}
 }
 
-// The backups of these specs always end at revision 42.
-var _ = Describe("A keyspace that is backed up before its deletion", Ordered, func() {
+// The fake backups in these specs always report revision 42.
+var _ = Describe("A keyspace with a final backup", Ordered, func() {
 	var f *stores
 	var b *backups
 	BeforeAll(func(ctx SpecContext) {
@@ -41,7 +41,7 @@ var _ = Describe("A keyspace that is backed up before its deletion", Ordered, fu
 		}
 	}
 
-	It("is deleted once the backup has everything", func(ctx SpecContext) {
+	It("is deleted once the backup contains all writes", func(ctx SpecContext) {
 		f.order("saved", savedFirst)
 		f.awaitKeyspace("saved")
 		write(ctx, "saved", 3)
@@ -51,7 +51,7 @@ var _ = Describe("A keyspace that is backed up before its deletion", Ordered, fu
 		Expect(b.store.called()).To(ConsistOf(HavePrefix("take " + resources.KeyspaceName(f.namespace, "saved") + "-final-")))
 	})
 
-	It("stays while its backups lack something, until the user decides", func(ctx SpecContext) {
+	It("is kept while its backups miss writes, until the user decides", func(ctx SpecContext) {
 		f.order("busy", savedFirst)
 		f.awaitKeyspace("busy")
 		write(ctx, "busy", 50)
@@ -87,7 +87,7 @@ var _ = Describe("A keyspace that is backed up before its deletion", Ordered, fu
 		f.awaitKeyspace("tidy")
 		b.store.change(nil, func(verb string) bool { return verb == "take" })
 		Expect(kube.Delete(ctx, f.keyspace("tidy"), client.PropagationPolicy(metav1.DeletePropagationForeground))).To(Succeed())
-		Eventually(func() *metav1.Time { return f.secret("tidy-keyspace").DeletionTimestamp }).WithTimeout(patience).ShouldNot(BeNil(), "nothing deletes the Secret")
+		Eventually(func() *metav1.Time { return f.secret("tidy-keyspace").DeletionTimestamp }).WithTimeout(patience).ShouldNot(BeNil(), "the Secret was not marked for deletion")
 		Eventually(f.says("tidy", v1alpha1.ConditionReady)).WithTimeout(patience).Should(ContainSubstring("will be deleted after MetaStoreBackup "))
 		Expect(f.secret("tidy-keyspace").Data).To(HaveKey("endpoint"))
 		b.store.change(nil, func(string) bool { return false })
@@ -97,7 +97,7 @@ var _ = Describe("A keyspace that is backed up before its deletion", Ordered, fu
 		Expect(kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: "tidy-keyspace"}, &corev1.Secret{})).NotTo(Succeed())
 	})
 
-	It("makes the Secret anew if somebody deletes it", func(ctx SpecContext) {
+	It("recreates a deleted Secret", func(ctx SpecContext) {
 		f.order("opened", savedFirst)
 		f.awaitKeyspace("opened")
 		was := f.secret("opened-keyspace")
@@ -125,7 +125,7 @@ var _ = Describe("A keyspace that is backed up before its deletion", Ordered, fu
 		Expect(metav1.IsControlledBy(f.secret(s.Name), f.keyspace("restored"))).To(BeTrue())
 	})
 
-	It("says that a namespace which is being deleted takes no backup", func(ctx SpecContext) {
+	It("reports that no backup can run in a terminating namespace", func(ctx SpecContext) {
 		n := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "t-"}}
 		Expect(kube.Create(ctx, n)).To(Succeed())
 		f.edit(func(c *v1alpha1.MetaStoreCluster) {
@@ -144,11 +144,11 @@ var _ = Describe("A keyspace that is backed up before its deletion", Ordered, fu
 		}
 		Eventually(ready).WithTimeout(patience).Should(HavePrefix("True"))
 		Expect(kube.Delete(ctx, n)).To(Succeed())
-		Eventually(func() bool { // until then, the operator tries to make the Secret anew, which is refused
+		Eventually(func() bool { // until then, the operator tries to recreate the Secret, which is forbidden
 			Expect(kube.Get(ctx, client.ObjectKeyFromObject(k), k)).To(Succeed())
 			return k.DeletionTimestamp != nil
 		}).WithTimeout(patience).Should(BeTrue())
-		Eventually(func() bool { // its deletion may come later, and would make the patch of a single pass fail
+		Eventually(func() bool { // the Secret may be deleted later, which would fail the patch of a single reconcile
 			s := &corev1.Secret{}
 			Expect(kube.Get(ctx, client.ObjectKey{Namespace: n.Name, Name: "blue-keyspace"}, s)).To(Succeed())
 			return s.DeletionTimestamp != nil

@@ -11,8 +11,8 @@ import (
 	"metastore.io/metastore/operator/member"
 )
 
-var _ = Describe("The limits of a cluster for its keyspaces", func() {
-	It("count more than what a tenant asks for, and from now on", func(ctx SpecContext) {
+var _ = Describe("A cluster's keyspace limits", func() {
+	It("cap what a tenant requests, also for existing keyspaces", func(ctx SpecContext) {
 		f := newStores(ctx)
 		f.order("blue", func(k *v1alpha1.MetaStoreKeyspace) {
 			k.Spec.Quota, k.Spec.Watchers = ptr.To(resource.MustParse("5Gi")), ptr.To(int64(50))
@@ -48,7 +48,7 @@ var _ = Describe("The limits of a cluster for its keyspaces", func() {
 		Eventually(settings).WithTimeout(patience).Should(Equal(member.KeyspaceSettings{QuotaBytes: 5 << 30, Watchers: 50}))
 	})
 
-	It("count for a tenant who has taken its Secret from the operator", func(ctx SpecContext) {
+	It("apply to a tenant that has taken over its Secret", func(ctx SpecContext) {
 		f := newStores(ctx, closed)
 		f.order("blue")
 		f.awaitKeyspace("blue")

@@ -15,9 +15,9 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// loads makes the Jobs of restores write restored data into the keyspace, with the Secret that they have. The
-// real command cannot run here: the names of keyspaces are in no DNS. hangs says whether a Job goes on for
-// ever, and refuse is the reason for which it fails; empty for none.
+// fakeLoadJobs makes restore Jobs write data into the keyspace, using the Job's Secret. The real command
+// cannot run, because the suite has no DNS for keyspace names. A Job keeps running while hangs returns true,
+// and fails if refuse returns a reason.
 func (f *stores) loads(hangs func() bool, refuse func() string) {
 	f.kubelet.runs(func(args []string) (string, int32, bool) {
 		if hangs() {
@@ -43,7 +43,7 @@ func (f *stores) loads(hangs func() bool, refuse func() string) {
 	})
 }
 
-// load does the work of the one Job that runs.
+// load does the work of the running Job.
 func (f *stores) load() error {
 	for _, job := range f.jobs() {
 		for _, env := range job.Spec.Template.Spec.Containers[0].Env {
@@ -61,7 +61,7 @@ func (f *stores) load() error {
 	return nil
 }
 
-// restoreOf makes a restore of a keyspace.
+// createKeyspaceRestore creates a MetaStoreRestore for a keyspace.
 func (f *stores) restoreOf(keyspace, name string, change ...func(*v1alpha1.MetaStoreRestoreSpec)) {
 	GinkgoHelper()
 	to := v1alpha1.BackupDestination{PVC: &v1alpha1.PVCDestination{ClaimName: "backups"}}
@@ -80,7 +80,7 @@ func (f *stores) restoreOf(keyspace, name string, change ...func(*v1alpha1.MetaS
 
 func confirmed(s *v1alpha1.MetaStoreRestoreSpec) { s.ConfirmKeyspaceName = s.KeyspaceName }
 
-// ends waits for the end of a restore, and returns the condition.
+// awaitKeyspaceRestore waits until a restore finishes with the given outcome, and returns that condition.
 func (f *stores) ends(name, outcome string) string {
 	GinkgoHelper()
 	r := &v1alpha1.MetaStoreRestore{}
@@ -101,7 +101,7 @@ func (f *stores) deleteRestore(name string) {
 	Eventually(func() error { return kube.Get(f.ctx, client.ObjectKeyFromObject(r), r) }).WithTimeout(patience).ShouldNot(Succeed())
 }
 
-// holds is the value of k in a keyspace, for a client with its Secret.
+// read returns the value of the key "k" in a keyspace, using the keyspace's Secret.
 func (f *stores) holds(keyspace string) string {
 	GinkgoHelper()
 	s := f.secret(keyspace + "-keyspace")
@@ -124,7 +124,7 @@ func beginsWithRestore(name string) func(*v1alpha1.MetaStoreKeyspace) {
 	return func(k *v1alpha1.MetaStoreKeyspace) { k.Spec.Bootstrap = &v1alpha1.KeyspaceBootstrap{Restore: name} }
 }
 
-var _ = Describe("The restore of a keyspace", Ordered, func() {
+var _ = Describe("A keyspace restore", Ordered, func() {
 	var f *stores
 	never, whole := func() bool { return false }, func() string { return "" }
 	BeforeAll(func(ctx SpecContext) {
@@ -133,7 +133,7 @@ var _ = Describe("The restore of a keyspace", Ordered, func() {
 	})
 	BeforeEach(func() { f.loads(never, whole) })
 
-	It("replaces its data once, with nothing but its Secret", func() {
+	It("replaces the data once, using only the keyspace's Secret", func() {
 		f.order("old")
 		f.awaitKeyspace("old")
 		f.write("old", "new")
@@ -144,14 +144,14 @@ var _ = Describe("The restore of a keyspace", Ordered, func() {
 		Expect(f.asked("load")).To(ContainElements("a/b/c", "--keyspace=apps-old", "--endpoints=$(KEYSPACE)"))
 		Expect(slices.ContainsFunc(f.asked("load"), func(arg string) bool { return arg == "--user=root" })).To(BeFalse())
 
-		By("made again, as by GitOps, it keeps what was written since")
+		By("keeping newer writes when the restore is recreated, as by GitOps")
 		f.write("old", "newer")
 		f.deleteRestore("back")
 		f.restoreOf("old", "back", confirmed, func(s *v1alpha1.MetaStoreRestoreSpec) { s.SourceKeyspace = "apps-old" })
 		Expect(f.ends("back", v1alpha1.ConditionFailed)).To(HavePrefix("True CarriedOut"))
 		Expect(f.holds("old")).To(Equal("newer"))
 
-		By("the keyspace is made again, too, and continues with its data on new PVCs")
+		By("keeping them when the keyspace is also recreated, with its data on new PVCs")
 		f.deleteRestore("back")
 		f.forgetRestores()
 		Expect(kube.Delete(f.ctx, f.keyspace("old"))).To(Succeed())
@@ -163,11 +163,11 @@ var _ = Describe("The restore of a keyspace", Ordered, func() {
 		Expect(f.holds("old")).To(Equal("newer"))
 	})
 
-	It("takes it back to a moment, and reads only its own part of the cluster's archive", func() {
+	It("recovers to a point in time, and reads only its keyspace from the cluster's archive", func() {
 		f.order("early")
 		f.awaitKeyspace("early")
 		archive := f.archives()
-		for _, moment := range []string{"2026-03-01T14:02:00+01:00", "2026-03-01T14:01:00+01:00"} { // another moment is another request
+		for _, moment := range []string{"2026-03-01T14:02:00+01:00", "2026-03-01T14:01:00+01:00"} { // a different target time is a new request
 			f.restoreOf("early", "to-a-moment", confirmed, ofSchedule(&v1alpha1.RestoreUntil{Time: moment}))
 			Expect(f.ends("to-a-moment", v1alpha1.ConditionComplete)).To(HavePrefix("True Restored"))
 			Expect(f.asked("load")).To(ContainElements(archive, "--until="+moment, "--keyspace="+f.keyspace("early").Status.Keyspace))
@@ -178,7 +178,7 @@ var _ = Describe("The restore of a keyspace", Ordered, func() {
 		}
 	})
 
-	It("is complete if the pod of its Job is gone with the result", func() {
+	It("completes even if the Job's pod is gone with the result", func() {
 		f.order("quiet")
 		f.awaitKeyspace("quiet")
 		f.kubelet.runs(func([]string) (string, int32, bool) { return "", 0, true })
@@ -186,7 +186,7 @@ var _ = Describe("The restore of a keyspace", Ordered, func() {
 		Expect(f.ends("without-result", v1alpha1.ConditionComplete)).To(HavePrefix("True Restored"))
 	})
 
-	It("does nothing if nobody has confirmed it", func() {
+	It("does nothing without confirmation", func() {
 		f.order("kept")
 		f.awaitKeyspace("kept")
 		f.write("kept", "new")
@@ -195,7 +195,7 @@ var _ = Describe("The restore of a keyspace", Ordered, func() {
 		Expect(f.holds("kept")).To(Equal("new"))
 	})
 
-	DescribeTable("comes before its clients, if it begins with it", func(ctx SpecContext, name string, keyspaceFirst bool) {
+	DescribeTable("finishes before clients get access, if it bootstraps the keyspace", func(ctx SpecContext, name string, keyspaceFirst bool) {
 		hanging := make(chan struct{})
 		f.loads(func() bool {
 			select {
@@ -221,7 +221,7 @@ var _ = Describe("The restore of a keyspace", Ordered, func() {
 		Expect(f.keyspace(name).Status.SecretName).To(BeEmpty())
 		Expect(f.keyspace(name).Status.Endpoints).To(BeEmpty())
 		err := kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: name + "-keyspace"}, &corev1.Secret{})
-		Expect(apierrors.IsNotFound(err)).To(BeTrue(), "clients can begin on an empty store")
+		Expect(apierrors.IsNotFound(err)).To(BeTrue(), "clients can connect to an empty keyspace")
 
 		close(hanging)
 		f.ends("begin-"+name, v1alpha1.ConditionComplete)
@@ -230,16 +230,16 @@ var _ = Describe("The restore of a keyspace", Ordered, func() {
 		earlier := f.secret(name + "-keyspace-restore")
 		Expect(f.opens(earlier, earlier)()).NotTo(Succeed())
 
-		By("the restore goes, and the keyspace stays ready")
+		By("deleting the restore: the keyspace stays ready")
 		f.deleteRestore("begin-" + name)
 		change(ctx, f.keyspace(name), func(k *v1alpha1.MetaStoreKeyspace) { k.Spec.History = "5m" })
 		f.awaitKeyspace(name)
 	},
-		Entry("the keyspace is first", "first", true),
-		Entry("the restore is first", "second", false),
+		Entry("the keyspace is created first", "first", true),
+		Entry("the restore is created first", "second", false),
 	)
 
-	It("says that it has failed, and can be made again", func() {
+	It("reports a failure, and can be recreated", func() {
 		f.loads(never, func() string { return "Corrupt" })
 		f.order("damaged", beginsWithRestore("of-damaged"))
 		f.restoreOf("damaged", "of-damaged")
@@ -252,7 +252,7 @@ var _ = Describe("The restore of a keyspace", Ordered, func() {
 		Expect(f.holds("damaged")).To(Equal("restored"))
 	})
 
-	DescribeTable("keeps data that have come while the keyspace waited for it", func(name string, fill func(keyspace string), want string) {
+	DescribeTable("keeps data that was written while the keyspace waited for the restore", func(name string, fill func(keyspace string), want string) {
 		f.order(name, beginsWithRestore("of-"+name))
 		Eventually(f.says(name, v1alpha1.ConditionReady)).WithTimeout(patience).Should(HavePrefix("False AwaitingRestore"))
 		fill(name)
@@ -273,7 +273,7 @@ var _ = Describe("The restore of a keyspace", Ordered, func() {
 		}, ""),
 	)
 
-	DescribeTable("keeps the data of a keyspace that was there before", func(ctx SpecContext, name string, policy v1alpha1.KeyspaceDeletionPolicy) {
+	DescribeTable("keeps the data of a pre-existing keyspace", func(ctx SpecContext, name string, policy v1alpha1.KeyspaceDeletionPolicy) {
 		f.order(name)
 		f.awaitKeyspace(name)
 		f.write(name, "of before")
@@ -285,7 +285,7 @@ var _ = Describe("The restore of a keyspace", Ordered, func() {
 		Expect(f.ends("of-"+name, v1alpha1.ConditionFailed)).To(HavePrefix("True CarriedOut"))
 		Expect(f.holds(name)).To(Equal("of before"))
 	},
-		Entry("the data outlive the new object", "again", v1alpha1.KeyspaceRetain),
-		Entry("the data go with the new object", "owned", v1alpha1.KeyspaceDelete),
+		Entry("with deletion policy Retain", "again", v1alpha1.KeyspaceRetain),
+		Entry("with deletion policy Delete", "owned", v1alpha1.KeyspaceDelete),
 	)
 })

@@ -27,42 +27,42 @@ import (
 )
 
 const (
-	// tick is how often the kubelet looks at a pod, as a probe does.
+	// probeInterval is how often the kubelet checks a pod.
 	tick = 100 * time.Millisecond
 	// missingTag is the tag of images that cannot be pulled.
 	missingTag = ":missing"
-	// growsUnused is the storage class of file systems that do not grow while a pod uses them.
+	// classResizeOnRestart is a storage class whose file systems are expanded only for a new pod.
 	growsUnused = "grows-unused"
-	// growsAlone is the storage class of volumes that do not grow while a pod uses them.
+	// classResizeOffline is a storage class whose volumes are expanded only while no pod uses them.
 	growsAlone = "grows-alone"
-	// imageMissing is for a container that was never started.
+	// imageMissing is the exit status of a container that never started.
 	imageMissing membertest.Exit = -1
 )
 
-// kubelet acts as the scheduler, the provisioner and the kubelet of a namespace. It binds pods
-// and claims, runs a fake server in each pod, and ends pods that are being deleted. Like real
-// servers, the fake ones read their settings from the ConfigMap when they start.
+// kubelet fakes the scheduler, the provisioner and the kubelet for one namespace. It binds pods and PVCs,
+// runs a fake server in each pod, and terminates deleted pods. Like real servers, the fake ones read their
+// config from the ConfigMap at startup.
 type kubelet struct {
 	client client.Client
-	// live reads from the API server, client from a cache.
+	// live reads from the API server, whereas client reads from a cache.
 	live client.Reader
 	// stop stops the kubelet before the spec ends. Its fake servers continue to run.
 	stop func()
 
-	// steps is locked for reading during each step for a member's pod, so that hold can wait for it.
+	// steps is read-locked during each reconcile of a member pod, so that hold can wait for it.
 	steps sync.RWMutex
 
 	mu sync.Mutex
-	// fakes are the clusters, by name.
+	// fakes maps cluster names to their fake members.
 	fakes map[string]*membertest.Fake
-	// held are members' pods that the kubelet leaves alone, as if their node were down.
+	// held contains the member pods that the kubelet ignores, as if their node were down.
 	held map[types.UID]bool
-	// command is the command of Jobs.
+	// command is what Job pods run.
 	command command
 }
 
-// fake returns the members of a cluster, and makes them at the first call. They outlive all
-// objects in the API server, like data on volumes.
+// fake returns the fake members of a cluster, creating them on first use. Like data on volumes, they outlive
+// all API objects.
 func (k *kubelet) fake(cluster string) *membertest.Fake {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -72,7 +72,8 @@ func (k *kubelet) fake(cluster string) *membertest.Fake {
 	return k.fakes[cluster]
 }
 
-// hold first waits for the steps that are under way: one of them could start a server again.
+// hold makes the kubelet ignore a pod, or resumes it. It first waits for running reconciles, one of which
+// could restart the server.
 func (k *kubelet) hold(pod *corev1.Pod, on bool) {
 	k.steps.Lock()
 	defer k.steps.Unlock()
@@ -87,7 +88,7 @@ func (k *kubelet) holds(pod *corev1.Pod) bool {
 	return k.held[pod.UID]
 }
 
-// startKubelet starts one that ends with the spec.
+// startKubelet starts a kubelet that stops when the spec ends.
 func startKubelet(namespace string) *kubelet {
 	k := &kubelet{fakes: map[string]*membertest.Fake{}, held: map[types.UID]bool{}}
 	mgr := newManager(admin, namespace, func(o *ctrl.Options) {
@@ -100,7 +101,7 @@ func startKubelet(namespace string) *kubelet {
 	return k
 }
 
-// Reconcile moves a pod one step on, and comes back with the next tick.
+// Reconcile advances a pod by one step and requeues it after probeInterval.
 func (k *kubelet) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Result, error) {
 	again := ctrl.Result{RequeueAfter: tick}
 	pod := &corev1.Pod{}
@@ -128,7 +129,7 @@ func (k *kubelet) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Result,
 			pod.Status.Phase = corev1.PodSucceeded
 			return again, ignoreRaces(k.client.Status().Patch(ctx, pod, client.MergeFrom(old)))
 		}
-		if _, _, err := k.mount(ctx, pod); err != nil { // the driver goes on without it
+		if _, _, err := k.mount(ctx, pod); err != nil { // the CSI driver expands the volume without the pod
 			return again, err
 		}
 		return again, client.IgnoreNotFound(k.client.Delete(ctx, pod, client.GracePeriodSeconds(0)))
@@ -153,7 +154,7 @@ func (k *kubelet) Reconcile(ctx context.Context, req ctrl.Request) (ctrl.Result,
 	return again, k.tell(ctx, pod, exit, fake.Ready(pod.Name))
 }
 
-// mount binds the pod's claim, lets it grow, and returns the identity of its volume.
+// mount binds and expands the pod's PVC, and returns the ID of its volume.
 func (k *kubelet) mount(ctx context.Context, pod *corev1.Pod) (volume string, ok bool, err error) {
 	claim := &corev1.PersistentVolumeClaim{}
 	key := client.ObjectKey{Namespace: pod.Namespace, Name: resources.DataVolume + "-" + pod.Name}
@@ -162,7 +163,7 @@ func (k *kubelet) mount(ctx context.Context, pod *corev1.Pod) (volume string, ok
 	}
 	class := claim.Spec.StorageClassName
 	if class == nil {
-		return "", false, nil // there is no default one
+		return "", false, nil // there is no default storage class
 	}
 	if err := k.client.Get(ctx, client.ObjectKey{Name: *class}, &storagev1.StorageClass{}); err != nil {
 		return "", false, client.IgnoreNotFound(err)
@@ -180,8 +181,8 @@ func (k *kubelet) mount(ctx context.Context, pod *corev1.Pod) (volume string, ok
 	return string(claim.UID), true, nil
 }
 
-// waitsForPod tells whether a claim cannot grow before it has a newer pod, or no pod. It also
-// notes this at the claim.
+// resizeBlockedByPod reports whether the PVC's expansion must wait until the pod is recreated or stopped. It
+// records that in a PVC condition.
 func waitsForPod(claim *corev1.PersistentVolumeClaim, pod *corev1.Pod) bool {
 	if claim.Status.Phase != corev1.ClaimBound {
 		return false
@@ -208,8 +209,8 @@ func waitsForPod(claim *corev1.PersistentVolumeClaim, pod *corev1.Pod) bool {
 	return false
 }
 
-// startServer starts a server with its settings. Like a real server, it ends at once if there
-// are none.
+// startServer starts a fake server with the pod's config. Like a real server, it exits immediately if there
+// is no config.
 func (k *kubelet) startServer(ctx context.Context, fake *membertest.Fake, pod *corev1.Pod, cluster, volume string) (membertest.Exit, error) {
 	settings := &corev1.ConfigMap{}
 	err := k.client.Get(ctx, client.ObjectKey{Namespace: pod.Namespace, Name: resources.MembersName(cluster)}, settings)
@@ -244,7 +245,7 @@ func (k *kubelet) startServer(ctx context.Context, fake *membertest.Fake, pod *c
 	return exit, nil
 }
 
-// tell writes the pod's status when it has changed.
+// reportStatus updates the pod's status if it has changed.
 func (k *kubelet) tell(ctx context.Context, pod *corev1.Pod, exit membertest.Exit, ready bool) error {
 	old := pod.DeepCopy()
 	now := metav1.Now()
@@ -285,10 +286,10 @@ func (k *kubelet) patchStatus(ctx context.Context, old, pod *corev1.Pod) error {
 	return ignoreRaces(k.client.Status().Patch(ctx, pod, client.MergeFrom(old)))
 }
 
-// addressOf is the address of a member's pod. It ends with the ordinal.
+// podIP returns the IP address of a member pod, which ends with the ordinal.
 func addressOf(pod string) string { return "10.0.0." + pod[strings.LastIndexByte(pod, '-')+1:] }
 
-// ignoreRaces lets the next tick see what somebody else has changed meanwhile.
+// ignoreRaces ignores Conflict and NotFound errors; the next reconcile sees the concurrent change.
 func ignoreRaces(err error) error {
 	if apierrors.IsConflict(err) {
 		return nil

@@ -13,7 +13,7 @@ import (
 )
 
 var _ = Describe("The only copy of the data", func() {
-	It("stays when the member has another peer URL, and the URL comes back", func(ctx SpecContext) {
+	It("is kept if the member has a wrong peer URL, and the URL is corrected", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.bootstrap(1)
 		claim := f.claims()["data-x-0"]
@@ -23,7 +23,7 @@ var _ = Describe("The only copy of the data", func() {
 		Expect(f.fake.Look(ctx, []string{"http://x-0"}).Members[0].PeerURLs).To(Equal([]string{"http://x-0.x-peers." + f.namespace + ".svc:2380"}))
 	})
 
-	It("keeps its pod when somebody deletes its claim, until others have the data", func(ctx SpecContext) {
+	It("keeps its pod when its PVC is deleted, until the data is replicated", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.startOperator()
 		f.create(1)
@@ -35,7 +35,7 @@ var _ = Describe("The only copy of the data", func() {
 		budget := &policyv1.PodDisruptionBudget{}
 		Eventually(func(g Gomega) {
 			g.Expect(kube.Get(ctx, f.key(), budget)).To(Succeed())
-			g.Expect(budget.Spec.MaxUnavailable.IntValue()).To(BeZero(), "nobody may drain its node")
+			g.Expect(budget.Spec.MaxUnavailable.IntValue()).To(BeZero(), "its node must not be drained")
 		}).WithTimeout(patience).Should(Succeed())
 		f.edit(func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.PodTemplate = &v1alpha1.PodTemplateOverlay{Metadata: &v1alpha1.PodMetadata{Annotations: map[string]string{"a": "b"}}}

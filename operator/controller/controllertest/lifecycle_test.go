@@ -35,7 +35,7 @@ var _ = Describe("A cluster", func() {
 		f = newFixture(ctx)
 	})
 
-	It("bootstraps from one seed, one learner after the other, and then writes nothing", mainPath, func(ctx SpecContext) {
+	It("bootstraps from one seed, adds one learner at a time, and then writes nothing", mainPath, func(ctx SpecContext) {
 		f.ctx = ctx
 		f.fake.Fail(func(call string) error {
 			if call == "add" {
@@ -49,7 +49,7 @@ var _ = Describe("A cluster", func() {
 		f.fake.Fail(nil)
 		f.awaitReady()
 		Expect(f.fake.Changes()).To(Equal([]string{"add x-1", "promote x-1", "add x-2", "promote x-2"}))
-		// A pass with a stale cache may repeat an event, which Kubernetes merges into a series.
+		// A reconcile with a stale cache may repeat an event, which Kubernetes merges into a series.
 		Expect(slices.Compact(f.events.actions())).To(HaveExactElements(
 			HavePrefix("Normal ApplySet SeedMissing: "), HavePrefix("Normal Promote CaughtUp: learner 1"),
 			HavePrefix("Normal Promote CaughtUp: learner 2"), HavePrefix("Normal Ready AllMembersReady: 3 of 3"),
@@ -64,7 +64,7 @@ var _ = Describe("A cluster", func() {
 		Expect(kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: resources.MembersName(f.name)}, settings)).To(Succeed())
 		Expect(settings.Data).To(HaveLen(3))
 		for _, file := range settings.Data {
-			Expect(file).To(ContainSubstring("initial-cluster-state: existing"), "a wiped seed must never begin an empty cluster")
+			Expect(file).To(ContainSubstring("initial-cluster-state: existing"), "a wiped seed must never bootstrap an empty cluster")
 		}
 		for name, claim := range f.claims() {
 			Expect(claim.Annotations[annotationMember]).To(Equal(f.ids()[strings.TrimPrefix(name, "data-")]))
@@ -73,7 +73,7 @@ var _ = Describe("A cluster", func() {
 		f.expectNothingWritten()
 	})
 
-	It("grows from 5 to 7 and shrinks to 5, moving the leader off what leaves", func(ctx SpecContext) {
+	It("scales from 5 to 7 and back, moving leadership off members that are removed", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(5)
@@ -94,7 +94,7 @@ var _ = Describe("A cluster", func() {
 		Expect(f.claims()).To(HaveLen(5))
 	})
 
-	It("rolls a change of the settings one pod at a time, the leader last", mainPath, func(ctx SpecContext) {
+	It("rolls out a config change one pod at a time, the leader last", mainPath, func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(3)
@@ -120,7 +120,7 @@ var _ = Describe("A cluster", func() {
 		Expect(f.events.actions()[before:]).To(HaveEach(MatchRegexp(`^Normal (DeletePod|MoveLeader|Ready) `)))
 	})
 
-	It("keeps its volumes when it is deleted, and comes back with them", func(ctx SpecContext) {
+	It("retains its volumes when deleted, and reuses them when recreated", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(3)
@@ -138,7 +138,7 @@ var _ = Describe("A cluster", func() {
 		Expect(f.fake.Changes()[before:]).To(BeEmpty())
 	})
 
-	It("grows its volumes without touching the pods", mainPath, func(ctx SpecContext) {
+	It("expands its volumes without restarting pods", mainPath, func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(1)
@@ -157,14 +157,14 @@ var _ = Describe("A cluster", func() {
 		Expect(f.pods()["x-0"].UID).To(Equal(pod))
 	})
 
-	DescribeTable("restarts each member once when its volume grows only then", func(ctx SpecContext, class string) {
+	DescribeTable("restarts each member once if volume expansion requires it", func(ctx SpecContext, class string) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(3, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Storage.StorageClassName = &class })
 		f.awaitReady()
 		ids, before := f.ids(), podUIDs(f)
 		newest := f.pods()["x-2"].CreationTimestamp
-		Eventually(time.Now).WithTimeout(patience).Should(BeTemporally(">=", newest.Add(time.Second)), "times have whole seconds")
+		Eventually(time.Now).WithTimeout(patience).Should(BeTemporally(">=", newest.Add(time.Second)), "timestamps have a resolution of one second")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Storage.Size = resource.MustParse("2Gi") })
 		Eventually(func(g Gomega) {
 			for name, claim := range f.claims() {
@@ -183,17 +183,17 @@ var _ = Describe("A cluster", func() {
 		Entry("while no pod uses it", growsAlone),
 	)
 
-	It("lets the pods of a deleted cluster go while a volume grows", func(ctx SpecContext) {
+	It("releases the pods of a deleted cluster during volume expansion", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(3, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Storage.StorageClassName = ptr.To(growsAlone) })
 		f.awaitReady()
 		for _, pod := range f.pods() {
-			f.kubelet.hold(&pod, true) // no container ends, so no volume grows
+			f.kubelet.hold(&pod, true) // no container terminates, so no volume is expanded
 		}
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Storage.Size = resource.MustParse("2Gi") })
 		claim := f.claims()["data-x-0"]
-		base := client.MergeFrom(claim.DeepCopy()) // without a resource version, since the operator writes the claim, too
+		base := client.MergeFrom(claim.DeepCopy()) // without a resource version, because the operator also writes the PVC
 		claim.Status.Conditions = []corev1.PersistentVolumeClaimCondition{{
 			Type: corev1.PersistentVolumeClaimControllerResizeError, Status: corev1.ConditionTrue, Message: codes.FailedPrecondition.String(),
 		}}
@@ -204,7 +204,7 @@ var _ = Describe("A cluster", func() {
 		Eventually(func() any { return f.pods()["x-0"].Finalizers }).WithTimeout(patience).Should(BeEmpty())
 	})
 
-	It("says so when a class cannot grow, and does the rest", func(ctx SpecContext) {
+	It("reports a storage class that cannot expand, and applies the other changes", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(1, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Storage.StorageClassName = ptr.To("fixed") })
@@ -223,7 +223,7 @@ var _ = Describe("A cluster", func() {
 		}).WithTimeout(patience).Should(Succeed())
 	})
 
-	It("reports a step that fails, and goes on when it can", func(ctx SpecContext) {
+	It("reports a failing step, and continues once it succeeds", func(ctx SpecContext) {
 		f.ctx = ctx
 		url := f.startObserved()
 		f.create(1)
@@ -241,7 +241,7 @@ var _ = Describe("A cluster", func() {
 			g.Expect(ready.Status).To(Equal(metav1.ConditionFalse))
 			g.Expect(ready.Message).To(ContainSubstring("the disk is on fire"))
 			g.Expect(meta.IsStatusConditionTrue(s.Conditions, v1alpha1.ConditionAvailable)).To(BeTrue())
-			g.Expect(s.ObservedGeneration).To(BeEquivalentTo(1), "a failed pass observed nothing")
+			g.Expect(s.ObservedGeneration).To(BeEquivalentTo(1), "a failed reconcile must not advance observedGeneration")
 		}).WithTimeout(patience).Should(Succeed())
 		Eventually(f.scrape).WithArguments(url).WithTimeout(patience).Should(SatisfyAll(
 			HaveKeyWithValue("metastore_operator_operation_since_timestamp_seconds/operation=ScaleOut", BeNumerically(">", 1e9)),
@@ -255,7 +255,7 @@ var _ = Describe("A cluster", func() {
 		f.awaitReady()
 	})
 
-	It("forgets a pod whose node does not exist any more, and waits for one that is silent", func(ctx SpecContext) {
+	It("force-deletes a pod whose node was deleted, but waits for an unreachable node", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(1)
@@ -278,7 +278,7 @@ var _ = Describe("A cluster", func() {
 	})
 })
 
-// left lists the objects that a deleted cluster has left, except for its claims.
+// leftoverObjects lists the objects that remain of a deleted cluster, except for PVCs.
 func (f *fixture) left() []string {
 	var out []string
 	for _, list := range []client.ObjectList{

@@ -10,8 +10,8 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-var _ = Describe("A LimitRange that members keep to", func() {
-	It("does not forbid a restore", func(ctx SpecContext) {
+var _ = Describe("A LimitRange that the members satisfy", func() {
+	It("does not block a restore", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.reads(artifact{})
 		least := corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("100m")}

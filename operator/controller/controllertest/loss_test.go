@@ -8,19 +8,19 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-var _ = Describe("After a loss, the operator", func() {
+var _ = Describe("After data loss, the operator", func() {
 	var f *fixture
 	BeforeEach(func(ctx SpecContext) {
 		f = newFixture(ctx)
 	})
 
-	It("replaces a member elsewhere whose local volume went with its node", func(ctx SpecContext) {
+	It("replaces a member whose local volume was lost with its node", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(3)
 		f.awaitReady()
 		before, old := len(f.fake.Changes()), f.claims()["data-x-2"].UID
-		f.bind("x-1", nodeName) // a node that is there
+		f.bind("x-1", nodeName) // an existing node
 		f.bind("x-2", "gone")
 		pod := f.pods()["x-2"]
 		f.kubelet.hold(&pod, true)
@@ -33,7 +33,7 @@ var _ = Describe("After a loss, the operator", func() {
 		Expect(f.fake.Changes()[before:]).To(Equal([]string{"remove x-2", "add x-2", "promote x-2"}))
 	})
 
-	It("leaves a lost member to a person, where the spec says so", func(ctx SpecContext) {
+	It("leaves a lost member to the user in manual repair mode", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(3, func(c *v1alpha1.MetaStoreCluster) {
@@ -53,7 +53,7 @@ var _ = Describe("After a loss, the operator", func() {
 		Expect(f.fake.Changes()[before:]).To(Equal([]string{"remove x-1", "add x-1", "promote x-1"}))
 	})
 
-	It("recovers a quorum from the best of five members, once the user allows it", func(ctx SpecContext) {
+	It("recovers quorum from the most up-to-date of five members once the user approves", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(5)
@@ -82,7 +82,7 @@ var _ = Describe("After a loss, the operator", func() {
 			"force x-3", "add x-0", "promote x-0", "add x-1", "promote x-1", "add x-2", "promote x-2", "add x-4", "promote x-4",
 		}))
 		c := f.cluster()
-		Expect(c.Annotations).NotTo(HaveKey(v1alpha1.AnnotationRecoverQuorum), "the permission is for once")
+		Expect(c.Annotations).NotTo(HaveKey(v1alpha1.AnnotationRecoverQuorum), "the approval is single-use")
 		r := c.Status.Recovery
 		Expect(r).NotTo(BeNil())
 		Expect(r.Survivor).To(Equal("x-3"))
@@ -95,7 +95,7 @@ var _ = Describe("After a loss, the operator", func() {
 		}
 	})
 
-	It("takes each permission to begin anew once, also when GitOps puts it back", func(ctx SpecContext) {
+	It("uses each approval to force a new cluster once, even if GitOps reapplies it", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(3)

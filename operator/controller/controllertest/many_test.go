@@ -18,12 +18,12 @@ import (
 	"metastore.io/metastore/operator/member"
 )
 
-var many = flag.Int("clusters", 5, "clusters that one operator looks after at the same time")
+var many = flag.Int("clusters", 5, "number of clusters that one operator manages concurrently")
 
-// While nothing changes, an operator makes no calls to the API server, however many clusters
-// it has: it reads from caches, and has nothing to write.
+// An idle operator sends no requests to the API server, regardless of the number of clusters: it reads from
+// caches and has nothing to write.
 var _ = Describe("Many clusters", func() {
-	It("cost one operator no calls while nothing changes", func(ctx SpecContext) {
+	It("cause no API requests while nothing changes", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		calls := &callCounter{}
 		passes := f.startCounting(calls)
@@ -36,25 +36,25 @@ var _ = Describe("Many clusters", func() {
 		AddReportEntry("figures", fmt.Sprintf("%d clusters ready after %s and %d calls of the operator",
 			*many, time.Since(began).Round(time.Second), calls.take()))
 		settled := passes.get()
-		Eventually(passes.get).WithTimeout(patience).Should(BeNumerically(">=", settled+2**many), "looks at the clusters")
-		calls.take() // the last reports
+		Eventually(passes.get).WithTimeout(patience).Should(BeNumerically(">=", settled+2**many), "cluster reconciles")
+		calls.take() // discards the final status updates
 		settled = passes.get()
-		Eventually(passes.get).WithTimeout(patience).Should(BeNumerically(">=", settled+5**many), "looks at the clusters")
+		Eventually(passes.get).WithTimeout(patience).Should(BeNumerically(">=", settled+5**many), "cluster reconciles")
 		made := calls.take()
-		AddReportEntry("figures", fmt.Sprintf("%d calls in %d looks; %d KiB of heap a cluster, with all that the test keeps for it",
+		AddReportEntry("figures", fmt.Sprintf("%d requests in %d reconciles; %d KiB of heap per cluster, including test overhead",
 			made, passes.get()-settled, (heap()-before)/uint64(*many)>>10))
 		Expect(made).To(BeZero())
 	}, NodeTimeout(5*time.Minute))
 })
 
-// startCounting starts an operator whose calls are counted, and counts its passes.
+// startCountingOperator starts an operator, counts its API requests, and returns a counter of its reconciles.
 func (f *fixture) startCounting(calls *callCounter) (passes *counted) {
 	GinkgoHelper()
 	config := rest.CopyConfig(shipped)
 	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return calls.before(next) })
 	mgr := newManager(config, f.namespace)
 	r := f.reconciler(mgr.GetClient(), mgr.GetAPIReader(), nil)
-	r.Concurrency, passes = 4, &counted{} // as shipped
+	r.Concurrency, passes = 4, &counted{} // the production default
 	r.Now = func() time.Time {
 		passes.add()
 		return time.Now()
@@ -106,10 +106,10 @@ func (c *counted) get() int {
 	return c.n
 }
 
-// callCounter counts requests to the API server; a watch counts once, when it begins.
+// requestCounter counts requests to the API server, except for watches.
 type callCounter struct{ calls counted }
 
-// take returns the number of calls since it was last asked.
+// reset zeroes the count and returns its previous value.
 func (c *callCounter) take() int {
 	c.calls.mu.Lock()
 	defer c.calls.mu.Unlock()

@@ -19,7 +19,7 @@ import (
 )
 
 var _ = Describe("Events and metrics", func() {
-	It("report what the operator has done, and the metrics end with the cluster", mainPath, func(ctx SpecContext) {
+	It("report the operator's actions, and the metrics are removed with the cluster", mainPath, func(ctx SpecContext) {
 		f := newFixture(ctx)
 		url := f.startObserved()
 		f.create(1)
@@ -27,7 +27,7 @@ var _ = Describe("Events and metrics", func() {
 		f.scale(3)
 		f.awaitReady()
 		f.wipe("x-1")
-		// The condition Ready may still be from before the loss.
+		// The Ready condition may still predate the data loss.
 		Eventually(func() string { return strings.Join(f.fake.Changes(), ", ") }).WithTimeout(patience).
 			Should(HaveSuffix("remove x-1, add x-1, promote x-1"))
 		f.awaitReady()
@@ -58,8 +58,8 @@ var _ = Describe("Events and metrics", func() {
 	})
 })
 
-// startObserved starts an operator as it is shipped: its events go to the API server, and its
-// metrics to the endpoint that is returned.
+// startOperatorWithMetrics starts an operator that sends its events to the API server, as in production, and
+// returns its metrics URL.
 func (f *fixture) startObserved() (url string) {
 	GinkgoHelper()
 	address := freeport.On("127.0.0.1")
@@ -70,7 +70,7 @@ func (f *fixture) startObserved() (url string) {
 	return "http://" + address + "/metrics"
 }
 
-// eventsOf are the cluster's events in the API server.
+// clusterEvents returns the cluster's events from the API server.
 func (f *fixture) eventsOf(ctx SpecContext) []string {
 	list := &eventsv1.EventList{}
 	Expect(kube.List(ctx, list, client.InNamespace(f.namespace))).To(Succeed())
@@ -83,7 +83,7 @@ func (f *fixture) eventsOf(ctx SpecContext) []string {
 	return out
 }
 
-// scrape reads this cluster's series of the operator's own, by name and labels.
+// scrape returns the operator's own series for this cluster, keyed by name and labels.
 func (f *fixture) scrape(g Gomega, url string) map[string]float64 {
 	answer, err := http.Get(url)
 	g.Expect(err).NotTo(HaveOccurred())

@@ -14,10 +14,10 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
-var _ = Describe("Somebody else's object with the name of a cluster", func() {
+var _ = Describe("An unmanaged object with the name of a cluster", func() {
 	theirs := map[string]string{"app": "etcd"}
 
-	It("stays as it is if it is a Service, and the members serve without one", func(ctx SpecContext) {
+	It("is left unchanged if it is a Service, and the members serve without one", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		service := &corev1.Service{
 			ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: f.name},
@@ -36,7 +36,7 @@ var _ = Describe("Somebody else's object with the name of a cluster", func() {
 		Consistently(func() error { return kube.Get(ctx, f.key(), now) }).WithTimeout(2 * time.Second).Should(Succeed())
 	})
 
-	It("keeps the cluster from being ready if it is the Service of another one", func(ctx SpecContext) {
+	It("keeps the cluster from becoming Ready if it is another cluster's Service", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.name = "other"
 		f.create(1, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Paused = true })
@@ -55,7 +55,7 @@ var _ = Describe("Somebody else's object with the name of a cluster", func() {
 			HavePrefix("False NameTaken: Service x belongs to MetaStoreCluster other, so this cluster's clients are routed there"))
 	})
 
-	It("stays as it is if it is a StatefulSet, and the cluster says why it does not begin", func(ctx SpecContext) {
+	It("is left unchanged if it is a StatefulSet, and the cluster reports why it cannot start", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		set := &appsv1.StatefulSet{
 			ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: f.name},

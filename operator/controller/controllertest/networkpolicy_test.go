@@ -23,12 +23,12 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-var _ = Describe("The members' port", func() {
+var _ = Describe("The peer port", func() {
 	ready := func(f *fixture) func() string {
 		return func() string { return f.condition(v1alpha1.ConditionNetworkPolicyReady) }
 	}
 
-	It("has a NetworkPolicy, which comes back when somebody changes or deletes it", func(ctx SpecContext) {
+	It("has a NetworkPolicy that is restored after an edit or deletion", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.startOperator()
 		f.create(1, withPolicy)
@@ -55,7 +55,7 @@ var _ = Describe("The members' port", func() {
 		}).WithTimeout(patience).Should(Succeed())
 	})
 
-	It("has a NetworkPolicy only while the spec asks for one", func(ctx SpecContext) {
+	It("has a NetworkPolicy only while the spec enables one", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.startOperator()
 		f.create(1)
@@ -66,21 +66,21 @@ var _ = Describe("The members' port", func() {
 			return list.Items
 		}
 		Expect(policies(Default)).To(BeEmpty())
-		By("asking for one")
+		By("enabling the NetworkPolicy")
 		f.edit(withPolicy)
 		Eventually(ready(f)).WithTimeout(patience).Should(HavePrefix("True NetworkPolicyExists"))
 		Expect(f.policy().Spec.Ingress[1].From).To(BeEmpty())
-		By("naming the clients")
+		By("restricting the clients")
 		clients := []networkingv1.NetworkPolicyPeer{{PodSelector: &metav1.LabelSelector{MatchLabels: map[string]string{"app": "web"}}}}
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.NetworkPolicy.ClientsFrom = clients })
 		Eventually(func() []networkingv1.NetworkPolicyPeer { return f.policy().Spec.Ingress[1].From }).WithTimeout(patience).Should(Equal(clients))
-		By("asking for none any more")
+		By("disabling the NetworkPolicy")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.NetworkPolicy = nil })
 		Eventually(policies).WithTimeout(patience).Should(BeEmpty())
 		Eventually(ready(f)).WithTimeout(patience).Should(BeEmpty())
 	})
 
-	It("leaves somebody else's NetworkPolicy alone when the spec asks for none", func(ctx SpecContext) {
+	It("keeps an unmanaged NetworkPolicy when the spec enables none", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		foreign := &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{
 			Namespace: f.namespace, Name: f.policyKey().Name, Labels: resources.Labels(f.name),
@@ -93,7 +93,7 @@ var _ = Describe("The members' port", func() {
 		Expect(f.policy().ResourceVersion).To(Equal(foreign.ResourceVersion))
 	})
 
-	It("has no NetworkPolicy while the API server fails to write it, and everything else goes on", func(ctx SpecContext) {
+	It("has no NetworkPolicy while writing it fails, and reconciliation continues", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		var repaired atomic.Bool
 		config := rest.CopyConfig(shipped)
@@ -123,7 +123,7 @@ var _ = Describe("The members' port", func() {
 		Eventually(ready(f)).WithTimeout(patience).Should(HavePrefix("True NetworkPolicyExists"))
 	})
 
-	It("has no NetworkPolicy while somebody else's has its name, and the cluster serves", func(ctx SpecContext) {
+	It("has no NetworkPolicy while an unmanaged one conflicts, and the cluster stays available", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		foreign := &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: f.policyKey().Name}}
 		Expect(kube.Create(ctx, foreign)).To(Succeed())
@@ -137,7 +137,7 @@ var _ = Describe("The members' port", func() {
 		Eventually(ready(f)).WithTimeout(patience).Should(HavePrefix("True NetworkPolicyExists"))
 	})
 
-	DescribeTable("has no NetworkPolicy while the operator's role is older than the operator, and the cluster serves",
+	DescribeTable("has no NetworkPolicy while the operator's RBAC is outdated, and the cluster stays available",
 		func(ctx SpecContext, says string, left ...string) {
 			f := newFixture(ctx)
 			role := &rbacv1.ClusterRole{}
@@ -168,19 +168,19 @@ var _ = Describe("The members' port", func() {
 			change(ctx, role, func(r *rbacv1.ClusterRole) { r.Rules = whole })
 			Eventually(ready(f)).WithTimeout(patience).Should(HavePrefix("True NetworkPolicyExists"))
 		},
-		Entry("and has no right to them", "the operator is not permitted to read NetworkPolicies"),
-		Entry("and may only read them", `cannot patch resource "networkpolicies"`, "get", "list", "watch"),
+		Entry("without access to NetworkPolicies", "the operator is not permitted to read NetworkPolicies"),
+		Entry("with read-only access", `cannot patch resource "networkpolicies"`, "get", "list", "watch"),
 	)
 })
 
-// withPolicy asks for a NetworkPolicy.
+// withNetworkPolicy enables the NetworkPolicy.
 func withPolicy(c *v1alpha1.MetaStoreCluster) { c.Spec.NetworkPolicy = &v1alpha1.NetworkPolicySpec{} }
 
 func (f *fixture) policyKey() client.ObjectKey {
 	return client.ObjectKey{Namespace: f.namespace, Name: resources.PeerPolicyName(f.name)}
 }
 
-// policy is the NetworkPolicy of the members' port.
+// networkPolicy returns the NetworkPolicy of the peer port.
 func (f *fixture) policy() *networkingv1.NetworkPolicy {
 	GinkgoHelper()
 	p := &networkingv1.NetworkPolicy{}

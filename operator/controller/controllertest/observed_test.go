@@ -16,8 +16,8 @@ import (
 	"metastore.io/metastore/operator/plan/backup"
 )
 
-// Labels and annotations as they are stored in the API server. Later releases have to read
-// them, so the suite spells them out.
+// These labels and annotations are stored in the API server. Later releases must still read them, so the
+// suite uses literals instead of the production constants.
 const (
 	labelInstance  = "app.kubernetes.io/instance"
 	labelComponent = "app.kubernetes.io/component"
@@ -29,7 +29,7 @@ const (
 	annotationRecovery = "metastore.io/recovery"
 )
 
-// formatID writes an ID in the same form as the status.
+// formatID formats an ID as the status does.
 func formatID(id uint64) string { return strconv.FormatUint(id, 16) }
 
 func parseMember(id string) member.ID {
@@ -39,7 +39,7 @@ func parseMember(id string) member.ID {
 	return member.ID(n)
 }
 
-// readyCondition is the condition Ready of a pod; nil when it has none.
+// readyCondition returns the pod's Ready condition, or nil.
 func readyCondition(p *corev1.Pod) *corev1.PodCondition {
 	i := slices.IndexFunc(p.Status.Conditions, func(c corev1.PodCondition) bool { return c.Type == corev1.PodReady })
 	if i < 0 {
@@ -48,7 +48,7 @@ func readyCondition(p *corev1.Pod) *corev1.PodCondition {
 	return &p.Status.Conditions[i]
 }
 
-// outcomeOf is how a backup has ended; empty while it has not.
+// outcomeOf returns the outcome of a backup, or "" if it has not finished.
 func outcomeOf(b *v1alpha1.MetaStoreBackup) backup.Outcome {
 	for _, outcome := range []backup.Outcome{backup.Complete, backup.Failed} {
 		if meta.IsStatusConditionTrue(b.Status.Conditions, string(outcome)) {
@@ -58,7 +58,7 @@ func outcomeOf(b *v1alpha1.MetaStoreBackup) backup.Outcome {
 	return ""
 }
 
-// held says that a restore still has its finalizer.
+// hasRestoreFinalizer reports whether a restore still has its finalizer.
 func held(r *v1alpha1.MetaStoreRestore) bool {
 	return slices.Contains(r.Finalizers, v1alpha1.FinalizerRestore)
 }

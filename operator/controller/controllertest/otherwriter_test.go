@@ -25,16 +25,16 @@ import (
 )
 
 var (
-	othersSeed   = flag.Uint64("others.seed", 0, "seed of what another writer does; 0 for another one each time")
-	othersRounds = flag.Int("others.rounds", 10, "how many changes another writer makes")
+	othersSeed   = flag.Uint64("others.seed", 0, "random seed of the competing writer; 0 picks a new one for each run")
+	othersRounds = flag.Int("others.rounds", 10, "number of changes that the competing writer makes")
 )
 
-// mostChanges is how often the operator may change an object after somebody else has changed
-// it once and the spec has changed once.
+// maxOperatorWrites is how often the operator may change an object after one external change and one spec
+// change.
 const mostChanges = 8
 
-var _ = Describe("Another writer", func() {
-	It("changes any field of any object, and the operator settles, restores its own, and goes on", func(ctx SpecContext) {
+var _ = Describe("A competing writer", func() {
+	It("changes any field of any object, and the operator restores its own fields and converges", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		log := f.startLogged()
 		f.create(1, withPolicy)
@@ -58,7 +58,7 @@ var _ = Describe("Another writer", func() {
 		log.reset()
 		looks := log.looks()
 		Eventually(log.looks).WithTimeout(patience).Should(BeNumerically(">=", looks+3))
-		Expect(log.counts()).To(BeEmpty(), "it goes on writing")
+		Expect(log.counts()).To(BeEmpty(), "the operator keeps writing")
 	}, NodeTimeout(10*time.Minute))
 
 	It("changes any field of any Secret, and members keep their certificates", func(ctx SpecContext) {
@@ -84,7 +84,7 @@ var _ = Describe("Another writer", func() {
 		}
 	}, NodeTimeout(10*time.Minute))
 
-	It("adds what the API server does not take together with the operator's fields", func(ctx SpecContext) {
+	It("sets fields that are mutually exclusive with the operator's", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		log := f.startLogged()
 		f.create(1)
@@ -119,10 +119,10 @@ var _ = Describe("Another writer", func() {
 		f.awaitReady()
 	})
 
-	It("changes the image by hand, and nobody ever runs it", func(ctx SpecContext) {
+	It("changes the StatefulSet's image, which no pod ever runs", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.startOperator()
-		f.create(1, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/own" }) // its tag comes from what runs
+		f.create(1, func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/own" }) // the tag is derived from the running version
 		f.awaitReady()
 		image, pods := f.set().Spec.Template.Spec.Containers[0].Image, podUIDs(f)
 		change(ctx, f.set(), func(s *appsv1.StatefulSet) {
@@ -133,7 +133,7 @@ var _ = Describe("Another writer", func() {
 		Expect(podUIDs(f)).To(Equal(pods))
 	})
 
-	It("fights for a field, and the rest goes on", func(ctx SpecContext) {
+	It("keeps reverting a field, and reconciliation continues", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.startOperator()
 		f.create(1)
@@ -164,9 +164,8 @@ var _ = Describe("Another writer", func() {
 	})
 })
 
-// dropUnused waits until the StatefulSet has its size again, and deletes the claims that came
-// with a larger one: the operator never deletes a claim if it does not know whose data the
-// claim holds.
+// deleteUnusedPVCs waits until the StatefulSet is back at its size, then deletes the PVCs that a larger size
+// created. The operator never deletes a PVC without knowing whose data it holds.
 func (f *fixture) dropUnused() {
 	GinkgoHelper()
 	Eventually(func(g Gomega) {
@@ -191,15 +190,15 @@ var (
 	networkPolicyKind = schema.GroupVersionKind{Group: "networking.k8s.io", Version: "v1", Kind: "NetworkPolicy"}
 )
 
-// writer makes one change after the other, each to a single field of an object.
+// fieldMutator makes random changes, each to a single field of an object.
 type writer struct {
 	f      *fixture
 	random *rand.Rand
-	// secrets has it write to Secrets, and to nothing else.
+	// secrets restricts the changes to Secrets.
 	secrets bool
 }
 
-// newWriter prints the seed, with which its changes can be repeated.
+// newFieldMutator creates a fieldMutator and reports the seed that reproduces its changes.
 func newWriter(f *fixture) *writer {
 	seed := *othersSeed
 	if seed == 0 {
@@ -214,10 +213,10 @@ type ownedObject struct {
 	name string
 }
 
-// objects are the objects that a cluster owns.
+// objects returns the objects that the cluster owns.
 func (w *writer) objects() []*unstructured.Unstructured {
 	all := []ownedObject{
-		{statefulSetKind, "x"}, {statefulSetKind, "x"}, {statefulSetKind, "x"}, // most of the fields
+		{statefulSetKind, "x"}, {statefulSetKind, "x"}, {statefulSetKind, "x"}, // weighted, because it has most of the fields
 		{serviceKind, "x"}, {serviceKind, "x-peers"}, {schema.GroupVersionKind{Version: "v1", Kind: "ConfigMap"}, "x-members"},
 		{schema.GroupVersionKind{Group: "policy", Version: "v1", Kind: "PodDisruptionBudget"}, "x"}, {networkPolicyKind, "x-peers"},
 	}
@@ -235,7 +234,7 @@ func (w *writer) objects() []*unstructured.Unstructured {
 	return out
 }
 
-// beside writes before the user changes the spec, or while the operator carries that out.
+// writeAround writes either before the spec change, or while the operator applies that change.
 func (w *writer) beside(change func()) string {
 	GinkgoHelper()
 	if w.random.IntN(2) == 0 {
@@ -243,11 +242,11 @@ func (w *writer) beside(change func()) string {
 		return w.write()
 	}
 	change()
-	time.Sleep(time.Duration(w.random.IntN(200)) * time.Millisecond) // any moment will do
-	return "in the midst of a change: " + w.write()
+	time.Sleep(time.Duration(w.random.IntN(200)) * time.Millisecond) // a random point during the change
+	return "during a spec change: " + w.write()
 }
 
-// write tries changes until the API server accepts one, and describes it.
+// write tries changes until the API server accepts one, and returns its description.
 func (w *writer) write() string {
 	GinkgoHelper()
 	for {
@@ -255,11 +254,11 @@ func (w *writer) write() string {
 		o := all[w.random.IntN(len(all))]
 		Expect(kube.Get(w.f.ctx, client.ObjectKeyFromObject(o), o)).To(Succeed())
 		old := o.DeepCopy()
-		// The rest of metadata is the API server's, or only keeps the object from going.
+		// The other metadata is owned by the API server, or only blocks deletion.
 		parts := [][]string{{"spec"}, {"spec"}, {"data"}, {"metadata", "labels"}, {"metadata", "annotations"}, {"metadata", "ownerReferences"}}
 		part := parts[w.random.IntN(len(parts))]
 		if w.secrets && part[len(part)-1] == "ownerReferences" {
-			continue // the operator leaves those as they are
+			continue // the operator does not restore those
 		}
 		value, ok, err := unstructured.NestedFieldNoCopy(o.Object, part...)
 		Expect(err).NotTo(HaveOccurred())
@@ -288,8 +287,8 @@ func (w *writer) write() string {
 	}
 }
 
-// change changes something in a value and returns the value. It appends a description of the
-// change to where.
+// mutate changes a random part of value and returns the result. It appends a description of the change to
+// where.
 func (w *writer) change(value any, where *string) any {
 	switch v := value.(type) {
 	case map[string]any:
@@ -354,8 +353,8 @@ func (w *writer) other(value any) any {
 	return value
 }
 
-// missingOf names an applied field that has another value in the API server; empty: there is
-// none.
+// findDrift describes an applied field that has a different value in the API server, or returns "" if there
+// is none.
 func (f *fixture) missingOf(bodies map[string][]byte) string {
 	GinkgoHelper()
 	for object, body := range bodies {
@@ -369,7 +368,7 @@ func (f *fixture) missingOf(bodies map[string][]byte) string {
 		}
 		delete(wanted["metadata"].(map[string]any), "resourceVersion")
 		if spec, ok := wanted["spec"].(map[string]any); ok && live.GetKind() == "StatefulSet" {
-			delete(spec, "replicas") // changes with every step of a change of size
+			delete(spec, "replicas") // changes with every scaling step
 			delete(spec, "volumeClaimTemplates")
 		}
 		text, err := json.Marshal(live.Object)
@@ -383,8 +382,7 @@ func (f *fixture) missingOf(bodies map[string][]byte) string {
 	return ""
 }
 
-// missing names a part of wanted that is not in live; the items of lists may stand
-// anywhere there.
+// findMissing describes a part of wanted that is not in live. List items may be in any order.
 func missing(live, wanted any) string {
 	switch w := wanted.(type) {
 	case map[string]any:

@@ -19,7 +19,7 @@ import (
 	plan "metastore.io/metastore/operator/plan/cluster"
 )
 
-// makeClaims makes claims as a person does, and returns their UIDs.
+// createPVCs creates PVCs as a user would, and returns their UIDs.
 func (f *fixture) makeClaims(labels map[string]string, names ...string) map[string]types.UID {
 	made := map[string]types.UID{}
 	for _, name := range names {
@@ -36,11 +36,11 @@ func (f *fixture) makeClaims(labels map[string]string, names ...string) map[stri
 	return made
 }
 
-var _ = Describe("A claim that a person makes before the cluster", func() {
+var _ = Describe("A PVC that a user creates before the cluster", func() {
 	// Helm charts and Argo CD label objects like this.
 	chart := map[string]string{"app.kubernetes.io/name": "storage", "app.kubernetes.io/instance": "team-a"}
 
-	It("is a member's also while it has no pod, whatever its labels are", func(ctx SpecContext) {
+	It("belongs to its member even without a pod, regardless of its labels", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		made := f.makeClaims(chart, "data-x-0", "data-x-2")
 		maps.Copy(made, f.makeClaims(nil, "data-x-1"))
@@ -68,7 +68,7 @@ var _ = Describe("A claim that a person makes before the cluster", func() {
 		Expect(f.claims()["data-x-0"].Annotations[annotationRequests]).To(HavePrefix("restore/r/"))
 	})
 
-	It("is not forgotten when a sleeping cluster wakes with fewer members, and the first claim is the operator's", func(ctx SpecContext) {
+	It("is cleaned up when a hibernated cluster resumes with fewer members, and the operator created the first PVC", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.makeClaims(chart, "data-x-1", "data-x-2")
 		f.startOperator()
@@ -83,7 +83,7 @@ var _ = Describe("A claim that a person makes before the cluster", func() {
 		Eventually(f.claims).WithTimeout(patience).Should(HaveLen(1))
 	})
 
-	It("is not looked for again and again while a cluster sleeps that has all its claims", func(ctx SpecContext) {
+	It("is not looked up repeatedly while a hibernated cluster has all its PVCs", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		stop := f.startOperator()
 		f.create(1)
@@ -105,7 +105,7 @@ var _ = Describe("A claim that a person makes before the cluster", func() {
 		Expect(looked).To(BeEmpty())
 	})
 
-	It("no longer waits for a backup when its cluster is gone", func(ctx SpecContext) {
+	It("loses its backup finalizer once its cluster is gone", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.makeClaims(chart, "data-x-0")
 		stop := f.startOperator()
@@ -125,7 +125,7 @@ var _ = Describe("A claim that a person makes before the cluster", func() {
 		}).WithTimeout(patience).ShouldNot(ContainElement(v1alpha1.FinalizerBackup))
 	})
 
-	It("stays when a cluster is deleted that never used it", func(ctx SpecContext) {
+	It("is kept when a cluster that never used it is deleted", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		made := f.makeClaims(chart, "data-x-0")
 		f.startOperator()

@@ -9,8 +9,8 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-var _ = Describe("On OpenShift", func() {
-	It("leaves members alone that run as the operator's user", func(ctx SpecContext) {
+var _ = Describe("On OpenShift, the operator", func() {
+	It("does not restart members that run with a fixed user ID", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		stop := f.startOperator()
 		f.create(1)
@@ -23,7 +23,7 @@ var _ = Describe("On OpenShift", func() {
 		Expect(f.set().Spec.Template.Spec.SecurityContext.RunAsUser).NotTo(BeNil())
 	})
 
-	It("has the namespace choose the user of new members", func(ctx SpecContext) {
+	It("lets the namespace assign the user ID of new members", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.users = resources.UsersOfNamespace
 		f.startOperator()

@@ -29,7 +29,7 @@ var _ = Describe("A cluster's policy", func() {
 		f = newFixture(ctx)
 	})
 
-	It("keeps a paused cluster as it is, and lets it go on afterwards", func(ctx SpecContext) {
+	It("leaves a paused cluster unchanged, and continues when it is unpaused", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(1)
@@ -43,7 +43,7 @@ var _ = Describe("A cluster's policy", func() {
 		f.awaitReady()
 	})
 
-	It("wakes a cluster with the pods that it had, while its new spec cannot be carried out", func(ctx SpecContext) {
+	It("resumes a hibernated cluster with its previous pod template while the new spec is invalid", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(1)
@@ -61,13 +61,13 @@ var _ = Describe("A cluster's policy", func() {
 		Expect(f.pods()["x-0"].Spec.Containers[0].Resources).To(Equal(before.Spec.Containers[0].Resources))
 	})
 
-	It("deletes the volumes with the cluster where the policy says so, and only then", mainPath, func(ctx SpecContext) {
+	It("deletes the volumes with the cluster only if the deletion policy is Delete", mainPath, func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(1, deletesVolumes)
 		f.awaitReady()
 		Expect(f.cluster().Finalizers).To(ContainElement(v1alpha1.FinalizerBackup))
-		Expect(volumeOwners(f)).To(BeEmpty(), "a deletion in the foreground would delete the volumes at once")
+		Expect(volumeOwners(f)).To(BeEmpty(), "foreground deletion would delete the volumes immediately")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.DeletionPolicy = v1alpha1.DeletionRetain })
 		Eventually(func() []string { return f.cluster().Finalizers }).WithTimeout(patience).Should(BeEmpty())
 		f.edit(deletesVolumes)
@@ -77,7 +77,7 @@ var _ = Describe("A cluster's policy", func() {
 		Eventually(f.left).WithTimeout(patience).Should(BeEmpty())
 	})
 
-	DescribeTable("keeps the volumes if the last word was to keep them", func(ctx SpecContext, how metav1.DeletionPropagation) {
+	DescribeTable("keeps the volumes if the latest deletion policy is Retain", func(ctx SpecContext, how metav1.DeletionPropagation) {
 		f.ctx = ctx
 		stop := f.startOperator()
 		f.create(1, deletesVolumes)
@@ -106,7 +106,7 @@ var _ = Describe("A cluster's policy", func() {
 		Expect(f.pods()).To(HaveKey("x-0"))
 	})
 
-	It("lets a cluster that never served go with its namespace", func(ctx SpecContext) {
+	It("deletes a cluster that never served along with its namespace", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.fake.Fail(func(string) error { return errors.New("no route to host") })
@@ -118,14 +118,14 @@ var _ = Describe("A cluster's policy", func() {
 		Eventually(f.claims).WithTimeout(patience).Should(BeEmpty())
 	})
 
-	It("waits between two restarts for as long as the update asks", func(ctx SpecContext) {
+	It("waits minReadySeconds between restarts", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(3, func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.Update = &v1alpha1.UpdateSpec{MinReadySeconds: new(int32(2))}
 		})
 		f.awaitReady()
-		reports, err := kube.Watch(ctx, &v1alpha1.MetaStoreClusterList{}, client.InNamespace(f.namespace)) // misses no short wait
+		reports, err := kube.Watch(ctx, &v1alpha1.MetaStoreClusterList{}, client.InNamespace(f.namespace)) // polling could miss a short wait
 		Expect(err).NotTo(HaveOccurred())
 		defer reports.Stop()
 		f.edit(func(c *v1alpha1.MetaStoreCluster) {
@@ -144,7 +144,7 @@ var _ = Describe("A cluster's policy", func() {
 			readyAt = append(readyAt, readyCondition(&p).LastTransitionTime.Time)
 		}
 		slices.SortFunc(readyAt, time.Time.Compare)
-		// The times have whole seconds.
+		// Timestamps have a resolution of one second.
 		Expect(readyAt[1].Sub(readyAt[0])).To(BeNumerically(">=", 2*time.Second))
 		Expect(readyAt[2].Sub(readyAt[1])).To(BeNumerically(">=", 2*time.Second))
 	})
@@ -152,19 +152,19 @@ var _ = Describe("A cluster's policy", func() {
 
 func deletesVolumes(c *v1alpha1.MetaStoreCluster) { c.Spec.DeletionPolicy = v1alpha1.DeletionDelete }
 
-// untilClusterGone waits until the cluster object is gone.
+// awaitClusterGone waits until the MetaStoreCluster is deleted.
 func (f *fixture) untilClusterGone() {
 	GinkgoHelper()
 	Eventually(func() bool { return apierrors.IsNotFound(kube.Get(f.ctx, f.key(), &v1alpha1.MetaStoreCluster{})) }).
 		WithTimeout(patience).Should(BeTrue(), func() string { return fmt.Sprintf("%v", f.events.actions()) })
 }
 
-// volumeOwners are the owners of the volume of ordinal 0.
+// volumeOwners returns the owner references of the first member's PVC.
 func volumeOwners(f *fixture) []metav1.OwnerReference {
 	return f.claims()["data-x-0"].OwnerReferences
 }
 
-// awaitReason waits until Ready gives one of the reasons.
+// awaitReason waits until the Ready condition has one of the given reasons.
 func (f *fixture) awaitReason(reasons ...string) {
 	GinkgoHelper()
 	Eventually(func(context.Context) string {

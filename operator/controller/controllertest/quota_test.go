@@ -13,7 +13,7 @@ import (
 )
 
 var _ = Describe("A ResourceQuota", func() {
-	DescribeTable("is named by a cluster whose next member it forbids", func(ctx SpecContext, name corev1.ResourceName, most, refused string) {
+	DescribeTable("is reported by a cluster whose next member it blocks", func(ctx SpecContext, name corev1.ResourceName, most, refused string) {
 		f := newFixture(ctx)
 		quota := f.limit(name, most, "0")
 		f.startOperator()
@@ -25,12 +25,12 @@ var _ = Describe("A ResourceQuota", func() {
 		Expect(kube.Delete(ctx, quota)).To(Succeed())
 		f.awaitReady()
 	},
-		Entry("by its pod", corev1.ResourcePods, "1", `pods "x-1" is forbidden: exceeded quota: limit`),
-		Entry("by its volume", corev1.ResourceRequestsStorage, "1Gi", `persistentvolumeclaims "data-x-1" is forbidden: exceeded quota: limit`),
+		Entry("a pod quota", corev1.ResourcePods, "1", `pods "x-1" is forbidden: exceeded quota: limit`),
+		Entry("a storage quota", corev1.ResourceRequestsStorage, "1Gi", `persistentvolumeclaims "data-x-1" is forbidden: exceeded quota: limit`),
 	)
 })
 
-// limit makes a quota of which some is used. The suite does not run the controller that counts
+// createQuota creates a partly used ResourceQuota. The suite does not run the quota controller, which counts
 // existing objects; the API server only checks new ones.
 func (f *fixture) limit(name corev1.ResourceName, most, used string) *corev1.ResourceQuota {
 	GinkgoHelper()

@@ -30,7 +30,7 @@ func awaitDeleted(ctx context.Context, o client.Object) {
 
 var _ = Describe("A cluster that is deleted while its first member starts", func() {
 	// The member has served and may have data, but the operator has never reached it.
-	DescribeTable("comes up when it is made again, with what it had", func(ctx SpecContext, recorded bool) {
+	DescribeTable("starts with its existing data when it is recreated", func(ctx SpecContext, recorded bool) {
 		f := newFixture(ctx)
 		f.startOperator()
 		f.fake.Fail(func(call string) error {
@@ -46,11 +46,11 @@ var _ = Describe("A cluster that is deleted while its first member starts", func
 		claim := f.claims()["data-x-0"]
 		Expect(claim.Annotations).NotTo(HaveKey(annotationMember))
 		Expect(claim.Annotations).To(HaveKey(annotationToken))
-		if !recorded { // as claims of earlier versions are
+		if !recorded { // as on PVCs from earlier versions
 			base := claim.DeepCopy()
 			delete(claim.Annotations, annotationToken)
 			Expect(kube.Patch(ctx, &claim, client.MergeFrom(base))).To(Succeed())
-			Eventually(time.Now).WithTimeout(patience).Should(BeTemporally(">=", claim.CreationTimestamp.Add(time.Second)), "times have whole seconds")
+			Eventually(time.Now).WithTimeout(patience).Should(BeTemporally(">=", claim.CreationTimestamp.Add(time.Second)), "timestamps have a resolution of one second")
 		}
 		f.fake.Fail(nil)
 		f.create(1)
@@ -60,13 +60,13 @@ var _ = Describe("A cluster that is deleted while its first member starts", func
 		f.scale(3)
 		f.awaitReady()
 	},
-		Entry("from a claim that tells the token of its data", true),
-		Entry("from a claim that does not", false),
+		Entry("from a PVC that records the cluster token", true),
+		Entry("from a PVC that does not", false),
 	)
 })
 
-var _ = Describe("A cluster that is made again while the volumes of the deleted one go", func() {
-	It("waits for their end, and begins with new ones", func(ctx SpecContext) {
+var _ = Describe("A cluster that is recreated while its old volumes are being deleted", func() {
+	It("waits for the deletion, and bootstraps on new volumes", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.startOperator()
 		f.create(1, deletesVolumes)

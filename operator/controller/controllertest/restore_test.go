@@ -22,7 +22,7 @@ import (
 	"metastore.io/metastore/operator/plan/restore"
 )
 
-// restorer is a reconciler of restores with short time limits.
+// restoreReconciler returns a restore reconciler with short timeouts.
 func (f *fixture) restorer(c client.Client, live client.Reader) *controller.RestoreReconciler {
 	pace := f.reconciler(c, live, f.fake).Pace
 	return &controller.RestoreReconciler{
@@ -34,7 +34,7 @@ func (f *fixture) restorer(c client.Client, live client.Reader) *controller.Rest
 	}
 }
 
-// volumeOf makes a claim with backups.
+// createBackupPVC creates a PVC and returns it as a backup destination.
 func (f *fixture) volumeOf(name string) v1alpha1.BackupDestination {
 	claim := &corev1.PersistentVolumeClaim{
 		ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: name},
@@ -47,7 +47,7 @@ func (f *fixture) volumeOf(name string) v1alpha1.BackupDestination {
 	return v1alpha1.BackupDestination{PVC: &v1alpha1.PVCDestination{ClaimName: name}}
 }
 
-// restore makes a restore named r of an artifact.
+// createRestore creates a MetaStoreRestore named "r" that reads an artifact, if the mode needs one.
 func (f *fixture) restore(mode v1alpha1.RestoreMode, change ...func(*v1alpha1.MetaStoreRestoreSpec)) {
 	GinkgoHelper()
 	r := &v1alpha1.MetaStoreRestore{
@@ -77,7 +77,7 @@ func (f *fixture) restored() *v1alpha1.MetaStoreRestore {
 	return r
 }
 
-// awaitRestore waits for the end of the restore and returns its reason.
+// awaitRestore waits until the restore finishes with the given outcome, and returns that condition.
 func (f *fixture) awaitRestore(outcome string) *metav1.Condition {
 	GinkgoHelper()
 	ended := func(r *v1alpha1.MetaStoreRestore) bool {
@@ -107,7 +107,7 @@ func beginsWith(name string) func(*v1alpha1.MetaStoreCluster) {
 	return func(c *v1alpha1.MetaStoreCluster) { c.Spec.Bootstrap = &v1alpha1.BootstrapSpec{Restore: name} }
 }
 
-// joined are the changes with which two learners join.
+// twoLearnersJoin lists the membership changes that add and promote two learners.
 var joined = []string{"add x-1", "promote x-1", "add x-2", "promote x-2"}
 
 var _ = Describe("A restore", func() {
@@ -117,7 +117,7 @@ var _ = Describe("A restore", func() {
 		f.reads(artifact{})
 	})
 
-	It("fills a new cluster that waits for it", mainPath, func(ctx SpecContext) {
+	It("bootstraps a new cluster that waits for it", mainPath, func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(3, beginsWith("r"))
@@ -144,7 +144,7 @@ var _ = Describe("A restore", func() {
 		f.expectNothingWritten()
 	})
 
-	It("under the name of a cluster that has left its volumes does not pass for one", func(ctx SpecContext) {
+	It("fails if a deleted cluster with the same name left its volumes", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(1)
@@ -158,7 +158,7 @@ var _ = Describe("A restore", func() {
 		Expect(f.pods()).To(BeEmpty())
 		Expect(f.claims()).To(HaveLen(1))
 
-		By("as it says: delete the claims, and make the restore again")
+		By("following the advice: deleting the PVCs and recreating the restore")
 		claim := f.claims()["data-x-0"]
 		Expect(kube.Delete(ctx, &claim)).To(Succeed())
 		Expect(kube.Delete(ctx, f.restored())).To(Succeed())
@@ -167,14 +167,14 @@ var _ = Describe("A restore", func() {
 		f.awaitReady()
 		Expect(f.awaitRestore(v1alpha1.ConditionComplete).Reason).To(Equal("Restored"))
 
-		By("made again, it keeps what it has had since")
+		By("keeping the newer data when the cluster is recreated")
 		Expect(kube.Delete(ctx, f.cluster())).To(Succeed())
 		Eventually(f.left).WithTimeout(patience).Should(BeEmpty())
 		f.create(1, beginsWith("r"))
 		f.awaitReady()
 	})
 
-	It("gives a cluster what it had, in place, and replaces the others only then", mainPath, func(ctx SpecContext) {
+	It("restores the first member in place, and only then replaces the others", mainPath, func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(3)
@@ -196,7 +196,7 @@ var _ = Describe("A restore", func() {
 		Expect(f.asked("restore")).To(ContainElement("--bump-revision=1000000000"))
 	})
 
-	DescribeTable("is refused before anything is touched", func(ctx SpecContext, reason string, prepare func(), change func(*v1alpha1.MetaStoreRestoreSpec)) {
+	DescribeTable("is rejected before anything is changed", func(ctx SpecContext, reason string, prepare func(), change func(*v1alpha1.MetaStoreRestoreSpec)) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(1)
@@ -216,18 +216,18 @@ var _ = Describe("A restore", func() {
 		}
 		Expect(f.settled(f.cluster())).To(BeEmpty())
 	},
-		Entry("when the artifact is damaged", "Corrupt",
+		Entry("when the artifact is corrupt", "Corrupt",
 			func() { f.reads(artifact{refuse: map[string]string{"verify": "Corrupt"}}) },
 			func(*v1alpha1.MetaStoreRestoreSpec) {}),
-		Entry("when nobody gives the key", "WrongKey",
+		Entry("when the decryption key is missing", "WrongKey",
 			func() { f.reads(artifact{encryption: "age"}) },
 			func(*v1alpha1.MetaStoreRestoreSpec) {}),
-		Entry("when revisions would go back", "RevisionBehind",
+		Entry("when the revision would decrease", "RevisionBehind",
 			func() { Expect(f.fake.Write(1000)).To(BeTrue()); f.awaitRevision(1000) },
 			func(s *v1alpha1.MetaStoreRestoreSpec) { s.RevisionBump = ptr.To(int64(10)) }),
 	)
 
-	It("waits while its cluster is paused or a Secret is missing, and says so", func(ctx SpecContext) {
+	It("reports that it waits while its cluster is paused or a Secret is missing", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(1)
@@ -248,7 +248,7 @@ var _ = Describe("A restore", func() {
 		f.awaitRestore(v1alpha1.ConditionComplete)
 	})
 
-	It("reads no volume that the first member's node does not reach, and stops nobody for it", func(ctx SpecContext) {
+	It("stops no member if the first member's node cannot mount the source volume", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(1)
@@ -274,7 +274,7 @@ var _ = Describe("A restore", func() {
 		f.awaitReady()
 	})
 
-	It("takes a MetaStoreBackup once it is Complete, with its key", func(ctx SpecContext) {
+	It("reads a MetaStoreBackup once it is Complete, with its encryption key", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(1)
@@ -297,7 +297,7 @@ var _ = Describe("A restore", func() {
 		Expect(kube.Create(ctx, b)).To(Succeed())
 		f.awaitRestoreStalled("BackupIncomplete")
 		f.endBackup("nightly", v1alpha1.ConditionComplete)
-		By("encrypting the backup of the present data, too")
+		By("encrypting the pre-restore backup too")
 		f.awaitRestoreStalled("SecretMissing")
 		Expect(kube.Patch(ctx, &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: f.namespace, Name: "age"}},
 			client.RawPatch("application/merge-patch+json", []byte(`{"stringData":{"recipients":"age1"}}`)))).To(Succeed())
@@ -310,7 +310,7 @@ var _ = Describe("A restore", func() {
 		Expect(f.asked("restore")).To(ContainElements(fmt.Sprintf("a/%s/x/nightly/%.8s", f.namespace, b.UID), "--from=/backup", "--age-identity-file=/etc/metastore/age/identity"))
 	})
 
-	DescribeTable("backs the cluster up first, where it is asked to", func(ctx SpecContext, backup string, claim bool) {
+	DescribeTable("takes a pre-restore backup if requested", func(ctx SpecContext, backup string, claim bool) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(1)
@@ -334,11 +334,11 @@ var _ = Describe("A restore", func() {
 		Expect(f.fake.Changes()[before:]).To(BeEmpty())
 		f.awaitReady()
 	},
-		Entry("and touches nothing when that fails", v1alpha1.ConditionFailed, true),
-		Entry("and touches nothing when that has gone with its claim", v1alpha1.ConditionComplete, false),
+		Entry("and changes nothing if the backup fails", v1alpha1.ConditionFailed, true),
+		Entry("and changes nothing if the backup's PVC is gone", v1alpha1.ConditionComplete, false),
 	)
 
-	It("is undone when it is deleted in the midst of it", func(ctx SpecContext) {
+	It("is rolled back if it is deleted while running", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(1)
@@ -347,14 +347,14 @@ var _ = Describe("A restore", func() {
 		f.reads(artifact{hang: "restore"})
 		f.restore(v1alpha1.RestoreInPlace)
 		Eventually(func() types.UID { return f.jobs()["r-fill"].UID }).WithTimeout(patience).ShouldNot(BeEmpty())
-		Expect(f.pods()).To(BeEmpty(), "the volume is written while nobody runs")
+		Expect(f.pods()).To(BeEmpty(), "no member may run while the volume is written")
 		Expect(kube.Delete(ctx, f.restored())).To(Succeed())
 		f.awaitNoRestore()
 		f.awaitReady()
 		Expect(f.ids()).To(Equal(ids))
 	})
 
-	It("takes up another image when its Job's image cannot be pulled", func(ctx SpecContext) {
+	It("switches to a new image if its Job's image cannot be pulled", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(1, beginsWith("r"), func(c *v1alpha1.MetaStoreCluster) { c.Spec.Image = "registry.test/metastore" + missingTag })
@@ -385,7 +385,7 @@ func (f *fixture) awaitRestoreStalled(reason string) (message string) {
 	return message
 }
 
-// endBackup ends a backup as its own controller would.
+// finishBackup marks a backup as finished, as the backup controller would.
 func (f *fixture) endBackup(name, outcome string) {
 	GinkgoHelper()
 	b := &v1alpha1.MetaStoreBackup{}
@@ -395,7 +395,7 @@ func (f *fixture) endBackup(name, outcome string) {
 	Expect(kube.Status().Patch(f.ctx, b, client.MergeFrom(base))).To(Succeed())
 }
 
-// awaitNoRestore waits until the restore is gone, and its Jobs with it.
+// awaitNoRestore waits until the restore and its Jobs are deleted.
 func (f *fixture) awaitNoRestore() {
 	GinkgoHelper()
 	Eventually(func() bool {

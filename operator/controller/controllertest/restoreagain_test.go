@@ -9,9 +9,9 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// GitOps tools apply a finished restore again when they make an application anew.
-var _ = Describe("A restore in place that was carried out", func() {
-	It("is not repeated when all objects are made again", func(ctx SpecContext) {
+// GitOps tools reapply a finished restore when they recreate an application.
+var _ = Describe("A completed in-place restore", func() {
+	It("is not repeated when all objects are recreated", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.reads(artifact{})
 		f.startOperator()
@@ -40,14 +40,14 @@ var _ = Describe("A restore in place that was carried out", func() {
 		Expect(f.cluster().Status.ClusterID).To(Equal(id))
 	})
 
-	It("does not begin before a cluster that was made anew has reported", func(ctx SpecContext) {
+	It("does not start before a recreated cluster has reported its status", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.reads(artifact{})
 		stop := f.startOperator()
 		f.create(1)
 		f.awaitReady()
 		stop()
-		// The status is lost, as when Velero brings the objects back.
+		// The status is lost, as when Velero restores the objects.
 		base := f.cluster()
 		lost := base.DeepCopy()
 		lost.Status = v1alpha1.MetaStoreClusterStatus{Conditions: base.Status.Conditions}
@@ -62,8 +62,8 @@ var _ = Describe("A restore in place that was carried out", func() {
 	})
 })
 
-var _ = Describe("A restore into a new cluster that was carried out", func() {
-	It("is not repeated when all objects are made again, and the cluster keeps its data", func(ctx SpecContext) {
+var _ = Describe("A completed restore into a new cluster", func() {
+	It("is not repeated when all objects are recreated, and the cluster keeps its data", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.reads(artifact{})
 		stop := f.startOperator()

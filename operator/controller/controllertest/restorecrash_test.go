@@ -13,16 +13,16 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// passRestore is pass for the restore r.
+// reconcileRestoreAndCrash is like reconcileAndCrash, for the restore "r".
 func (f *fixture) passRestore() string {
 	return f.dying(func(n *counter) {
 		req := ctrl.Request{NamespacedName: types.NamespacedName{Namespace: f.namespace, Name: "r"}}
-		_, _ = f.restorer(n, kube).Reconcile(f.ctx, req) // a failed pass is retried, as always
+		_, _ = f.restorer(n, kube).Reconcile(f.ctx, req) // a failed reconcile is retried, as in production
 	})
 }
 
-// passUntilRestored makes passes until the restore has ended and the cluster has
-// settled, and returns after which calls the operator died.
+// reconcileUntilRestored reconciles until the restore has finished and the cluster has converged. It returns
+// the calls after which the operator crashed.
 func (f *fixture) passUntilRestored() []string {
 	GinkgoHelper()
 	var died []string
@@ -33,14 +33,13 @@ func (f *fixture) passUntilRestored() []string {
 		}
 		return f.settled(f.cluster())
 	}).WithTimeout(patience).WithPolling(pollingPasses).Should(BeEmpty(), func() string {
-		return fmt.Sprintf("restore %+v\ncluster %+v\nchanges %v\ndied after %v", f.restored().Status, f.cluster().Status, f.fake.Changes(), died)
+		return fmt.Sprintf("restore %+v\ncluster %+v\nchanges %v\ncrashed after %v", f.restored().Status, f.cluster().Status, f.fake.Changes(), died)
 	})
 	return died
 }
 
-// The operator dies after each single call that changes something. The result is the same as
-// without that.
-var _ = DescribeTable("An operator that dies after each call of a restore", func(ctx SpecContext, begin func(*fixture), outcome, reason string, changes []string, calls ...string) {
+// The operator crashes after every mutating call. The result must be the same as without crashes.
+var _ = DescribeTable("An operator that crashes after each write of a restore", func(ctx SpecContext, begin func(*fixture), outcome, reason string, changes []string, calls ...string) {
 	f := newFixture(ctx)
 	f.reads(artifact{})
 	begin(f)
@@ -50,9 +49,9 @@ var _ = DescribeTable("An operator that dies after each call of a restore", func
 	Expect(ended).NotTo(BeNil(), "%+v", f.restored().Status)
 	Expect(ended.Reason).To(MatchRegexp(reason))
 	for _, call := range calls {
-		Expect(died).To(ContainElement(HavePrefix(call)), "the table promises a crash there")
+		Expect(died).To(ContainElement(HavePrefix(call)), "the table expects a crash after this call")
 	}
-	Expect(f.passRestore()).To(BeEmpty(), "a restore that has ended writes nothing")
+	Expect(f.passRestore()).To(BeEmpty(), "a finished restore writes nothing")
 },
 	Entry("into a new cluster", func(f *fixture) {
 		f.create(1, beginsWith("r"))
@@ -66,9 +65,9 @@ var _ = DescribeTable("An operator that dies after each call of a restore", func
 		f.create(1, beginsWith("r"))
 		f.restore(v1alpha1.RestoreNewCluster)
 		f.passUntilFailed()
-		Expect(f.claims()).To(BeEmpty(), "what was half filled goes")
+		Expect(f.claims()).To(BeEmpty(), "the partially restored PVC must be deleted")
 		Expect(f.pods()).To(BeEmpty())
-		// Another restore of that name fills the cluster.
+		// A new restore with the same name bootstraps the cluster.
 		Expect(kube.Delete(f.ctx, f.restored())).To(Succeed())
 		f.awaitNoRestore()
 		f.serveTimeout = patience
@@ -83,7 +82,7 @@ var _ = DescribeTable("An operator that dies after each call of a restore", func
 	}, "Complete", "Restored",
 		append(append([]string{}, joined...), append([]string{"restore x-0", "finish"}, joined...)...),
 		"patch r", "create r-verify", "patch data-x-0", "patch x", "create r-fill", "patch x-members", "create r-finish", "delete data-x-1", "delete data-x-2", "status r"),
-	Entry("in place, which is undone", func(f *fixture) {
+	Entry("in place, which is rolled back", func(f *fixture) {
 		f.bootstrap(3)
 		f.serveTimeout = time.Second
 		f.reads(artifact{broken: true})
@@ -99,12 +98,12 @@ var _ = DescribeTable("An operator that dies after each call of a restore", func
 			return meta.FindStatusCondition(f.cluster().Status.Conditions, v1alpha1.ConditionAvailable).Status == "False"
 		}).WithTimeout(patience).Should(BeTrue())
 		f.restore(v1alpha1.RestoreForceNewCluster)
-	}, "Complete", "^(Recovered|QuorumServes)$", // it may have died before it could tell of its recovery
+	}, "Complete", "^(Recovered|QuorumServes)$", // the operator may have crashed before it reported the recovery
 		append(append([]string{}, joined...), "force x-0", "add x-1", "promote x-1", "add x-2", "promote x-2"),
 		"patch r", "patch x", "patch data-x-0", "status r"),
 )
 
-// passUntilFailed makes passes until the restore has failed and lost its finalizer.
+// reconcileUntilFailed reconciles until the restore has failed and its finalizer is removed.
 func (f *fixture) passUntilFailed() {
 	GinkgoHelper()
 	Eventually(func() bool {

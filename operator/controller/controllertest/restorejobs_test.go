@@ -12,23 +12,23 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// artifact imitates the artifact that a restore reads, and what goes wrong with it.
+// fakeArtifact describes the artifact that a restore reads, and the faults to inject.
 type artifact struct {
-	// refuse is the reason for which a verb fails, by verb.
+	// failureReasons maps a subcommand to the reason for which it fails.
 	refuse map[string]string
-	// hang names a verb that never ends.
+	// hang names a subcommand that never exits.
 	hang string
-	// broken says that what is restored does not start.
+	// broken makes the restored member fail to start.
 	broken bool
-	// kept is the message of an undo when the restored data stay.
+	// undoMessage is the message of the undo subcommand when it keeps the restored data.
 	kept string
-	// password is root's password in the artifact, if that has users.
+	// password is the root password in the artifact, if authentication is enabled there.
 	password string
 	// encryption is the encryption in the artifact's manifest.
 	encryption string
-	// filled is the moment that the verb restore chooses; empty for artifactMoment.
+	// restoredTime is the time that the restore subcommand reports; empty means artifactTime.
 	filled string
-	// pinnable says that the image accepts a time together with a revision.
+	// pinnable is true if the image accepts a target time together with a revision.
 	pinnable bool
 }
 
@@ -38,11 +38,11 @@ const artifactRevision = 5
 // membersKeyspaceRevision is the highest revision that members report to a restore if their cluster has keyspaces.
 const membersKeyspaceRevision = 3_000_000_000
 
-// artifactMoment is the moment that every archive of changes chooses.
+// artifactTime is the time to which every fake change archive resolves a recovery target.
 const artifactMoment = "2026-03-01T13:01:59.25Z"
 
-// reads makes the Jobs of the fixture's restores read an artifact. They change the faked
-// members as the server's command would change a volume.
+// useArtifact makes the fixture's restore Jobs read the given artifact. The Jobs change the fake members as
+// the real command would change a volume.
 func (f *fixture) reads(a artifact) {
 	f.kubelet.runs(func(args []string) (string, int32, bool) {
 		verb := args[1]
@@ -79,7 +79,7 @@ func (f *fixture) do(verb string, args []string, a artifact, word map[string]any
 	case "verify":
 		word["manifest"] = map[string]any{"format": 1, "createdAt": metav1.Now(), "clusterID": "c1", "revision": artifactRevision, "encryption": a.encryption}
 	case "restore":
-		bump, _ := strconv.ParseInt(set["bump-revision"], 10, 64) // absent is 0
+		bump, _ := strconv.ParseInt(set["bump-revision"], 10, 64) // 0 if absent
 		f.fake.Restore(volume, set["name"], set["initial-advertise-peer-urls"], set["initial-cluster-token"], uint64(artifactRevision+bump))
 		if a.broken {
 			f.fake.Wipe(volume)
@@ -97,7 +97,7 @@ func (f *fixture) do(verb string, args []string, a artifact, word map[string]any
 	}
 }
 
-// asked are the arguments of the last Job with a verb.
+// lastJobArgs returns the arguments of the last Job that ran the given subcommand.
 func (f *fixture) asked(verb string) []string {
 	f.kubelet.mu.Lock()
 	defer f.kubelet.mu.Unlock()
@@ -118,7 +118,7 @@ func flagsOf(args []string) map[string]string {
 	return out
 }
 
-// jobs are the Jobs of the namespace, by name.
+// jobs returns the namespace's Jobs by name.
 func (f *fixture) jobs() map[string]batchv1.Job {
 	list := &batchv1.JobList{}
 	Expect(kube.List(f.ctx, list, client.InNamespace(f.namespace))).To(Succeed())

@@ -11,14 +11,14 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-var _ = Describe("A restore in place after the first volume was lost", func() {
-	It("leaves a first member that starts again, and the others join", func(ctx SpecContext) {
+var _ = Describe("An in-place restore after the first volume was lost", func() {
+	It("produces a first member that can restart, and the others join", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.reads(artifact{})
 		stop := f.startOperator()
 		f.create(3)
 		f.awaitReady()
-		By("losing the quorum; the last volume is left")
+		By("losing quorum, with only the last volume left")
 		stop()
 		old := f.claims()
 		for _, name := range []string{"x-0", "x-1"} {
@@ -41,8 +41,8 @@ var _ = Describe("A restore in place after the first volume was lost", func() {
 	})
 })
 
-var _ = Describe("A restore into a new cluster whose member may have served unseen", func() {
-	It("leaves the volume when it is deleted in the foreground, and says where the writes are", func(ctx SpecContext) {
+var _ = Describe("A restore into a new cluster whose member may have served unobserved", func() {
+	It("keeps the volume during foreground deletion, and reports where the writes are", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.reads(artifact{broken: true, hang: "undo"})
 		f.startOperator()
@@ -53,7 +53,7 @@ var _ = Describe("A restore into a new cluster whose member may have served unse
 		Expect(kube.Delete(ctx, f.restored(), client.PropagationPolicy(metav1.DeletePropagationForeground))).To(Succeed())
 		var undo batchv1.Job // the garbage collector may delete the first one
 		Eventually(func() string { undo = f.jobs()["r-undo"]; return undo.Name }).WithTimeout(patience).ShouldNot(BeEmpty())
-		Expect(undo.Spec.Template.Spec.Containers[0].Image).To(Equal("registry.test/metastore:1"), "the first release deletes them")
+		Expect(undo.Spec.Template.Spec.Containers[0].Image).To(Equal("registry.test/metastore:1"), "the image of the first release would delete the writes")
 		f.reads(artifact{kept: "they stay in a folder"})
 		f.awaitNoRestore()
 		Expect(f.claims()["data-x-0"].UID).To(Equal(claim))

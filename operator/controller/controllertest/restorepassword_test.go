@@ -9,7 +9,7 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-var _ = Describe("A restore of a backup from before root's password was changed", func() {
+var _ = Describe("A restore of a backup with an older root password", func() {
 	var f *fixture
 	BeforeEach(func(ctx SpecContext) {
 		f = newFixture(ctx)
@@ -17,7 +17,7 @@ var _ = Describe("A restore of a backup from before root's password was changed"
 		f.reads(artifact{password: "past"})
 	})
 
-	It("serves once the Secret has that password, which may be changed then", func(ctx SpecContext) {
+	It("completes once the Secret has the old password, which can then be changed", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(1, withAuth)
@@ -31,7 +31,7 @@ var _ = Describe("A restore of a backup from before root's password was changed"
 		f.expectUsers("present")
 	})
 
-	It("waits for that password, and says what to do, since others may have written meanwhile", func(ctx SpecContext) {
+	It("waits for the old password and explains why, because clients may have written", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(1, withAuth)
@@ -45,7 +45,7 @@ var _ = Describe("A restore of a backup from before root's password was changed"
 			g.Expect(stalled.Reason).To(Equal("PasswordUnknown"))
 			g.Expect(stalled.Message).To(ContainSubstring("put the root password from the time of the backup into the Secret of spec.auth.rootCredentialsSecretRef"))
 		}).WithTimeout(patience).Should(Succeed())
-		By("not turning back while that member has no pod")
+		By("not rolling back while the restored member has no pod")
 		pod := f.pods()["x-0"]
 		Expect(kube.Delete(ctx, &pod)).To(Succeed())
 		Eventually(func() types.UID { return f.pods()["x-0"].UID }).WithTimeout(patience).ShouldNot(BeElementOf(pod.UID, types.UID("")))
@@ -74,7 +74,7 @@ var _ = Describe("A restore of a backup from before root's password was changed"
 	})
 })
 
-// endServeTimeout lets the time to serve run out once the restored member has served.
+// expireServeTimeout waits until the restored member has served, then advances the clock by serveTimeout.
 func (f *fixture) endServeTimeout() {
 	GinkgoHelper()
 	Eventually(f.events.actions).WithTimeout(patience).Should(ContainElement(HavePrefix("Normal MarkServed MemberServed: ")))

@@ -40,8 +40,8 @@ func (f *fixture) restoreRecords(c member.Credentials) member.RestoreRecords {
 	return &f.records
 }
 
-// forgetRestores leaves the PVCs as disaster recovery creates them: with the data, but without the lists
-// of restores.
+// dropRestoreAnnotations leaves the PVCs as disaster recovery creates them: with the data, but without the
+// annotations that list completed restores.
 func (f *fixture) forgetRestores() {
 	GinkgoHelper()
 	for _, claim := range f.claims() {

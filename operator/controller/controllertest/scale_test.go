@@ -48,8 +48,8 @@ var _ = Describe("An operator at scale", func() {
 	})
 })
 
-// measure starts an operator, and prints its use of resources until it has reconciled every object
-// once, and then in the steady state.
+// measure starts an operator and prints its resource usage, first until it has reconciled every object once,
+// and then in the steady state.
 func measure(ctx context.Context, fleet *fleet, command string) {
 	operator := startProcess(fleet, command)
 	defer operator.stop()
@@ -76,11 +76,11 @@ func measure(ctx context.Context, fleet *fleet, command string) {
 	}
 	operator.report("steady", started, operator.scrape(ctx, Default), time.Since(began))
 	for _, f := range fleet.namespaces {
-		f.awaitAllReady(v1alpha1.KindMetaStoreKeyspace) // otherwise, these were the figures of an operator in trouble
+		f.awaitAllReady(v1alpha1.KindMetaStoreKeyspace) // otherwise the measurement was of an unhealthy operator
 	}
 }
 
-// process is an operator in a process of its own, with the shipped RBAC.
+// operatorProcess is an operator binary that runs with the operator's RBAC permissions.
 type process struct {
 	cmd     *exec.Cmd
 	metrics string
@@ -101,7 +101,7 @@ func startProcess(fleet *fleet, command string, args ...string) *process {
 	Expect(p.cmd.Start()).To(Succeed())
 	go func() {
 		defer close(p.exited)
-		_ = p.cmd.Wait() // its log says why
+		_ = p.cmd.Wait() // the process's log has the cause
 	}()
 	return p
 }
@@ -123,7 +123,7 @@ func (p *process) scrape(ctx context.Context, g Gomega) samples {
 	return families
 }
 
-// report prints the memory at the end of a phase, and what the counters gained during it.
+// report prints the memory usage at the end of a phase, and the counter increases during it.
 func (p *process) report(phase string, from, to samples, took time.Duration) {
 	const mib, requests = 1 << 20, "rest_client_requests_total"
 	gained := func(name, label string) float64 { return to.sum(name, label) - from.sum(name, label) }
@@ -149,7 +149,8 @@ const reconciles = "controller_runtime_reconcile_total"
 
 type samples map[string]*dto.MetricFamily
 
-// sum adds up the series of a metric that have a label with a value; all of them if that is empty.
+// sum adds up the series of a metric that have a label with the given value, or all series if labelValue is
+// empty.
 func (s samples) sum(name, labelValue string) (total float64) {
 	for _, m := range s[name].GetMetric() {
 		if labelValue == "" || slices.ContainsFunc(m.GetLabel(), func(l *dto.LabelPair) bool { return l.GetValue() == labelValue }) {

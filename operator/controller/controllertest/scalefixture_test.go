@@ -25,7 +25,7 @@ const (
 	clustersPerNamespace = 10
 	backupsPerKeyspace   = 7
 	parallelNamespaces   = 3
-	// scalePatience is how long a phase may take on a busy machine.
+	// scaleTimeout is how long a phase may take on a busy machine.
 	scalePatience = 30 * time.Minute
 
 	scaleCluster = `{apiVersion: metastore.io/v1alpha1, kind: MetaStoreCluster, metadata: {name: %s}, spec: {
@@ -46,7 +46,8 @@ type fleet struct {
 	namespaces                    []*fixture
 	members                       *membertest.Proxy
 	proxyAddress                  string
-	// kubelets has a *kubelet by namespace, and certificates a *tls.Certificate by the host name of a member.
+	// kubelets maps a namespace to its *kubelet, and certificates maps a member's host name to its
+	// *tls.Certificate.
 	kubelets, certificates sync.Map
 }
 
@@ -86,8 +87,8 @@ func (fl *fleet) counts() map[string]int {
 	}
 }
 
-// fill has the operator create the clusters of a namespace, with one keyspace and one schedule each.
-// The other keyspaces and schedules are copies of those.
+// populate has the operator create the clusters of a namespace, with one keyspace and one schedule each. The
+// other keyspaces and schedules are copies of those.
 func (fl *fleet) fill(f *fixture, clusters, members int, command string) {
 	fl.kubelets.Store(f.namespace, f.kubelet)
 	store := newSeeder(f)
@@ -157,8 +158,8 @@ func (f *fixture) applyAsKubectl(manifest string, args ...any) {
 	Expect(kube.Create(f.ctx, o, client.FieldOwner("kubectl-client-side-apply"))).To(Succeed())
 }
 
-// awaitAllReady waits until all objects of a kind in the namespace are Ready. Lists are costly, so
-// it polls seldom.
+// awaitAllReady waits until all objects of a kind in the namespace are Ready. It polls infrequently, because
+// lists are expensive.
 func (f *fixture) awaitAllReady(kind string) {
 	GinkgoHelper()
 	Eventually(f.ctx, func(g Gomega) {

@@ -26,7 +26,7 @@ import (
 type seeder struct {
 	*fixture
 	etcd *clientv3.Client
-	// backup is the original of all backups. It is not stored itself.
+	// backup is the template of all backups. It is not stored itself.
 	backup *v1alpha1.MetaStoreBackup
 }
 
@@ -81,7 +81,7 @@ func (s *seeder) awaitWatchCache() {
 	}).WithPolling(time.Second).WithTimeout(scalePatience).Should(Succeed())
 }
 
-// put returns the write that stores an object, with replacements in its key and its JSON.
+// putObjectOp returns the etcd operation that stores an object, with rename applied to its key and JSON.
 func put(o client.Object, rename *strings.Replacer) clientv3.Op {
 	kind, err := apiutil.GVKForObject(o, scheme)
 	Expect(err).NotTo(HaveOccurred())

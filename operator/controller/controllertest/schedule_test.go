@@ -20,12 +20,12 @@ import (
 	"metastore.io/metastore/operator/plan/backup"
 )
 
-// scheduled is a schedule whose clock the test sets. The controller of backups takes the
-// backups that it makes.
+// scheduleFixture is a schedule whose clock the test controls. A running backup controller takes the backups
+// that the schedule creates.
 type scheduled struct {
 	*backups
 	now time.Time
-	// crashes ends the operator after each call that changes something.
+	// crashes makes the operator crash after each mutating call.
 	crashes bool
 	died    []string
 }
@@ -71,7 +71,7 @@ func (f *scheduled) change(fn func(*v1alpha1.MetaStoreBackupSchedule)) {
 	Expect(kube.Patch(f.ctx, s, client.MergeFrom(base))).To(Succeed())
 }
 
-// pass makes one pass of a fresh operator, and says whether it changed something.
+// reconcileSchedule runs one reconcile with a new operator, and reports whether it changed anything.
 func (f *scheduled) pass() (changed bool) {
 	GinkgoHelper()
 	n := counting(kube, f.fake)
@@ -92,8 +92,7 @@ func (f *scheduled) pass() (changed bool) {
 	return len(n.calls()) > 0
 }
 
-// settle makes passes until the schedule has no step left and no backup runs or is being
-// deleted.
+// settle reconciles until the schedule is idle and no backup is running or being deleted.
 func (f *scheduled) settle() {
 	GinkgoHelper()
 	Eventually(func() string {
@@ -101,7 +100,7 @@ func (f *scheduled) settle() {
 			Expect(passes).To(BeNumerically("<", 100), "the schedule does not settle")
 		}
 		if len(f.schedule().Status.Active) > 0 {
-			return "backups go on"
+			return "backups are still running"
 		}
 		for _, b := range f.list() {
 			if b.DeletionTimestamp != nil {
@@ -119,7 +118,7 @@ func (f *scheduled) list() []v1alpha1.MetaStoreBackup {
 	return list.Items
 }
 
-// hours are the hours of the backups that there are, in order.
+// backupHours returns the scheduled hours of the existing backups, sorted.
 func (f *scheduled) hours() []string {
 	GinkgoHelper()
 	var out []string
@@ -140,11 +139,11 @@ var keepTwo = func(s *v1alpha1.MetaStoreBackupSchedule) {
 	s.Spec.Retention = &v1alpha1.BackupRetention{KeepLast: ptr.To(int32(2))}
 }
 
-var _ = Describe("A schedule of backups", func() {
-	It("makes them by the clock, and keeps what its retention says, with their artifacts", mainPath, func(ctx SpecContext) {
+var _ = Describe("A backup schedule", func() {
+	It("creates backups on schedule, and applies retention to them and their artifacts", mainPath, func(ctx SpecContext) {
 		f := newScheduled(ctx)
 		f.make(keepTwo)
-		By("forgetting a backup from the future")
+		By("discarding a last successful backup dated in the future")
 		begun := f.schedule()
 		begun.Status.LastSuccessfulBackup, begun.Status.LastSuccessfulTime = "later", ptr.To(metav1.NewTime(f.now.AddDate(9, 0, 0)))
 		Expect(kube.Status().Update(ctx, begun)).To(Succeed())
@@ -164,7 +163,7 @@ var _ = Describe("A schedule of backups", func() {
 		}
 		By("writing nothing when nothing changes")
 		Expect(f.pass()).To(BeFalse())
-		By("never letting the last good one go")
+		By("never deleting the last successful backup")
 		f.store.change(func(verb string) string { return map[string]string{"take": "DestinationFull"}[verb] }, nil)
 		for range 5 {
 			f.now = f.now.Add(time.Hour)
@@ -175,15 +174,15 @@ var _ = Describe("A schedule of backups", func() {
 		Expect(c.Status).To(Equal(metav1.ConditionFalse))
 		Expect(c.Reason).To(Equal("BackupFailed"))
 		Expect(c.Message).To(ContainSubstring("DestinationFull"))
-		shown := meta.FindStatusCondition(f.schedule().Status.Conditions, v1alpha1.ConditionReady) // by kubectl get
+		shown := meta.FindStatusCondition(f.schedule().Status.Conditions, v1alpha1.ConditionReady) // shown by kubectl get
 		Expect(shown.Message).To(Equal(c.Message + "; run kubectl get metastorebackups for details"))
 		Expect(f.events.actions()).To(ContainElement(HavePrefix("Warning BackupCurrent BackupFailed: ")))
-		By("leaving them all when it is deleted")
+		By("keeping all backups when the schedule is deleted")
 		Expect(kube.Delete(ctx, s)).To(Succeed())
 		Consistently(f.list).WithTimeout(time.Second).Should(HaveLen(5))
 	})
 
-	It("keeps one that is being restored, whatever its retention says", func(ctx SpecContext) {
+	It("keeps a backup that a restore uses, regardless of retention", func(ctx SpecContext) {
 		f := newScheduled(ctx)
 		f.make(keepTwo)
 		f.now = f.now.Add(time.Hour)
@@ -196,7 +195,7 @@ var _ = Describe("A schedule of backups", func() {
 		Expect(f.hours()).To(Equal([]string{"01", "03", "04"}))
 	})
 
-	It("makes one at once for each word, and of missed ones the last", func(ctx SpecContext) {
+	It("creates one backup per backup-now value, and runs only the latest missed backup", func(ctx SpecContext) {
 		f := newScheduled(ctx)
 		f.make(func(s *v1alpha1.MetaStoreBackupSchedule) {
 			s.Spec.Suspend, s.Annotations = true, map[string]string{v1alpha1.AnnotationBackupNow: "a"}
@@ -211,7 +210,7 @@ var _ = Describe("A schedule of backups", func() {
 		Expect(f.schedule().Status.BackupNow).To(Equal("a"))
 	})
 
-	It("waits for one that goes on, or replaces it", func(ctx SpecContext) {
+	It("waits for a running backup or replaces it, according to the concurrency policy", func(ctx SpecContext) {
 		f := newScheduled(ctx)
 		f.make()
 		f.store.change(nil, func(verb string) bool { return verb == "take" })
@@ -220,7 +219,7 @@ var _ = Describe("A schedule of backups", func() {
 		f.now = f.now.Add(time.Hour)
 		Eventually(f.pass).WithTimeout(patience).Should(BeFalse())
 		Expect(f.hours()).To(Equal([]string{"01"}))
-		Eventually(f.list).WithTimeout(patience).Should(ConsistOf(HaveField("Status.StartedAt", Not(BeNil()))), "one that has not begun leaves nothing to delete")
+		Eventually(f.list).WithTimeout(patience).Should(ConsistOf(HaveField("Status.StartedAt", Not(BeNil()))), "a backup that has not started leaves nothing to delete")
 		f.change(func(s *v1alpha1.MetaStoreBackupSchedule) { s.Spec.ConcurrencyPolicy = v1alpha1.BackupReplace })
 		Eventually(func() []string { f.pass(); return f.hours() }).WithTimeout(patience).Should(Equal([]string{"02"}))
 		f.store.change(nil, func(string) bool { return false })
@@ -228,7 +227,7 @@ var _ = Describe("A schedule of backups", func() {
 		Expect(f.store.called()).To(ConsistOf(HavePrefix("delete hourly-"), HavePrefix("take hourly-")))
 	})
 
-	It("that no clock can follow says so, and is taken up once it is mended", func(ctx SpecContext) {
+	It("reports an invalid cron expression or time zone, and resumes once it is fixed", func(ctx SpecContext) {
 		f := newScheduled(ctx)
 		f.make(func(s *v1alpha1.MetaStoreBackupSchedule) { s.Spec.Schedule = "61 * * * *" })
 		f.pass()
@@ -251,7 +250,7 @@ var _ = Describe("A schedule of backups", func() {
 		Expect(meta.FindStatusCondition(f.schedule().Status.Conditions, v1alpha1.ConditionStalled)).To(BeNil())
 	})
 
-	It("survives an operator that dies after each call", func(ctx SpecContext) {
+	It("survives an operator that crashes after each write", func(ctx SpecContext) {
 		f := newScheduled(ctx)
 		f.crashes = true
 		f.make(keepTwo, func(s *v1alpha1.MetaStoreBackupSchedule) {
@@ -263,15 +262,15 @@ var _ = Describe("A schedule of backups", func() {
 		}
 		f.settle()
 		Expect(f.hours()).To(Equal([]string{"02", "03"}))
-		Expect(f.store.called()).To(HaveLen(8), "%v", f.store.called()) // five made, three deleted
+		Expect(f.store.called()).To(HaveLen(8), "%v", f.store.called()) // five created, three deleted
 		for _, call := range []string{"create hourly-now-", "create hourly-2", "delete hourly-now-", "status hourly"} {
 			Expect(f.died).To(ContainElement(HavePrefix(call)), "%v", f.died)
 		}
 	})
 })
 
-var _ = Describe("A backup whose operator dies after each call", func() {
-	It("ends as any other, and so does its deletion", func(ctx SpecContext) {
+var _ = Describe("A backup whose operator crashes after each write", func() {
+	It("completes and is deleted normally", func(ctx SpecContext) {
 		f := newBackups(ctx)
 		f.serves()
 		f.keep()
@@ -286,7 +285,7 @@ var _ = Describe("A backup whose operator dies after each call", func() {
 })
 
 var _ = Describe("A backup that is complete", func() {
-	It("is not taken again by an operator whose cache lacks its end", func(ctx SpecContext) {
+	It("is not taken again by an operator with a stale cache", func(ctx SpecContext) {
 		f := newBackups(ctx)
 		f.serves()
 		f.start()
@@ -315,8 +314,8 @@ var _ = Describe("A backup that is complete", func() {
 
 func (f *backups) list() []v1alpha1.MetaStoreBackup { return (&scheduled{backups: f}).list() }
 
-// passBackup runs reconciles until done returns true, and returns their changing calls. Each
-// operator dies after its first changing call.
+// reconcileBackupUntil reconciles until done returns true, and returns the mutating calls. Each operator
+// crashes after its first mutating call.
 func (f *backups) passBackup(name string, done func() bool) (died []string) {
 	GinkgoHelper()
 	pass := func() {
@@ -331,7 +330,7 @@ func (f *backups) passBackup(name string, done func() bool) (died []string) {
 			}
 		}()
 		r, _ := f.reconcilers(n, kube)
-		_, _ = r.Reconcile(f.ctx, ctrl.Request{NamespacedName: client.ObjectKey{Namespace: f.namespace, Name: name}}) // a failed pass is retried, as always
+		_, _ = r.Reconcile(f.ctx, ctrl.Request{NamespacedName: client.ObjectKey{Namespace: f.namespace, Name: name}}) // a failed reconcile is retried, as in production
 	}
 	Eventually(func() bool { pass(); return done() }).WithTimeout(patience).
 		Should(BeTrue(), func() string { return fmt.Sprintf("%v\n%v", died, f.events.actions()) })

@@ -151,7 +151,7 @@ var examples = map[string]string{
 	"until":            "{time: latest}",
 }
 
-// siblings says which other fields of its object a field requires, or excludes (null).
+// siblings maps a field to the fields of the same object that it requires, or excludes (null).
 var siblings = map[string]string{
 	"objectStore":        "{pvc: null}",
 	"serviceAccountName": "{credentialsSecretRef: null}",

@@ -11,7 +11,7 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-var _ = DescribeTable("A full cluster frees its space, and does not grow, although a call fails at first", func(ctx SpecContext, failing string) {
+var _ = DescribeTable("A full cluster reclaims space without expanding its volumes, even if an RPC fails once", func(ctx SpecContext, failing string) {
 	f := newFixture(ctx)
 	f.startOperator()
 	f.create(1, func(c *v1alpha1.MetaStoreCluster) {
@@ -31,6 +31,6 @@ var _ = DescribeTable("A full cluster frees its space, and does not grow, althou
 	claim := f.claims()["data-x-0"]
 	Expect(claim.Spec.Resources.Requests.Storage().String()).To(Equal("1Gi"))
 },
-	Entry("that of the compaction", "compact"),
-	Entry("that of the defragmentation", "defragment"),
+	Entry("the Compact RPC", "compact"),
+	Entry("the Defragment RPC", "defragment"),
 )

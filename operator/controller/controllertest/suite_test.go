@@ -32,34 +32,35 @@ import (
 
 var (
 	scheme = runtime.NewScheme()
-	// shipped is the config of a user with exactly the rights that the operator is shipped with.
+	// operatorConfig is for a user with exactly the operator's RBAC permissions.
 	shipped *rest.Config
-	// admin is the config of a user with every right.
+	// adminConfig is for a cluster administrator.
 	admin *rest.Config
-	// kube reads and writes as admin, without a cache.
+	// kube is an uncached client with administrator permissions.
 	kube client.WithWatch
-	// nodeName is the one node of this process.
+	// nodeName is the name of this process's only node.
 	nodeName string
-	// serverBinary is the path of the MetaStore server, which the specs of keyspaces run.
+	// serverBinary is the path of the MetaStore server, which the keyspace specs run.
 	serverBinary string
-	// etcdURL is the store of the API server. Only the first process knows it.
+	// etcdURL is the address of the API server's etcd. It is set only in the first process.
 	etcdURL string
 )
 
-// Files of the repository that the API server gets.
+// Paths of the manifests that the suite installs in the API server.
 const (
 	definitions = "../../../config/crd/bases"
 	roleFile    = "../../../config/rbac/role.yaml"
 )
 
-// shared is what the first process passes to all processes: two kubeconfigs and the server's path.
+// suiteEnv is what the first Ginkgo process passes to all processes: two kubeconfigs and the path of the
+// server binary.
 type shared struct {
 	Admin, Shipped []byte
 	ServerBinary   string
 }
 
-// mainPath labels the specs that `make test` runs. All other specs are soak specs. Before adding
-// either kind, consider a planner test: a spec costs about a CPU second per member.
+// happyPath labels the specs that `make test` runs. All other specs are soak specs. Before adding either
+// kind, consider a planner test: a spec costs about a CPU second per member.
 var mainPath = Label("main")
 
 // selected records which of the two tests go test has started. Ginkgo allows one RunSpecs per
@@ -67,7 +68,7 @@ var mainPath = Label("main")
 // the other one has been started.
 var selected struct{ mainPath, soak bool }
 
-// TestController runs the main path of each controller: the specs labeled mainPath.
+// TestController runs the specs labeled with happyPath.
 func TestController(t *testing.T) {
 	selected.mainPath = true
 	t.Parallel()
@@ -78,7 +79,7 @@ func TestController(t *testing.T) {
 	}
 }
 
-// TestSoakController runs the specs that are not labeled mainPath.
+// TestSoakController runs the specs that are not labeled with happyPath.
 func TestSoakController(t *testing.T) {
 	selected.soak = true
 	t.Parallel()
@@ -95,7 +96,7 @@ func TestSoakController(t *testing.T) {
 // flags apply only to runs without SPEC_PROCESSES; -ginkgo.focus searches all specs.
 func runSpecs(t *testing.T, labelFilter string) {
 	if os.Getenv("KUBEBUILDER_ASSETS") == "" {
-		t.Fatal("KUBEBUILDER_ASSETS is not set: it names the folder with etcd, kube-apiserver and kube-controller-manager (make test sets it)")
+		t.Fatal("KUBEBUILDER_ASSETS must name the directory with etcd, kube-apiserver and kube-controller-manager (make test sets it)")
 	}
 	if folder := os.Getenv(folderOfSpecs); folder != "" {
 		if err := os.Chdir(folder); err != nil { // t.Chdir refuses parallel tests
@@ -107,7 +108,7 @@ func runSpecs(t *testing.T, labelFilter string) {
 	}
 	RegisterFailHandler(Fail)
 	ctrl.SetLogger(GinkgoLogr)
-	// Each poll is a call to the API server, which is busy enough.
+	// Each poll is a request to the API server, which is already busy.
 	SetDefaultEventuallyPollingInterval(150 * time.Millisecond)
 	SetDefaultConsistentlyPollingInterval(150 * time.Millisecond)
 	suite, reporter := GinkgoConfiguration()
@@ -118,10 +119,10 @@ func runSpecs(t *testing.T, labelFilter string) {
 	RunSpecs(t, "operator/controller", suite, reporter)
 }
 
-// The first function runs in the first process alone.
+// The first function runs only in the first process.
 var _ = SynchronizedBeforeSuite(func(ctx SpecContext) []byte {
 	env := &envtest.Environment{
-		CRDInstallOptions:        envtest.CRDInstallOptions{MaxTime: 2 * time.Minute}, // a busy machine takes long
+		CRDInstallOptions:        envtest.CRDInstallOptions{MaxTime: 2 * time.Minute}, // for busy machines
 		CRDDirectoryPaths:        []string{definitions},
 		ErrorIfCRDPathMissing:    true,
 		ControlPlaneStartTimeout: 2 * time.Minute,
@@ -135,8 +136,8 @@ var _ = SynchronizedBeforeSuite(func(ctx SpecContext) []byte {
 		Set("token-auth-file", tokens).
 		Append("disable-admission-plugins", "ServiceAccount").
 		Append("enable-admission-plugins", "OwnerReferencesPermissionEnforcement").
-		Set("enable-priority-and-fairness", "false") // only slows a few clients down
-	DeferCleanup(env.Stop) // also when only a part of it starts
+		Set("enable-priority-and-fairness", "false") // with few clients, it only adds latency
+	DeferCleanup(env.Stop) // also after a partial start
 	_, err := env.Start()
 	Expect(err).NotTo(HaveOccurred())
 	etcdURL = env.ControlPlane.Etcd.URL.String()
@@ -163,7 +164,7 @@ var _ = SynchronizedBeforeSuite(func(ctx SpecContext) []byte {
 func buildServer() string {
 	file := filepath.Join(GinkgoT().TempDir(), "metastore")
 	cmd := exec.Command("go", "build", "-tags", "netgo,osusergo", "-ldflags=-s -w", "-o", file, "metastore.io/metastore/server/cmd/metastore")
-	cmd.Env = append(os.Environ(), "GOMAXPROCS=") // undoes the limit of runProcesses
+	cmd.Env = append(os.Environ(), "GOMAXPROCS=") // clears the limit that runProcesses sets
 	out, err := cmd.CombinedOutput()
 	Expect(err).NotTo(HaveOccurred(), string(out))
 	return file
@@ -221,7 +222,7 @@ func startControllers(kubeconfig []byte) {
 	})
 }
 
-// grantShippedRole gives the user operator the role of config/rbac.
+// grantOperatorRole binds the ClusterRole in config/rbac to the user "operator".
 func grantShippedRole(ctx context.Context) {
 	text, err := os.ReadFile(roleFile)
 	Expect(err).NotTo(HaveOccurred())
@@ -235,7 +236,8 @@ func grantShippedRole(ctx context.Context) {
 	})).To(Succeed())
 }
 
-// makeClasses makes storage classes whose volumes grow, grow with a new pod, grow without a pod, and do not grow.
+// createStorageClasses creates storage classes whose volumes expand online, with a new pod, offline, or not
+// at all.
 func makeClasses(ctx context.Context) {
 	for name, grows := range map[string]bool{"grows": true, growsUnused: true, growsAlone: true, "fixed": false} {
 		Expect(kube.Create(ctx, &storagev1.StorageClass{
@@ -244,7 +246,7 @@ func makeClasses(ctx context.Context) {
 	}
 }
 
-// newNode is the one node.
+// newNode returns this process's Node object.
 func newNode() *corev1.Node {
 	return &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: nodeName, Labels: map[string]string{corev1.LabelHostname: nodeName}}}
 }

@@ -16,7 +16,7 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// withTLS sets one source and the modes of both ends.
+// withTLS sets the client and peer TLS modes, with one certificate source for both.
 func withTLS(client, peer v1alpha1.TLSMode, source v1alpha1.TLSSource) func(*v1alpha1.MetaStoreCluster) {
 	return func(c *v1alpha1.MetaStoreCluster) {
 		c.Spec.TLS = &v1alpha1.TLSSpec{
@@ -37,20 +37,19 @@ func (f *fixture) secret(name string) *corev1.Secret {
 	return s
 }
 
-// authority returns a certificate authority that the operator does not know, for Secrets of
-// users.
+// newUserCA returns a CA that the operator does not know, for user-provided Secrets.
 func authority() pki.Pair {
 	ca, err := pki.NewAuthority("test", 1000*time.Hour, time.Now())
 	Expect(err).NotTo(HaveOccurred())
 	return ca
 }
 
-// writeSecret writes a Secret with a certificate of an authority, like a user.
+// writeTLSSecret writes a user-provided Secret with a certificate that ca issues.
 func (f *fixture) writeSecret(name string, ca pki.Pair, names ...string) {
 	f.writeSecretOf(name, ca, 90*time.Hour, time.Now(), names...)
 }
 
-// writeSecretOf does the same with another lifetime, which began then.
+// writeTLSSecretWithValidity is like writeTLSSecret, with an explicit validity period.
 func (f *fixture) writeSecretOf(name string, ca pki.Pair, lifetime time.Duration, began time.Time, names ...string) {
 	made, err := pki.Issue(ca, pki.Request{
 		Names: names, Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
@@ -79,8 +78,8 @@ func (f *fixture) condition(t string) string {
 	return string(c.Status) + " " + c.Reason + ": " + c.Message
 }
 
-// expectModes looks at the settled cluster: pods, status and peer URLs agree, and
-// at no time was a member cut off.
+// expectModes waits for the cluster to converge, and checks that pods and peer URLs use the given TLS modes
+// and that no member was ever partitioned.
 func (f *fixture) expectModes(client, peer v1alpha1.TLSMode) {
 	GinkgoHelper()
 	modes := v1alpha1.TLSModes{Client: client, Peer: peer}
@@ -122,17 +121,17 @@ var _ = Describe("TLS", func() {
 		stop()
 		f.expectNothingWritten()
 
-		By("disabling TLS without cutting a member off")
+		By("disabling TLS without partitioning a member")
 		f.startOperator()
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.TLS = nil })
 		f.expectModes(v1alpha1.TLSDisabled, v1alpha1.TLSDisabled)
 		Eventually(func() *v1alpha1.TLSStatus { return f.cluster().Status.TLS }).WithTimeout(patience).Should(BeNil())
 		settings := &corev1.ConfigMap{}
 		Expect(kube.Get(ctx, client.ObjectKey{Namespace: f.namespace, Name: "x-members"}, settings)).To(Succeed())
-		Expect(settings.Data).To(HaveLen(3), "the settings of other modes go when no pod needs them")
+		Expect(settings.Data).To(HaveLen(3), "the config of other modes is removed once no pod needs it")
 	})
 
-	It("waits for a Secret that is missing or wrong, says what to do, and takes the fix at once", func(ctx SpecContext) {
+	It("reports a missing or invalid Secret, and picks up the fix immediately", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(1, withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, mine))
@@ -144,19 +143,19 @@ var _ = Describe("TLS", func() {
 		Eventually(stalled).WithTimeout(patience).Should(
 			Equal("True CertificatesMissing: Secret mine of spec.tls.client.source.secretRef has a tls.crt that is not valid for " +
 				"x-0.x-peers." + f.namespace + ".svc; reissue it with that DNS name"))
-		Expect(f.pods()).To(BeEmpty(), "a cluster that is to have TLS was begun without")
+		Expect(f.pods()).To(BeEmpty(), "the cluster was bootstrapped without the requested TLS")
 		f.writeSecret("mine", ca, f.memberNames()...)
 		f.awaitReady()
 		f.expectModes(v1alpha1.TLSRequired, v1alpha1.TLSRequired)
 
-		By("a Secret that goes wrong later, which members never see")
+		By("deleting the Secret later, which does not affect the members")
 		good := f.secret("x-tls").Data["client.crt"]
 		Expect(kube.Delete(ctx, f.secret("mine"))).To(Succeed())
 		Eventually(stalled).WithTimeout(patience).Should(ContainSubstring("does not exist"))
 		Expect(f.condition(v1alpha1.ConditionTLSReady)).To(HavePrefix("False CertificatesMissing"))
 		Expect(f.secret("x-tls").Data["client.crt"]).To(Equal(good))
 
-		By("another authority, which all trust before anybody shows its certificate")
+		By("rotating to a new CA, which all members trust before any presents its certificate")
 		uids := f.pods()
 		other := authority()
 		f.writeSecret("mine", other, f.memberNames()...)

@@ -13,12 +13,12 @@ import (
 	"metastore.io/metastore/operator/pki"
 )
 
-var _ = Describe("A cluster that has TLS", func() {
+var _ = Describe("A cluster with TLS", func() {
 	var f *fixture
 	BeforeEach(func(ctx SpecContext) { f = newFixture(ctx) })
 	tlsReady := func() string { return f.condition(v1alpha1.ConditionTLSReady) }
 
-	It("does not come back from its volumes without TLS, and does with it", func(ctx SpecContext) {
+	It("can be recreated from its volumes only with peer TLS", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(1, withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, selfSigned))
@@ -53,10 +53,10 @@ var _ = Describe("A cluster that has TLS", func() {
 		Expect(f.secret("x-client-tls").Data["tls.key"]).To(Equal(f.secret("mine").Data["tls.key"]))
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.TLS = nil })
 		f.expectModes(v1alpha1.TLSDisabled, v1alpha1.TLSDisabled)
-		Eventually(func() map[string][]byte { return f.secret("x-tls").Data }).WithTimeout(patience).Should(BeEmpty(), "keys that nobody needs any more")
+		Eventually(func() map[string][]byte { return f.secret("x-tls").Data }).WithTimeout(patience).Should(BeEmpty(), "unused keys must be removed")
 	})
 
-	It("drops the certificate of an end whose TLS is turned off", func(ctx SpecContext) {
+	It("drops the client certificates when client TLS is disabled", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		f.create(1, withTLS(v1alpha1.TLSRequired, v1alpha1.TLSRequired, selfSigned))
@@ -90,7 +90,7 @@ var _ = Describe("A cluster that has TLS", func() {
 		Eventually(f.certificateEnds).WithTimeout(patience).Should(BeEmpty())
 	})
 
-	It("warns of a second certificate, too, if that ends sooner", func(ctx SpecContext) {
+	It("also warns of a second certificate that expires sooner", func(ctx SpecContext) {
 		f.ctx = ctx
 		f.startOperator()
 		ca := authority()
@@ -107,14 +107,13 @@ var _ = Describe("A cluster that has TLS", func() {
 	})
 })
 
-// certificateEnds are the metric's values for the cluster, by certificate.
+// certificateExpiries returns the cluster's expiry metric by certificate.
 func (f *fixture) certificateEnds() map[string]float64 {
 	GinkgoHelper()
 	return f.metric("metastore_operator_certificate_not_after_timestamp_seconds", "certificate")
 }
 
-// removeCluster deletes the cluster and what it owns, as the garbage collector
-// does, and leaves the volumes.
+// removeCluster deletes the cluster and its dependents in the foreground, and leaves the volumes.
 func (f *fixture) removeCluster() {
 	GinkgoHelper()
 	Expect(kube.Delete(f.ctx, f.cluster(), client.PropagationPolicy(metav1.DeletePropagationForeground))).To(Succeed())

@@ -12,8 +12,8 @@ import (
 	"metastore.io/metastore/operator/member/membertest"
 )
 
-var _ = Describe("A cluster that names no version", func() {
-	It("keeps the image that it began with when a later operator has another default", func(ctx SpecContext) {
+var _ = Describe("A cluster without spec.version", func() {
+	It("keeps its initial image when a newer operator has a different default", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		f.bootstrap(1)
 		Expect(f.cluster().Status.Version).To(Equal(membertest.Version))
@@ -36,8 +36,8 @@ var _ = Describe("A cluster that names no version", func() {
 		Expect(kube.Delete(ctx, f.set(), client.PropagationPolicy(metav1.DeletePropagationOrphan))).To(Succeed())
 		Eventually(func() bool { return apierrors.IsNotFound(kube.Get(ctx, f.key(), &appsv1.StatefulSet{})) }).
 			WithTimeout(patience).Should(BeTrue())
-		// A pass takes a single step. It waits if the StatefulSet controller has not seen the
-		// last step.
+		// A reconcile takes a single step, and waits if the StatefulSet controller has not observed the
+		// previous one.
 		passUntil := func(want string) {
 			GinkgoHelper()
 			Eventually(func() string {
@@ -51,13 +51,13 @@ var _ = Describe("A cluster that names no version", func() {
 		}
 		passUntil("registry.test/metastore:1")
 
-		By("naming one that no member has run, and none again")
+		By("setting a version, and unsetting it before any member runs it")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Version = "1.4.9" })
 		passUntil("registry.test/metastore:1.4.9")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Version = "" })
 		passUntil("registry.test/metastore:1")
 
-		By("naming one that all members run, and none again")
+		By("setting a version, and unsetting it after all members run it")
 		f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Version = "1.4.9" })
 		Eventually(func() string {
 			pass()
@@ -71,10 +71,10 @@ var _ = Describe("A cluster that names no version", func() {
 		}
 	})
 
-	It("goes back from an image to the default one, in the version that its members run", func(ctx SpecContext) {
+	It("returns from a custom image to the default image, at the version that its members run", func(ctx SpecContext) {
 		f := newFixture(ctx)
 		r := f.reconciler(kube, kube, f.fake)
-		r.ServerImage = "registry.test/metastore:1.3.0" // its members say that they run 1.4.0
+		r.ServerImage = "registry.test/metastore:1.3.0" // the fake members report 1.4.0
 		passUntil := func(want string) {
 			GinkgoHelper()
 			Eventually(func() string {

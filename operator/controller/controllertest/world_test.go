@@ -31,11 +31,10 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// patience is how long anything may take on a busy machine. Only a failure takes
-// that long.
+// waitTimeout bounds every wait. It is generous for busy machines; only a failing spec waits that long.
 const patience = 3 * time.Minute
 
-// fixture is one cluster in a namespace of its own.
+// fixture is one cluster in its own namespace.
 type fixture struct {
 	ctx       context.Context
 	namespace string
@@ -43,24 +42,23 @@ type fixture struct {
 	kubelet   *kubelet
 	fake      *membertest.Fake
 	events    *eventLog
-	// realMember is the client address of the real member that has the keyspaces, if there is one.
+	// realMember is the client address of the real member that hosts the keyspaces, if any.
 	realMember string
 	// records are the restore records of a cluster without a real member.
 	records fakeRecords
-	// ahead is how far the clock of its restores is ahead.
+	// clockOffset is added to the clock of the restore reconciler.
 	ahead atomic.Int64
-	// ran are the arguments of the Jobs of its restores, under the kubelet's lock.
+	// jobArgs records the arguments of the restore Jobs. It is guarded by kubelet.mu.
 	ran [][]string
 	// serveTimeout is how long a restored member may take to serve.
 	serveTimeout time.Duration
-	// users says who chooses the user and the groups of pods, for operators that start from
-	// now on.
+	// users selects who assigns the user and group IDs of pods, for operators started afterwards.
 	users resources.Users
-	// defragmented belongs to the operators that die, see counter.
+	// defragmented is shared by the crashing operators; see callRecorder.defragmented.
 	defragmented map[string]bool
 }
 
-// newFixture makes a namespace; the cluster is made by create.
+// newFixture creates a namespace. Call create to create the cluster.
 func newFixture(ctx context.Context) *fixture {
 	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "t-"}}
 	Expect(kube.Create(ctx, ns)).To(Succeed())
@@ -94,13 +92,12 @@ func (f *fixture) cluster() *v1alpha1.MetaStoreCluster {
 	return c
 }
 
-// edit changes the spec.
+// edit patches the cluster.
 func (f *fixture) edit(fn func(*v1alpha1.MetaStoreCluster)) {
 	change(f.ctx, f.cluster(), fn)
 }
 
-// change patches an object that others write, too. An update would be refused if somebody else
-// has written in between.
+// patchObject applies fn to an object as a merge patch. An update would conflict with concurrent writers.
 func change[T client.Object](ctx context.Context, o T, fn func(T), options ...client.PatchOption) {
 	GinkgoHelper()
 	base := o.DeepCopyObject().(T)
@@ -112,7 +109,7 @@ func (f *fixture) scale(replicas int32) {
 	f.edit(func(c *v1alpha1.MetaStoreCluster) { c.Spec.Replicas = replicas })
 }
 
-// mine selects the pods of the cluster's members.
+// memberSelector selects the cluster's member pods.
 func (f *fixture) mine() []client.ListOption {
 	return []client.ListOption{client.InNamespace(f.namespace), client.MatchingLabels(resources.SelectorLabels(f.name))}
 }
@@ -127,8 +124,7 @@ func (f *fixture) pods() map[string]corev1.Pod {
 	return out
 }
 
-// claims returns the members' claims. They are found by name, since some may have other
-// labels.
+// pvcs returns the members' PVCs. It matches them by name, because user-created PVCs may have other labels.
 func (f *fixture) claims() map[string]corev1.PersistentVolumeClaim {
 	list := &corev1.PersistentVolumeClaimList{}
 	Expect(kube.List(f.ctx, list, client.InNamespace(f.namespace))).To(Succeed())
@@ -147,7 +143,7 @@ func (f *fixture) set() *appsv1.StatefulSet {
 	return s
 }
 
-// ids are the members' identities by pod name, as the status tells them.
+// memberIDs returns the member IDs in the status by pod name.
 func (f *fixture) ids() map[string]string {
 	out := map[string]string{}
 	for _, m := range f.cluster().Status.Members {
@@ -156,8 +152,8 @@ func (f *fixture) ids() map[string]string {
 	return out
 }
 
-// settled describes what is missing until the cluster is Ready at its size, without leftover
-// objects; empty: nothing is missing.
+// notConvergedReason describes why the cluster is not yet Ready at its desired size without leftover objects.
+// It returns "" once the cluster has converged.
 func (f *fixture) settled(c *v1alpha1.MetaStoreCluster) string {
 	n := int(c.Spec.Replicas)
 	ready := meta.FindStatusCondition(c.Status.Conditions, v1alpha1.ConditionReady)
@@ -170,16 +166,16 @@ func (f *fixture) settled(c *v1alpha1.MetaStoreCluster) string {
 	case len(c.Status.Members) != n || int(c.Status.ReadyReplicas) != n:
 		return fmt.Sprintf("%d members, %d ready", len(c.Status.Members), c.Status.ReadyReplicas)
 	case len(view.Members) != n:
-		return fmt.Sprintf("%d rows in the membership", len(view.Members))
+		return fmt.Sprintf("%d members in the member list", len(view.Members))
 	}
 	if claims, pods := f.claims(), f.pods(); len(claims) != n || len(pods) != n {
-		return fmt.Sprintf("claims %v, pods %v", slices.Sorted(maps.Keys(claims)), slices.Sorted(maps.Keys(pods)))
+		return fmt.Sprintf("PVCs %v, pods %v", slices.Sorted(maps.Keys(claims)), slices.Sorted(maps.Keys(pods)))
 	}
 	return ""
 }
 
-// unsettled is settled for the current cluster object. It is meant for polling: it sends no request
-// to the API server while the kubelet's cache shows that the cluster is not Ready.
+// pollNotConvergedReason calls notConvergedReason for the current cluster object. It sends no request to the
+// API server while the kubelet's cache shows that the cluster is not Ready.
 func (f *fixture) unsettled() string {
 	c := &v1alpha1.MetaStoreCluster{}
 	if err := f.kubelet.client.Get(f.ctx, f.key(), c); err != nil {
@@ -192,8 +188,8 @@ func (f *fixture) unsettled() string {
 	return f.settled(f.cluster())
 }
 
-// bootstrap creates a Ready cluster and leaves no operator running. An operator with caches needs
-// far fewer requests for this than passUntilReady.
+// bootstrap creates a Ready cluster and leaves no operator running. An operator with caches needs far fewer
+// requests for this than reconcileUntilReady.
 func (f *fixture) bootstrap(replicas int32, change ...func(*v1alpha1.MetaStoreCluster)) {
 	GinkgoHelper()
 	stop := f.startOperator()
@@ -209,13 +205,12 @@ func (f *fixture) awaitReady() {
 	})
 }
 
-// reconciler is a new reconciler of clusters, as in an operator that has just started, with
-// short time limits.
+// reconciler returns a new cluster reconciler with short timeouts.
 func (f *fixture) reconciler(c client.Client, live client.Reader, access member.Access) *controller.Reconciler {
 	limits := plan.DefaultLimits()
 	limits.RepairGrace, limits.LostGrace, limits.RepairInterval = 200*time.Millisecond, 200*time.Millisecond, 0
 	limits.GrowTimeout = 2 * time.Second
-	limits.PeerURLPause, limits.DefragmentInterval = 100*time.Millisecond, 2*time.Second // the status has whole seconds
+	limits.PeerURLPause, limits.DefragmentInterval = 100*time.Millisecond, 2*time.Second // status timestamps have a resolution of one second
 	return &controller.Reconciler{
 		Client: c, Live: live, Events: f.events, ServerImage: "registry.test/metastore:1", Users: f.users, Limits: limits, Now: time.Now,
 		Members: func(_ *v1alpha1.MetaStoreCluster, c member.Credentials) member.Access {
@@ -226,18 +221,18 @@ func (f *fixture) reconciler(c client.Client, live client.Reader, access member.
 		Domain:       "kube.test",
 		Certificates: pki.Lifetimes{Authority: 1000 * time.Hour, Certificate: 90 * time.Hour, Spread: 300 * time.Millisecond},
 		Pace: controller.Pace{
-			// Watch events trigger most passes. Shorter intervals add passes that find nothing to do.
+			// Watch events trigger most reconciles. Shorter intervals would only add idle ones.
 			Step: 50 * time.Millisecond, Busy: 400 * time.Millisecond, Steady: time.Second,
 			Retry: 20 * time.Millisecond, MaxRetry: 200 * time.Millisecond,
 		},
 	}
 }
 
-// startOperator runs a complete manager on the fixture's namespace, with the same rights as
-// the released operator. It returns the function that stops it.
+// startOperator runs a manager for the fixture's namespace with the operator's RBAC permissions, and returns
+// a function that stops it.
 func (f *fixture) startOperator() (stop func()) { return f.startOperatorAs(shipped) }
 
-// startOperatorAs runs one with the rights of another user.
+// startOperatorAs is like startOperator, with the permissions of the given user.
 func (f *fixture) startOperatorAs(config *rest.Config) (stop func()) {
 	mgr := newManager(config, f.namespace)
 	Expect(f.restorer(mgr.GetClient(), mgr.GetAPIReader()).SetupWithManager(mgr)).To(Succeed())
@@ -249,7 +244,7 @@ func (f *fixture) run(mgr ctrl.Manager, r *controller.Reconciler) (stop func()) 
 	return startManager(mgr)
 }
 
-// eventLog keeps the events, in order.
+// eventLog records events in order.
 type eventLog struct {
 	mu   sync.Mutex
 	list []string
