@@ -43,7 +43,7 @@ func TestQuotaIsOfAllGroups(t *testing.T) {
 	})
 }
 
-// TestSoakQuotaIsOfAllGroups runs three members, each of which may raise the alarm.
+// TestSoakQuotaCoversAllGroups runs three members, each of which may raise the alarm.
 func TestSoakQuotaIsOfAllGroups(t *testing.T) {
 	t.Parallel()
 	testQuotaIsOfAllGroups(t, engineConfigs)

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// failing returns the same error from every call.
+// failingEngine returns the same error from every call.
 type failing struct{ err error }
 
 func (f failing) Get(Space, []byte) ([]byte, bool, error)                  { return nil, false, f.err }
