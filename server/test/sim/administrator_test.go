@@ -20,10 +20,10 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// This file has what administrators do to keyspaces, while clients use them.
+// This file simulates administrators, who manage keyspaces while clients use them.
 
-// maxKeyspaces is how many keyspaces there are at most beside the default one, those whose
-// creation had an unknown outcome, and one more for each further group.
+// maxKeyspaces limits the number of keyspaces, not counting the default keyspace and those whose creation had
+// an unknown outcome. Each additional group raises the limit by one.
 const maxKeyspaces = 3
 
 func (w *world) beginAdministrators() {
@@ -33,7 +33,7 @@ func (w *world) beginAdministrators() {
 	}
 }
 
-// raiseLevel brings the cluster to the newest level. Keyspaces need it.
+// raiseFeatureLevel raises the cluster to the newest feature level, which keyspaces require.
 func (w *world) raiseLevel() {
 	if w.calm {
 		return
@@ -75,7 +75,7 @@ func (w *world) beginKeyspaces() {
 	}
 }
 
-// addGroup adds a group, unless there are enough.
+// addGroup adds Raft groups until there are as many as the profile specifies.
 func (w *world) addGroup() {
 	r := w.anyProcess()
 	if w.calm || len(w.truth.groups) > w.p.groups {
@@ -130,12 +130,13 @@ func (w *world) administer() {
 	}
 }
 
-// nospace switches the alarm by which a keyspace is limited.
+// noSpaceAlarm returns a command that activates or deactivates a keyspace's NOSPACE alarm.
 func nospace(w *world, do pb.AlarmRequest_AlarmAction) state.Command {
 	return command(w, state.KindAlarm, &pb.AlarmRequest{Action: do, Alarm: pb.AlarmType_NOSPACE, MemberID: 1})
 }
 
-// create makes a keyspace. Few names are used, so that most of them come again.
+// createKeyspace creates or imports a keyspace. It draws from a small set of names, so that most names are
+// reused.
 func (r *process) create(filling bool) {
 	w := r.w
 	i := state.KeyspaceInfo{Name: fmt.Sprintf("t%d", w.admins.IntN(maxKeyspaces+1+w.p.groups)), Filling: filling}
@@ -164,7 +165,8 @@ func (r *process) create(filling bool) {
 	})
 }
 
-// endImports has the leader look for imports and restores that nobody makes any more, as node does.
+// abortOrphanedImports makes the leader abort the imports and restores that no member is running anymore, as
+// package node does.
 func (w *world) endImports() {
 	w.after(second, w.endImports)
 	r := w.leader()
@@ -176,7 +178,7 @@ func (w *world) endImports() {
 	}
 }
 
-// delete deletes a keyspace. Once that is acknowledged, nobody can use it.
+// deleteKeyspace deletes a keyspace. Once the deletion is acknowledged, no client can use the keyspace.
 func (r *process) delete(k *keyspace) {
 	s := r.all.Machine().Find(k.name)
 	if s == nil || r.w.truth.places[s.ID()] == nil || r.w.truth.places[s.ID()].in != k {
@@ -191,8 +193,8 @@ func (r *process) delete(k *keyspace) {
 	})
 }
 
-// fillImport imports one part after the other, and then opens the keyspace. It gives up if it does
-// not know the outcome. Then it calls end.
+// runImport imports the parts in order, opens the keyspace, and calls end. It stops early if the outcome of a
+// proposal is unknown.
 func (r *process) fillImport(k *keyspace, target *state.Keyspace, parts []state.Filling, end func()) {
 	next := state.OpenKeyspace(k.id)
 	if len(parts) > 0 {
@@ -216,8 +218,8 @@ func (r *process) fillImport(k *keyspace, target *state.Keyspace, parts []state.
 	})
 }
 
-// contents are some puts, in parts, and a lease with one of the keys. The simulator notes
-// them as if they had been published.
+// randomImport generates the parts of an import: a lease, and random puts, some of which use the lease. The
+// oracle records the puts as if they had been published.
 func (w *world) contents(k *keyspace) (parts []state.Filling) {
 	h := w.newLease(k, 1+w.rng.Int64N(3))
 	b := engine.NewBatch()
@@ -245,7 +247,7 @@ func (w *world) contents(k *keyspace) (parts []state.Filling) {
 	return parts
 }
 
-// importing notes a put in the next revision, and returns its row.
+// recordImportedPut records a put at the next revision, and returns its MVCC row.
 func (k *keyspace) importing(w *world, kv *mvccpb.KeyValue) mvcc.Row {
 	kv.CreateRevision, kv.ModRevision, kv.Version = k.rev+1, k.rev+1, 1
 	for _, ev := range k.list {
@@ -263,7 +265,7 @@ func (k *keyspace) importing(w *world, kv *mvccpb.KeyValue) mvcc.Row {
 	return mvcc.Row{Key: binary.BigEndian.AppendUint64(key, 0), Value: value}
 }
 
-// anyKeyspace is the default one, or one of the others, which may be deleted or not open.
+// randomKeyspace returns the default keyspace or another one, which may be deleted or not yet open.
 func (w *world) anyKeyspace(rng *rand.Rand) *keyspace {
 	n := rng.IntN(100)
 	if others := w.truth.current; n < 25*(1+w.p.groups) && len(others) > 0 {
@@ -275,9 +277,9 @@ func (w *world) anyKeyspace(rng *rand.Rand) *keyspace {
 	return w.truth.first
 }
 
-// find returns a keyspace as a member has it; nil: it cannot be used there. It checks that
-// this follows from the indexes of the member, and that a member that answers clients has not
-// gone back.
+// findKeyspace returns the member's copy of a keyspace, or nil if the keyspace is not usable on the member.
+// It checks that the result is consistent with the member's applied indexes, and that a member that serves
+// clients has not regressed.
 func (r *process) find(k *keyspace) *state.Keyspace {
 	if k.id == state.DefaultKeyspace {
 		return r.first.machine().Keyspace
@@ -291,7 +293,7 @@ func (r *process) find(k *keyspace) *state.Keyspace {
 	listed, _ := p.home.usable(home)
 	usable, _ := p.life.usable(in)
 	answered := r.answers(k) && r.m.answeredRev[k.id] > 0 && home < p.home.deleted && in < p.life.deleted
-	answered = answered && (p.from == nil || usable) // it may have answered at another place
+	answered = answered && (p.from == nil || usable) // It may have served the keyspace from another placement.
 	answered = answered && !p.home.away.after(home) && !p.life.away.after(in)
 	lost := s == nil && (p.home.mustBe(home) && p.life.mustBe(in) || answered)
 	if lost || (s != nil && !(listed && usable)) {
@@ -301,7 +303,8 @@ func (r *process) find(k *keyspace) *state.Keyspace {
 	return s
 }
 
-// answers tells whether clients of a keyspace may see a member's state, as rpc does.
+// canServe reports whether the member's state is recent enough to serve a keyspace's clients, as package rpc
+// decides it.
 func (r *process) answers(k *keyspace) bool {
 	g := r.in(k.placeAt(r.first.applied()).group.id)
 	return r.first.host.Current() && g != nil && g.host.Current() || r.w.planted == plantOldState

@@ -10,15 +10,16 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// This file has the planted defects that change the commands of keyspaces before they are applied. All
-// members change them alike.
+// This file has the injected bugs that alter keyspace commands before they are applied. All members alter
+// them in the same way.
 
-// altering are these defects.
+// commandBugs lists the injected bugs that alter commands.
 var altering = []planted{
 	plantStrayExpiry, plantLateFreeze, plantEarlySwitch, plantNoGap, plantHalfRestored, plantForgetRevs,
 }
 
-// altered builds the planted defects in.
+// alterCommands returns the entries with their commands altered by the injected bug, if it is one of
+// commandBugs.
 func (w *world) altered(a *replica.Apply) *replica.Apply {
 	if !slices.Contains(altering, w.planted) {
 		return a
@@ -50,7 +51,7 @@ func (w *world) alter(c *state.Command, index uint64) {
 		}
 	case state.KindKeyspaceFreeze:
 		if w.neverFreezes(w.truth.placeIn(c.Body[4:])) {
-			c.Body = append(slices.Clone(c.Body[:8]), 0) // only the switch ends the writes
+			c.Body = append(slices.Clone(c.Body[:8]), 0) // Only the switch stops writes.
 		}
 	case state.KindKeyspaceFill:
 		if p := w.truth.placeIn(c.Body); p == nil || !p.restores() {
@@ -67,7 +68,7 @@ func (w *world) alter(c *state.Command, index uint64) {
 	}
 }
 
-// neverFreezes tells whether a planted defect keeps a keyspace in use until target has replaced it.
+// skipsFreeze reports whether an injected bug leaves a keyspace writable until target has replaced it.
 func (w *world) neverFreezes(target *place) bool {
 	return target != nil && (w.planted == plantEarlySwitch && target.restores() || w.planted == plantLateFreeze && !target.restores())
 }

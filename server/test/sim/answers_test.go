@@ -11,10 +11,9 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// This file has what clients get for their operations, and the checks of single answers.
+// This file completes client operations and checks each individual response.
 
-// answerClients ends the operations that have an answer. It is called after each step
-// of a process.
+// completeOps completes the operations whose result is available. It is called after each step of a process.
 func (r *process) answerClients() {
 	for _, o := range slices.Clone(r.ops) {
 		switch {
@@ -51,7 +50,7 @@ func (r *process) answerRead(o *op, err error) {
 	r.read(o)
 }
 
-// read answers a linearizable read from the state of the moment.
+// read serves a linearizable read from the current state.
 func (r *process) read(o *op) {
 	s := r.seen(o.in)
 	if s == nil {
@@ -71,7 +70,7 @@ func (r *process) read(o *op) {
 func (r *process) answerWrite(o *op, reply replica.Reply) {
 	w := r.w
 	if errors.Is(reply.Err, replica.ErrConnectionLost) {
-		w.end(o) // nobody knows whether it takes effect
+		w.end(o) // The outcome is unknown.
 		return
 	}
 	if reply.Err != nil {
@@ -88,7 +87,7 @@ func (r *process) answerWrite(o *op, reply replica.Reply) {
 	r.took(o, reply)
 }
 
-// refuse ends an operation in a keyspace that was deleted.
+// rejectNotFound completes an operation whose keyspace was deleted.
 func (r *process) refuse(o *op) {
 	if !o.in.wasMissing(o.call) {
 		r.w.failf("member %d says that there is no keyspace%s", r.m.id, o.in)
@@ -97,7 +96,7 @@ func (r *process) refuse(o *op) {
 	r.w.end(o)
 }
 
-// took answers a write that was applied. The term is the one that clients see.
+// completeAppliedWrite completes a write that was applied. reply.Term is the term that clients see.
 func (r *process) took(o *op, reply replica.Reply) {
 	w := r.w
 	if errors.Is(reply.Result.Err, state.ErrKeyspaceNotFound) {
@@ -135,7 +134,7 @@ func (r *process) took(o *op, reply replica.Reply) {
 	w.end(o)
 }
 
-// fill takes the pairs of a range.
+// readKVs copies the key-value pairs of a range response into got.
 func (r *process) fill(got *kvs, resp *pb.RangeResponse) {
 	for _, kv := range resp.Kvs {
 		var k int
@@ -146,7 +145,7 @@ func (r *process) fill(got *kvs, resp *pb.RangeResponse) {
 	}
 }
 
-// end closes an operation, with or without an outcome.
+// finishOp finishes an operation, whether or not its outcome is known.
 func (w *world) end(o *op) {
 	o.ended, o.ret = true, w.stamp()
 	w.clients.pending--
@@ -165,7 +164,7 @@ func (w *world) end(o *op) {
 	}
 }
 
-// learn notes what clients know from an answer.
+// recordResponse records what clients learn from a response.
 func (w *world) learn(o *op) {
 	in := o.in
 	in.ackedRev = max(in.ackedRev, o.rev)
@@ -181,8 +180,8 @@ func (w *world) learn(o *op) {
 	}
 }
 
-// checkAnswer compares an answer with the revisions of the cluster, and with what was
-// acknowledged before the call.
+// checkResponse checks a response against the revision history, and against what was acknowledged before the
+// request.
 func (w *world) checkAnswer(o *op) {
 	if at := o.in.deletedAt; at != 0 && at < o.call {
 		w.failf("%s on member %d is answered, but the keyspace was deleted before the call", o, o.process.m.id)
@@ -223,7 +222,7 @@ func (w *world) checkAnswer(o *op) {
 	}
 }
 
-// lostProcess ends the operations that waited for a process that has ended.
+// abortOps finishes the pending operations of a process that has exited. Their outcome is unknown.
 func (w *world) lostProcess(r *process) {
 	for _, o := range r.ops {
 		if !o.ended {

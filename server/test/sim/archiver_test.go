@@ -15,59 +15,62 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// This file has the archiver, which asks members for the changes of all keyspaces, as backup.Follower does.
-// The checks of its answers are in moments_test.go.
+// This file simulates the archiver, which polls members for the changes of all keyspaces. Its responses are
+// checked in recovery_points_test.go.
 
 const (
-	// keepTime takes the place of state.KeepTime, which is longer than a run.
+	// compactionHoldTime replaces state.MaxCompactionHold, which is longer than a run.
 	keepTime = 2 * time.Second
-	// keptPause is between two steps of a compaction that may be waiting for the archiver.
+	// heldCompactionPause is the delay between two steps of a compaction that may be waiting for the
+	// archiver.
 	keptPause = 20 * millisecond
 	// archiverID is ChangesRequest.Caller.
 	archiverID = 1
 )
 
-// archiver makes one call at a time. It has random numbers of its own, see client.
+// archiver sends one change feed request at a time. Like a client, it has its own random number generator.
 type archiver struct {
 	w   *world
 	rng *rand.Rand
-	// pause is the mean time between a moment and the next call.
+	// pause is the mean delay between a recovery point and the next request.
 	pause int64
-	// asked is the process that got the last call.
+	// target is the process that received the last request.
 	asked *process
-	// all has taken every answer, and makes the requests.
+	// all accumulates every response, and builds the next request.
 	all   *changefeed.Contents
 	round *round
-	// kept has the rows that members have promised to keep.
+	// holds has the compaction holds that members have granted.
 	kept map[*state.Keyspace]keptRows
 }
 
-// round has the answers since the archiver last began a copy of all keys. A restore reads only one round.
+// archiveChain has the responses since the archiver last started a base snapshot. A restore reads only one
+// chain.
 type round struct {
 	answers  []*metastorepb.ChangesResponse
 	contents *changefeed.Contents
-	// last is the last moment of the round.
+	// last is the chain's latest recovery point.
 	last moment
 }
 
-// changesCall is a call for changes, with what was known when it began.
+// changesCall is a change feed request, together with what was known when it started.
 type changesCall struct {
 	r       *process
 	request *metastorepb.ChangesRequest
-	// began is a stamp. limit is how long the archiver waits.
+	// began is the logical timestamp of the request, and timeout is how long the archiver waits.
 	began, limit int64
 	// acked has the highest acknowledged revision of each keyspace, and usable the keyspaces that existed.
 	acked  map[*keyspace]int64
 	usable []*keyspace
-	// sources belong to the goroutine of the request until it has ended.
+	// sources is owned by the request's goroutine until that goroutine exits.
 	sources []changefeed.Source
 }
 
-// beginArchiver gives some seeds an archiver. More would make the simulator much slower.
+// startArchiver starts an archiver for a fraction of the seeds. Running one for every seed would make the
+// simulator much slower.
 func (w *world) beginArchiver() {
 	rng := rand.New(rand.NewPCG(w.seed, 997))
 	oneIn, pause := 10, 200*millisecond
-	if w.p.moves { // some calls have to fall into the short time in which a keyspace changes its place
+	if w.p.moves { // Some requests must fall within the short window in which a keyspace switches groups.
 		oneIn, pause = 2, 50*millisecond
 	}
 	if rng.IntN(oneIn) != 1 && w.planted != plantStaleChanges && w.planted != plantSkippedRow {
@@ -79,10 +82,10 @@ func (w *world) beginArchiver() {
 	w.after(about(rng, 3*second), a.compact)
 }
 
-// newContents makes contents that need no Close, since the rows of a run fit into memory.
+// newContents returns contents that do not need to be closed, because all rows of a run fit in memory.
 func newContents() *changefeed.Contents { return changefeed.NewContents(changefeed.ContentsOptions{}) }
 
-// follow makes the next call, until all faults are over.
+// poll sends the next request and reschedules itself, until fault injection stops.
 func (a *archiver) follow() {
 	w := a.w
 	if w.calm {
@@ -113,7 +116,7 @@ func (a *archiver) compact() {
 	}
 }
 
-// finish has the archiver catch up with a cluster that has settled.
+// finish runs the archiver until it has caught up with the settled cluster.
 func (a *archiver) finish() {
 	w := a.w
 	for deadline, done := w.now+healTime, false; !done; {
@@ -128,7 +131,8 @@ func (a *archiver) finish() {
 	}
 }
 
-// ask makes a call, mostly to the same member as before. Then it tells whether the call has reached no moment.
+// send sends a request, usually to the same member as before. It calls then with more set if the request did
+// not reach a recovery point.
 func (a *archiver) ask(maxBytes int, then func(more bool)) {
 	w := a.w
 	if a.asked == nil || a.asked.m.process != a.asked || !w.calm && a.rng.IntN(3) == 0 {
@@ -140,7 +144,7 @@ func (a *archiver) ask(maxBytes int, then func(more bool)) {
 	}
 	c := a.newCall(a.asked)
 	c.r.ask(changesLane, "collect the sources of changes", c.collect, func(err error) {
-		// The member goes on applying while the call waits for its turn to read.
+		// The member keeps applying entries while the request waits to read.
 		w.after(1+about(a.rng, 5*millisecond), func() {
 			if err != nil || c.r.m.process != c.r {
 				a.asked = nil
@@ -169,7 +173,7 @@ func (a *archiver) newCall(r *process) *changesCall {
 	return c
 }
 
-// collect finds the sources, as rpc does.
+// collect collects the change feed sources, as package rpc does.
 func (c *changesCall) collect(ctx context.Context) (err error) {
 	r := c.r
 	ctx, cancel := context.WithTimeout(ctx, duration(c.limit))
@@ -186,13 +190,14 @@ func (c *changesCall) collect(ctx context.Context) (err error) {
 	return err
 }
 
-// read has the member answer a call, and takes the answer. It tells whether the call has reached no moment.
+// read serves a request on the member and processes the response. It returns true if the response did not
+// reach a recovery point.
 func (a *archiver) read(c *changesCall, maxBytes int) (more bool) {
 	w := a.w
 	w.setTime()
 	a.checkKept(c)
 	resp, err := changefeed.Read(c.sources, c.request, changefeed.ReadOptions{ClusterID: clusterID, MaxBytes: maxBytes, Now: time.Now().Add(keepTime - state.KeepTime)})
-	if errors.Is(err, engine.ErrClosed) { // a snapshot has replaced the state
+	if errors.Is(err, engine.ErrClosed) { // A snapshot has replaced the state.
 		return true
 	}
 	if err != nil {
@@ -211,7 +216,8 @@ func (a *archiver) read(c *changesCall, maxBytes int) (more bool) {
 	return resp.More
 }
 
-// mayWaitForArchiver tells whether a compaction has not begun yet in a run with an archiver.
+// mayWaitForArchiver reports whether the run has an archiver and the group has a compaction that is not
+// finished.
 func (g *groupHost) mayWaitForArchiver() bool {
 	if g.r.w.archiver == nil {
 		return false
@@ -221,7 +227,7 @@ func (g *groupHost) mayWaitForArchiver() bool {
 	return waits(m.Keyspace) || slices.ContainsFunc(m.Keyspaces(), waits) || slices.ContainsFunc(m.Retired(), waits)
 }
 
-// stepLater gives apply its next turn after a pause. The wait of a compaction ends by the clock of the bubble.
+// stepLater schedules the next apply step after a delay. Compaction holds expire by the synctest clock.
 func (g *groupHost) stepLater() {
 	if g.stepsLater {
 		return

@@ -9,8 +9,8 @@ import (
 	"sync"
 )
 
-// calls are the requests that members send each other. The goroutines of requests make them,
-// and the world carries them once all of those wait.
+// peerCalls queues the RPCs between members. Request goroutines add to the queue, and the world delivers the
+// RPCs once all of those goroutines are blocked.
 type calls struct {
 	mu   sync.Mutex
 	made []*call
@@ -21,14 +21,14 @@ type call struct {
 	to   uint64
 	kind string
 	body []byte
-	// answer gets the answer; nil: the call or the answer was lost.
+	// response receives the response, or nil if the request or the response was lost.
 	answer chan []byte
 }
 
-// Call takes the place of peer.Transport's.
+// Call simulates peer.Transport.Call.
 func (p hostPeers) Call(ctx context.Context, to uint64, kind string, body []byte) ([]byte, error) {
 	if err := ctx.Err(); err != nil {
-		return nil, err // whoever asks may try once more, or not
+		return nil, err // The caller may or may not retry.
 	}
 	c := &call{from: p.g, to: to, kind: kind, body: body, answer: make(chan []byte, 1)}
 	made := &p.g.r.w.net.calls
@@ -46,7 +46,7 @@ func (p hostPeers) Call(ctx context.Context, to uint64, kind string, body []byte
 	}
 }
 
-// carryCalls sends the calls that were just made, in an order that the seed decides.
+// deliverCalls sends the queued RPCs in a deterministic order.
 func (w *world) carryCalls() {
 	all := w.net.calls.made
 	w.net.calls.made = nil
@@ -62,7 +62,7 @@ func (w *world) carry(c *call) {
 	from, id := c.from.r, c.from.id
 	reply := func(b []byte) { w.after(w.travelTime(), func() { c.answer <- b }) }
 	if w.isSilent(from.m.id, c.to) {
-		return // until the caller gives up
+		return // The caller will time out.
 	}
 	if !from.reaches(c.to) || w.lost(from.m.id, c.to) {
 		reply(nil)

@@ -13,44 +13,44 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// life has the indexes of a group's log between which a keyspace can be used there.
+// lifetime is the range of indexes in a group's Raft log in which a keyspace is usable in that group.
 type life struct {
-	// At the index seen, some member had the keyspace.
+	// seen is an index at which some member had the keyspace.
 	seen uint64
-	// opened is the index of the command from which on the keyspace can be used: the one that
-	// ends an import, or the one that makes it in a further group. 0: some index before seen.
+	// opened is the index of the command that makes the keyspace usable, by finishing its import or by
+	// creating it in an additional group. Zero means some index before seen.
 	opened uint64
-	// deleted is the index of the first command that deletes the keyspace for good.
+	// deleted is the index of the first command that permanently deletes the keyspace.
 	deleted uint64
-	// away has the commands that delete the keyspace so that it can come back, and that bring it back.
+	// softDeleted records the commands that soft-delete and undelete the keyspace.
 	away switches
 }
 
-// usable tells whether the keyspace takes commands at an index. At the index that opens or
-// deletes it, that depends on the order within the entry, and sure is false.
+// usable reports whether the keyspace accepts commands at an index. At the index that opens or deletes the
+// keyspace, the result depends on the order within the entry, and sure is false.
 func (l *life) usable(index uint64) (usable, sure bool) {
 	_, known := l.away.at(index)
 	return index >= l.opened && index < l.deleted && !l.away.after(index), index != l.opened && index != l.deleted && known
 }
 
-// mustBe tells whether a member that has applied an index has the keyspace.
+// mustExist reports whether a member that has applied index must have the keyspace.
 func (l *life) mustBe(index uint64) bool {
 	usable, _ := l.usable(index)
 	return usable && index >= l.seen
 }
 
-// usable tells whether the keyspace can be used once all members are up to date.
+// usable reports whether the keyspace is usable once all members have caught up.
 func (k *keyspace) usable() bool {
 	listed, _ := k.home.usable(k.group.groups[0].index)
 	usable, _ := k.life.usable(k.group.index)
 	return listed && usable
 }
 
-// over tells whether the keyspace was deleted.
+// isDeleted reports whether the keyspace was permanently deleted.
 func (k *keyspace) over() bool { return k.home.deleted != never || k.life.deleted != never }
 
-// on lists the keyspaces that can be used on a member, as the simulator and as the member
-// have them. It leaves out those that only this member has ever listed: nobody uses them.
+// usableOn yields each keyspace that is usable on a member, as the oracle's placement and the member's copy.
+// It skips keyspaces that only this member has ever listed, because no client uses them.
 func (t *groupTruth) on(m *state.Machine) iter.Seq2[*place, *state.Keyspace] {
 	return func(yield func(*place, *state.Keyspace) bool) {
 		if t.isFirst() && !yield(t.first.place, m.Keyspace) {
@@ -64,7 +64,7 @@ func (t *groupTruth) on(m *state.Machine) iter.Seq2[*place, *state.Keyspace] {
 	}
 }
 
-// list takes in the keyspaces of the newest index, and asserts that no ID comes back.
+// syncKeyspaces records the keyspaces at the newest index, and checks that no ID is reused.
 func (t *groupTruth) list(w *world, m *state.Machine) {
 	if t.isFirst() {
 		t.current = t.current[:0]
@@ -79,7 +79,7 @@ func (t *groupTruth) list(w *world, m *state.Machine) {
 			p = t.discover(w, s).place
 		}
 		if p == nil {
-			continue // nobody uses it
+			continue // No client uses this keyspace.
 		}
 		l := p.life
 		if t.isFirst() && from != s.ID() {
@@ -91,8 +91,8 @@ func (t *groupTruth) list(w *world, m *state.Machine) {
 		if !t.isFirst() && p.group != t {
 			w.failf("the keyspace%s is also in group %d", p.in, t.id)
 		}
-		// A move or a restore that was given up leaves a keyspace behind, maybe with an earlier name.
-		// Its group may have opened it before it hears of that.
+		// An aborted move or restore leaves a keyspace behind, possibly under an earlier name. Its group may
+		// have opened that keyspace before learning of the abort.
 		remains := from != 0 || s.Info().Frozen != 0 || !t.isFirst() && (s.Info().Filling || p.home.deleted != never)
 		if l.deleted <= t.index {
 			w.failf("the keyspace %q has the ID of %q, which was deleted at %d", s.Info().Name, p.in.name, l.deleted)
@@ -103,7 +103,7 @@ func (t *groupTruth) list(w *world, m *state.Machine) {
 	}
 }
 
-// discover notes a new keyspace of the catalogue.
+// discover records a keyspace that has appeared in the catalog.
 func (t *groupTruth) discover(w *world, s *state.Keyspace) *keyspace {
 	i := s.Info()
 	if last := slices.Max(slices.Collect(maps.Keys(t.places))); last > s.ID() {
@@ -129,7 +129,7 @@ func (t *groupTruth) discover(w *world, s *state.Keyspace) *keyspace {
 	return k
 }
 
-// noteLife notes the commands of an entry that open, delete or limit a keyspace.
+// recordLifecycle records the commands in an entry that open, delete or limit a keyspace.
 func (t *groupTruth) noteLife(g *groupHost, index uint64, data []byte) {
 	w := g.r.w
 	_, _, commands, err := state.DecodeCommands(data)
@@ -147,7 +147,7 @@ func (t *groupTruth) noteLife(g *groupHost, index uint64, data []byte) {
 				t.open(index, p)
 			}
 		case state.KindKeyspaceDelete, state.KindKeyspaceDiscard:
-			if p := t.placeIn(c.Body); p != nil && p.home.deleted == never && !p.home.away.last() { // it has not moved away
+			if p := t.placeIn(c.Body); p != nil && p.home.deleted == never && !p.home.away.last() { // The keyspace has not moved away.
 				p.home.deleted, t.gone = index, p.in
 				if p.group == t {
 					p.life.deleted = index
@@ -177,17 +177,17 @@ func (t *groupTruth) noteLife(g *groupHost, index uint64, data []byte) {
 	}
 }
 
-// open notes a state.OpenKeyspace.
+// open records a state.FinishImport command.
 func (t *groupTruth) open(index uint64, p *place) {
 	l := t.lifeOf(p)
 	if p.group == t && p.from == nil && l.opened == never && p.compacted > p.in.rev {
-		p.in.goesOn(p.compacted) // its name belonged to a deleted keyspace
+		p.in.goesOn(p.compacted) // Its name belonged to a deleted keyspace.
 	}
 	l.opened = min(l.opened, index)
 }
 
-// compactedBy returns the revision to which a state.FillKeyspace compacts a keyspace; 0: to none. The
-// row's value begins with its length and its version.
+// compactedBy returns the revision to which a state.ImportRows command compacts a keyspace, or 0 if it does
+// not compact. The row's value starts with its length and its version.
 func compactedBy(body []byte) int64 {
 	_, value, ok := bytes.Cut(body, []byte("mvcc/compact-scheduled"))
 	if !ok {
@@ -196,8 +196,8 @@ func compactedBy(body []byte) int64 {
 	return int64(binary.BigEndian.Uint64(value[2:]))
 }
 
-// place notes a state.PlaceKeyspace. It has no effect if it is older than a deletion, or if
-// the keyspace is there. One that is to be filled is opened later.
+// place records a command that places a keyspace in a group. The command has no effect if it is older than a
+// deletion, or if the keyspace is already there. A keyspace that is being imported is opened later.
 func (t *groupTruth) place(w *world, index uint64, body []byte) {
 	at, filling := binary.BigEndian.Uint64(body), body[12] != 0
 	p := t.placeIn(body[8:])
@@ -217,12 +217,13 @@ func (t *groupTruth) place(w *world, index uint64, body []byte) {
 	}
 }
 
-// placeIn returns the place whose ID begins the body of a command; nil: nobody has seen it.
+// placementFor returns the placement whose ID is at the start of a command body, or nil if no member has seen
+// it.
 func (t *truth) placeIn(body []byte) *place {
 	return t.places[state.KeyspaceID(binary.BigEndian.Uint32(body))]
 }
 
-// lifeOf returns what a command in the group that opens a keyspace begins.
+// lifetimeOf returns the lifetime that starts when this group applies a command that opens the keyspace.
 func (t *groupTruth) lifeOf(p *place) *life {
 	if p.group == t {
 		return p.life

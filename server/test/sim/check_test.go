@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	// healTime is how long the cluster may take to recover once all faults are over.
+	// recoveryTimeout is how long the cluster may take to recover after the last fault.
 	healTime = 90 * second
-	// checkTime is how long porcupine may search. Histories that take longer are counted.
+	// porcupineTimeout limits Porcupine's search. Histories that exceed it are counted as undecided.
 	checkTime = 3 * time.Second
 )
 
-// heal ends all faults and all load. Then it reads each key on each member, and waits
-// until the cluster has settled.
+// heal stops all faults and all load. It then reads each key on each member, and waits until the cluster has
+// settled.
 func (w *world) heal() {
 	w.tracef("all faults are over")
 	w.calm = true
@@ -45,7 +45,7 @@ func (w *world) heal() {
 	for deadline := w.now + healTime; w.leader() == nil && w.now < deadline; {
 		w.runUntil(w.now+second, nil)
 	}
-	w.runUntil(w.now+second, nil) // the leader applies what its log has
+	w.runUntil(w.now+second, nil) // Let the leader apply its log.
 	for _, m := range w.members {
 		if r := m.process; r != nil && !w.isMember(m.id) && r.first.applied() == 0 {
 			w.tracef("%d ends, since its addition was lost", m.id)
@@ -92,7 +92,7 @@ func isIn(c state.ConfState, id uint64) bool {
 	return slices.Contains(c.Voters, id) || slices.Contains(c.Learners, id)
 }
 
-// unsettled tells what the cluster still has to do; "": nothing.
+// pendingWork describes what the cluster still has to do, or returns "" if it has settled.
 func (w *world) unsettled() string {
 	if w.clients.pending > 0 {
 		return fmt.Sprintf("%d operations wait", w.clients.pending)
@@ -116,7 +116,7 @@ func (w *world) unsettled() string {
 	return w.unfollowed()
 }
 
-// unsettledIn is unsettled for a member of a group.
+// pendingWorkIn is like world.pendingWork, for one member of one group.
 func (r *process) unsettledIn(t *groupTruth) string {
 	g := r.in(t.id)
 	if g == nil {
@@ -137,7 +137,7 @@ func (r *process) unsettledIn(t *groupTruth) string {
 	return ""
 }
 
-// check asserts what has to hold at the end.
+// check verifies the invariants that must hold at the end of a run.
 func (w *world) check() {
 	w.checkMembers()
 	w.checkAcknowledged()
@@ -157,8 +157,8 @@ func (w *world) check() {
 	}
 }
 
-// checkHistories checks the histories of all keyspaces. It is called outside of the bubble,
-// whose clock would stand still while porcupine searches.
+// checkHistories checks the histories of all keyspaces. It runs outside the synctest bubble, whose clock
+// would not advance during Porcupine's search.
 func (w *world) checkHistories() {
 	for _, id := range slices.Sorted(maps.Keys(w.truth.keyspaces)) {
 		w.checkHistory(w.truth.keyspaces[id])
@@ -230,7 +230,7 @@ func (k *keyspace) checkContents(g *groupHost, s *state.Keyspace) {
 func (w *world) checkAcknowledged() {
 	for _, k := range w.truth.keyspaces {
 		for _, o := range k.history {
-			if !o.known || o.reading() || o.index == 0 { // host does not tell the index after a move
+			if !o.known || o.reading() || o.index == 0 { // The driver does not report the index after a move.
 				continue
 			}
 			if e, ok := o.at.group.entries[o.index]; !ok || e.term != o.term || o.index > o.at.group.index {

@@ -17,8 +17,8 @@ import (
 // requestTimeout is how long a client waits.
 const requestTimeout = 5 * second
 
-// client makes operations whose history is checked. It has random numbers of its own,
-// so that it does the same if something else is left out of the run.
+// client issues operations whose history is checked. It has its own random number generator, so that it
+// behaves the same when shrinking omits other parts of the run.
 type client struct {
 	id  int
 	rng *rand.Rand
@@ -26,13 +26,13 @@ type client struct {
 	count int
 }
 
-// clients is what the clients know together.
+// clients is the state shared by all clients.
 type clients struct {
 	values  int
 	pending int
 }
 
-// guess is a value and the revision that put it; 0: unknown.
+// observedValue is a value and the revision that wrote it. The revision is 0 if it is unknown.
 type guess struct {
 	value string
 	rev   int64
@@ -45,7 +45,7 @@ func (w *world) beginClients() {
 	}
 }
 
-// act is a client's next operation.
+// runNextOp issues a client's next operation.
 func (w *world) act(c *client) {
 	if w.calm {
 		return
@@ -56,7 +56,7 @@ func (w *world) act(c *client) {
 	o := w.newOp(n, w.anyKeyspace(c.rng), c.rng)
 	o.then = again
 	if c.rng.IntN(20) == 0 {
-		o.limit = 1 + c.rng.Int64N(second) // it gives up early
+		o.limit = 1 + c.rng.Int64N(second) // This client times out early.
 	}
 	r := w.anyProcess()
 	if r == nil || w.left(c.id, c.count) {
@@ -71,7 +71,7 @@ func (w *world) act(c *client) {
 	w.call(r, o)
 }
 
-// newOp is a random operation in a keyspace.
+// newOp returns a random operation in a keyspace.
 func (w *world) newOp(n int, in *keyspace, rng *rand.Rand) *op {
 	key, other := rng.IntN(w.p.keys), rng.IntN(w.p.keys)
 	g := in.guesses[key]
@@ -111,13 +111,12 @@ func (w *world) freshValue() string {
 	return fmt.Sprintf("v%d", w.clients.values)
 }
 
-// peek makes a serializable read on a member, of the newest or an earlier revision. The
-// result has to be right for that revision, and the member's newest revision must not
-// be lower than in any earlier answer.
+// serializableRead reads the newest or an earlier revision on a member. The result must be correct for that
+// revision, and the member's newest revision must not be lower than in any earlier response.
 func (w *world) peek(r *process) {
 	k := w.anyKeyspace(w.rng)
 	if !r.answers(k) {
-		return // rpc refuses it
+		return // Package rpc would reject the read.
 	}
 	m := r.seen(k)
 	if m == nil {
@@ -147,7 +146,7 @@ func (w *world) peek(r *process) {
 	}
 }
 
-// anyProcess returns the process of a random member; nil: none runs.
+// randomProcess returns the process of a random running member, or nil if all members are down.
 func (w *world) anyProcess() *process {
 	var up []*process
 	for _, m := range w.members {
@@ -161,8 +160,8 @@ func (w *world) anyProcess() *process {
 	return up[w.rng.IntN(len(up))]
 }
 
-// call hands an operation to a member. In a further group, the member may first have to hear
-// of the keyspace, as in rpc.
+// submit submits an operation to a member. For a keyspace in an additional group, the member may first have
+// to wait until it knows the keyspace, as in package rpc.
 func (w *world) call(r *process, o *op) {
 	if r.seen(o.in) != nil {
 		w.callIn(r, o)
@@ -184,7 +183,7 @@ func (w *world) call(r *process, o *op) {
 	})
 }
 
-// callIn hands an operation to a member's host.
+// submitToDriver submits an operation to the driver of its keyspace's group.
 func (w *world) callIn(r *process, o *op) {
 	if o.at = o.in.place; o.in != w.truth.first {
 		o.host = r.hostFor(o.in)
@@ -224,7 +223,7 @@ func (w *world) callIn(r *process, o *op) {
 	})
 }
 
-// answered returns a round of reads that has succeeded without asking anybody.
+// skippedReadIndex returns a ReadIndex result that succeeds without contacting any member.
 func answered() <-chan error {
 	c := make(chan error, 1)
 	c <- nil

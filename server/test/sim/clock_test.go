@@ -2,15 +2,15 @@ package sim
 
 import "time"
 
-// clock is a member's monotonic clock. It may run fast or slow, stand still for a
-// while, and jump. A restart of the process does not change it.
+// clock is a member's monotonic clock. It may run fast or slow, freeze, and jump. Restarting the process does
+// not affect it.
 type clock struct {
-	// At the world's time since, the clock showed shown and began to run at rate.
+	// At the simulated time since, the clock read value and started to run at rate.
 	since, shown int64
 	rate         float64
-	// jumpedBack is the sum of all jumps back.
+	// jumpedBack is the sum of all backward jumps.
 	jumpedBack int64
-	// drift is the rate while the clock neither stands still nor jumps.
+	// drift is the clock's rate while it is not frozen.
 	drift float64
 }
 
@@ -25,31 +25,30 @@ func (w *world) newClock() clock {
 
 func (c *clock) at(now int64) int64 { return c.shown + int64(float64(now-c.since)*c.rate) }
 
-// ran returns how far the clock has run, without its jumps back. Two readings of the
-// clock differ by at most the difference of this, so it bounds the time that a process
-// may think has passed.
+// elapsed returns the clock's reading without its backward jumps. Two readings of the clock differ by at most
+// the difference in elapsed, so it bounds the time that a process can believe has passed.
 func (c *clock) ran(now int64) int64 { return c.at(now) + c.jumpedBack }
 
-// set makes the clock jump, and run at a rate from then on.
+// set makes the clock jump, and changes its rate.
 func (c *clock) set(now, jump int64, rate float64) {
 	c.since, c.shown, c.rate = now, c.at(now)+jump, rate
 	c.jumpedBack += max(-jump, 0)
 }
 
-// time returns the time by the member's clock.
+// time returns the current time on the member's clock.
 func (m *member) time() time.Time {
 	return m.w.began.Add(time.Duration(m.clock.at(m.w.now) * 1000))
 }
 
-// untilTick is how long a tick of the process takes in the world's time.
+// tickInterval returns the duration of one of the member's ticks in simulated time.
 func (m *member) untilTick() int64 {
 	if m.clock.rate <= 0 {
-		return m.w.p.tick // look again then
+		return m.w.p.tick // The clock is frozen; check again later.
 	}
 	return int64(float64(m.w.p.tick) / m.clock.rate)
 }
 
-// clocks has, by member ID, how far the clocks had run at some moment.
+// clockReadings maps each member ID to clock.elapsed at one instant.
 type clocks map[uint64]int64
 
 func (w *world) readClocks() clocks {
@@ -60,7 +59,7 @@ func (w *world) readClocks() clocks {
 	return c
 }
 
-// jump moves a clock forth or back.
+// jumpClock moves a member's clock forward or backward.
 func jump(w *world, r *process) {
 	by := w.about(2 * second)
 	if w.chance(0.5) {
@@ -70,7 +69,7 @@ func jump(w *world, r *process) {
 	w.tracef("clock of %d jumps by %s", r.m.id, time.Duration(by*1000))
 }
 
-// standStill stops a clock for a while.
+// freezeClock stops a member's clock for a while.
 func standStill(w *world, r *process) {
 	m := r.m
 	m.clock.set(w.now, 0, 0)

@@ -10,14 +10,14 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// noLimit is the room on a disk that never fills up.
+// noLimit is the free space of a disk that never fills up.
 const noLimit = math.MaxInt
 
-// errKilled is the error of all operations on the disk after the process was killed.
-// The operating system keeps what it had written, even if that was not synced.
+// errKilled is returned by every disk operation after the process was killed. The operating system keeps what
+// the process wrote, even if it was not synced.
 var errKilled = errors.New("sim: killed")
 
-// injected tells whether the simulator caused an error.
+// isInjectedError reports whether the simulator caused err.
 func injected(err error) bool {
 	for _, made := range []error{errKilled, memdisk.ErrCrashed, memdisk.ErrSync, syscall.ENOSPC} {
 		if errors.Is(err, made) {
@@ -27,27 +27,27 @@ func injected(err error) bool {
 	return false
 }
 
-// processFS is a member's disk as one run of its process sees it.
+// processFS is a member's disk as seen by one incarnation of its process.
 type processFS struct {
 	disk.FS
 	r *process
 	w *world
 	m *member
-	// task is the running task; nil: none runs.
+	// task is the running task, or nil.
 	task *task
-	// killIn is how many operations succeed before the process is killed; negative: it is
+	// opsUntilKill is how many operations succeed before the process is killed. If negative, the process is
 	// not killed.
 	killIn int
-	// dead is set once the process or its machine is gone. All operations then return it.
+	// deadErr is set once the process is killed or its machine loses power. All operations then return it.
 	dead error
-	// fault is the last injected error that the process got.
+	// fault is the last injected error that was returned to the process.
 	fault error
 	// files has all files that the process has opened.
 	files []*processFile
 }
 
-// change is called before each operation that changes the disk. It takes the
-// operation's time.
+// beforeWrite is called before each operation that modifies the disk. It suspends the task for the duration
+// of the operation.
 func (p *processFS) change(takes int64) error {
 	if p.dead != nil {
 		return p.dead
@@ -68,7 +68,7 @@ func (p *processFS) change(takes int64) error {
 	return nil
 }
 
-// diskTime returns how long an operation takes if it would take that long on a good disk.
+// diskLatency returns the duration of an operation, given its duration on a healthy disk.
 func (m *member) diskTime(takes int64) int64 {
 	w := m.w
 	takes = max(takes, m.hangsUntil-w.now)
@@ -160,7 +160,7 @@ func (p *processFS) SyncDir(dir string) error {
 	return p.changing(p.w.about(p.w.p.sync), func() error { return p.FS.SyncDir(dir) })
 }
 
-// extent is a part of a file.
+// extent is a byte range of a file.
 type extent struct {
 	name     string
 	from, to int64
@@ -170,12 +170,12 @@ func (e extent) holds(name string, at int64) bool {
 	return e.name == name && at >= e.from && at < e.to
 }
 
-// processFile is an open file of one run.
+// processFile is a file opened through processFS.
 type processFile struct {
 	disk.File
 	fs    *processFS
 	name  string
-	isLog bool // else the engine's or the marker's
+	isLog bool // false for engine files and the marker
 }
 
 func (f *processFile) ReadAt(b []byte, at int64) (int, error) {
@@ -186,7 +186,7 @@ func (f *processFile) ReadAt(b []byte, at int64) (int, error) {
 	return n, f.fs.note(err)
 }
 
-// WriteAt writes only a part if the process is killed meanwhile.
+// WriteAt performs a partial write if the process is killed during the call.
 func (f *processFile) WriteAt(b []byte, at int64) (int, error) {
 	alive := f.fs.dead == nil
 	if err := f.fs.change(f.fs.quick()); err != nil {
@@ -224,7 +224,7 @@ func (f *processFile) Sync() error {
 	default:
 		err = f.fs.changing(takes, f.File.Sync)
 	}
-	if f.isLog && err == nil { // until then, and if it fails, the one before is the last
+	if f.isLog && err == nil { // Until the sync succeeds, the previous write remains the last synced one.
 		f.fs.m.lastSynced = written
 	}
 	return err

@@ -84,8 +84,8 @@
 //     ended.
 //
 // A failure prints its seed, which reproduces the run. The simulator then shrinks the run: it removes
-// operations and faults as long as the same check fails, and prints what remains. TestSoakPlanted injects
-// known bugs, and prints how many seeds it took to find each. TestPlanted does so for a sample of them.
+// operations and faults as long as the same check fails, and prints what remains. TestSoakInjectedBugs injects
+// known bugs, and prints how many seeds it took to find each. TestInjectedBugs does so for a sample of them.
 //
 // # Trials
 //

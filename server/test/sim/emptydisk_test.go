@@ -9,9 +9,9 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// This file has members whose disk is replaced, and which start again under their old identity.
+// This file simulates members that restart with an empty disk under their old identity.
 
-// replaceDisk ends the member's process, if it runs, and has the member start with an empty disk.
+// replaceDisk terminates the member's process, if it is running, and restarts the member with an empty disk.
 func (m *member) replaceDisk() {
 	w := m.w
 	w.tracef("%d gets an empty disk", m.id)
@@ -21,14 +21,15 @@ func (m *member) replaceDisk() {
 	}
 	m.emptyDisk()
 	if m.first == nil {
-		m.gone, m.lost = true, true // node does not let it join a second time
+		m.gone, m.lost = true, true // Package node does not let a member join twice.
 		return
 	}
 	m.awaitsPeers, m.noVoteTerm = true, 0
 	w.after(w.about(500*millisecond), m.start)
 }
 
-// emptyDisk gives the member a new disk with a data dir, and forgets what the old one had.
+// emptyDisk gives the member a new disk with an empty data directory, and resets what was recorded about the
+// old disk.
 func (m *member) emptyDisk() {
 	m.disk = memdisk.New(m.w.rng.Uint64())
 	m.durable = map[state.GroupID]*durable{}
@@ -38,16 +39,16 @@ func (m *member) emptyDisk() {
 	}
 }
 
-// emptyMember is a fault: a member gets an empty disk, if the others can do without it. The member
-// that began the cluster alone needs peers that can call it at that time, so that only a trial
-// does this to it.
+// wipeDisk is a fault that gives a member an empty disk, if the cluster can tolerate the loss. It spares a
+// member that bootstrapped the cluster alone, which is safe only if its peers can reach it; a trial covers
+// that case.
 func emptyMember(w *world, r *process) {
 	if w.mayLose(r) && len(r.m.first) != 1 {
 		r.m.replaceDisk()
 	}
 }
 
-// publish tells the cluster that the member has started, as node does.
+// publish announces to the cluster that the member has started, as package node does.
 func (r *process) publish() {
 	again := func(*op) { r.after(r.w.about(300*millisecond), r.publish) }
 	self, known := r.first.machine().Member(r.m.id)

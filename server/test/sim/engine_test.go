@@ -7,21 +7,21 @@ import (
 	"metastore.io/metastore/server/store/engine"
 )
 
-// checkedEngine is the engine in use. It checks invariant 1: the applied index is in
-// the same batch as its effects.
+// checkedEngine wraps a storage engine to check invariant 1: the applied index is written in the same batch
+// as its effects.
 type checkedEngine struct {
 	engine.Engine
 	g     *groupHost
 	inUse bool
-	// applied is the index of the newest batch, revs the newest revision's row of each
-	// keyspace, by prefix.
+	// applied is the index of the newest batch. revs has the key of each keyspace's newest revision row, by
+	// keyspace prefix.
 	applied uint64
 	revs    map[string][]byte
-	// held is planted: the applied index of a batch that waits for the next one.
+	// held is the applied index that bugSplitBatch holds back until the next batch.
 	held []engine.Op
 }
 
-// checkedOpener makes checked engines.
+// checkedOpener opens engines as checkedEngines.
 type checkedOpener struct {
 	engine.Opener
 	g *groupHost
@@ -35,15 +35,16 @@ func (o checkedOpener) Open(dir string) (engine.Engine, error) {
 	return &checkedEngine{Engine: e, g: o.g, revs: map[string][]byte{}}, nil
 }
 
-// use begins the checks, once the engine is filled and a state works with it.
+// enableChecks starts checking batches. It is called once the engine is populated and a state machine uses
+// it.
 func (e *checkedEngine) use() {
 	e.inUse = true
 	if v, ok, err := e.Get(engine.Meta, e.g.appliedKey()); ok && err == nil {
-		e.applied = binary.BigEndian.Uint64(v[1:]) // behind the version
+		e.applied = binary.BigEndian.Uint64(v[1:]) // Skip the version byte.
 	}
 }
 
-// appliedKey is the key of the applied index, see package state.
+// appliedKey returns the key under which package state stores the applied index.
 func (g *groupHost) appliedKey() []byte { return g.id.Prefix().Key([]byte("state/applied")) }
 
 func (e *checkedEngine) Apply(b *engine.Batch) error {
@@ -56,7 +57,7 @@ func (e *checkedEngine) Apply(b *engine.Batch) error {
 	if err := b.Each(func(op engine.Op) error {
 		switch {
 		case op.Space == engine.Meta && bytes.Equal(op.Key, e.g.appliedKey()):
-			index = binary.BigEndian.Uint64(op.Value[1:]) // behind the version
+			index = binary.BigEndian.Uint64(op.Value[1:]) // Skip the version byte.
 		case op.Space == engine.Revisions && op.Kind == engine.OpPut:
 			revs = append(revs, bytes.Clone(op.Key))
 		}
@@ -86,7 +87,7 @@ func (e *checkedEngine) Apply(b *engine.Batch) error {
 	return e.Engine.Apply(b)
 }
 
-// Flush notes what is durable after it.
+// Flush flushes the engine and records the applied index that is now durable.
 func (e *checkedEngine) Flush() error {
 	if !e.inUse {
 		return e.Engine.Flush()
@@ -103,14 +104,14 @@ func (e *checkedEngine) Flush() error {
 	return err
 }
 
-// split is the planted defect: the applied index comes one batch late.
+// split implements bugSplitBatch: it writes the applied index one batch late.
 func (e *checkedEngine) split(b *engine.Batch) *engine.Batch {
 	out := engine.NewBatch()
 	for _, op := range e.held {
 		out.Put(op.Space, op.Key, op.Value)
 	}
 	e.held = nil
-	_ = b.Each(func(op engine.Op) error { // returns only what the function does
+	_ = b.Each(func(op engine.Op) error { // The callback never fails.
 		switch {
 		case op.Kind == engine.OpDelete:
 			out.Delete(op.Space, op.Key)

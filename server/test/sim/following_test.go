@@ -7,10 +7,10 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// This file has the checks that all groups follow the first one.
+// This file checks that all groups converge on the first group's membership and catalog.
 
-// unfollowed tells what a further group still has to take over from the first one; "": nothing.
-// All members are at the newest index of each group.
+// pendingGroupSync describes what an additional group still has to adopt from the first group, or returns "".
+// All members must have applied the newest index of each group.
 func (w *world) unfollowed() string {
 	for _, m := range w.members {
 		if !w.isMember(m.id) {
@@ -40,7 +40,7 @@ func (w *world) unfollowed() string {
 	return w.unspread()
 }
 
-// unfinished tells what is left of a move, a restore or an import; "": nothing.
+// unfinishedKeyspace describes a leftover of a move, a restore or an import, or returns "".
 func (r *process) unfinished() string {
 	for _, g := range r.groups {
 		for _, k := range g.machine().Keyspaces() {
@@ -52,7 +52,8 @@ func (r *process) unfinished() string {
 	return ""
 }
 
-// unplaced tells which keyspace is not where the catalogue says, or which member is leaving.
+// misplacedKeyspace describes a keyspace that is not in the group that the catalog names, or a member that is
+// still being removed. It returns "" if there is neither.
 func (r *process) unplaced() string {
 	home := r.first.machine()
 	if ids := home.Leaving(); len(ids) > 0 {
@@ -80,7 +81,7 @@ func (r *process) unplaced() string {
 	return ""
 }
 
-// unspread tells which member leads too many groups.
+// leaderImbalance describes a member that leads too many groups, or returns "".
 func (w *world) unspread() string {
 	led := map[uint64]int{}
 	for _, t := range w.truth.groups {
@@ -100,7 +101,7 @@ func (w *world) unspread() string {
 	return ""
 }
 
-// checkMembers checks that a further group has not removed a member that stays in the cluster.
+// checkMembers checks that an additional group has not removed a member that remains in the cluster.
 func (t *groupTruth) checkMembers(w *world, m *state.Machine) {
 	for _, id := range t.groups[0].conf.Voters {
 		if m.Removed(id) && !slices.Contains(t.leaving, id) {

@@ -10,9 +10,9 @@ import (
 	"metastore.io/metastore/server/store/mvcc"
 )
 
-// forge is planted. Before the log is opened, it gives valid checksums to the records
-// behind the last complete append. So the log seems to accept torn records, or records
-// from a recycled segment's earlier life. For the offsets, see raftlog's byte diagram.
+// forgeWALChecksums implements bugTornTail and bugRecycledSegment. Before the WAL is opened, it gives valid
+// checksums to the records after the last complete append. The WAL then appears to accept torn records, or
+// stale records in a recycled segment. The offsets are in the byte diagram of package wal.
 func (r *process) forge() {
 	planted := r.w.planted
 	if planted != plantTornTail && planted != plantRecycled {
@@ -20,7 +20,7 @@ func (r *process) forge() {
 	}
 	names, err := r.m.disk.List(logDir)
 	if err != nil {
-		return // the first start
+		return // This is the first start.
 	}
 	last := ""
 	for _, n := range names {
@@ -67,8 +67,8 @@ func (r *process) forge() {
 	}
 }
 
-// forgeImage is planted: it makes the header of an index's image say that the image
-// belongs to the engine's present state. For the offsets, see mvcc's byte diagram.
+// forgeIndexCheckpoint implements bugStaleCheckpoint. It rewrites the header of an index checkpoint to match
+// the engine's current state. The offsets are in the byte diagram of package mvcc.
 func (g *groupHost) forgeImage(e engine.Engine) {
 	if g.r.w.planted != plantOldImage {
 		return

@@ -15,7 +15,7 @@ import (
 // firstGroup is the group that every process has.
 const firstGroup = state.FirstGroup
 
-// owner is one of host's goroutines.
+// loop identifies one of the driver's goroutines.
 type owner int
 
 const (
@@ -27,42 +27,42 @@ const (
 	owners
 )
 
-// groupHost is the host of a process for one group, with all that the group has for itself.
+// groupDriver is a process's driver for one Raft group, together with the group's engine and state machine.
 type groupHost struct {
 	r  *process
 	id state.GroupID
-	// durable is what this member has made durable, and truth what all members have applied.
+	// durable is what this member has persisted, and oracle is what all members have applied.
 	durable *durable
 	truth   *groupTruth
 
 	engines *replica.Engines
-	// opened is the state as the start found it; see machine.
+	// opened is the state machine that was opened at startup. See machine for the current one.
 	opened  *state.Machine
 	hub     *watch.Hub
 	host    driver.Manual
 	replica *replica.Replica
 
-	// busy: the goroutine is in a turn. awake: it will get one soon. again: it was woken
-	// during its turn, and needs another one.
+	// busy is set while a loop runs a step, and scheduled while a step is queued. rerun is set if the loop
+	// was woken during its step and needs another one.
 	busy, awake, again [owners]bool
-	// ticked: the clock has ticked since the last turn of raft.
+	// ticked is set if the clock has ticked since the last Raft step.
 	ticked bool
-	// flushNow: the next turn of upkeep flushes also if that is not due.
+	// flushNow forces the next maintenance step to flush the engine.
 	flushNow bool
-	// idleUntil is when apply gets its next turn.
+	// applyStalledUntil is the earliest time for the next apply step.
 	idleUntil int64
-	// stepsLater: apply will be woken for the next step of a compaction, see stepLater.
+	// stepScheduled is set while stepLater has a compaction step pending.
 	stepsLater bool
 
-	// installing: the state may come from a snapshot, while the log is not reset yet.
+	// installing is set from the installation of a snapshot until the Raft log has been reset.
 	installing bool
 	// installs counts the snapshots that were installed.
 	installs     int
 	appliedIndex uint64
-	// strayLeases are planted: leases whose clocks run on a member that leads no more.
+	// strayLeases are the leases that a former leader keeps expiring under bugFollowerExpires.
 	strayLeases *lease.Registry
 	leaderTerm  uint64
-	// known are the members of the first group when this one was opened.
+	// confAtOpen is the first group's membership when this group was opened.
 	known state.ConfState
 
 	receiving *transfer
@@ -70,7 +70,7 @@ type groupHost struct {
 	transfers []*transfer
 }
 
-// String names the member.
+// String identifies the member and the group.
 func (g *groupHost) String() string { return nameIn(g.r.m.id, g.id) }
 
 // machine returns the current state.
@@ -81,7 +81,7 @@ func (g *groupHost) machine() *state.Machine {
 	return g.opened
 }
 
-// applied returns the applied index; 0 also where the member does not have the group yet.
+// applied returns the applied index, or 0 if the member does not have the group yet.
 func (g *groupHost) applied() uint64 {
 	if g == nil {
 		return 0
@@ -92,10 +92,10 @@ func (g *groupHost) applied() uint64 {
 
 func (g *groupHost) log() *wal.Group { return replica.LogOf(g.r.log, g.id) }
 
-// isLeader tells whether the member believes that it leads the group.
+// isLeader reports whether the member believes that it is the group's leader.
 func (g *groupHost) isLeader() bool { return g.replica.Status().IsLeader() }
 
-// wakeOwners gives a turn to each of host's goroutines that it has woken.
+// wakeLoops schedules a step for each loop that the driver has woken.
 func (g *groupHost) wakeOwners() {
 	raft, log, apply, upkeep, read := g.host.Woken()
 	for o, woken := range [owners]bool{raft, log, apply, upkeep, read} {
@@ -105,7 +105,7 @@ func (g *groupHost) wakeOwners() {
 	}
 }
 
-// wake gives an owner a turn soon.
+// wake schedules a step of a loop after a short random delay.
 func (g *groupHost) wake(o owner) {
 	if g.awake[o] {
 		return
@@ -125,8 +125,8 @@ func (g *groupHost) wake(o owner) {
 	})
 }
 
-// turn runs a turn of an owner as a task. If the owner is in a turn already, it gets
-// another one later.
+// runStep runs one step of a loop as a task. If the loop is already in a step, it runs another one
+// afterwards.
 func (g *groupHost) turn(o owner) {
 	if g.busy[o] {
 		g.again[o] = true
@@ -164,7 +164,7 @@ func (g *groupHost) takeTurn(o owner) (more bool, err error) {
 	case applyOwner:
 		more, err = g.host.ApplyTurn()
 	case upkeepOwner:
-		// Sometimes flush although none is due.
+		// Occasionally flush even though no flush is due.
 		now := g.flushNow || g.r.w.chance(0.02)
 		g.flushNow = false
 		err = cmp.Or(g.host.UpkeepTurn(now), g.compactAll())
@@ -174,18 +174,18 @@ func (g *groupHost) takeTurn(o owner) (more bool, err error) {
 	return more, err
 }
 
-// later has the next turn of raft call f.
+// doInRaftLoop queues f for the next Raft step.
 func (g *groupHost) later(f func(*replica.Replica) error) {
 	g.host.Do(f)
 	g.wakeOwners()
 }
 
-// transferTo gives the leadership to a member.
+// transferTo starts a leadership transfer to a member.
 func (g *groupHost) transferTo(id uint64) {
 	g.later(func(p *replica.Replica) error { p.TransferLeader(id); return nil })
 }
 
-// begin starts the clock.
+// startTicking wakes the Raft and apply loops, and starts the ticker.
 func (g *groupHost) begin() {
 	g.wake(raftOwner)
 	g.wake(applyOwner)
@@ -207,7 +207,7 @@ func (g *groupHost) tick() {
 	}
 }
 
-// checkState checks what has to hold between any two steps.
+// checkState checks the invariants that must hold between any two steps.
 func (g *groupHost) checkState() {
 	w, s, m, log := g.r.w, g.replica.Status(), g.machine(), g.log()
 	applied, _ := m.Applied()
@@ -235,7 +235,7 @@ func (g *groupHost) noVoteTerm() uint64 {
 	return g.r.m.noVoteTerm
 }
 
-// config is what the host is made with.
+// config returns the driver's configuration.
 func (g *groupHost) config() driver.Config {
 	r := g.r
 	p := &r.w.p

@@ -13,52 +13,51 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// never is the index of what has not happened.
+// never is the index of an event that has not happened.
 const never = math.MaxUint64
 
-// keyspace is what the simulator knows of one of the cluster's keyspaces. The first member
-// that publishes a revision sets it, and all others are compared with it.
+// keyspace is the oracle's record of one keyspace. The first member to publish a revision defines that
+// revision, and all other members are compared with it.
 type keyspace struct {
-	// id is the first ID that it had.
+	// id is the keyspace's original ID.
 	id   state.KeyspaceID
 	name string
-	// former is the keyspace that had the name before; nil: there was none.
+	// former is the previous keyspace with the same name, or nil.
 	former *keyspace
-	// place is where it is now, and places has all places where it was.
+	// placement is the current placement, and placements lists all that the keyspace has had.
 	*place
 	places []*place
 
-	// events has the events of each revision, list all of them, and versions the history
-	// of each key. rev is the newest revision.
+	// events has the events of each revision as text, allEvents has all events in order, and versions has the
+	// history of each key. rev is the newest revision.
 	events   map[int64]string
 	list     []*mvccpb.Event
 	versions map[string][]version
 	rev      int64
-	// breaks are the revisions at which the keyspace went on after a gap. Earlier revisions can no
+	// revGaps lists the revisions at which the keyspace continued after a gap. Earlier revisions can no
 	// longer be read or watched.
 	breaks []int64
-	// copy is an earlier state that it may be restored from; nil: none was kept.
+	// backup is an earlier state that the keyspace may be restored from, or nil.
 	copy *earlierState
 
-	// history has the operations of the clients. ackedRev is the highest revision in any
-	// answer. guesses has the newest known value of each key, for the compares of
-	// transactions.
+	// history has the client operations. ackedRev is the highest revision in any response. lastObserved has
+	// the newest known value of each key, which transactions compare against.
 	history  []*op
 	ackedRev int64
 	guesses  [maxKeys]guess
 
-	// ackedTerm is the highest term in the answer to any write.
+	// ackedTerm is the highest term in any write response.
 	ackedTerm uint64
-	// imported are the values that an import brought.
+	// imported has the initial values from an import.
 	imported [maxKeys]string
-	// deletedAt is when the deletion was first acknowledged; 0: it is not deleted. backAt is when the
-	// keyspace came back for the last time; 0: it never did.
+	// deletedAt is when the deletion was first acknowledged, and undeletedAt is when the keyspace was last
+	// undeleted. Each is 0 if that has not happened.
 	deletedAt, backAt int64
-	// names has its earlier names, and the index of the first group up to which it had them.
+	// names has the keyspace's former names.
 	names []formerName
 }
 
-// version is the value of a key from a revision on. gone: the key was deleted there.
+// version is the value of a key starting at a revision, or a tombstone if deleted is set.
 type version struct {
 	rev   int64
 	value string
@@ -86,8 +85,9 @@ func (k *keyspace) String() string {
 	return fmt.Sprintf(" in %s (%d)", k.name, k.place.id)
 }
 
-// acked returns the highest revision in any answer to clients of the keyspace's name, and the highest
-// term in any answer of the keyspace itself. Another keyspace with the name is another cluster.
+// acked returns the highest revision in any response under the keyspace's name, and the highest term in any
+// response from this keyspace. Terms do not carry over, because another keyspace with the same name is a
+// different cluster to its clients.
 func (k *keyspace) acked() (rev int64, term uint64) {
 	term = k.ackedTerm
 	for ; k != nil; k = k.former {
@@ -96,13 +96,12 @@ func (k *keyspace) acked() (rev int64, term uint64) {
 	return rev, term
 }
 
-// goesOn notes that the keyspace goes on at a revision after a gap.
+// skipToRev records that the keyspace continues at rev after a gap.
 func (k *keyspace) goesOn(rev int64) {
 	k.rev, k.breaks = rev, append(k.breaks, rev)
 }
 
-// checkRefusal checks that a command was refused if and only if its keyspace could not be
-// used, or was full.
+// checkRejection checks that a command was rejected if and only if its keyspace was unusable, frozen or full.
 func (w *world) checkRefusal(o *op, reply replica.Reply) (refused bool) {
 	err := reply.Result.Err
 	missing, noSpace, moving := errors.Is(err, state.ErrKeyspaceNotFound), errors.Is(err, state.ErrNoSpace), errors.Is(err, state.ErrKeyspaceMoving)
@@ -119,7 +118,7 @@ func (w *world) checkRefusal(o *op, reply replica.Reply) (refused bool) {
 	return missing || noSpace || moving
 }
 
-// publishing asserts that all members publish the same events, and keeps them.
+// recordPublished records published events, and checks that all members publish the same ones.
 func (p *place) publishing(g *groupHost, revisions []state.RevisionEvents) {
 	k := p.in
 	for _, rev := range revisions {
@@ -151,8 +150,8 @@ func describe(ev *mvccpb.Event) string {
 	return fmt.Sprintf("%s %s=%q create %d mod %d version %d lease %x\n", ev.Type, kv.Key, kv.Value, kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease)
 }
 
-// note remembers an event. Clients never put a value twice, in whatever keyspace, so the
-// cluster must not either.
+// recordEvent records an event. Clients never put the same value twice in any keyspace, so a repeated value
+// means that a write was applied twice.
 func (k *keyspace) note(w *world, rev int64, ev *mvccpb.Event) {
 	key, t := string(ev.Kv.Key), &w.truth
 	gone := ev.Type == mvccpb.Event_DELETE
@@ -166,7 +165,7 @@ func (k *keyspace) note(w *world, rev int64, ev *mvccpb.Event) {
 	}
 }
 
-// at returns the value of a key at a revision; empty: there was none.
+// valueAt returns the value of a key at a revision, or "" if the key did not exist.
 func (k *keyspace) at(key string, rev int64) string {
 	for _, v := range slices.Backward(k.versions[key]) {
 		switch {

@@ -12,8 +12,8 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// leases has the leases of the clients in a keyspace. The IDs of all keyspaces begin with 1,
-// so that a lease of the wrong one would be found.
+// leases has the client leases of one keyspace. Lease IDs start at 1 in every keyspace, so that using a lease
+// of the wrong keyspace is detected.
 type leases struct {
 	next  lease.ID
 	known map[lease.ID]*clientLease
@@ -21,8 +21,8 @@ type leases struct {
 
 func newLeases() *leases { return &leases{known: map[lease.ID]*clientLease{}} }
 
-// restart has the leases of a restored keyspace begin anew. Those of the keyspace that it replaces
-// may be in the copy, or be granted or revoked in it by requests that are under way.
+// inherit resets the lease records of a restored keyspace. Leases of the replaced keyspace may be in the
+// backup, or in-flight requests may grant or revoke them in the restored keyspace.
 func (l *leases) restart(w *world, was *leases) {
 	l.next = max(l.next, was.next)
 	for id, old := range was.known {
@@ -33,27 +33,27 @@ func (l *leases) restart(w *world, was *leases) {
 	}
 }
 
-// clientLease is what a client knows of its lease.
+// clientLease is a client's view of its lease.
 type clientLease struct {
 	in  *keyspace
 	id  lease.ID
-	ttl int64 // of virtual time
-	// promised has the clocks when the last successful grant or renewal began. By no
-	// member's clock may the lease expire earlier than its TTL after that.
+	ttl int64 // in simulated time
+	// renewedAt has the clock readings from the start of the last successful grant or keep-alive. The lease
+	// must not expire less than its TTL after that, by any member's clock.
 	promised clocks
-	// due has the leader's clock when it first proposed to revoke the lease in a term.
+	// expiredAt has, for each term, the leader's clock reading when it first proposed to revoke the lease.
 	due map[placeTerm]int64
-	// dueBefore is due as it was when the deleted keyspace came back.
+	// prevExpiredAt is the value of expiredAt when the keyspace was undeleted.
 	dueBefore map[placeTerm]int64
-	// revoking: the client has asked to revoke the lease, so it may end at any time.
-	// revoked: that was acknowledged.
+	// revoking is set once the client has requested a revocation, after which the lease may disappear at any
+	// time. revoked is set once the request is acknowledged.
 	revoking, revoked bool
-	// ended: some member has applied the revocation.
+	// ended is set once any member has applied the revocation.
 	ended bool
 }
 
-// placeTerm is a term of the group where a keyspace is. A group may have the same keyspace at two
-// places, of which it has left one.
+// placementTerm is a term of the group that hosts a keyspace. It includes the placement, because a group may
+// have both a former and a current placement of the same keyspace.
 type placeTerm struct {
 	place state.KeyspaceID
 	term  uint64
@@ -68,7 +68,7 @@ func leaseOf(key string) (id lease.ID, ok bool) {
 
 func (w *world) beginLeases() { w.after(w.about(second), w.grant) }
 
-// newLease notes a lease that somebody is about to take.
+// newLease records a lease that is about to be granted.
 func (w *world) newLease(in *keyspace, ttlSeconds int64) *clientLease {
 	in.leases.next++
 	h := &clientLease{in: in, id: in.leases.next, ttl: ttlSeconds * second, promised: w.readClocks(), due: map[placeTerm]int64{}}
@@ -76,7 +76,7 @@ func (w *world) newLease(in *keyspace, ttlSeconds int64) *clientLease {
 	return h
 }
 
-// grant takes a lease and attaches keys to it.
+// grant grants a lease and attaches keys to it.
 func (w *world) grant() {
 	if w.calm {
 		return
@@ -104,7 +104,7 @@ func (w *world) grant() {
 
 // keepAlive renews a lease, revokes it, or lets it expire.
 func (w *world) keepAlive(h *clientLease) {
-	h = h.in.leases.known[h.id] // the keyspace may have been restored
+	h = h.in.leases.known[h.id] // The keyspace may have been restored.
 	switch n := w.rng.IntN(10); {
 	case w.calm || h.ended || n == 0:
 	case n == 1:
@@ -120,7 +120,7 @@ func (w *world) keepAlive(h *clientLease) {
 	}
 }
 
-// leader returns a member that believes it leads the first group; nil: there is none.
+// leader returns a process that believes it is the leader of the first group, or nil.
 func (w *world) leader() *process {
 	if g := w.leaderOf(firstGroup); g != nil {
 		return g.r
@@ -128,7 +128,7 @@ func (w *world) leader() *process {
 	return nil
 }
 
-// leaderOf is leader for any group.
+// leaderOf is like leader, for any group.
 func (w *world) leaderOf(id state.GroupID) *groupHost {
 	for _, i := range w.rng.Perm(len(w.members)) {
 		if r := w.members[i].process; r != nil && r.in(id) != nil && r.in(id).isLeader() {
@@ -138,7 +138,7 @@ func (w *world) leaderOf(id state.GroupID) *groupHost {
 	return nil
 }
 
-// expiring notes a leader's clock when it first proposes to revoke leases.
+// recordExpiry records the leader's clock when it first proposes to revoke expired leases.
 func (g *groupHost) expiring(p *place, term uint64, ids []lease.ID) {
 	g.r.w.tracef("%s expires %v%s in term %d", g, ids, p.in, term)
 	for _, id := range ids {
@@ -148,7 +148,8 @@ func (g *groupHost) expiring(p *place, term uint64, ids []lease.ID) {
 	}
 }
 
-// plantClocks builds the planted defects of leases' clocks in, after a turn of raft.
+// injectLeaseClockBugs implements bugLeaseNotExtended and bugFollowerExpires. It is called after each Raft
+// step.
 func (g *groupHost) plantClocks(ticked bool) {
 	w, now := g.r.w, g.r.m.time()
 	if w.planted != plantOldClocks && w.planted != plantFollowerExpires {
@@ -178,8 +179,8 @@ func (g *groupHost) plantClocks(ticked bool) {
 	}
 }
 
-// leaseEnded checks that a lease did not end too early, and that its keys are deleted.
-// terms has the terms of the entries that were applied.
+// checkLeaseEnded checks that a lease did not expire early, and that its keys are deleted. terms has the
+// terms of the entries that were applied.
 func (w *world) leaseEnded(g *groupHost, p *place, id lease.ID, terms []uint64) {
 	in := p.in
 	h := p.leases.known[id]

@@ -2,20 +2,20 @@ package sim
 
 import "go.etcd.io/raft/v3/raftpb"
 
-// silentTimeout is after how long a member gives up a peer that never answers.
+// silentTimeout is how long a member waits for a peer that never responds.
 const silentTimeout = 10 * second
 
-// breakage is how a link is broken for long.
+// linkFault is a kind of long-lasting link failure.
 type breakage int
 
 const (
-	// refused: no connection can be made, and whoever sends something is told.
+	// refused means that connections are refused, and the sender gets an error.
 	refused breakage = iota + 1
-	// silent: the other side takes everything and never answers. The sender is not told.
+	// silent means that the receiver accepts everything and never responds. The sender gets no error.
 	silent
 )
 
-// brokenLink is a link that stays broken until its time is over, also if the network is mended.
+// brokenLink is a link that stays broken until a deadline, even if partitions are healed.
 type brokenLink struct {
 	how   breakage
 	until int64
@@ -25,7 +25,7 @@ func (w *world) breakLink(from, to uint64, how breakage, until int64) {
 	w.net.broken[link{from, to}] = brokenLink{how, until}
 }
 
-// breakage tells how a link is broken for long; 0: it is not.
+// linkFault returns the long-lasting fault on a link, or 0 if there is none.
 func (w *world) breakage(from, to uint64) breakage {
 	if b := w.net.broken[link{from, to}]; w.now < b.until {
 		return b.how
@@ -33,12 +33,12 @@ func (w *world) breakage(from, to uint64) breakage {
 	return 0
 }
 
-// isSilent tells whether a call from one member to another gets no answer.
+// isSilent reports whether a request between two members would hang without a response.
 func (w *world) isSilent(from, to uint64) bool {
 	return w.breakage(from, to) == silent || w.breakage(to, from) == silent
 }
 
-// noteLost tells the sender that a message was lost, if it can know.
+// reportLost reports a lost message to the sender, if a real sender could detect the loss.
 func (p hostPeers) noteLost(m *raftpb.Message) {
 	g, r := p.g, p.g.r
 	w, to := r.w, m.GetTo()
@@ -49,19 +49,19 @@ func (p hostPeers) noteLost(m *raftpb.Message) {
 	if m.GetType() == raftpb.MsgProp {
 		if how == refused || w.chance(0.5) {
 			p.giveBack(m)
-		} else { // it was in the buffer of a connection that has ended
+		} else { // The message was buffered in a connection that has closed.
 			r.all.Disconnected(to)
 		}
 	}
 	if how == refused {
 		g.host.Unreachable(to)
-	} else if w.chance(0.5) { // the connection has ended
+	} else if w.chance(0.5) { // The connection has closed.
 		r.all.Unreachable(to)
 	}
 }
 
-// giveBack returns a forwarded proposal to the member, or keeps it until it can be sent: that is
-// a planted defect.
+// returnUnsent returns an unsent forwarded proposal to the driver. Under bugLateWrites, it keeps retrying the
+// proposal instead.
 func (p hostPeers) giveBack(m *raftpb.Message) {
 	if p.g.r.w.planted != plantLateWrites {
 		p.g.host.Unsent(m)
@@ -70,8 +70,8 @@ func (p hostPeers) giveBack(m *raftpb.Message) {
 	p.g.r.after(second, func() { p.Send([]*raftpb.Message{m}) })
 }
 
-// endConnections ends all connections of a member, whose process and peers go on. Both sides
-// notice, and connect again.
+// closeConnections closes all connections of a member while all processes stay alive. Both sides detect the
+// closure and reconnect.
 func (w *world) endConnections(m *member) {
 	m.connectedAgain = w.now
 	for _, other := range w.members {
@@ -86,17 +86,17 @@ func (w *world) endConnections(m *member) {
 	}
 }
 
-// disconnected tells the process that its connection to a peer has ended, whose process lives.
+// disconnected notifies the process that its connection to a live peer has closed.
 func (r *process) disconnected(id uint64) {
 	r.after(r.w.travelTime(), func() { r.all.Disconnected(id) })
 }
 
 // The faults below last for many election timeouts.
 
-// hangingDisk makes a disk do nothing for long, and then go on.
+// hangingDisk blocks all operations on a disk for a long time.
 func hangingDisk(w *world, r *process) { r.m.hangsUntil = w.now + w.between(3*second, 10*second) }
 
-// silentPeer makes a member accept what others send, and never answer.
+// silentPeer makes a member accept all messages and never respond.
 func silentPeer(w *world, r *process) {
 	until, deaf := w.now+w.between(2*second, 15*second), w.chance(0.5)
 	for _, m := range w.members {
@@ -110,7 +110,8 @@ func silentPeer(w *world, r *process) {
 	}
 }
 
-// oneWayForLong cuts a member off from another one, mostly the leader, which it still hears.
+// longOneWayPartition prevents a member from connecting to one peer, usually the leader, while it still
+// receives from that peer.
 func oneWayForLong(w *world, r *process) {
 	to := w.members[w.rng.IntN(len(w.members))].id
 	if l := w.leader(); l != nil && w.chance(0.7) {

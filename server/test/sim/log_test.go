@@ -6,18 +6,17 @@ import (
 	"metastore.io/metastore/server/raft/wal"
 )
 
-// The groups of a process share a log. In production, Append has a group wait while another one
-// appends. The simulator does so itself, since a task that waits would hold up all others.
+// The groups of a process share one WAL. In production, Append blocks a group while another one appends. The
+// simulator implements that wait itself, because a blocked task would block all other tasks.
 
-// sharedAppend is what groups append together, as raftlog's Append does it.
+// sharedAppend is a batch of writes from several groups, like a group commit in wal.Log.Append.
 type sharedAppend struct {
 	writes []wal.Write
 	done   bool
 	err    error
 }
 
-// append makes writes durable. Writes that come during another append are appended together
-// after it.
+// append makes writes durable. Writes that arrive during another append are batched into the next one.
 func (r *process) append(writes []wal.Write) error {
 	if !r.appending {
 		return r.withLog(func() error { return r.log.Append(writes) })
@@ -36,7 +35,7 @@ func (r *process) append(writes []wal.Write) error {
 	})
 }
 
-// withLog calls do while nobody else appends.
+// withLog calls do with exclusive access to the WAL.
 func (r *process) withLog(do func() error) error {
 	return r.until(func() bool { return !r.appending }, func() error {
 		r.appending = true
@@ -45,7 +44,7 @@ func (r *process) withLog(do func() error) error {
 	})
 }
 
-// until has the running task wait for something, and then calls do.
+// waitUntil suspends the running task until reached returns true, and then calls do.
 func (r *process) until(reached func() bool, do func() error) error {
 	for !reached() {
 		if err := r.suspend(r.w.between(2, 50)); err != nil {

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestMain uses one processor, since only one goroutine of a run works at a time. With more, each
-// change to another goroutine wakes a thread, which takes longer than the work.
+// TestMain sets GOMAXPROCS to 1, because only one goroutine of a run is active at a time. With more, each
+// goroutine switch wakes a thread, which costs more than the work itself.
 func TestMain(m *testing.M) {
 	runtime.GOMAXPROCS(1)
 	debug.SetGCPercent(400)

@@ -15,54 +15,54 @@ const (
 	clusterID = 0xc1
 	dataDir   = "data"
 	logDir    = "data/log"
-	engineDir = "data/engine" // of the first group, see groupDir
+	engineDir = "data/engine" // for the first group; see groupDir
 	marker    = "marker"
 )
 
-// member is one member with its disk, whether its process runs or not.
+// member is a cluster member and its disk. It outlives the member's processes.
 type member struct {
 	w    *world
 	id   uint64
 	disk *memdisk.FS
-	// first are the first members of the cluster; nil for one that joins later.
+	// initialCluster lists the initial members of the cluster. It is nil for a member that joins later.
 	first []state.Member
-	// contacts has the URLs at which a joining member finds the others.
+	// contacts has the peer URLs that a joining member starts with.
 	contacts map[uint64][]string
 	// process is nil while the member is down.
 	process *process
-	// gone: the member is not started again. lost: its machine and disk are gone, and it
-	// has to be replaced.
+	// stayDown prevents the member from being restarted. lost means that its machine and disk are gone, so
+	// that it has to be replaced.
 	gone, lost bool
-	// awaitsPeers: the member was among the first ones, has an empty disk, and does not take
-	// part before its peers have said that it never did.
+	// awaitsAdmission is set while an initial member with an empty disk waits for its peers to confirm that
+	// it has never participated.
 	awaitsPeers bool
-	// noVoteTerm stands for a field of the marker, see driver.Config.
+	// noVoteTerm simulates a field of the marker file. See driver.Config.
 	noVoteTerm uint64
 	clock      clock
-	// pausedUntil is when a paused process goes on. awayUntil is when the process may be
-	// started again.
+	// pausedUntil is when a paused process resumes. downUntil is the earliest time for a restart.
 	pausedUntil, awayUntil int64
-	// room is how many bytes can be written before the disk is full. The disk is slow
-	// until slowUntil, and does nothing until stalledUntil.
+	// freeBytes is the free space on the disk. The disk is slow until slowUntil, and blocks all operations
+	// until stalledUntil.
 	room                    int
 	slowUntil, stalledUntil int64
-	// hangsUntil is like stalledUntil, but much longer, and also while there are no other faults.
+	// hangsUntil is like stalledUntil, but lasts much longer, and also applies after random faults have
+	// stopped.
 	hangsUntil int64
-	// connectedAgain is when all connections of the member last ended while its process lived.
+	// reconnectedAt is when all of the member's connections were last closed while its process stayed alive.
 	connectedAgain int64
-	// lastWrite is the last write to the log, and lastSynced the last one that was
-	// synced. rotten: a bit of the disk may be read inverted.
+	// lastWrite is the last write to the WAL, and lastSynced is the last one that was synced. hasBitFlip is
+	// set while a read from the disk may return a flipped bit.
 	lastWrite, lastSynced extent
 	rotten                bool
 
-	// answeredRev is the highest revision in any answer of this member so far, by keyspace.
+	// servedRev is the highest revision in any response from this member, by keyspace.
 	answeredRev map[state.KeyspaceID]int64
 
 	durable map[state.GroupID]*durable
 }
 
-// durable is what a member is known to have made durable of a group: the log's hard state and
-// the applied index. The next start has to find them.
+// durable is what a member is known to have persisted for a group: the Raft hard state and the applied index.
+// Both must survive a restart.
 type durable struct {
 	hard         raftpb.HardState
 	flushedIndex uint64
@@ -79,7 +79,7 @@ func (m *member) durableOf(id state.GroupID) *durable {
 	return d
 }
 
-// nameIn names a member in messages about one of its groups.
+// memberLabel identifies a member and one of its groups in messages.
 func nameIn(member uint64, group state.GroupID) string {
 	if group == firstGroup {
 		return fmt.Sprint(member)
@@ -96,7 +96,7 @@ func (w *world) member(id uint64) *member {
 	return nil
 }
 
-// newMember makes a member that was never started.
+// newMember creates a member that has never been started.
 func (w *world) newMember(id uint64, first []state.Member) *member {
 	m := &member{w: w, id: id, first: first, awaitsPeers: first != nil, clock: w.newClock(), answeredRev: map[state.KeyspaceID]int64{}}
 	m.emptyDisk()
@@ -104,7 +104,7 @@ func (w *world) newMember(id uint64, first []state.Member) *member {
 	return m
 }
 
-// begin makes the cluster and starts it.
+// startCluster creates the initial members, and starts them, the workloads and the nemesis.
 func (w *world) begin() {
 	w.net.cut, w.net.broken, w.net.met = map[link]bool{}, map[link]brokenLink{}, map[meeting]bool{}
 	w.truth.init()
@@ -130,7 +130,7 @@ func newcomer(id uint64) state.Member {
 	return state.Member{ID: id, PeerURLs: []string{addressOf(id)}}
 }
 
-// start runs the member's process, as node does.
+// start starts the member's process, as package node does.
 func (m *member) start() {
 	if m.process != nil || m.gone {
 		return
@@ -156,7 +156,7 @@ func (m *member) start() {
 		w.tracef("%d starts, run %d, applied %d, log %d–%d", m.id, r.incarnation, g.appliedIndex, g.log().FirstIndex(), g.log().LastIndex())
 		g.begin()
 		r.openMissing()
-		r.after(w.about(100*millisecond), func() { w.peek(r) }) // somebody asks at once
+		r.after(w.about(100*millisecond), func() { w.peek(r) }) // A client reads right after startup.
 		r.publish()
 		r.connect()
 		if r.newcomer {
@@ -165,8 +165,8 @@ func (m *member) start() {
 	})
 }
 
-// fail ends the process because of an error. If the simulator did not cause the error,
-// the run has found a defect.
+// fail terminates the process because of an error. If the simulator did not inject the error, the run has
+// found a bug.
 func (r *process) fail(err error) {
 	if r.m.process != r {
 		return
@@ -180,7 +180,7 @@ func (r *process) fail(err error) {
 	r.crash(powerCut)
 }
 
-// crash ends the process at once.
+// crash terminates the process immediately, and schedules a restart.
 func (r *process) crash(powerCut bool) {
 	w, m := r.w, r.m
 	w.tracef("%d crashes, power cut %v", m.id, powerCut)
@@ -195,7 +195,7 @@ func (r *process) crash(powerCut bool) {
 	m.restartLater()
 }
 
-// end removes the process. Nothing that it still had to do happens.
+// terminate removes the process and discards all of its pending work.
 func (r *process) end() {
 	r.m.process, r.m.pausedUntil = nil, 0
 	r.fs.dead = errKilled
@@ -210,8 +210,8 @@ func (r *process) end() {
 	r.w.connectionsClosed(r.m.id)
 }
 
-// stop ends the process in order, as node's Stop does. It first waits until no task
-// uses the disk.
+// stop shuts the process down gracefully, as package node does. It first waits until no task is using the
+// disk.
 func (r *process) stop() {
 	if len(r.tasks) > 0 {
 		r.after(millisecond, r.stop)

@@ -7,17 +7,17 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// change is a membership change under way on the leader.
+// pendingChange is a membership change in progress on the leader.
 type change struct {
 	what   state.MemberChange
 	began  int64
 	read   <-chan error
 	waiter *replica.Waiter
-	// leaving: waiter is for the command that says that the member is to be removed.
+	// leaving is set if waiter belongs to the command that marks the member for removal.
 	leaving bool
 }
 
-// changeMembers begins a random membership change on the leader.
+// changeMembers starts a random membership change on the leader.
 func (w *world) changeMembers() {
 	r := w.leader()
 	if r == nil || r.changing != nil {
@@ -28,7 +28,7 @@ func (w *world) changeMembers() {
 	}
 }
 
-// change asks a leader for a membership change.
+// requestChange submits a membership change to the leader.
 func (w *world) change(r *process, what state.MemberChange) {
 	read, err := r.first.replica.Reads.Add()
 	if err != nil {
@@ -60,7 +60,7 @@ func (w *world) chooseChange(r *process) (state.MemberChange, bool) {
 		all := append(conf.Voters, conf.Learners...)
 		id := all[w.rng.IntN(len(all))]
 		if id == r.m.id {
-			// A leader cannot be removed: it first transfers its leadership.
+			// A leader cannot be removed, so it transfers its leadership first.
 			to := conf.Voters[w.rng.IntN(len(conf.Voters))]
 			r.first.transferTo(to)
 			return state.MemberChange{}, false
@@ -70,8 +70,8 @@ func (w *world) chooseChange(r *process) (state.MemberChange, bool) {
 	return state.MemberChange{}, false
 }
 
-// lose removes a member's machine for ever, if the others can do without it, even after
-// a membership change that is under way. changeMembers then replaces the member first.
+// loseMachine permanently destroys a member's machine, if the cluster can tolerate that even after any
+// membership change in progress. The next changeMembers removes the member.
 func lose(w *world, r *process) {
 	if !w.mayLose(r) {
 		return
@@ -82,14 +82,14 @@ func lose(w *world, r *process) {
 	r.m.gone, r.m.lost = true, true
 }
 
-// mayLose tells whether a member's data may go.
+// mayLose reports whether the cluster can tolerate the loss of a member's data.
 func (w *world) mayLose(r *process) bool {
 	lost := slices.ContainsFunc(w.members, func(m *member) bool { return (m.lost || m.awaitsPeers) && w.isMember(m.id) })
 	return !lost && w.isMember(r.m.id) && w.canDoWithout(r.m.id)
 }
 
-// canDoWithout tells whether each group keeps a quorum and its data without a member, even after all
-// removals that are under way and another one.
+// toleratesLossOf reports whether every group keeps a quorum and its data without a member, even after all
+// removals in progress and one more.
 func (w *world) canDoWithout(id uint64) bool {
 	for _, t := range w.truth.groups {
 		voters := 0
@@ -108,8 +108,8 @@ func (w *world) canDoWithout(id uint64) bool {
 	return true
 }
 
-// haveAll tells whether each quorum has all entries of a group, also after one member lost its disk.
-// Entries from before the last change of the voters may be on a quorum of the old ones only.
+// everyQuorumHasLog reports whether every quorum of a group still has all entries if one member loses its
+// disk. Entries from before the last change of voters may exist only on a quorum of the old voters.
 func (w *world) haveAll(t *groupTruth, without uint64) bool {
 	voters, have := len(t.conf.Voters), 0
 	for _, v := range t.conf.Voters {
@@ -121,8 +121,8 @@ func (w *world) haveAll(t *groupTruth, without uint64) bool {
 	return have > voters-quorum
 }
 
-// newLeader ends the time of faults: while a member is away, a new member joins and
-// becomes the leader. The member that was away does not know it.
+// electNewMember ends the fault phase with a fixed scenario: while one member is down, a new member joins and
+// becomes the leader. The member that was down does not know the new leader.
 func (w *world) newLeader() {
 	r := w.leader()
 	if r == nil || len(r.first.machine().ConfState().Voters) < 3 {
@@ -150,7 +150,7 @@ func (w *world) newLeader() {
 	})
 }
 
-// replaceLost removes lost members after the load is over.
+// replaceLost removes lost members after the load has stopped.
 func (w *world) replaceLost() {
 	for _, m := range w.members {
 		if m.lost && w.isMember(m.id) {
@@ -160,7 +160,8 @@ func (w *world) replaceLost() {
 	}
 }
 
-// goOnChanging continues a membership change. It takes the place of host's changeMembers.
+// advanceChange advances the pending membership change. It stands in for the driver's handling of membership
+// requests.
 func (r *process) goOnChanging() {
 	c := r.changing
 	switch {
@@ -195,7 +196,7 @@ func (r *process) goOnChanging() {
 	}
 }
 
-// readyInOthers tells whether a learner has the log of all groups but the first one.
+// caughtUpInOtherGroups reports whether a learner has caught up in all groups except the first.
 func (w *world) readyInOthers(id uint64) bool {
 	for _, t := range w.truth.groups[1:] {
 		g := w.leaderOf(t.id)
@@ -221,7 +222,7 @@ func (r *process) proposeChange(c *change) {
 	}
 	var err error
 	if c.what.Kind == state.Remove && len(r.groups) > 1 && w.planted != plantFirstFirst {
-		c.leaving = true // the groups remove it, see package host
+		c.leaving = true // The groups then remove the member; see package driver.
 		c.waiter, err = r.first.replica.Proposals.Add(state.LeaveMember(id))
 	} else {
 		c.waiter, err = r.first.replica.Proposals.AddChange(c.what)

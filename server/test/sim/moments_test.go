@@ -14,23 +14,25 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// This file compares the archiver's answers, and the states that a restore makes of them, with the history.
+// This file checks the archiver's responses, and the states restored from them, against the history.
 
-// moment is an answer without More. A cluster can be restored to each moment.
+// recoveryPoint is a response without More. A cluster can be restored to any recovery point.
 type moment struct {
-	// answers is how many answers of the round lead to it.
+	// responses is the number of responses in the chain up to this point.
 	answers int
-	// whole has the positions of the keyspaces whose keys were all known.
+	// complete has the positions of the keyspaces whose base snapshot is complete.
 	whole []*metastorepb.ChangesPosition
 }
 
-// keptRows says that a member removes no rows from a revision on, until some time of the bubble.
+// compactionHold is a member's promise to keep all rows starting at a revision, until a time on the synctest
+// clock.
 type keptRows struct {
 	from  int64
 	until time.Time
 }
 
-// keyspaceOf returns the keyspace with an origin; nil: nobody uses it, see groupTruth.on.
+// keyspaceOf returns the keyspace with the given origin ID, or nil if no client uses it (see
+// groupOracle.usableOn).
 func (a *archiver) keyspaceOf(origin uint32) *keyspace {
 	p := a.w.truth.places[state.KeyspaceID(origin)]
 	if p == nil {
@@ -42,13 +44,14 @@ func (a *archiver) keyspaceOf(origin uint32) *keyspace {
 	return p.in
 }
 
-// source returns what the member has read for a keyspace in its answer.
+// source returns the member's copy of a keyspace that the response was read from.
 func (c *changesCall) source(origin uint32) *state.Keyspace {
 	i := slices.IndexFunc(c.sources, func(s changefeed.Source) bool { return uint32(s.Origin) == origin })
 	return c.sources[i].Keyspace
 }
 
-// checkAnswer checks that an answer makes the archiver forget keys only for a reason.
+// checkResponse checks that a response makes the archiver discard keys only after a deletion, a restore or a
+// compaction.
 func (a *archiver) checkAnswer(c *changesCall, resp *metastorepb.ChangesResponse) {
 	w := a.w
 	for _, origin := range resp.Deleted {
@@ -79,9 +82,9 @@ func (a *archiver) checkAnswer(c *changesCall, resp *metastorepb.ChangesResponse
 	}
 }
 
-// noteKept notes the rows that the member keeps after an answer.
+// recordHolds records the compaction holds that the member has after a response.
 func (a *archiver) noteKept(c *changesCall, resp *metastorepb.ChangesResponse) {
-	for _, s := range c.sources { // the member also reads keyspaces that its answer leaves out
+	for _, s := range c.sources { // The member also reads keyspaces that its response omits.
 		if kept, ok := a.kept[s.Keyspace]; ok && a.all.Get(uint32(s.Origin)) != nil {
 			a.kept[s.Keyspace] = keptRows{a.all.Get(uint32(s.Origin)).Position.Revision + 1, kept.until}
 		}
@@ -94,7 +97,7 @@ func (a *archiver) noteKept(c *changesCall, resp *metastorepb.ChangesResponse) {
 	}
 }
 
-// checkKept checks that compactions have waited for the archiver.
+// checkHolds checks that compactions have waited for the archiver.
 func (a *archiver) checkKept(c *changesCall) {
 	for _, s := range c.sources {
 		if kept, ok := a.kept[s.Keyspace]; ok && time.Now().Before(kept.until) && s.Keyspace.KV().SweptTo() > kept.from {
@@ -103,8 +106,8 @@ func (a *archiver) checkKept(c *changesCall) {
 	}
 }
 
-// checkMoment checks the state after an answer without More. It builds that state from all answers, and also from
-// the answers of this round alone.
+// checkRecoveryPoint checks the state after a response without More. It builds that state both from all
+// responses and from the current chain alone.
 func (a *archiver) checkMoment(c *changesCall) {
 	a.w.stats[momentsCount]++
 	a.checkCluster(c, a.all)
@@ -121,7 +124,8 @@ func (a *archiver) checkMoment(c *changesCall) {
 	a.round.last = now
 }
 
-// checkCluster checks that the contents have the right keyspaces, with all that was acknowledged before the call.
+// checkCluster checks that the contents have the right keyspaces, and every write that was acknowledged
+// before the request.
 func (a *archiver) checkCluster(c *changesCall, contents *changefeed.Contents) {
 	w, id := a.w, c.r.m.id
 	for _, k := range c.usable {
@@ -145,7 +149,8 @@ func (a *archiver) checkCluster(c *changesCall, contents *changefeed.Contents) {
 	}
 }
 
-// checkBetween restores a keyspace to a revision between the last moment and the present one, as package backup does.
+// checkBetween restores a keyspace to a revision between the previous recovery point and the current one, as
+// a point-in-time recovery does.
 func (a *archiver) checkBetween(last moment, from *metastorepb.ChangesPosition) {
 	w, origin, later := a.w, from.Origin, a.round.answers[last.answers:]
 	k, to := a.keyspaceOf(origin), a.round.contents.Get(origin)
@@ -173,7 +178,7 @@ func (a *archiver) checkBetween(last moment, from *metastorepb.ChangesPosition) 
 	w.failf("the archiver's answers do not reach revision %d%s", rev, k)
 }
 
-// beginsIn tells whether a keyspace begins anew in some answers.
+// restartsIn reports whether any of the responses starts a new base snapshot of a keyspace.
 func beginsIn(answers []*metastorepb.ChangesResponse, origin uint32) bool {
 	return slices.ContainsFunc(answers, func(resp *metastorepb.ChangesResponse) bool {
 		return slices.ContainsFunc(resp.Keyspaces, func(c *metastorepb.KeyspaceChanges) bool {
@@ -182,7 +187,7 @@ func beginsIn(answers []*metastorepb.ChangesResponse, origin uint32) bool {
 	})
 }
 
-// checkKeys compares a keyspace that is Whole with the history at its revision.
+// checkKeys compares a completely archived keyspace with the history at its revision.
 func (a *archiver) checkKeys(k *keyspace, contents *changefeed.Contents) {
 	w, got := a.w, map[string]string{}
 	parts, err := contents.Parts(uint32(k.id))
@@ -216,7 +221,8 @@ func (a *archiver) checkKeys(k *keyspace, contents *changefeed.Contents) {
 	}
 }
 
-// hasPut tells whether the history has a put of exactly this pair, with its revisions, version and lease.
+// hasPut reports whether the history has a put of exactly this key-value pair, including its revisions,
+// version and lease.
 func (k *keyspace) hasPut(kv *mvccpb.KeyValue) bool {
 	for _, ev := range slices.Backward(k.list) {
 		if ev.Kv.ModRevision == kv.ModRevision && string(ev.Kv.Key) == string(kv.Key) {

@@ -10,9 +10,9 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// This file has how administrators move keyspaces, and how clients go on meanwhile.
+// This file simulates keyspace moves, and clients that continue during a move.
 
-// moveAny moves a keyspace to any group.
+// moveRandom moves a random keyspace to a random group.
 func (w *world) moveAny() {
 	if w.calm {
 		return
@@ -29,8 +29,8 @@ func (w *world) moveAny() {
 	}, func(error) {})
 }
 
-// hostFor returns the host for the clients of a keyspace, which goes on when the keyspace moves;
-// nil: the process does not know the keyspace.
+// handleFor returns the handle that a keyspace's clients use, which follows the keyspace when it moves. It
+// returns nil if the process does not know the keyspace.
 func (r *process) hostFor(k *keyspace) *driver.Keyspace {
 	s := r.find(k)
 	if r.hosts[k.id] == nil && s != nil {
@@ -39,7 +39,7 @@ func (r *process) hostFor(k *keyspace) *driver.Keyspace {
 	return r.hosts[k.id]
 }
 
-// seen returns a keyspace as the clients of a process see it; nil: they do not.
+// clientView returns a keyspace as the process's clients see it, or nil if it is not visible to them.
 func (r *process) seen(k *keyspace) *state.Keyspace {
 	if k.id == state.DefaultKeyspace {
 		return r.first.machine().Keyspace
@@ -51,7 +51,7 @@ func (r *process) seen(k *keyspace) *state.Keyspace {
 	return h.Keyspace()
 }
 
-// hasLeft tells whether an operation finds its keyspace gone, or about to move.
+// keyspaceLeft reports whether the operation's keyspace has left its placement or is about to move.
 func (o *op) hasLeft() bool {
 	if o.host == nil {
 		return false
@@ -60,7 +60,7 @@ func (o *op) hasLeft() bool {
 	return s == nil || s.Info().Frozen != 0
 }
 
-// proposeAgain has a refused command go on where the keyspace is.
+// retryProposal retries a rejected command at the keyspace's current placement.
 func (r *process) proposeAgain(o *op) {
 	o.waits = true
 	var reply replica.Reply
@@ -78,7 +78,7 @@ func (r *process) proposeAgain(o *op) {
 	})
 }
 
-// readAgain has a read go on where the keyspace is.
+// retryRead retries a read at the keyspace's current placement.
 func (r *process) readAgain(o *op) {
 	o.waits = true
 	r.ask(clientLane, "go on with "+o.String(), o.host.ReadBarrier, func(err error) {
@@ -92,7 +92,7 @@ func (r *process) readAgain(o *op) {
 	})
 }
 
-// renew keeps a lease alive.
+// renew sends a lease keep-alive.
 func (w *world) renew(h *clientLease) {
 	r := w.anyProcess()
 	if r == nil {

@@ -9,12 +9,12 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// nemesis causes faults.
+// nemesis injects faults.
 type nemesis struct {
-	// rng is the nemesis' own, see client. count numbers the faults.
+	// rng is separate for the same reason as a client's. count numbers the faults.
 	rng   *rand.Rand
 	count int
-	// killAtStart: the next process to start is killed during its start.
+	// killAtStart causes the next process that starts to be killed during startup.
 	killAtStart bool
 }
 
@@ -25,7 +25,7 @@ type fault struct {
 	do     func(w *world, r *process)
 }
 
-// faults has all kinds. Each is done to a process.
+// faults lists all kinds of faults. Each one targets a process.
 var faults = []fault{
 	{"power cut", 3, func(w *world, r *process) { r.crash(true) }},
 	{"kill", 3, func(w *world, r *process) { r.crash(false) }},
@@ -61,7 +61,7 @@ var faults = []fault{
 	{"snapshot soon", 2, func(w *world, r *process) { r.groups[w.rng.IntN(len(r.groups))].wake(upkeepOwner) }},
 }
 
-// theNemesis stands for the nemesis where parts are numbered by client.
+// nemesisID takes the place of a client ID in the parts that are faults.
 const theNemesis = -1
 
 func (w *world) beginNemesis() {
@@ -125,7 +125,7 @@ func fullDisk(w *world, r *process) {
 	w.after(w.about(3*second), func() { m.room = noLimit })
 }
 
-// slowApply has a group of a member fall behind the others: it applies nothing for a while.
+// slowApply stalls apply in one of a member's groups, so that it lags behind the other groups.
 func slowApply(w *world, r *process) {
 	r.groups[w.rng.IntN(len(r.groups))].idleUntil = w.now + w.about(3*second)
 }
@@ -160,7 +160,7 @@ func split(w *world, _ *process) {
 	}
 }
 
-// oneWay cuts some or all of a member's links, in one direction.
+// oneWayPartition cuts some or all of a member's links in one direction.
 func oneWay(w *world, r *process) {
 	deaf, one := w.chance(0.5), w.chance(0.5)
 	for _, m := range w.members {

@@ -18,19 +18,19 @@ type link struct{ from, to uint64 }
 type network struct {
 	// cut has the links on which everything is lost.
 	cut map[link]bool
-	// broken has the links that are broken for long.
+	// broken has the links with a long-lasting fault.
 	broken map[link]brokenLink
-	// met has the processes that have connected before. A process tells its URLs when it
+	// established has the connections that were made so far. A process announces its peer URLs when it
 	// connects.
 	met map[meeting]bool
-	// mended is when all links were last made whole.
+	// healedAt is when partitions were last healed.
 	mended int64
-	// snapshotTime is how long a snapshot takes in addition to the usual time.
+	// snapshotDelay is added to the transfer time of each snapshot.
 	snapshotTime int64
 	calls        calls
 }
 
-// meeting is a connection from one process to another.
+// connection is a connection from one process to another.
 type meeting struct{ from, to *process }
 
 func (w *world) mend() {
@@ -42,7 +42,7 @@ func (w *world) connected(from, to uint64) bool {
 	return !w.net.cut[link{from, to}] && w.breakage(from, to) == 0
 }
 
-// lost decides whether something that is sent now is lost.
+// dropsMessage decides whether a message that is sent now is lost.
 func (w *world) lost(from, to uint64) bool {
 	return !w.connected(from, to) || (!w.calm && w.chance(w.p.drop))
 }
@@ -55,13 +55,12 @@ func (w *world) travelTime() int64 {
 	return d
 }
 
-// hostPeers takes the place of peer.Transport. It reaches only members whose addresses
-// it was given.
+// simTransport simulates peer.Transport. It reaches only the members whose addresses it was given.
 type hostPeers struct{ g *groupHost }
 
 func (p hostPeers) SetPeers(urls map[uint64][]string) { p.g.r.urls = urls }
 
-// Connected tells since when the network lets the two processes speak to each other.
+// Connected returns since when the two processes have been connected, or the zero time.
 func (p hostPeers) Connected(id uint64) time.Time {
 	r := p.g.r
 	w, other := r.w, r.w.member(id)
@@ -72,7 +71,7 @@ func (p hostPeers) Connected(id uint64) time.Time {
 	return r.m.time().Add(-time.Duration(w.now-since) * time.Microsecond)
 }
 
-// Members asks each member whose address is known.
+// Members requests the member list from each member whose address is known.
 func (p hostPeers) Members(context.Context) (map[uint64][]string, error) {
 	r, members := p.g.r, map[uint64][]string{}
 	for _, id := range slices.Sorted(maps.Keys(r.urls)) {
@@ -97,13 +96,13 @@ func (p hostPeers) Members(context.Context) (map[uint64][]string, error) {
 // addressOf returns a member's peer URL.
 func addressOf(id uint64) string { return fmt.Sprintf("http://m%d", id) }
 
-// reaches tells whether a process knows a member's URL.
+// knowsAddress reports whether the process knows a member's peer URL.
 func (r *process) reaches(id uint64) bool { return slices.Contains(r.urls[id], addressOf(id)) }
 
 func (p hostPeers) Send(messages []*raftpb.Message) {
 	g, r := p.g, p.g.r
 	w := r.w
-	w.letRequestsRun() // a read may have ended, and raft takes new proposals next
+	w.letRequestsRun() // A read may have completed, and Raft accepts new proposals next.
 	for _, m := range messages {
 		g.checkSent(m)
 		to := m.GetTo()
@@ -126,8 +125,7 @@ func (p hostPeers) Send(messages []*raftpb.Message) {
 	}
 }
 
-// connectionsClosed closes the connections of a process that has ended. Not all members
-// notice.
+// connectionsClosed closes the connections of a process that has exited. Not all members detect it.
 func (w *world) connectionsClosed(id uint64) {
 	for _, m := range w.members {
 		if m.id != id && m.process != nil && w.connected(id, m.id) && w.chance(0.7) {
@@ -136,12 +134,12 @@ func (w *world) connectionsClosed(id uint64) {
 	}
 }
 
-// connectionClosed tells the process that a peer's process has ended, or seems to have.
+// connectionClosed notifies the process that a peer's process has exited, or appears to have.
 func (r *process) connectionClosed(id uint64) {
 	r.after(r.w.travelTime(), func() { r.all.ProcessEnded(id) })
 }
 
-// checkSent checks invariant 3 for a message to a peer.
+// checkSent checks invariant 3: a message to a peer relies only on state that is durable.
 func (g *groupHost) checkSent(m *raftpb.Message) {
 	w, hard, last := g.r.w, &g.durable.hard, g.log().LastIndex()
 	switch {
@@ -160,7 +158,7 @@ func (g *groupHost) checkSent(m *raftpb.Message) {
 	}
 }
 
-// meet tells a process the URLs of another one that connects to it.
+// establish gives a process the peer URLs of another process that connects to it.
 func (w *world) meet(from, to *process) {
 	if m := (meeting{from, to}); from != nil && !w.net.met[m] {
 		w.net.met[m] = true
@@ -171,7 +169,7 @@ func (w *world) meet(from, to *process) {
 	}
 }
 
-// deliver gives a message of a group to the same group of another member.
+// deliver delivers a Raft message to the same group on another member.
 func (w *world) deliver(sender *groupHost, to uint64, b []byte) {
 	from := sender.r.m.id
 	target := w.member(to)
@@ -180,7 +178,7 @@ func (w *world) deliver(sender *groupHost, to uint64, b []byte) {
 	}
 	r := target.process
 	if r.first.host.Refuses(from) {
-		// The sender is told that it was removed, and stops for good.
+		// The sender is told that it was removed, and stops permanently.
 		if s := w.member(from); s != nil && s.process != nil {
 			s.process.removedByPeers()
 		}
@@ -193,7 +191,7 @@ func (w *world) deliver(sender *groupHost, to uint64, b []byte) {
 	w.tracef("%s receives %s of %d, term %d, index %d, %d entries", nameIn(to, sender.id), m.GetType(), from, m.GetTerm(), m.GetIndex(), len(m.GetEntries()))
 	r.run(func() {
 		w.meet(w.member(from).process, r)
-		if g := r.in(sender.id); g != nil { // raft sends again what is needed
+		if g := r.in(sender.id); g != nil { // Otherwise the message is dropped, and Raft retries.
 			g.host.Receive(m)
 		}
 	})

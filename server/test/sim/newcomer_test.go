@@ -9,34 +9,35 @@ import (
 	"metastore.io/metastore/server/raft/driver/admission"
 )
 
-// This file has what a member of a new cluster does on an empty disk before it takes part, and
-// how others answer it. Node does the same in production, and package host decides.
+// This file simulates the admission of an initial member that starts with an empty disk, and its peers'
+// responses. In production, package node does the same, and package admission decides.
 
 const (
-	// askInterval is the pause before a member is asked or called again.
+	// admissionRetryInterval is the delay before a peer is queried or dialed again.
 	askInterval = 50 * millisecond
-	// callTimeout is how long a member that begins a cluster alone waits for calls.
+	// soleMemberWait is how long a member that bootstraps a cluster alone waits for peers to connect.
 	callTimeout = 150 * millisecond
-	// answerTimeout is after how long a member gives up a question.
+	// admissionTimeout is the timeout of one admission query.
 	answerTimeout = 3 * second
 )
 
-// inquiry asks the other members about the one that asks.
+// admissionCheck queries the peers of a member for what they know about that member.
 type inquiry struct {
 	r       *process
 	decides *admission.Decider
-	// asking has all members that this one has heard of, and whether they are being asked.
+	// inFlight has every member known so far, and whether a query to it is in flight.
 	asking map[uint64]bool
 	over   bool
 }
 
-// aboutNewcomer is the answer of another member.
+// admissionResponse is a peer's response to an admission query.
 type aboutNewcomer struct {
 	admission.Response
 	members []uint64
 }
 
-// admitSelf has the process take part as soon as that is safe, or ends it if its data is lost.
+// startAdmission lets the process participate as soon as that is safe, or terminates it if it has lost its
+// data.
 func (r *process) admitSelf() {
 	first := r.m.first
 	if len(first) == 1 {
@@ -54,7 +55,7 @@ func (r *process) admitSelf() {
 	q.ask()
 }
 
-// admit notes that the next start is not the first one, and then takes part.
+// admit marks the data directory as initialized, and then lets the process participate.
 func (r *process) admit(term uint64) {
 	r.spawn(func() {
 		if err := r.writeMarker(true); err != nil {
@@ -67,7 +68,7 @@ func (r *process) admit(term uint64) {
 	})
 }
 
-// staysAway ends a process for good, since its data are lost. The member has to be replaced.
+// stopAfterDataLoss permanently stops a process that has lost its data. The member has to be replaced.
 func (r *process) staysAway() {
 	r.w.tracef("%d has lost its data, and stays away", r.m.id)
 	r.end()
@@ -80,7 +81,7 @@ func (q *inquiry) hearOf(id uint64) {
 	}
 }
 
-// ask asks everybody who is not being asked, again and again.
+// poll periodically queries every peer that has no query in flight.
 func (q *inquiry) ask() {
 	if q.over {
 		return
@@ -97,7 +98,7 @@ func (q *inquiry) ask() {
 	q.r.after(askInterval, q.ask)
 }
 
-// question asks one member.
+// query queries one peer.
 func (q *inquiry) question(id uint64) {
 	r, w := q.r, q.r.w
 	ended := false
@@ -137,10 +138,10 @@ func (q *inquiry) question(id uint64) {
 	})
 }
 
-// answerNewcomer tells another process what this one knows of it.
+// answerAdmission responds to an admission query with what this process knows about the sender.
 func (r *process) answerNewcomer(about uint64, reply func(*aboutNewcomer)) {
 	if r.first.machine().ClusterID() == 0 {
-		reply(nil) // it is joining itself, and knows nobody yet
+		reply(nil) // This member is still joining, and knows no peers yet.
 		return
 	}
 	var a aboutNewcomer
@@ -166,7 +167,7 @@ func (r *process) answerNewcomer(about uint64, reply func(*aboutNewcomer)) {
 	})
 }
 
-// take uses an answer; nil: there is none.
+// handleResponse processes a peer's response, which is nil if the query failed.
 func (q *inquiry) take(id uint64, a *aboutNewcomer) {
 	q.asking[id] = false
 	if q.over || a == nil {
@@ -192,7 +193,7 @@ func (q *inquiry) take(id uint64, a *aboutNewcomer) {
 	}
 }
 
-// connect has the process call all members whose URL it knows, until they have heard it.
+// connect periodically dials each member whose URL the process knows, until the connection is established.
 func (r *process) connect() {
 	w := r.w
 	for _, m := range w.members {
@@ -209,14 +210,14 @@ func (r *process) connect() {
 	r.after(askInterval, r.connect)
 }
 
-// noteCaller notes that another member has called. A member that has just begun a cluster alone
-// knows all others, because none can join without it. So if it does not know the caller, it has
-// lost its data.
+// recordCaller records that another member has connected. A member that has just bootstrapped a cluster alone
+// knows all other members, because none can join without it. An unknown caller therefore proves that the
+// member has lost its data.
 func (r *process) noteCaller(id uint64) {
 	r.callers[id] = true
 	m := r.first.machine()
 	if _, known := m.Member(id); known || !r.newcomer || len(m.Members()) > 1 || !r.w.isMember(id) || r.w.planted == plantForgetfulFirst {
-		return // a process that is not a member yet would not call in production
+		return // In production, a process does not connect before it is a member.
 	}
 	r.staysAway()
 }

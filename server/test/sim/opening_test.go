@@ -20,13 +20,13 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// This file has what a process does before its hosts run, as node does it.
+// This file simulates the startup of a process, up to running its drivers, as package node does it.
 
-// quiet is the log of the members.
+// discardLogger is the members' logger.
 var quiet = slog.New(slog.DiscardHandler)
 
-// open opens the log and the state of the first group, and makes its host. A first member
-// makes its first state.
+// open opens the WAL and the first group's state machine, and creates the group's driver. An initial member
+// bootstraps its state on the first start.
 func (r *process) open() error {
 	ready, starts, err := r.readMarker()
 	if err != nil {
@@ -56,7 +56,7 @@ func (r *process) open() error {
 		return err
 	}
 	if starts == 0 {
-		starts = uint64(r.w.rng.Uint32()) << 32 // the disk may be empty because data were lost
+		starts = uint64(r.w.rng.Uint32()) << 32 // The disk may be empty because of data loss.
 	}
 	r.incarnation = starts + 1
 	if r.w.planted == plantSameIdentity {
@@ -80,7 +80,7 @@ func (r *process) readMarker() (ready bool, starts uint64, err error) {
 	return ready, starts, err
 }
 
-// writeMarker notes this start, and whether the next one is not the first.
+// writeMarker persists the incarnation, and whether the data directory is initialized.
 func (r *process) writeMarker(ready bool) error {
 	return disk.WriteFile(r.fs, dataDir, marker, fmt.Appendf(nil, "%t %d\n", ready, r.incarnation))
 }
@@ -98,7 +98,7 @@ func (r *process) openLog() (err error) {
 	return nil
 }
 
-// salt is the source of random numbers for a member's log.
+// saltReader is the seeded source of randomness for a member's WAL.
 type salt struct{ w *world }
 
 func (s salt) Read(b []byte) (int, error) {
@@ -127,7 +127,7 @@ func (g *groupHost) openState(o state.Options) (err error) {
 	return g.checkImaged(o.Engine)
 }
 
-// checkImaged compares an index that came from an image with one from the rows.
+// checkIndexCheckpoint compares an index that was loaded from a checkpoint with one rebuilt from the rows.
 func (g *groupHost) checkImaged(e engine.Engine) error {
 	if g.opened.Imaged() == 0 {
 		return nil
@@ -143,7 +143,7 @@ func (g *groupHost) checkImaged(e engine.Engine) error {
 	return nil
 }
 
-// groupDir is the folder of a group's engines.
+// groupDir returns the directory of a group's engines.
 func groupDir(id state.GroupID) string {
 	if id == firstGroup {
 		return engineDir
@@ -151,7 +151,7 @@ func groupDir(id state.GroupID) string {
 	return fmt.Sprintf("%s-%d", engineDir, id)
 }
 
-// openMissing opens the groups that the first one knows and the process does not have yet.
+// openMissing opens the groups that the first group lists and the process has not opened yet.
 func (r *process) openMissing() {
 	if r.openAgain = true; r.opening {
 		return
@@ -169,14 +169,14 @@ func (r *process) openMissing() {
 	})
 }
 
-// openGroup opens a group beside the first one, and starts its host.
+// openGroup opens an additional group and starts its driver.
 func (r *process) openGroup(i state.GroupInfo) (*driver.Host, error) {
 	g := r.newHost(i.ID)
 	g.known = r.first.machine().ConfState()
 	if err := g.openState(state.Options{Home: r.first.machine}); err != nil {
 		return nil, err
 	}
-	if err := r.fs.SyncDir(dataDir); err != nil { // before the log says that there is a state
+	if err := r.fs.SyncDir(dataDir); err != nil { // The state must be durable before the WAL refers to it.
 		return nil, err
 	}
 	err := r.withLog(func() error {
@@ -197,8 +197,8 @@ func (r *process) openGroup(i state.GroupInfo) (*driver.Host, error) {
 	return g.host.Host, nil
 }
 
-// join writes the first state of a group that is new here, if the group began with this
-// member. Any other member gets its state from the group's leader.
+// join bootstraps a group that is new on this member, if the member is one of the group's initial members.
+// Any other member receives its state from the group's leader.
 func (g *groupHost) join(first []state.Member) error {
 	log := g.log()
 	applied, _ := g.opened.Applied()
@@ -212,7 +212,7 @@ func (g *groupHost) join(first []state.Member) error {
 	return g.beginLog()
 }
 
-// bootstrap writes the state that all first members of the group begin with.
+// bootstrap writes the state that all initial members of the group start with.
 func (g *groupHost) bootstrap(first []state.Member) error {
 	if err := g.opened.Bootstrap(clusterID, first); err != nil {
 		return err
@@ -221,7 +221,7 @@ func (g *groupHost) bootstrap(first []state.Member) error {
 	return g.beginLog()
 }
 
-// beginLog lets the empty log begin behind the first state.
+// initLog positions the empty Raft log after the initial state.
 func (g *groupHost) beginLog() error {
 	index, term := g.opened.Applied()
 	return g.r.log.Append([]wal.Write{{
@@ -231,21 +231,20 @@ func (g *groupHost) beginLog() error {
 	}})
 }
 
-// recover makes sure that log and state belong together, and that nothing durable is missing.
+// recover reconciles the Raft log with the state machine, and checks that nothing durable is missing.
 func (g *groupHost) recover() error {
 	g.checkRecovered()
-	applied, _ := g.opened.Applied() // all that an opened engine holds is durable
+	applied, _ := g.opened.Applied() // Everything in a newly opened engine is durable.
 	g.durable.flushedIndex = max(g.durable.flushedIndex, applied)
 	if err := replica.Recover(g.r.log, g.opened); err != nil {
 		return err
 	}
-	// Recover may have reset the log to an adopted snapshot. That snapshot is durable
-	// then.
+	// Recover may have reset the log to an installed snapshot, which is then durable.
 	g.durable.flushedIndex = max(g.durable.flushedIndex, g.log().FirstIndex()-1)
 	return nil
 }
 
-// checkRecovered checks that a start has found everything that was durable.
+// checkRecovered checks that everything that was durable has survived the restart.
 func (g *groupHost) checkRecovered() {
 	w, d := g.r.w, g.durable
 	applied, _ := g.opened.Applied()
@@ -264,7 +263,7 @@ func (g *groupHost) checkRecovered() {
 	}
 }
 
-// start makes the host. The world calls its turns.
+// start creates the driver in manual mode, in which the world runs its steps.
 func (g *groupHost) start() error {
 	r := g.r
 	g.appliedIndex, _ = g.opened.Applied()

@@ -13,12 +13,12 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// maxKeys is how many keys the clients use at most.
+// maxKeys is the maximum number of keys that the clients use.
 const maxKeys = 5
 
 func keyName(k int) string { return fmt.Sprintf("k%d", k) }
 
-// kvs has the values by key; empty: there is none.
+// kvs has the value of each key. A missing key has an empty value.
 type kvs [maxKeys]guess
 
 type opKind uint8
@@ -26,26 +26,26 @@ type opKind uint8
 const (
 	opPut opKind = iota
 	opDelete
-	opSwap // a transaction on one key, which reads when it does not write
+	opSwap // a compare-and-swap on one key, which reads the key if it fails
 	opTxn  // a transaction on several keys, which always reads
 	opGet
 	opRange
-	opOther   // not in the history
-	opRestore // writes all keys; no client makes it
+	opOther   // not recorded in the history
+	opRestore // writes all keys; not issued by a client
 )
 
 func (k opKind) String() string {
 	return [...]string{"put", "delete", "swap", "txn", "get", "range", "other", "restore"}[k]
 }
 
-// pair is a key and what is written to it; the empty value deletes.
+// pair is a key and the value to write to it. An empty value deletes the key.
 type pair struct {
 	key   int
 	value string
 }
 
-// compare checks that a key has a value, or does not exist. No value is put twice, so
-// the revision that put it can be compared as well; target chooses.
+// compare checks that a key has a value or does not exist. Values are unique, so comparing the revision that
+// wrote a value is equivalent; target selects which field is compared.
 type compare struct {
 	key    int
 	guess  guess
@@ -60,37 +60,38 @@ type op struct {
 	writes   []pair
 	reads    []int
 	nested   bool          // the writes are in a nested transaction
-	own      state.Command // of an opOther
-	// adds: the NOSPACE alarm refuses the command.
+	own      state.Command // only for opOther
+	// needsSpace is set if the NOSPACE alarm rejects the command.
 	adds bool
 
 	process *process
-	// host is the host of the keyspace; nil for the default one. at is where the keyspace was
-	// at the call. waits: a request goes on with the operation.
+	// handle is the keyspace's handle, or nil for the default keyspace. placement is where the keyspace was
+	// when the operation was submitted. retrying is set once a request has taken over the operation to retry
+	// it.
 	host     *driver.Keyspace
 	at       *place
 	waits    bool
 	proposed state.Command
 	waiter   *replica.Waiter
 	read     <-chan error
-	// floor is the highest revision of the keyspace's name that any client knew before the call,
-	// and floorIndex the highest index of an acknowledged write.
+	// minRev is the highest revision that any client had seen under the keyspace's name when the operation
+	// was submitted, and minIndex is the highest index of an acknowledged write.
 	floor      int64
 	floorIndex uint64
-	// floorTerm is the highest term in the answer to a write before the call.
+	// minTerm is the highest term in a write response when the operation was submitted.
 	floorTerm uint64
 	call, ret int64
-	// limit is how long the client waits; 0: requestTimeout. gaveUp is when it gave up.
+	// timeout is how long the client waits, or 0 for requestTimeout. timedOutAt is when it stopped waiting.
 	limit, gaveUp int64
 	ended         bool
-	// refused: there is no such keyspace, or it is full.
+	// rejected is set if the keyspace does not exist or is full.
 	refused bool
-	// known: the outcome is known. The fields below have it.
+	// outcomeKnown is set if the client got a response, which the following fields describe.
 	known       bool
-	err         error // of an opOther
+	err         error // only for opOther
 	rev         int64
 	index, term uint64
-	did         bool // it wrote
+	did         bool // the write took effect
 	got         kvs
 	then        func(*op)
 }
@@ -109,13 +110,13 @@ func (o *op) String() string {
 	return s + o.in.String()
 }
 
-// reading tells whether the operation only reads, and so needs a round of reads.
+// isReadOnly reports whether the operation only reads, and therefore uses ReadIndex.
 func (o *op) reading() bool { return o.kind == opGet || o.kind == opRange }
 
-// sees tells whether the answer has what was read.
+// returnsValues reports whether the response contains the values that were read.
 func (o *op) sees() bool { return o.reading() || o.kind == opTxn || (o.kind == opSwap && !o.did) }
 
-// other returns an operation in a keyspace that is not part of the history.
+// newOtherOp returns an operation that is not recorded in the history.
 func other(in *keyspace, c state.Command, then func(*op)) *op {
 	return &op{in: in, kind: opOther, own: c, then: then}
 }
@@ -127,7 +128,7 @@ func (o *op) rangeRequest() *pb.RangeRequest {
 	return &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}
 }
 
-// command is what the operation proposes.
+// command returns the command that the operation proposes.
 func (o *op) command(w *world) state.Command {
 	c := o.request(w)
 	c.Keyspace = o.at.id
@@ -151,8 +152,8 @@ func (o *op) request(w *world) state.Command {
 	return o.own
 }
 
-// judgeEarly is planted: it evaluates the compares where the client asked, on
-// what that member has applied, and proposes what comes out.
+// evaluateComparesEarly implements bugStaleCompare. It evaluates the compares against the applied state of
+// the member that received the request, and proposes only the result.
 func judgeEarly(o *op, t *pb.TxnRequest) {
 	hold := true
 	for _, c := range o.compares {
@@ -217,16 +218,15 @@ func (c compare) request() *pb.Compare {
 	return p
 }
 
-// checkHistory checks with porcupine that the history of a keyspace is linearizable. Without
-// transactions, it checks each key by itself.
+// checkHistory uses Porcupine to check that a keyspace's history is linearizable. Without multi-key
+// transactions, it checks each key separately.
 func (w *world) checkHistory(in *keyspace) {
 	parts := map[int][]porcupine.Operation{}
 	for _, o := range in.history {
 		ret := o.ret
 		if !o.known {
-			// A write with an unknown outcome took effect no later than a member first
-			// applied it. If no member did, it had no effect; leaving it out makes the
-			// search shorter.
+			// A write with an unknown outcome took effect no later than when a member first applied it. If no
+			// member did, it had no effect, and omitting it shortens the search.
 			applied, ok := w.appliedAt(o)
 			if o.reading() || !ok {
 				continue
@@ -254,9 +254,9 @@ func (w *world) checkHistory(in *keyspace) {
 	}
 }
 
-// appliedAt returns when a write was first applied. A delete with an unknown outcome
-// may be any deletion of the key that no other operation explains, or may have had no
-// effect. Its time is then the end of the run, so that porcupine may place it anywhere.
+// appliedAt returns when a write was first applied. A delete with an unknown outcome may match any deletion
+// of the key that no other operation explains, or may have had no effect. Its time is then the end of the
+// run, so that Porcupine may place it anywhere.
 func (w *world) appliedAt(o *op) (stamp int64, ok bool) {
 	for _, p := range o.writes {
 		if p.value != "" {
@@ -267,7 +267,7 @@ func (w *world) appliedAt(o *op) (stamp int64, ok bool) {
 	return math.MaxInt64, len(o.writes) > 0 && o.in.unclaimed(o.writes[0].key)
 }
 
-// unclaimed tells whether a key was deleted by an operation whose outcome is unknown.
+// hasUnexplainedDelete reports whether a key was deleted by an operation whose outcome is unknown.
 func (k *keyspace) unclaimed(key int) bool {
 	claimed := map[int64]bool{}
 	for _, o := range k.history {
@@ -288,7 +288,7 @@ func (o *op) keys() []int {
 	return keys
 }
 
-// step is the step function of porcupine's model of a keyspace, with all keys.
+// modelStep is the step function of the Porcupine model of a keyspace.
 func step(state, input, _ any) (bool, any) {
 	before, o := state.([maxKeys]string), input.(*op)
 	hold := true
@@ -304,7 +304,7 @@ func step(state, input, _ any) (bool, any) {
 	return !o.known || o.fits(before, after, hold), after
 }
 
-// fits tells whether an answer is right for the states before and after the operation.
+// matches reports whether the response is consistent with the states before and after the operation.
 func (o *op) fits(before, after [maxKeys]string, hold bool) bool {
 	switch {
 	case o.kind == opDelete:

@@ -13,10 +13,10 @@ import (
 	"metastore.io/metastore/server/store/watch"
 )
 
-// This file has what a process passes to its host. Each type checks what passes through
-// it, and has the planted defects that belong there.
+// This file has the dependencies that a process passes to its drivers. Each wrapper checks what passes
+// through it, and implements the injected bugs of that layer.
 
-// hostRuntime is driver.Runtime: the member's own clock, and tasks for goroutines.
+// simRuntime implements driver.Runtime with the member's clock, and with tasks instead of goroutines.
 type hostRuntime struct{ r *process }
 
 func (t hostRuntime) Now() time.Time { return t.r.m.time() }
@@ -36,11 +36,11 @@ func (t hostRuntime) Wait(_ context.Context, c <-chan struct{}) error {
 	}
 }
 
-// hostLog is the log. It remembers what is durable.
+// checkedLog wraps the WAL and records what is durable.
 type hostLog struct {
 	*wal.Log
 	g *groupHost
-	// held are planted: writes that were acknowledged before they were done.
+	// held has the writes that bugAckBeforeSync has acknowledged but not yet performed.
 	held []wal.Write
 }
 
@@ -74,7 +74,7 @@ func (l *hostLog) TryAppend(writes []wal.Write) (done bool, err error) {
 	return true, l.Append(writes)
 }
 
-// hostApplier compares what is applied with what others have applied.
+// checkedApplier compares what a member applies with what other members have applied.
 type hostApplier struct {
 	driver.Applier
 	g *groupHost
@@ -91,7 +91,7 @@ func (a hostApplier) Apply(entries *replica.Apply) (replica.Applied, error) {
 	w.tracef("%s applied up to %d, revision %d", g, done.Index, g.machine().KV().Rev())
 	g.truth.applied(g, termsOf(entries), done)
 	g.appliedIndex = done.Index
-	return done, g.r.suspend(w.between(5, 100)) // the other goroutines go on
+	return done, g.r.suspend(w.between(5, 100)) // Let the other loops run.
 }
 
 func (a hostApplier) Installed(index uint64) {
@@ -115,7 +115,7 @@ func termsOf(entries *replica.Apply) (terms []uint64) {
 	return terms
 }
 
-// hostEvents compares what a member publishes with what others have published.
+// checkedEvents compares the events that a member publishes with what other members have published.
 type hostEvents struct {
 	*watch.Hub
 	g *groupHost
@@ -133,7 +133,7 @@ func (e hostEvents) Publish(revisions []state.RevisionEvents) {
 	e.Hub.Publish(revisions)
 }
 
-// WantsPrevs is sometimes wrong, as if a watcher came just after the call.
+// WantsPrevs sometimes wrongly returns false, as if a watcher had been created just after the call.
 func (e hostEvents) WantsPrevs() bool { return e.Hub.WantsPrevs() && !e.g.r.w.chance(0.1) }
 
 func (e hostEvents) Reset(watch.Source) {
@@ -142,7 +142,7 @@ func (e hostEvents) Reset(watch.Source) {
 	}
 }
 
-// groupEvents does the same for the events of the other keyspaces.
+// checkedKeyspaceEvents is like checkedEvents, for keyspaces other than the default one.
 type groupEvents struct {
 	replica.Events
 	g *groupHost
@@ -163,7 +163,7 @@ func (e groupEvents) PublishOthers(events []state.KeyspaceEvents, deleted []*sta
 	e.Events.PublishOthers(e.g.misdirected(events), deleted)
 }
 
-// hostObserver notes when a leader proposes to revoke expired leases.
+// expiryObserver records when a leader proposes to revoke expired leases.
 type hostObserver struct {
 	driver.Observer
 	g *groupHost
@@ -175,8 +175,8 @@ func (o hostObserver) Expiring(in state.KeyspaceID, term uint64, ids []lease.ID)
 
 var errLost = errors.New("sim: lost on the way")
 
-// leave does what the transport does for a removed member: it tells the member to stop
-// once a voter that knows of the removal refuses its connection.
+// stopIfRemoved simulates the transport of a removed member. It stops the member once a voter that knows of
+// the removal would refuse its connection.
 func (r *process) leave() {
 	if !r.first.machine().Removed(r.m.id) {
 		return

@@ -7,37 +7,38 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// place is where a keyspace is, was or is to be. A keyspace that moves gets another place, with
-// an ID of its own. All else that is known of the keyspace stays the same.
+// placement is a past, current or future location of a keyspace. A move or a restore creates a new placement
+// with its own ID. The rest of the keyspace's record stays the same.
 type place struct {
 	in *keyspace
 	id state.KeyspaceID
-	// group has the keys. The keyspace is there during life, and in the catalogue of the first
-	// group during home. Both are the same where the first group has the keys, until a move.
+	// group stores the keys. inGroup is the keyspace's lifetime in that group, and inCatalog is its lifetime
+	// in the first group's catalog. If the first group stores the keys, both are the same object until a
+	// move.
 	group *groupTruth
 	life  *life
 	home  *life
-	// from is the place that it has moved from, or is to move from; nil: this is the first one.
+	// from is the source of the move or restore, or nil for the keyspace's first placement.
 	from *place
-	// full has the commands that switch the NOSPACE alarm, and frozen the commands that begin or
-	// end a time in which the keyspace refuses others. target is the place it then moves to.
+	// noSpace records the commands that toggle the NOSPACE alarm, and frozen records those that freeze and
+	// unfreeze the keyspace. target is the placement that a frozen keyspace is moving to.
 	full, frozen switches
 	target       state.KeyspaceID
 	// termBase is added to the terms of the group.
 	termBase uint64
-	// leases has the leases of the clients. A move keeps them, and a restore replaces them.
+	// leases has the client leases. A move keeps them, and a restore replaces them.
 	leases *leases
-	// compacted is the revision to which the keyspace was compacted while it was filled; 0: it was not.
+	// compacted is the revision to which the keyspace was compacted during its import, or 0.
 	compacted int64
-	// retiredAt is state.KeyspaceInfo.DeletedAt of its last deletion.
+	// softDeletedAt is the deletion time that its last soft deletion recorded.
 	retiredAt uint64
-	// restored is what it is filled with if it is to replace an earlier place by a restore.
+	// restoredFrom is the backup that is imported into this placement, if it is the target of a restore.
 	restored *earlierState
-	// early are events that were published before the keyspace was here.
+	// earlyEvents has the events that were published before the keyspace switched to this placement.
 	early []state.RevisionEvents
 }
 
-// switches are the commands that switch something on or off.
+// toggles is the history of the commands that turn a flag on or off.
 type switches []switched
 
 type switched struct {
@@ -45,7 +46,7 @@ type switched struct {
 	on    bool
 }
 
-// at tells what was on at an index. At the index of a switch, that depends on the order within
+// at returns the flag's value at an index. At the index of a toggle, the value depends on the order within
 // the entry, and sure is false.
 func (s switches) at(index uint64) (on, sure bool) {
 	for _, l := range s {
@@ -59,7 +60,7 @@ func (s switches) at(index uint64) (on, sure bool) {
 	return on, true
 }
 
-// after tells what is on after an index.
+// after returns the flag's value after the entry at index has been applied.
 func (s switches) after(index uint64) (on bool) {
 	for _, l := range s {
 		if l.index <= index {
@@ -71,13 +72,15 @@ func (s switches) after(index uint64) (on bool) {
 
 func (s switches) last() bool { return len(s) > 0 && s[len(s)-1].on }
 
-// filling tells whether the keyspace has not moved here yet. Nobody can use the place.
+// isPending reports whether the keyspace has not yet switched to this placement, so that no client can use
+// it.
 func (p *place) filling() bool { return p.from != nil && p.home.opened == never }
 
-// restores tells whether the place is for a restored keyspace. A move always goes to another group.
+// isRestore reports whether the placement is the target of a restore. The target of a move is always in
+// another group.
 func (p *place) restores() bool { return p.from != nil && p.from.group == p.group }
 
-// of returns the keyspace as a member has it at this place; nil: it cannot be used there.
+// keyspaceOn returns a member's copy of the keyspace at this placement, or nil if it is not usable there.
 func (p *place) of(m *state.Machine) *state.Keyspace {
 	if s := m.FindID(p.id); s != nil && s.Ready() {
 		return s
@@ -85,7 +88,7 @@ func (p *place) of(m *state.Machine) *state.Keyspace {
 	return nil
 }
 
-// placeAt returns the place that the catalogue has at an index of the first group.
+// placementAt returns the placement that the catalog lists at an index of the first group.
 func (k *keyspace) placeAt(index uint64) *place {
 	for _, p := range slices.Backward(k.places[1:]) {
 		if p.home.opened <= index {
@@ -95,7 +98,8 @@ func (k *keyspace) placeAt(index uint64) *place {
 	return k.places[0]
 }
 
-// target notes the place to which a keyspace is to move; nil: nobody uses the keyspace.
+// recordTarget records the target placement of a move or a restore. It returns nil if no client uses the
+// keyspace.
 func (t *groupTruth) target(w *world, s *state.Keyspace) *place {
 	i := s.Info()
 	from := t.places[i.From]
@@ -117,7 +121,7 @@ func (t *groupTruth) target(w *world, s *state.Keyspace) *place {
 	return p
 }
 
-// noteMove notes a command of a move, unless it has no effect.
+// recordMove records a command that belongs to a move, unless the command has no effect.
 func (t *groupTruth) noteMove(g *groupHost, index uint64, c state.Command) {
 	p := t.placeIn(c.Body)
 	if p == nil {
@@ -137,7 +141,7 @@ func (t *groupTruth) noteMove(g *groupHost, index uint64, c state.Command) {
 			t.moved(g, index, p, binary.BigEndian.Uint64(c.Body[4:]))
 		}
 	case state.KindKeyspaceAbandon:
-		unfinished := p.home.opened == never // also an import
+		unfinished := p.home.opened == never // This includes imports.
 		if unfinished {
 			p.home.deleted = min(p.home.deleted, index)
 		}
@@ -147,10 +151,10 @@ func (t *groupTruth) noteMove(g *groupHost, index uint64, c state.Command) {
 	}
 }
 
-// moved notes that a keyspace has moved to a place, or was restored there.
+// recordSwitch records that a move or a restore has switched a keyspace to a new placement.
 func (t *groupTruth) moved(g *groupHost, index uint64, p *place, termBase uint64) {
 	k, from := p.in, p.from
-	if from.home == from.life { // its keys stay for a while
+	if from.home == from.life { // The keys remain in the source group for a while.
 		home := *from.life
 		from.home = &home
 	}

@@ -19,108 +19,106 @@ import (
 	"metastore.io/metastore/server/sys/disk/memdisk"
 )
 
-// planted is a defect that the simulator builds into its own part of a member,
-// or around the production code, to prove that it would be found.
+// injectedBug is a bug that the simulator adds to its own part of a member, or wraps around production code,
+// to prove that its checks would find it. The values are the arguments of -sim.plant.
 type planted string
 
 const (
 	plantNone planted = ""
-	// plantNoSync: the log's File.Sync does nothing.
+	// bugNoSync makes File.Sync a no-op for the WAL.
 	plantNoSync planted = "sync skipped"
-	// plantAckBeforeSync: raft hears that an append is durable before it is
-	// written.
+	// bugAckBeforeSync reports an append to Raft as durable before it is written.
 	plantAckBeforeSync planted = "acknowledged before written"
-	// plantStaleRead: a read is served from what is applied, without ReadIndex.
+	// bugStaleRead serves reads from the applied state, without ReadIndex.
 	plantStaleRead planted = "read without ReadIndex"
-	// plantFollowerExpires: a member whose leadership ended goes on to expire
-	// leases, in whatever term it is.
+	// bugFollowerExpires makes a former leader keep expiring leases, in any term.
 	plantFollowerExpires planted = "lease expired by a follower"
-	// plantNoLogReset: a snapshot is installed and the log stays.
+	// bugNoLogReset installs a snapshot without resetting the Raft log.
 	plantNoLogReset planted = "snapshot without resetting the log"
-	// plantForgetVote: votes are not written.
+	// bugForgetVote does not persist votes.
 	plantForgetVote planted = "vote not persisted"
-	// plantSameIdentity: every run of a member proposes under the same identity.
+	// bugSameIncarnation makes a member reuse its proposal IDs after a restart.
 	plantSameIdentity planted = "proposal identity reused after restart"
-	// plantDoubleProposal: the network may double a forwarded proposal.
+	// bugDuplicateProposal lets the network duplicate a forwarded proposal.
 	plantDoubleProposal planted = "forwarded proposal delivered twice"
-	// plantLostEvents: now and then the events of a revision are not published.
+	// bugLostEvents occasionally fails to publish the events of a revision.
 	plantLostEvents planted = "events not published"
-	// plantWatchOldStore: watchers are not told of an installed snapshot.
+	// bugWatchOldStore does not notify watchers of an installed snapshot.
 	plantWatchOldStore planted = "watchers stay on the replaced store"
-	// plantNoFlush: the log is shortened without flushing the engine.
+	// bugNoFlush truncates the Raft log without flushing the engine.
 	plantNoFlush planted = "log shortened before the engine is durable"
-	// plantSplitBatch: the applied index is written one batch late.
+	// bugSplitBatch writes the applied index one batch late.
 	plantSplitBatch planted = "applied index outside the batch"
-	// plantDropLagging: now and then a watcher that lags misses a revision.
+	// bugDropLagging occasionally makes an unsynced watcher miss a revision.
 	plantDropLagging planted = "watch dropping on a full outbox"
-	// plantRecycled: records from a recycled segment's earlier life verify.
+	// bugRecycledSegment accepts stale records in a recycled WAL segment.
 	plantRecycled planted = "recycled segment replayed"
-	// plantNoConf: a snapshot does not tell the members.
+	// bugNoConfState sends snapshots without the membership.
 	plantNoConf planted = "snapshot without conf state"
-	// plantTornTail: a torn record at the log's end verifies.
+	// bugTornTail accepts a torn record at the end of the WAL.
 	plantTornTail planted = "torn tail accepted"
-	// plantStaleCompare: compares are evaluated where the client asked.
+	// bugStaleCompare evaluates compares on the member that received the request.
 	plantStaleCompare planted = "txn compare against stale state"
-	// plantReorder: a member applies two entries in the wrong order.
+	// bugReorder makes a member apply two entries in the wrong order.
 	plantReorder planted = "apply order changed"
-	// plantOldClocks: a new leader lets leases run on, although it does not know their renewals.
+	// bugLeaseNotExtended makes a new leader keep the lease deadlines, although it has not seen the
+	// keep-alives.
 	plantOldClocks planted = "lease not prolonged by a new leader"
-	// plantOldImage: the image of an index is used for whatever the engine holds.
+	// bugStaleCheckpoint loads an index checkpoint regardless of the engine's state.
 	plantOldImage planted = "index image of another moment"
-	// plantStrangers: a member knows only the members in its state, and nobody tells it of others.
+	// bugNoPeerDiscovery lets a member know only the peers in its own state machine.
 	plantStrangers planted = "returning member not told of newcomers"
-	// plantOldState: a member answers before it knows that its state is current.
+	// bugServeOldState makes a member serve requests before it knows that its state is current.
 	plantOldState planted = "answers from before a restart's replay"
-	// plantNoDumpSync: File.Sync of the engine's files does nothing.
+	// bugNoEngineSync makes File.Sync a no-op for the engine's files.
 	plantNoDumpSync planted = "engine dump not synced"
-	// plantMisdirected: now and then another keyspace gets the events of one.
+	// bugMisdirectedEvents occasionally publishes a keyspace's events to another keyspace.
 	plantMisdirected planted = "events published to another keyspace"
-	// plantNoKeyspaces: a snapshot has only the rows of the default keyspace.
+	// bugSnapshotOmitsKeyspaces includes only the rows of the default keyspace in a snapshot.
 	plantNoKeyspaces planted = "snapshot without the rows of keyspaces"
-	// plantStrayExpiry: leases that have expired are revoked in the default keyspace.
+	// bugExpiryInWrongKeyspace revokes all expired leases in the default keyspace.
 	plantStrayExpiry planted = "lease revoked in another keyspace"
-	// plantUnknown: the leader of a further group goes by the members that the first group had
-	// when it opened the group, and removes all others.
+	// bugRemoveUnknown makes the leader of an additional group remove every member that the first group did
+	// not have when the leader opened the group.
 	plantUnknown planted = "group removes a member that its leader does not know yet"
-	// plantFirstFirst: a member leaves the first group before the others.
+	// bugRemovalOrder removes a member from the first group before the other groups.
 	plantFirstFirst planted = "member removed from the first group first"
-	// plantLateFreeze: the rest of a keyspace that moves is copied while clients still write.
+	// bugLateFreeze copies the remainder of a moving keyspace while clients are still writing.
 	plantLateFreeze planted = "keyspace copied before it is frozen"
-	// plantEarlySwitch: a restored keyspace is put in place while clients still write to the old one.
+	// bugEarlySwitch switches to a restored keyspace while clients are still writing to the old one.
 	plantEarlySwitch planted = "keyspace restored without the freeze"
-	// plantNoGap: a restored keyspace goes on after the revisions of its copy.
+	// bugNoRevisionGap makes a restored keyspace continue right after the revisions of its backup.
 	plantNoGap planted = "keyspace restored without a gap of revisions"
-	// plantHalfRestored: a part of the copy is left out.
+	// bugPartialRestore omits part of the backup from a restore.
 	plantHalfRestored planted = "keyspace restored in part"
-	// plantUntold: watchers do not hear that their next revision is compacted.
+	// bugCompactionNotReported does not tell watchers that their next revision is compacted.
 	plantUntold planted = "watchers go on over a restore"
-	// plantForgetRevs: nobody knows the revisions of a deleted keyspace when its name is used again.
+	// bugForgetRevs forgets the revisions of a deleted keyspace when its name is reused.
 	plantForgetRevs planted = "revisions of a deleted keyspace forgotten"
-	// plantLeftovers: nobody ends the restores and imports of members that have stopped.
+	// bugOrphanedImports never aborts the restores and imports of members that have stopped.
 	plantLeftovers planted = "unfinished restores and imports stay"
-	// plantHungLeader: a leader whose disk hangs stays leader.
+	// bugHungLeader keeps a leader with a hung disk from stepping down.
 	plantHungLeader planted = "leader stays while its disk hangs"
-	// plantIdleLeader: a leader whose applying hangs stays leader.
+	// bugStalledLeader keeps a leader with a stalled apply loop from stepping down.
 	plantIdleLeader planted = "leader stays while it applies nothing"
-	// plantLateWrites: a forwarded proposal that cannot be sent is kept until it can.
+	// bugLateWrites keeps retrying a forwarded proposal that cannot be sent.
 	plantLateWrites planted = "writes take effect long after their clients gave up"
-	// plantEndlessSnapshots: the log keeps nothing for followers that are sent a snapshot.
+	// bugEndlessSnapshots truncates entries that a follower needs after its snapshot.
 	plantEndlessSnapshots planted = "log shortened during a snapshot"
-	// plantDeposed: a member whose connections end takes its peers' leadership.
+	// bugElectionOnDisconnect causes a leader change when a member's connections close.
 	plantDeposed planted = "leader replaced when connections end"
-	// plantUnasked: a member without data takes part at once.
+	// bugNoAdmission lets a member without data participate immediately.
 	plantUnasked planted = "empty member begins without asking"
-	// plantForgetful: a peer that is silent counts as one that has never started.
+	// bugSilentPeerIsEmpty treats an unresponsive peer as one that has never started.
 	plantForgetful planted = "empty member begins while its peers are silent"
-	// plantForgetfulFirst: the member with which the cluster began does not wait for calls.
+	// bugSoleMemberNoWait keeps the member that bootstrapped the cluster from waiting for peers to connect.
 	plantForgetfulFirst planted = "empty first member begins anew"
-	// plantStaleChanges: changes are read without a read barrier in the further groups.
+	// bugStaleChanges reads the change feed of additional groups without a read barrier.
 	plantStaleChanges planted = "changes read from a group that lags"
-	// plantSkippedRow: an answer that was cut within a revision goes on one row too late.
+	// bugSkippedRow skips a row after a change feed response that ended in the middle of a revision.
 	plantSkippedRow planted = "changes skip a row within a revision"
 )
 
-// allPlanted is all of them.
 var allPlanted = []planted{
 	plantNoSync, plantAckBeforeSync, plantSplitBatch, plantStaleRead, plantFollowerExpires, plantDropLagging,
 	plantRecycled, plantNoConf, plantForgetVote, plantSameIdentity, plantTornTail, plantStaleCompare, plantReorder,
@@ -131,7 +129,7 @@ var allPlanted = []planted{
 	plantStaleChanges, plantSkippedRow,
 }
 
-// faulty builds the planted defects of the log into a write.
+// injectLogBugs implements bugNoLogReset and bugForgetVote.
 func (w *world) faulty(write wal.Write) wal.Write {
 	switch {
 	case w.planted == plantNoLogReset:
@@ -142,7 +140,7 @@ func (w *world) faulty(write wal.Write) wal.Write {
 	return write
 }
 
-// reordered builds the planted defect of the applier in.
+// injectReorder implements bugReorder.
 func (w *world) reordered(a *replica.Apply) *replica.Apply {
 	if w.planted != plantReorder || len(a.Entries) < 2 || !w.chance(0.3) {
 		return a
@@ -158,7 +156,7 @@ func (w *world) reordered(a *replica.Apply) *replica.Apply {
 	return &swapped
 }
 
-// misdirected builds the planted defect of events of keyspaces in.
+// misdirectEvents implements bugMisdirectedEvents.
 func (g *groupHost) misdirected(events []state.KeyspaceEvents) []state.KeyspaceEvents {
 	others, w := g.machine().Keyspaces(), g.r.w
 	if w.planted != plantMisdirected || len(events) == 0 || len(others) == 0 || !w.chance(0.2) {
@@ -169,7 +167,7 @@ func (g *groupHost) misdirected(events []state.KeyspaceEvents) []state.KeyspaceE
 	return events
 }
 
-// withoutKeyspaces builds the planted defect of snapshots in.
+// omitKeyspaces implements bugSnapshotOmitsKeyspaces.
 func (g *groupHost) withoutKeyspaces(stream []byte) []byte {
 	w := g.r.w
 	if w.planted != plantNoKeyspaces {
@@ -191,7 +189,7 @@ func (g *groupHost) withoutKeyspaces(stream []byte) []byte {
 	return out.Bytes()
 }
 
-// removeUnknown builds the planted defect of a further group's members in, after a turn of raft.
+// removeUnknown implements bugRemoveUnknown. It is called after each Raft step.
 func (g *groupHost) removeUnknown() {
 	if g.r.w.planted != plantUnknown || g == g.r.first || !g.isLeader() {
 		return
@@ -207,8 +205,8 @@ func (g *groupHost) removeUnknown() {
 	}
 }
 
-// TestPlanted checks that the simulator finds a sample of the defects, which need few seeds and
-// trigger different checks. With -sim.plant, it checks that defect instead.
+// TestInjectedBugs checks that the simulator finds a sample of the injected bugs, which need few seeds and
+// trigger different checks. With -sim.plant, it checks that bug instead.
 func TestPlanted(t *testing.T) {
 	defects := []planted{plantNoSync, plantStaleRead, plantDropLagging, plantReorder, plantHungLeader}
 	if *flagPlant != "" {
@@ -219,10 +217,10 @@ func TestPlanted(t *testing.T) {
 
 func TestSoakPlanted(t *testing.T) { findPlanted(t, allPlanted) }
 
-// findPlanted checks that each defect is found, and prints after how many seeds.
+// findInjectedBugs checks that each bug is found, and prints how many seeds that took.
 func findPlanted(t *testing.T, defects []planted) {
 	const limit = 300
-	table := fmt.Sprintf("%-45s %5s  %s\n", "planted defect", "seeds", "what found it")
+	table := fmt.Sprintf("%-45s %5s  %s\n", "injected bug", "seeds", "failed check")
 	for _, fault := range defects {
 		seed := uint64(1)
 		for ; seed <= limit; seed++ {
@@ -233,8 +231,8 @@ func findPlanted(t *testing.T, defects []planted) {
 			}
 		}
 		if seed > limit {
-			t.Errorf("%s: %d seeds do not find it", fault, limit)
+			t.Errorf("%s: not found within %d seeds", fault, limit)
 		}
 	}
-	t.Logf("%d defects:\n%s", len(defects), table)
+	t.Logf("%d injected bugs:\n%s", len(defects), table)
 }

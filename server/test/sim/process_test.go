@@ -9,43 +9,43 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// process is one run of a member.
+// process is one incarnation of a member, from its start until it exits.
 type process struct {
 	w           *world
 	m           *member
 	fs          *processFS
 	incarnation uint64
 	began       int64
-	// newcomer: the process began on an empty disk in a new cluster. callers has the members
-	// that have called it.
+	// needsAdmission is set if the process is an initial member and started with an empty disk. callers has
+	// the members that have connected to it.
 	newcomer bool
 	callers  map[uint64]bool
 
 	log *wal.Log
-	// appending: a group appends to the log; others wait, see append.
+	// appending is set while a group appends to the WAL. The other groups wait; see append.
 	appending  bool
 	nextAppend *sharedAppend
-	// first is the host of the first group, and groups has the hosts of all groups. all has
-	// the same hosts for the members' own code.
+	// first is the driver of the first group, and groups has the drivers of all groups. all holds the same
+	// drivers for the production code.
 	first  *groupHost
 	groups []*groupHost
 	all    *driver.Groups
-	// opening: new groups are being looked for. openAgain: there may be more.
+	// opening is set while openMissing runs. openAgain makes it check for new groups once more.
 	opening, openAgain bool
-	// urls are the peers' addresses, as host tells them to its transport.
+	// urls has the peer URLs that the driver has given to its transport.
 	urls map[uint64][]string
-	// tasks are under way.
+	// tasks has the tasks in progress.
 	tasks []*task
 
-	// ops are the clients' operations that wait here.
+	// ops has the client operations that are pending on this process.
 	ops      []*op
 	changing *change
-	// requests are calls of driver.Groups, and hosts the keyspaces as clients know them.
+	// requests has the queued calls to driver.Groups, and handles has the keyspace handles that clients use.
 	requests [lanes][]*request
 	hosts    map[state.KeyspaceID]*driver.Keyspace
 }
 
-// in returns the host for a group; nil: the process does not have the group yet.
+// group returns the driver of a group, or nil if the process has not opened the group yet.
 func (r *process) in(id state.GroupID) *groupHost {
 	for _, g := range r.groups {
 		if g.id == id {
@@ -55,8 +55,7 @@ func (r *process) in(id state.GroupID) *groupHost {
 	return nil
 }
 
-// after has the process do something later, unless it has ended by then. A paused
-// process does it once it goes on.
+// after schedules do, which is dropped if the process exits first. A paused process runs it after resuming.
 func (r *process) after(delay int64, do func()) {
 	r.w.after(delay, func() { r.run(do) })
 }
@@ -72,8 +71,8 @@ func (r *process) run(do func()) {
 	r.guard(do)
 }
 
-// guard runs a step of the process, and then checks what has to hold. If raft panics
-// because the disk has failed, the process ends.
+// runChecked runs a step of the process, and then checks the invariants. If Raft panics because of a disk
+// fault, the process is terminated.
 func (r *process) guard(do func()) {
 	defer func() {
 		p := recover()
@@ -84,7 +83,7 @@ func (r *process) guard(do func()) {
 			panic(p)
 		}
 		if err := r.replicaErr(); r.m.process == r && err != nil {
-			r.fail(err) // host does the same
+			r.fail(err) // The driver does the same.
 			return
 		}
 		if r.m.process == r && r.fs.fault != nil {
@@ -115,7 +114,7 @@ func (r *process) wakeOwners() {
 	}
 }
 
-// replicaErr returns the error that host checks after each turn.
+// replicaErr returns the error that the driver checks after each step.
 func (r *process) replicaErr() error {
 	for _, g := range r.groups {
 		if err := g.replica.Err(); err != nil {

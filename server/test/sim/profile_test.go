@@ -2,22 +2,22 @@ package sim
 
 import "metastore.io/metastore/server/raft/driver"
 
-// profile has the properties of a world. Each seed leaves out some kinds of faults, so
-// that others also occur without them.
+// profile holds the parameters of a run. Each seed disables some kinds of faults, so that the others are also
+// tested in their absence.
 type profile struct {
 	voters int
 	txns   bool // transactions on several keys
-	// keyspaces: there are others than the default one.
+	// keyspaces enables keyspaces other than the default one.
 	keyspaces bool
-	// groups is how many groups are added to the first one.
+	// groups is the number of additional Raft groups.
 	groups int
-	// moves: keyspaces move between the groups.
+	// moves enables keyspace moves between groups.
 	moves bool
-	// restores: keyspaces are restored from earlier states.
+	// restores enables in-place restores of keyspaces.
 	restores bool
-	// fillLog: at the end, only the first group writes.
+	// checkWALReclaim adds a final phase in which only the first group writes.
 	fillLog bool
-	// drift is how far the rates of clocks may differ from 1.
+	// drift is the maximum deviation of a clock's rate from 1.
 	drift    float64
 	duration int64
 	tick     int64
@@ -27,26 +27,25 @@ type profile struct {
 	// pause is the mean time between two operations of a client.
 	pause int64
 
-	// delay is the mean time that a message takes, and sync the mean time of a disk sync.
+	// delay is the mean message latency, and sync is the mean duration of a disk sync.
 	delay, sync  int64
 	drop, double float64
-	// late is the share of messages that take much longer.
+	// lateRate is the fraction of messages with a much higher latency.
 	late float64
 
 	snapshotEntries, catchUpEntries uint64
 	segmentBytes, cacheBytes        int64
-	// logLimits may have applying wait for flushes.
+	// logLimits may make apply wait for flushes.
 	logLimits                 driver.LogLimits
 	outboxEvents, replayBytes int
 	compactRows, minImageKeys int
 
-	// interval is the mean time between two faults. weights tells how frequent each
-	// kind is.
+	// faultInterval is the mean time between two faults. weights has the relative frequency of each kind.
 	interval int64
 	weights  []int
-	// newLeader: the time of faults ends with another member as leader.
+	// electNewMember ends the fault phase with world.electNewMember.
 	newLeader bool
-	// trial comes after all other faults; nil: there is none.
+	// trial runs after all other faults. It may be nil.
 	trial *trial
 }
 
@@ -109,7 +108,7 @@ func newProfile(w *world) profile {
 			weight = 0
 		}
 		if p.groups > 0 && d.name == "members" {
-			weight = 5 * d.weight // further groups have to follow
+			weight = 5 * d.weight // Additional groups have to follow each change.
 		}
 		p.weights = append(p.weights, weight)
 	}

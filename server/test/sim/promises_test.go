@@ -10,22 +10,22 @@ import (
 	"metastore.io/metastore/server/raft/driver"
 )
 
-// This file has what trials do, and the planted defects that belong to them.
+// This file has the trial scenarios, and the injected bugs that they detect.
 
 func duration(micros int64) time.Duration { return time.Duration(micros) * time.Microsecond }
 
-// hungLeader: a leader whose disk hangs hands over.
+// hungLeader checks that a leader steps down when its disk hangs.
 func hungLeader(w *world) {
 	handsOver(w, "disk", func(l *process, until int64) { l.m.hangsUntil = until })
 }
 
-// idleLeader: a leader whose applying hangs hands over.
+// stalledLeader checks that a leader steps down when its apply loop stalls.
 func idleLeader(w *world) {
 	handsOver(w, "applying", func(l *process, until int64) { l.first.idleUntil = until })
 }
 
-// handsOver checks that a leader steps down within two election timeouts when something hangs in
-// it, and that the others go on without it.
+// checkStepsDown checks that a leader steps down within two election timeouts after hang is called, and that
+// the other members continue without it.
 func handsOver(w *world, what string, hang func(l *process, until int64)) {
 	writers, end := w.writing(0, 200*millisecond, "")
 	defer end()
@@ -63,7 +63,7 @@ func handsOver(w *world, what string, hang func(l *process, until int64)) {
 	w.runUntil(until, nil)
 }
 
-// leaderBeside is the leader of the first group that is not this member; nil: there is none.
+// leaderOtherThan returns a leader of the first group other than m, or nil.
 func (w *world) leaderBeside(m *member) *process {
 	for _, other := range w.members {
 		if other != m && other.process != nil && other.process.first.isLeader() {
@@ -73,8 +73,8 @@ func (w *world) leaderBeside(m *member) *process {
 	return nil
 }
 
-// closedConnections: a leader stays in office when all its connections end, or all connections of
-// a follower, while all processes live.
+// closedConnections checks that a leader keeps its leadership when all of its connections, or all of a
+// follower's, close while all processes are alive.
 func closedConnections(w *world) {
 	_, end := w.writing(0, 200*millisecond, "")
 	defer end()
@@ -97,11 +97,11 @@ func closedConnections(w *world) {
 	}
 }
 
-// lateLimit is how long after its client gave up a write may still take effect.
+// maxWriteDelay is how long after its client timed out a write may still take effect.
 const lateLimit = 5 * second
 
-// lateWrites: a follower hears its leader, and cannot connect to it for long. Its clients' writes
-// do not take effect long after the clients have given up.
+// lateWrites lets a follower receive from its leader but not connect to it. It checks that writes sent to the
+// follower do not take effect long after their clients have timed out.
 func lateWrites(w *world) {
 	l := w.leader()
 	if l == nil {
@@ -129,16 +129,16 @@ func lateWrites(w *world) {
 	}
 }
 
-// mostSnapshots is how many snapshots a member may need to catch up with steady clients.
+// maxCatchUpSnapshots is how many snapshots a member may need to catch up under a steady write load.
 const mostSnapshots = 2
 
-// smallLog has members keep little of their log, as large stores do in proportion.
+// smallLog makes members retain few Raft log entries relative to their data, as large stores do.
 func smallLog(p *profile) {
 	p.snapshotEntries, p.catchUpEntries = 20, 20
 	p.logLimits = driver.LogLimits{FlushBytes: 4 << 10, CatchUpBytes: 4 << 10}
 }
 
-// returningFollower: a member that was away catches up with few snapshots while clients write.
+// returningFollower checks that a member that was down catches up with few snapshots while clients write.
 func returningFollower(w *world) {
 	l := w.leader()
 	if l == nil {
@@ -149,7 +149,7 @@ func returningFollower(w *world) {
 	all := slices.DeleteFunc(w.voters(), func(m *member) bool { return m == l.m })
 	m := all[w.rng.IntN(len(all))]
 	m.process.crash(w.chance(0.5))
-	m.gone = true // for a while
+	m.gone = true // temporarily
 	w.net.snapshotTime = 2 * second
 	w.runUntil(w.now+5*second, nil)
 	m.gone = false
@@ -173,7 +173,7 @@ func returningFollower(w *world) {
 	w.net.snapshotTime = 0
 }
 
-// compactAll is planted: the log keeps nothing for followers that are sent a snapshot.
+// truncateWholeLog implements bugEndlessSnapshots.
 func (g *groupHost) compactAll() error {
 	if g.r.w.planted != plantEndlessSnapshots || g.durable.flushedIndex < g.log().FirstIndex() {
 		return nil
@@ -181,11 +181,11 @@ func (g *groupHost) compactAll() error {
 	return g.r.log.Compact(g.log().ID(), g.durable.flushedIndex)
 }
 
-// returnsEmpty: a write is acknowledged while a minority stands still. Then another member loses
-// its disk, and the minority goes on while the rest stands still. The write stays.
+// restartEmpty checks that a write survives this sequence: the write is acknowledged while a minority is
+// paused, another member loses its disk, and the minority resumes while the remaining members are paused.
 func returnsEmpty(w *world) { w.returnEmpty(nil) }
 
-// beginAlone has a cluster begin with one member, which stays.
+// bootstrapAlone makes the cluster start with a single member, which is never removed.
 func beginAlone(p *profile) {
 	p.voters = 1
 	for i, f := range faults {
@@ -195,14 +195,14 @@ func beginAlone(p *profile) {
 	}
 }
 
-// firstReturnsEmpty is the same for the member with which the cluster began. Its settings name no
-// other member.
+// restartFirstEmpty is like restartEmpty, for the member that bootstrapped the cluster. Its configuration
+// names no other member.
 func firstReturnsEmpty(w *world) { w.returnEmpty(w.members[0]) }
 
 func (w *world) returnEmpty(emptied *member) {
 	all := w.voters()
 	if len(all)%2 == 0 {
-		return // a majority and what it leaves have two members in common
+		return // With an even number of voters, any two majorities share two members.
 	}
 	if emptied == nil {
 		emptied = all[w.rng.IntN(len(all))]
@@ -231,14 +231,16 @@ func (w *world) returnEmpty(emptied *member) {
 	w.runUntil(turn+2*w.electionTime(), nil)
 }
 
-// clings is planted: a leader whose disk or whose applying hangs does not hand over.
+// suppressesTransfer implements bugHungLeader and bugStalledLeader. It reports whether m is a leadership
+// transfer to drop.
 func (g *groupHost) clings(m *raftpb.Message) bool {
 	w := g.r.w
 	hangs := w.planted == plantHungLeader && w.now < g.r.m.hangsUntil || w.planted == plantIdleLeader && w.now < g.idleUntil
 	return hangs && m.GetType() == raftpb.MsgTimeoutNow
 }
 
-// beatOn is planted: whatever the leader does while its disk hangs, its followers hear heartbeats.
+// forgeHeartbeats implements bugHungLeader: followers keep receiving heartbeats while the leader's disk
+// hangs.
 func (g *groupHost) beatOn() {
 	w, m := g.r.w, g.r.m
 	if w.planted != plantHungLeader || m.hangsUntil == 0 {

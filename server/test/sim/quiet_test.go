@@ -6,14 +6,14 @@ import (
 )
 
 const (
-	// quietSegments is how many segments of the log the first group fills while the others are
-	// quiet, and keptSegments how many a member may then go on to keep.
+	// filledSegments is how many WAL segments the first group fills while the other groups are idle, and
+	// maxRetainedSegments is how many a member may retain afterwards.
 	quietSegments = 12
 	keptSegments  = 6
 )
 
-// fillLog writes to the first group only, until each member has given up the segments of the
-// log that only the quiet groups hold.
+// checkWALReclaim writes only to the first group, until each member has reclaimed the WAL segments that only
+// idle groups still reference.
 func (w *world) fillLog() {
 	half := strings.Repeat("x", int(w.p.segmentBytes/2))
 	for range 2 * quietSegments {
@@ -31,7 +31,7 @@ func (w *world) fillLog() {
 	}
 }
 
-// writeFirst puts a value into the first group, and has its state flushed.
+// writeFirst puts a value in the first group, and makes every member flush that group's engine.
 func (w *world) writeFirst(padding string) {
 	if r := w.leader(); r != nil {
 		w.call(r, &op{in: w.truth.first, kind: opPut, writes: []pair{{0, w.freshValue() + padding}}})
@@ -45,7 +45,7 @@ func (w *world) writeFirst(padding string) {
 	w.runUntil(w.now+w.p.tick, nil)
 }
 
-// longLog tells which member keeps too much of its log; "": none does.
+// oversizedWAL describes a member that retains too many WAL segments, or returns "".
 func (w *world) longLog() string {
 	for _, m := range w.members {
 		if m.process == nil || !w.isMember(m.id) {

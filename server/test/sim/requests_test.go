@@ -7,13 +7,12 @@ import (
 	"time"
 )
 
-// request is a call of host.Groups that waits for commands, reads and timers. It runs on a
-// goroutine of its own, in the bubble of the run (see testing/synctest). The bubble tells when
-// the goroutine waits, so that it never runs at the same time as the world; and the clock of
-// the bubble is the world's while there are requests.
+// request is a call to driver.Groups that blocks on proposals, reads and timers. It runs on its own goroutine
+// in the run's synctest bubble. The bubble detects when the goroutine is blocked, so that it never runs
+// concurrently with the world. While there are requests, the bubble's clock follows the simulated time.
 //
-// A process runs one request after the other in each lane: two that go on at the same moment
-// would do so in an order that the seed does not decide.
+// A process runs the requests of each lane sequentially, because the order of two requests that resume at the
+// same instant would not be deterministic.
 type request struct {
 	r    *process
 	lane lane
@@ -22,13 +21,13 @@ type request struct {
 	then func(error)
 
 	cancel context.CancelFunc
-	// ended and err belong to the goroutine until it has ended.
+	// ended and err are owned by the goroutine until it exits.
 	ended bool
 	err   error
 }
 
-// lane says whose requests wait for each other. The lanes do different things, so that their
-// order rarely matters.
+// lane identifies a queue of requests that run sequentially. Different lanes do unrelated work, so their
+// relative order rarely matters.
 type lane int
 
 const (
@@ -44,16 +43,16 @@ const (
 	lanes
 )
 
-// patience is how long whoever made a request waits. It does not end at the same moment as two
-// waits of the host: which one comes first would not be for the seed to decide.
+// laneTimeout is the timeout of a request. The extra millisecond keeps it from expiring at the same instant
+// as two consecutive driver timeouts, because their order would not be deterministic.
 const patience = 2*requestTimeout + millisecond
 
-// request has a process run do, and then the world run then with the outcome.
+// request queues do in the catalog lane. The world calls then with the result.
 func (r *process) request(name string, do func(context.Context) error, then func(error)) {
 	r.ask(catalogLane, name, do, then)
 }
 
-// ask is request for any lane.
+// requestInLane is like request, for any lane.
 func (r *process) ask(in lane, name string, do func(context.Context) error, then func(error)) {
 	r.w.clients.pending++
 	r.requests[in] = append(r.requests[in], &request{r: r, lane: in, name: name, do: do, then: then})
@@ -76,14 +75,14 @@ func (q *request) begin() {
 	synctest.Wait()
 }
 
-// passTime brings the clock of the bubble to the world's time, if anybody may look at it.
+// syncClockIfNeeded calls syncClock if any goroutine may read the bubble's clock.
 func (w *world) passTime() {
 	if len(w.running) > 0 || w.moving {
 		w.setTime()
 	}
 }
 
-// setTime brings the clock of the bubble to the world's time.
+// syncClock advances the bubble's clock to the simulated time.
 func (w *world) setTime() {
 	if ahead := time.Duration(w.now)*time.Microsecond - time.Since(w.began); ahead > 0 {
 		time.Sleep(ahead)
@@ -91,15 +90,16 @@ func (w *world) setTime() {
 	}
 }
 
-// letRequestsRun lets requests go on with what they were just given. It is called before
-// anything else can happen.
+// letRequestsRun runs the request goroutines until they block again. It must be called before anything else
+// happens.
 func (w *world) letRequestsRun() {
 	if len(w.running) > 0 || w.moving {
 		synctest.Wait()
 	}
 }
 
-// answerRequests ends the requests that have an outcome, and gives the others what they need.
+// advanceRequests finishes the requests that have a result, and wakes the loops that the others are waiting
+// for.
 func (w *world) answerRequests() {
 	if len(w.running) == 0 && !w.moving {
 		return
@@ -108,7 +108,7 @@ func (w *world) answerRequests() {
 	w.carryCalls()
 	for _, q := range slices.Clone(w.running) {
 		switch r := q.r; {
-		case !slices.Contains(w.running, q): // its process has ended meanwhile
+		case !slices.Contains(w.running, q): // Its process has exited in the meantime.
 		case q.ended:
 			q.end()
 		case r.m.process == r && r.m.pausedUntil <= w.now:
@@ -120,8 +120,8 @@ func (w *world) answerRequests() {
 	}
 }
 
-// wakeMovers gives moves what they need. They go on in the process of the first group's leader,
-// also after the request for them has ended.
+// wakeMovers wakes the loops that keyspace moves are waiting for. A move runs on the leader of the first
+// group, and continues after its request has returned.
 func (w *world) wakeMovers() {
 	for _, m := range w.members {
 		if m.process != nil && m.pausedUntil <= w.now {
@@ -130,7 +130,7 @@ func (w *world) wakeMovers() {
 	}
 }
 
-// stopMoves ends the moves of a process that has ended, and the requests that go on without their
+// stopMoves stops the background work of a process that has exited: moves, and requests that outlive their
 // clients.
 func (r *process) stopMoves() {
 	if !r.w.moving && !r.w.p.keyspaces {
@@ -154,8 +154,8 @@ func (q *request) end() {
 	q.then(q.err)
 }
 
-// abandonRequests ends the requests of a process that has ended. Nobody hears of their
-// outcome, but for what they had before.
+// abandonRequests fails the requests of a process that has exited. Only requests that had already finished
+// report their result.
 func (r *process) abandonRequests() {
 	r.w.letRequestsRun()
 	all := r.requests

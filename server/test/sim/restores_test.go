@@ -11,9 +11,9 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// This file has how administrators restore keyspaces in place while clients use them.
+// This file simulates in-place restores of keyspaces that clients are using.
 
-// earlierState is what a keyspace held at some moment.
+// keyspaceBackup is the content of a keyspace at one point in time.
 type earlierState struct {
 	rows   []mvcc.Row
 	leases []lease.Lease
@@ -21,7 +21,7 @@ type earlierState struct {
 	values map[string]string
 }
 
-// restoreAny restores a keyspace from an earlier state, or keeps a state for later.
+// restoreRandom restores a random keyspace from its backup, or takes a backup for later.
 func (w *world) restoreAny() {
 	if w.calm {
 		return
@@ -41,7 +41,7 @@ func (w *world) restoreAny() {
 	(&restore{r: r, k: k, from: k.copy, end: r.all.BeginImport(k.name)}).begin()
 }
 
-// keep copies what a member has of a keyspace.
+// takeBackup copies a keyspace from a member.
 func (w *world) keep(k *keyspace, s *state.Keyspace) *earlierState {
 	c := &earlierState{values: map[string]string{}}
 	rev, err := s.CopyRevisions(0, noLimit, func(f state.Filling) error {
@@ -61,7 +61,7 @@ func (w *world) keep(k *keyspace, s *state.Keyspace) *earlierState {
 	return c
 }
 
-// parts are what the keyspace target is filled with.
+// parts returns the batches that import the backup into target.
 func (c *earlierState) parts(w *world, target state.KeyspaceID) (parts []state.Filling) {
 	b := engine.NewBatch()
 	for _, l := range c.leases {
@@ -78,19 +78,19 @@ func (c *earlierState) parts(w *world, target state.KeyspaceID) (parts []state.F
 	return parts
 }
 
-// restore is how one member restores a keyspace, step by step as rpc does it. After any step, the
-// member may have stopped, or the administrator gives up.
+// restore is an in-place restore on one member, with the same steps as in package rpc. After any step, the
+// member may stop or the administrator may abort.
 type restore struct {
 	r    *process
 	k    *keyspace
 	from *earlierState
-	// target is the keyspace that is to replace k, and place where it is.
+	// target is the keyspace that will replace k, and placement is its placement.
 	target *state.Keyspace
 	place  *place
 	end    func()
 }
 
-// ask has the member do something. Some administrators give up before it is done.
+// request runs do on the member, occasionally with a very short timeout.
 func (x *restore) ask(name string, do func(context.Context) error, then func(error)) {
 	limit := patience
 	if w := x.r.w; w.chance(0.05) {
@@ -103,7 +103,7 @@ func (x *restore) ask(name string, do func(context.Context) error, then func(err
 	}, then)
 }
 
-// step runs one step, and then the next one.
+// step runs do, and then either calls next or aborts the restore.
 func (x *restore) step(name string, do func(context.Context) error, next func()) {
 	x.ask(name, do, func(err error) {
 		switch {
@@ -123,7 +123,7 @@ func (x *restore) begin() {
 		return err
 	}, func() {
 		if x.place = w.truth.places[x.target.ID()]; x.place == nil || x.place.in != x.k {
-			x.abandon() // another keyspace has the name now
+			x.abandon() // Another keyspace has the name now.
 			return
 		}
 		x.place.restored = x.from
@@ -157,7 +157,7 @@ func (x *restore) finish() {
 	})
 }
 
-// abandon deletes the target, unless it is in place already.
+// abandon deletes the target, unless the restore has already taken effect.
 func (x *restore) abandon() {
 	if x.target == nil {
 		x.end()
@@ -173,8 +173,8 @@ func (x *restore) abandon() {
 	})
 }
 
-// restored notes that the keyspace was restored at its present place. No client could write since
-// the earlier place was frozen.
+// recordRestore records that the keyspace was restored into its current placement. No client could write
+// since the previous placement was frozen.
 func (k *keyspace) restored(w *world) {
 	p := k.place
 	if p.restored == nil || p.compacted <= k.rev {

@@ -12,7 +12,7 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// This file has keyspaces that are deleted and come back.
+// This file simulates soft deletion and undeletion of keyspaces.
 
 // formerName is a name that a keyspace had up to an index of the first group.
 type formerName struct {
@@ -30,12 +30,14 @@ func (k *keyspace) nameAt(index uint64) string {
 	return k.name
 }
 
-// wasMissing tells whether clients may have found no such keyspace at some time since a stamp.
+// mayHaveBeenMissing reports whether clients may have found the keyspace missing at any time since a logical
+// timestamp.
 func (k *keyspace) wasMissing(since int64) bool {
 	return k.over() || k.home.away.last() || k.life.away.last() || k.backAt > 0 && k.backAt >= since
 }
 
-// cameBack notes that a command brings the keyspace back, unless the same entry has taken it away.
+// recordUndelete records a command that undeletes the keyspace. It returns false if the keyspace is not
+// soft-deleted, or was deleted by the same entry.
 func (l *life) cameBack(index uint64) bool {
 	if !l.away.last() || l.away[len(l.away)-1].index == index {
 		return false
@@ -44,7 +46,7 @@ func (l *life) cameBack(index uint64) bool {
 	return true
 }
 
-// noteRetirement notes a command that deletes a keyspace which can come back, or ends that time.
+// recordSoftDeleteCommand records a command that soft-deletes, undeletes or purges a keyspace.
 func (t *groupTruth) noteRetirement(w *world, index uint64, c state.Command) {
 	if c.Kind == state.KindKeyspaceShelve {
 		t.shelve(index, c.Body)
@@ -75,14 +77,14 @@ func (t *groupTruth) noteRetirement(w *world, index uint64, c state.Command) {
 
 func (t *groupTruth) retire(index uint64, p *place, at uint64) {
 	t.gone = p.in
-	if p.home.opened == never { // its import has not ended
+	if p.home.opened == never { // Its import has not finished.
 		p.home.deleted = index
 		if p.group == t {
 			p.life.deleted = index
 		}
 		return
 	}
-	for _, target := range t.places { // there is one at most
+	for _, target := range t.places { // At most one matches.
 		if target.from == p && target.filling() && target.home.deleted == never {
 			target.home.deleted = index
 			if target.group == t {
@@ -97,7 +99,7 @@ func (t *groupTruth) retire(index uint64, p *place, at uint64) {
 	}
 }
 
-// hide notes that the group with the keys refuses all commands for them.
+// hide records that the group that stores the keyspace rejects all commands for it.
 func (t *groupTruth) hide(index uint64, p *place) {
 	if p.life != p.home {
 		p.life.away = append(p.life.away, switched{index, true})
@@ -107,7 +109,7 @@ func (t *groupTruth) hide(index uint64, p *place) {
 	}
 }
 
-// revive notes that a keyspace is back under a new name.
+// undelete records that a keyspace was undeleted under a new name.
 func (t *groupTruth) revive(w *world, index uint64, p *place, name string) {
 	k := p.in
 	// Clients that still use the old name remember its revisions.
@@ -135,7 +137,8 @@ func (t *groupTruth) revive(w *world, index uint64, p *place, name string) {
 	w.tracef("the keyspace%s is back, and was %s", k, was.name)
 }
 
-// shelve notes a state.ShelveKeyspace. It has no effect if it is older than a later decision.
+// softDeletePlacement records a state.SoftDeletePlacement command, which has no effect if a newer decision
+// was already applied.
 func (t *groupTruth) shelve(index uint64, body []byte) {
 	at := binary.BigEndian.Uint64(body)
 	if at < t.displacedAt {
@@ -147,14 +150,14 @@ func (t *groupTruth) shelve(index uint64, body []byte) {
 	}
 }
 
-// restartClocks notes that the leases get their whole time again.
+// restartClocks records that all leases start over with their full TTL.
 func (l *leases) restartClocks() {
 	for _, h := range l.known {
 		h.dueBefore, h.due = h.due, map[placeTerm]int64{}
 	}
 }
 
-// retire deletes a keyspace that can come back.
+// softDelete soft-deletes a keyspace.
 func (r *process) retire(k *keyspace) {
 	s := r.all.Machine().Find(k.name)
 	if s == nil || r.w.truth.places[s.ID()] == nil || r.w.truth.places[s.ID()].in != k {
@@ -170,7 +173,7 @@ func (r *process) retire(k *keyspace) {
 	})
 }
 
-// undeleteAny brings back a deleted keyspace, or ends one.
+// undeleteRandom undeletes or purges a random soft-deleted keyspace.
 func (w *world) undeleteAny() {
 	if w.calm {
 		return

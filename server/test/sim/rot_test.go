@@ -11,14 +11,13 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// rot flips a bit in one of a member's files. Either nobody ever reads that bit, or the
-// member stops with a message that names the file and the offset. (In production, node
-// adds what to do and the exit code.) Once the member has stopped, the bit is repaired,
-// as if its data was restored from a good copy. All other checks go on.
+// flipBit flips a bit in one of a member's files. Either the bit is never read, or the member stops with an
+// error that names the file and the offset. (In production, package node adds advice and the exit code.) Once
+// the member has stopped, the bit is repaired, as if the data had been restored from a backup. All other
+// checks continue.
 //
-// It leaves out the last append to the log, and what was written behind it without a
-// sync. After a power failure, package raftlog cannot tell a flipped bit there from a
-// torn write.
+// flipBit spares the last append to the WAL, and any unsynced write after it. After a power failure, package
+// wal cannot distinguish a flipped bit there from a torn write.
 func rot(w *world, r *process) {
 	m := r.m
 	name := w.anyFile(m)
@@ -27,7 +26,7 @@ func rot(w *world, r *process) {
 	}
 	f, err := m.disk.Open(name)
 	if err != nil {
-		return // the disk is at a crash point
+		return // The disk has reached its crash point.
 	}
 	size, err := f.SizeBytes()
 	if err != nil || size == 0 {
@@ -48,7 +47,7 @@ func rot(w *world, r *process) {
 	}
 }
 
-// anyFile is one of a member's files of the log or the engine.
+// randomFile returns one of a member's WAL or engine files.
 func (w *world) anyFile(m *member) string {
 	var files []string
 	for g := range w.truth.groups {
@@ -69,13 +68,13 @@ func (w *world) anyFile(m *member) string {
 		return ""
 	}
 	for _, n := range segments {
-		files = append(files, path.Join(logDir, n), path.Join(logDir, n)) // twice as often
+		files = append(files, path.Join(logDir, n), path.Join(logDir, n)) // double weight
 	}
 	return files[w.rng.IntN(len(files))]
 }
 
-// foundRot checks that the error that stops a member with a flipped bit names the file
-// and the offset.
+// explainedByBitFlip reports whether the member has a flipped bit. If so, it checks that err names the file
+// and the offset, and repairs the bit.
 func (r *process) foundRot(err error) bool {
 	w, m := r.w, r.m
 	if !m.rotten {

@@ -7,12 +7,12 @@ import (
 	"strings"
 )
 
-// part is something that can be left out of a run: an operation of a client, or a fault
-// of the nemesis. The run is then a different one, but the other clients and the
-// nemesis have random numbers of their own, and go on as before.
+// part is something that shrinking can omit from a run: a client operation or a fault. Omitting it changes
+// the run, but the other clients and the nemesis have their own random number generators, and continue as
+// before.
 type part struct{ who, number int }
 
-// left notes a part and tells whether it is left out.
+// shouldOmit reports whether a part is omitted from this run, and records the part if it is not.
 func (w *world) left(who, number int) bool {
 	p := part{who, number}
 	if w.leave[p] {
@@ -22,9 +22,8 @@ func (w *world) left(who, number int) bool {
 	return false
 }
 
-// shrink looks for a smaller run that fails the same check. It leaves out parts, faults
-// first, and goes on with each run that still fails, in ever smaller steps. It ends
-// after the given number of runs.
+// shrink searches for a smaller run that fails the same check. It omits ever smaller chunks of parts, faults
+// first, and continues from each run that still fails. It stops after the given number of runs.
 func shrink(failed outcome, runs int, again func(leave map[part]bool) outcome) (smaller outcome, leave map[part]bool) {
 	leave = map[part]bool{}
 	for share := 2; runs > 0; share *= 2 {
@@ -52,8 +51,8 @@ func shrink(failed outcome, runs int, again func(leave map[part]bool) outcome) (
 	return failed, leave
 }
 
-// leftText writes parts as ranges: "n3-7,0:1-40" are faults 3 to 7 and the first
-// client's operations 1 to 40.
+// formatOmitted formats parts as ranges. For example, "n3-7,0:1-40" means faults 3 to 7, and operations 1 to
+// 40 of the first client.
 func leftText(leave map[part]bool) string {
 	parts := make([]part, 0, len(leave))
 	for p := range leave {

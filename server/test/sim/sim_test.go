@@ -16,17 +16,17 @@ import (
 )
 
 var (
-	flagSeed  = flag.Uint64("sim.seed", 0, "replay this one seed, with its trace")
-	flagSeeds = flag.Int("sim.seeds", 20, "how many new seeds to run")
-	flagPlant = flag.String("sim.plant", "", "build in this defect")
-	flagTrial = flag.String("sim.trial", "", "have this trial in each run")
+	flagSeed  = flag.Uint64("sim.seed", 0, "replay this seed (with -v, print its trace)")
+	flagSeeds = flag.Int("sim.seeds", 20, "number of random seeds to run")
+	flagPlant = flag.String("sim.plant", "", "name of a bug to inject")
+	flagTrial = flag.String("sim.trial", "", "name of a trial to include in every run")
 
-	flagLeave  = flag.String("sim.leave", "", "leave these operations and faults out, as a shrunk failure prints them")
-	flagShrink = flag.Int("sim.shrink", 300, "how many runs to spend on making a failure smaller")
-	flagWorker = flag.Bool("sim.worker", false, "run seeds for another process; see runAll")
+	flagLeave  = flag.String("sim.leave", "", "operations and faults to omit, as printed for a shrunk failure")
+	flagShrink = flag.Int("sim.shrink", 300, "maximum number of runs for shrinking a failure")
+	flagWorker = flag.Bool("sim.worker", false, "run as a worker process (internal; see runAll)")
 )
 
-// TestSim runs new seeds, and tells the seed of each failure.
+// TestSim runs random seeds, and prints the seed of each failure.
 func TestSim(t *testing.T) {
 	leave, err := parseLeft(*flagLeave)
 	if err != nil {
@@ -75,7 +75,7 @@ func runNewSeeds(t *testing.T, count int) {
 	fmt.Printf("sim: %d seeds in %s, %d failures; %s\n", done, time.Since(began).Round(time.Millisecond), failures, total)
 }
 
-// explain shrinks a failed run, and prints what is left of it.
+// shrinkAndReport shrinks a failed run, and prints what remains of it.
 func explain(t *testing.T, seed uint64) {
 	t.Helper()
 	failed := simulate(t, seed, planted(*flagPlant), nil, nil)
@@ -102,16 +102,17 @@ const maxRunTime = 5 * time.Minute
 
 func simulate(t *testing.T, seed uint64, fault planted, leave map[part]bool, trace io.Writer) outcome {
 	t.Helper()
-	// Package host keeps timers for later requests. Those of one bubble cannot be used in
-	// another one; the second collection frees them.
+	// Package driver pools timers, and a timer from one bubble cannot be used in another. The second garbage
+	// collection empties the pool.
 	runtime.GC()
 	runtime.GC()
-	// A goroutine that never waits holds the time of the bubble, so that no timeout there ends it.
+	// A goroutine that never blocks stops the bubble's clock, so no timeout inside the bubble could detect
+	// it.
 	tooLong := time.AfterFunc(maxRunTime, func() { panic(fmt.Sprintf("seed %d runs for more than %s", seed, maxRunTime)) })
 	defer tooLong.Stop()
 	w := newWorld(seed, fault, leave, trace)
 	synctest.Test(t, func(t *testing.T) {
-		// Raft draws its election time-outs from crypto/rand.
+		// Raft draws its election timeouts from crypto/rand.
 		cryptotest.SetGlobalRandom(t, seed)
 		w.try(w.run)
 		w.endAll()
@@ -120,7 +121,7 @@ func simulate(t *testing.T, seed uint64, fault planted, leave map[part]bool, tra
 	return w.outcome()
 }
 
-// The same seed gives the same run, step by step.
+// The same seed produces the same run, step by step.
 func TestSameSeedSameRun(t *testing.T) { testSameSeedSameRun(t, 0, 2) }
 
 func TestSoakSameSeedSameRun(t *testing.T) { testSameSeedSameRun(t, 2, 8) }
@@ -136,7 +137,7 @@ func testSameSeedSameRun(t *testing.T, firstSeed, endSeed uint64) {
 
 // A shrunk run fails the same check with fewer parts, and can be replayed from its text.
 func TestShrink(t *testing.T) {
-	const large = 100 // parts: what fails at once cannot be made much smaller
+	const large = 100 // parts; a run that fails right away cannot shrink much
 	var failed outcome
 	for seed := uint64(1); failed.failure == "" || len(failed.parts) < large; seed++ {
 		if failed = simulate(t, seed, plantStaleRead, nil, nil); seed > 100 {

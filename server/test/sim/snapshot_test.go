@@ -13,19 +13,19 @@ import (
 	"metastore.io/metastore/server/raft/replica"
 )
 
-// transfer is a snapshot that is being sent.
+// transfer is a snapshot transfer in progress.
 type transfer struct {
 	from    *groupHost
 	message *raftpb.Message
 	stream  []byte
 	cutOff  bool // the end of the stream is missing
-	// waiting is the sender's task. It goes on once the transfer has ended.
+	// waiting is the sender's task, which resumes when the transfer finishes.
 	waiting *task
 	ended   bool
 	err     error
 }
 
-// SendSnapshot takes the place of peer.Transport's.
+// SendSnapshot simulates peer.Transport.SendSnapshot.
 func (p hostPeers) SendSnapshot(_ context.Context, m *raftpb.Message, write func(io.Writer) error) error {
 	g, r := p.g, p.g.r
 	w, to := r.w, m.GetTo()
@@ -73,7 +73,7 @@ func (p hostPeers) SendSnapshot(_ context.Context, m *raftpb.Message, write func
 	return t.err
 }
 
-// end ends the transfer and tells the sender.
+// finish finishes the transfer and notifies the sender.
 func (t *transfer) end(err error) {
 	if t.ended {
 		return
@@ -83,14 +83,14 @@ func (t *transfer) end(err error) {
 	r.after(r.w.travelTime(), func() { r.goOn(t.waiting) })
 }
 
-// abandonTransfers fails the snapshots that were being received when the process ended.
+// abandonTransfers fails the incoming snapshot transfers of a process that has exited.
 func (g *groupHost) abandonTransfers() {
 	for _, t := range g.transfers {
 		t.end(errLost)
 	}
 }
 
-// receive passes a snapshot to host. Others wait, since host receives one at a time.
+// receive passes a snapshot to the driver. The driver receives one snapshot at a time, so others are queued.
 func (g *groupHost) receive(t *transfer) {
 	if g.receiving != nil {
 		g.queued = append(g.queued, t)

@@ -5,12 +5,11 @@ import (
 	"slices"
 )
 
-// task is a turn of one of host's goroutines, run as a coroutine. At each operation on
-// the disk it gives up control until the operation's time is over. So anything else can
-// happen between any two operations, in an order that the seed decides.
+// task is one step of a driver loop, run as a coroutine. At each disk operation it yields for the duration of
+// the operation. Anything else can therefore happen between any two operations, in an order that the seed
+// decides.
 //
-// A task that has ended is used for the next turn, since growing the stack of a new coroutine
-// takes longer than most turns.
+// Finished tasks are reused, because growing the stack of a new coroutine takes longer than most steps.
 type task struct {
 	next  func() (wait int64, more bool)
 	stop  func()
@@ -19,9 +18,9 @@ type task struct {
 }
 
 const (
-	// parked is the wait of a task that goes on only when somebody wakes it.
+	// parked is yielded by a task that sleeps until it is resumed explicitly.
 	parked = int64(-1)
-	// ended is what a task yields at its end.
+	// taskDone is yielded by a task when it finishes.
 	ended = int64(-2)
 )
 
@@ -37,8 +36,7 @@ func newTask() *task {
 	return t
 }
 
-// spawn starts a task. do returns soon after the process has ended, since all its
-// operations on the disk fail from then on.
+// spawn starts a task. do returns soon after the process exits, because all of its disk operations then fail.
 func (r *process) spawn(do func()) {
 	w := r.w
 	var t *task
@@ -52,7 +50,7 @@ func (r *process) spawn(do func()) {
 	r.goOn(t)
 }
 
-// goOn runs a task up to its next wait.
+// resume runs a task until it yields.
 func (r *process) goOn(t *task) {
 	before := r.fs.task
 	r.fs.task = t
@@ -71,8 +69,8 @@ func (r *process) goOn(t *task) {
 	}
 }
 
-// suspend gives up control for some time. It returns an error if the process has ended
-// meanwhile. Outside of a task it does nothing.
+// suspend yields for the given time, and returns an error if the process has exited in the meantime. Outside
+// a task, it does nothing.
 func (r *process) suspend(wait int64) error {
 	t := r.fs.task
 	if t == nil {
@@ -84,7 +82,7 @@ func (r *process) suspend(wait int64) error {
 	return nil
 }
 
-// endTasks ends all tasks except the running one.
+// stopTasks stops all tasks except the running one.
 func (r *process) endTasks() {
 	tasks := r.tasks
 	r.tasks = nil

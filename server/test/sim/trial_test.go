@@ -7,19 +7,18 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// trial is one long fault in a cluster that is healthy otherwise, while clients write. So it is
-// known what the cluster owes its clients. A run may have a trial after all other faults.
+// trial is a single long fault in an otherwise healthy cluster, while clients write, which allows stronger
+// guarantees to be checked. A run may end with a trial, after all other faults.
 type trial struct {
 	name string
-	// kept: the server keeps the promise that the trial checks. Until it does, only the planted
-	// defect has this trial.
+	// guaranteed is set if the server provides the guarantee that the trial checks. Otherwise the trial runs
+	// only with its injected bug, or with -sim.trial.
 	kept    bool
 	planted planted
 	prepare func(p *profile)
 	run     func(w *world)
 }
 
-// trials has all of them.
 var trials = []trial{
 	{"hung leader", true, plantHungLeader, nil, hungLeader},
 	{"idle leader", true, plantIdleLeader, nil, idleLeader},
@@ -30,8 +29,8 @@ var trials = []trial{
 	{"empty first member", true, plantForgetfulFirst, beginAlone, firstReturnsEmpty},
 }
 
-// chooseTrial gives a share of the seeds a trial, and less time for other faults. It has random
-// numbers of its own, so that the rest of the profile is the same without it.
+// chooseTrial adds a trial to a fraction of the seeds, and shortens their fault phase. It has its own random
+// number generator, so that it does not affect the rest of the profile.
 func (p *profile) chooseTrial(w *world) {
 	rng := rand.New(rand.NewPCG(w.seed, 998))
 	wanted := slices.DeleteFunc(slices.Clone(trials), func(t trial) bool { return !t.kept && t.planted != w.planted })
@@ -63,7 +62,7 @@ func (w *world) runTrial() {
 	w.settle()
 }
 
-// growTo adds voters until the cluster has as many. It tells whether it has.
+// growTo adds voters until the cluster has the given number, and reports whether it succeeded.
 func (w *world) growTo(voters int) bool {
 	enough := func() bool { return len(w.truth.first.group.conf.Voters) >= voters }
 	for deadline := w.now + healTime; !enough() && w.now < deadline; w.runUntil(w.now+w.p.tick, nil) {
@@ -83,7 +82,7 @@ func (w *world) growTo(voters int) bool {
 	return enough()
 }
 
-// voters are the members that vote in the first group.
+// voters returns the voters of the first group.
 func (w *world) voters() (all []*member) {
 	for _, id := range w.truth.first.group.conf.Voters {
 		all = append(all, w.member(id))
@@ -91,7 +90,7 @@ func (w *world) voters() (all []*member) {
 	return all
 }
 
-// electionTime is the election timeout of the slowest clock.
+// electionTimeout returns the election timeout of the member with the slowest clock.
 func (w *world) electionTime() (longest int64) {
 	for _, m := range w.members {
 		longest = max(longest, electionTicks*m.untilTick())
@@ -99,12 +98,12 @@ func (w *world) electionTime() (longest int64) {
 	return longest
 }
 
-// writer is a client that puts one value after the other at a member.
+// writer is a client that sends sequential puts to one member.
 type writer struct {
 	w       *world
 	to      *member
 	padding string
-	// limit is how long it waits for an answer. pause is between two puts.
+	// timeout is how long the writer waits for a response. pause is the mean delay between two puts.
 	limit, pause int64
 	ended        bool
 	ops          []*op
@@ -135,7 +134,7 @@ func (c *writer) acknowledged() (n int) {
 	return n
 }
 
-// writing has a writer for each voter, until the caller calls end.
+// startWriters starts a writer for each voter. They run until the caller calls end.
 func (w *world) writing(limit, pause int64, padding string) (writers []*writer, end func()) {
 	for _, m := range w.voters() {
 		c := &writer{w: w, to: m, limit: limit, pause: pause, padding: padding}

@@ -12,28 +12,28 @@ import (
 	"metastore.io/metastore/server/store/state"
 )
 
-// truth has what the members have applied and published. The first member to reach an
-// index or a revision sets it, and all others are compared with it.
+// oracle records what the members have applied and published. The first member to reach an index or a
+// revision defines it, and all other members are compared with that.
 type truth struct {
-	// groups has what belongs to one group each, the first one first.
+	// groups has the per-group records, in order of group ID.
 	groups []*groupTruth
-	// first is the default keyspace. keyspaces has all keyspaces that ever existed. current
-	// has the keyspaces at the newest index, except the default one. gone is one that was
-	// deleted.
+	// defaultKeyspace is the default keyspace, and lastDeleted is the most recently deleted one. keyspaces
+	// has every keyspace that has ever existed. current has the keyspaces at the newest index, except the
+	// default one.
 	first, gone *keyspace
 	keyspaces   map[state.KeyspaceID]*keyspace
 	current     []*keyspace
-	// named has the newest keyspace that has or had a name.
+	// byName maps each name to the newest keyspace that has or had it.
 	named map[string]*keyspace
-	// places are the places of all keyspaces.
+	// placements has the placements of all keyspaces.
 	places map[state.KeyspaceID]*place
-	// leaving are the members that are to be removed.
+	// leaving has the members that are marked for removal.
 	leaving []uint64
-	// values has all values ever put, and when each was first applied.
+	// values maps every value that was put to the logical time at which it was first applied.
 	values map[string]int64
 }
 
-// groupTruth has what the members have applied of a group.
+// groupOracle records what the members have applied in one group.
 type groupTruth struct {
 	*truth
 	id state.GroupID
@@ -45,17 +45,17 @@ type groupTruth struct {
 	proposals map[proposal]uint64
 	// leaders has the leaders by term.
 	leaders map[uint64]uint64
-	// index is the highest applied one, conf the membership after it. ackedIndex is the
-	// highest one at which a client's write was acknowledged.
+	// index is the highest applied index, and conf is the membership at that index. ackedIndex is the highest
+	// index of an acknowledged client write.
 	index, ackedIndex uint64
 	conf              state.ConfState
-	// votersSince is the index from which on the group has its present voters.
+	// votersSince is the index since which the group has had its current voters.
 	votersSince uint64
-	// displacedAt is state.Machine.DisplacedAt after the newest entry.
+	// placementFence is state.Machine.PlacementFence after the newest entry.
 	displacedAt uint64
 
-	// before has the leases as they were before the entries that are being applied.
-	// leasesGone has the leases whose keys these entries delete.
+	// leasesBefore has the leases that existed before the entries being applied. leasesWithDeletes has the
+	// leases whose keys these entries delete.
 	before     []leasesBefore
 	leasesGone []goneLease
 }
@@ -90,7 +90,7 @@ func (t *truth) init() {
 	t.places = map[state.KeyspaceID]*place{t.first.id: t.first.place}
 }
 
-// group returns the truth of a group.
+// group returns the oracle of a group, creating it if necessary.
 func (t *truth) group(id state.GroupID) *groupTruth {
 	for next := firstGroup + state.GroupID(len(t.groups)); next <= id; next++ {
 		t.groups = append(t.groups, &groupTruth{
@@ -103,7 +103,7 @@ func (t *truth) group(id state.GroupID) *groupTruth {
 
 func (t *groupTruth) isFirst() bool { return t.id == firstGroup }
 
-// leads checks that a term has only one leader.
+// recordLeader checks that a term has only one leader.
 func (t *groupTruth) leads(w *world, term, id uint64) {
 	was, ok := t.leaders[term]
 	if ok && was != id {
@@ -116,12 +116,12 @@ func (t *groupTruth) leads(w *world, term, id uint64) {
 	}
 }
 
-// applying asserts that all members apply the same entries.
+// beforeApply checks that all members apply the same entries.
 func (t *groupTruth) applying(g *groupHost, a *replica.Apply) {
 	w := g.r.w
 	for _, e := range a.Entries {
 		h := fnv.New64a()
-		_, _ = h.Write(e.GetData()) // a hash does not fail
+		_, _ = h.Write(e.GetData()) // Writing to a hash never fails.
 		id := entryID{e.GetTerm(), e.GetType(), h.Sum64()}
 		was, ok := t.entries[e.GetIndex()]
 		if ok && was != id {
@@ -142,7 +142,7 @@ func (t *groupTruth) applying(g *groupHost, a *replica.Apply) {
 	}
 }
 
-// once asserts that no identity of a proposal is used twice.
+// checkUniqueProposal checks that no proposal ID is used twice.
 func (t *groupTruth) once(g *groupHost, e *raftpb.Entry) {
 	origin, seq, ok := state.PeekOrigin(e.GetData())
 	if !ok {
@@ -155,7 +155,7 @@ func (t *groupTruth) once(g *groupHost, e *raftpb.Entry) {
 	t.proposals[p] = e.GetIndex()
 }
 
-// applied checks what has to hold after each apply.
+// afterApply checks the invariants that must hold after each apply.
 func (t *groupTruth) applied(g *groupHost, terms []uint64, done replica.Applied) {
 	m, w := g.machine(), g.r.w
 	g.durable.appliedIndex = max(g.durable.appliedIndex, done.Index)
@@ -174,7 +174,7 @@ func (t *groupTruth) applied(g *groupHost, terms []uint64, done replica.Applied)
 		s := before.in.of(m)
 		for _, id := range before.ids {
 			if s == nil {
-				break // the keyspace was deleted
+				break // The keyspace was deleted.
 			}
 			if _, ok := s.Leases().Lookup(id); !ok {
 				w.leaseEnded(g, before.in, id, terms)
@@ -201,8 +201,8 @@ func (t *groupTruth) installed(g *groupHost, index uint64) {
 	g.r.w.checkAttached(g)
 }
 
-// compare checks that members have the same state at the same applied index: members, and
-// the keyspaces with their keys and history, leases and alarms.
+// compare checks that members have the same state at the same applied index: the membership, and each
+// keyspace's keys, history, leases and alarms.
 func (t *groupTruth) compare(g *groupHost, index uint64) {
 	m, w := g.machine(), g.r.w
 	h := fnv.New64a()

@@ -20,14 +20,14 @@ type watcher struct {
 	w      *world
 	in     *keyspace
 	prefix string
-	// prev: it wants previous values.
+	// prevKV is set if the watcher requests previous values.
 	prev bool
-	// next is the revision that it has not got yet.
+	// nextRev is the first revision that the watcher has not received.
 	next int64
 
 	process *process
 	stream  *watch.Stream
-	hub     *watch.Hub // of stream
+	hub     *watch.Hub // the hub that stream belongs to
 }
 
 var errEnough = errors.New("enough")
@@ -41,14 +41,14 @@ func (w *world) beginWatchers() {
 // watchKeyspace adds a watcher of a prefix.
 func (w *world) watchKeyspace(k *keyspace, prefix string) {
 	x := &watcher{w: w, in: k, prefix: prefix, prev: w.chance(0.5), next: 1}
-	if seen, _ := k.acked(); seen > 0 { // it goes on after what it knows of the name
+	if seen, _ := k.acked(); seen > 0 { // Resume after the last revision seen under this name.
 		x.next = seen + 1
 	}
 	w.watches = append(w.watches, x)
 	w.after(w.about(second), x.connect)
 }
 
-// hubOf returns the watch hub of a keyspace; nil: the process does not have the keyspace.
+// hubOf returns the watch hub of a keyspace, or nil if the process does not have the keyspace.
 func (r *process) hubOf(k *keyspace) *watch.Hub {
 	if k.id == state.DefaultKeyspace {
 		return r.first.hub
@@ -58,9 +58,9 @@ func (r *process) hubOf(k *keyspace) *watch.Hub {
 		return nil
 	}
 	hub := r.hostFor(k).Hub()
-	// Clients may still read at the place that the keyspace has left, which the hub has left, too.
+	// Clients may still read from the keyspace's previous placement, which the hub no longer follows.
 	there := r.w.truth.places[s.ID()] == k.placeAt(r.first.applied())
-	if there && hub.Rev() != s.KV().Rev() { // a stream would wait for ever
+	if there && hub.Rev() != s.KV().Rev() { // A stream would wait forever.
 		r.w.failf("member %d: revision %d is published and %d readable%s", r.m.id, hub.Rev(), s.KV().Rev(), k)
 	}
 	return hub
@@ -104,8 +104,8 @@ func (x *watcher) read() {
 	x.w.after(x.w.about(300*millisecond), x.connect)
 }
 
-// collect reads events up to the newest published revision, but no more than the given
-// number of responses. Then it ends the stream.
+// collect reads events up to the newest published revision, but at most the given number of responses. It
+// then closes the stream.
 func (x *watcher) collect(responses int) {
 	s, r := x.stream, x.process
 	if s == nil {
@@ -113,14 +113,14 @@ func (x *watcher) collect(responses int) {
 	}
 	x.stream = nil
 	if r.m.process != r || r.m.pausedUntil > x.w.now {
-		s.Close() // the member is gone
+		s.Close() // The process has exited or is paused.
 		return
 	}
 	if hub := r.hubOf(x.in); hub == nil || hub != x.hub || x.next > hub.Rev()+1 {
-		s.Close() // the keyspace is gone or has come back, or the member does not know the revision yet
+		s.Close() // The keyspace was deleted or undeleted, or the member does not have the revision yet.
 		return
 	}
-	if x.hub.Held() { // it sends nothing until the member knows more
+	if x.hub.Held() { // The hub sends nothing until the member has caught up.
 		s.Close()
 		return
 	}
@@ -142,8 +142,8 @@ func (x *watcher) collect(responses int) {
 			x.complete(got, resp.Revision)
 			return errEnough
 		case responses <= 0 && len(got) > 0:
-			// A client that loses its connection here goes on after the last revision
-			// that it saw, so that revision has to be complete.
+			// A client that disconnects here resumes after the last revision that it saw, so that revision
+			// must be complete.
 			x.complete(got, got[len(got)-1].Kv.ModRevision)
 			return errEnough
 		}
@@ -154,8 +154,7 @@ func (x *watcher) collect(responses int) {
 	}
 }
 
-// drain reads all events of a member. It needs a second try if a compaction ends the
-// watcher.
+// drain reads all events from a member. It needs a second attempt if a compaction cancels the watcher.
 func (x *watcher) drain(r *process) {
 	for range 2 {
 		x.connectTo(r)
@@ -163,8 +162,7 @@ func (x *watcher) drain(r *process) {
 	}
 }
 
-// complete asserts that the watcher got each event up to a revision once and in
-// order.
+// checkComplete checks that the watcher received every event up to rev exactly once and in order.
 func (x *watcher) complete(got []*mvccpb.Event, rev int64) {
 	for _, at := range x.in.breaks {
 		if x.next < at && at <= rev {
@@ -178,8 +176,8 @@ func (x *watcher) complete(got []*mvccpb.Event, rev int64) {
 	x.next = max(x.next, rev+1)
 }
 
-// compacted checks that the events before a compaction ended the watcher are right, and
-// goes on after the compaction.
+// checkCompacted checks the events that arrived before a compaction canceled the watcher, and resumes at the
+// compaction revision.
 func (x *watcher) compacted(got []*mvccpb.Event, compact int64) {
 	want := x.expected(x.next, x.in.rev)
 	if len(got) > len(want) {
@@ -217,8 +215,8 @@ func (x *watcher) compare(got, want []*mvccpb.Event) {
 	}
 }
 
-// comparePrev checks that an event has the right previous value. It may be missing only
-// if it may be compacted.
+// comparePrev checks that an event has the correct previous value. The value may be missing only if it may
+// have been compacted.
 func (x *watcher) comparePrev(ev *mvccpb.Event) {
 	before := x.in.at(string(ev.Kv.Key), ev.Kv.ModRevision-1)
 	if ev.PrevKv == nil {
@@ -234,8 +232,8 @@ func (x *watcher) comparePrev(ev *mvccpb.Event) {
 	}
 }
 
-// forgetful is planted: a source whose history leaves out what a full outbox
-// held back.
+// lossySource implements bugDropLagging: its history sometimes omits the first revision that an unsynced
+// watcher needs.
 type forgetful struct {
 	watch.Source
 	w *world
@@ -251,7 +249,7 @@ func (f forgetful) History(from, to int64, maxBytes, largeBytes int, wanted mvcc
 	})
 }
 
-// source is what the hub reads history from.
+// source returns the source from which the hub reads history.
 func (g *groupHost) source(m *state.Machine) watch.Source {
 	if g.r.w.planted == plantDropLagging {
 		return forgetful{m.KV(), g.r.w}

@@ -20,18 +20,18 @@ type result struct {
 	Seed    uint64
 	Failure string
 	Stats   stats
-	// Died: the process ended during the run, which a replay would do, too.
+	// Died is set if the worker process crashed during the run, as a replay would too.
 	Died bool
 }
 
-// runAll runs seeds in as many processes as there are cores. Runs in the same process
-// would share crypto/rand, and so would not be deterministic. A process reads seeds
-// from its input, one a line, and writes results as JSON to its file 3.
+// runAll runs seeds in one worker process per CPU. Concurrent runs in one process would share crypto/rand,
+// and so would not be deterministic. A worker reads one seed per line from stdin, and writes results as JSON
+// to file descriptor 3.
 func runAll(t *testing.T, seeds []uint64) iter.Seq[result] {
 	t.Helper()
 	results := make(chan result)
 	queue := make(chan uint64)
-	ended := make(chan struct{}) // all workers have
+	ended := make(chan struct{}) // closed when all workers have exited
 	var workers sync.WaitGroup
 	for range min(runtime.NumCPU(), len(seeds)) {
 		workers.Go(func() {
@@ -83,7 +83,7 @@ func startWorker() (*worker, error) {
 	if k.stdin, err = k.cmd.StdinPipe(); err == nil {
 		err = k.cmd.Start()
 	}
-	return k, errors.Join(err, in.Close()) // the child has its own
+	return k, errors.Join(err, in.Close()) // The child has its own descriptor.
 }
 
 func (k *worker) run(seed uint64) (r result, err error) {
@@ -93,7 +93,7 @@ func (k *worker) run(seed uint64) (r result, err error) {
 	return r, err
 }
 
-// stop ends the process by closing its input.
+// stop terminates the worker by closing its stdin.
 func (k *worker) stop() error {
 	err := errors.Join(k.stdin.Close(), k.cmd.Wait(), k.out.Close())
 	if err != nil {
@@ -102,9 +102,8 @@ func (k *worker) stop() error {
 	return nil
 }
 
-// runWorker runs the seeds of the queue in a process. If that process dies, because a
-// goroutine outside of the run has panicked, the seed has failed, and a new process
-// goes on.
+// runWorker runs the queued seeds in a worker process. If the process crashes because a goroutine outside the
+// run panics, the seed fails and a new process takes over.
 func runWorker(queue <-chan uint64, results chan<- result) error {
 	var k *worker
 	for seed := range queue {
@@ -127,8 +126,8 @@ func runWorker(queue <-chan uint64, results chan<- result) error {
 	return k.stop()
 }
 
-// TestWorker is what the processes of runWorker run. By itself, it checks that a worker
-// gives the same result as a run in this process.
+// TestWorker is the entry point of worker processes. Without -sim.worker, it checks that a worker produces
+// the same result as a run in this process.
 func TestWorker(t *testing.T) {
 	if !*flagWorker {
 		want := simulate(t, 7, plantNone, nil, nil)

@@ -12,40 +12,39 @@ import (
 	"time"
 )
 
-// Virtual time is in microseconds since the world began.
+// Simulated time is measured in microseconds since the start of the run.
 const (
 	millisecond = int64(1000)
 	second      = 1000 * millisecond
 )
 
-// world is the run of a seed. Only the goroutine of run uses it.
+// world is the complete state of one simulation run. Only the goroutine that calls run may use it.
 type world struct {
 	seed    uint64
 	rng     *rand.Rand
 	p       profile
 	planted planted
-	// leave has the parts that are left out, see shrink.
+	// omitted has the parts that are omitted from the run; see shrink.
 	leave map[part]bool
-	// faults describes the faults so far.
+	// faults describes the faults injected so far.
 	faults []string
 
 	now   int64
 	queue events
-	// began is the time of the bubble when the world began. running are the requests that
-	// go on there.
+	// began is the bubble's time at the start of the run. running has the requests whose goroutines are
+	// active.
 	began   time.Time
 	running []*request
-	// moving: a keyspace was to be moved, so that members may have goroutines of their own.
+	// moving is set once a keyspace move was requested. From then on, members may have background goroutines.
 	moving bool
-	// idle are tasks to use again.
+	// idleTasks has finished tasks for reuse.
 	idle []*task
 	seq  uint64
-	// order counts the calls and returns of operations, so that no two have the same
-	// time.
+	// logicalTime orders the calls and returns of operations, so that no two have the same timestamp.
 	order int64
 
 	trace hash.Hash64
-	// verbose gets every line of the trace; nil for none.
+	// verbose receives every line of the trace. It may be nil.
 	verbose io.Writer
 
 	net     network
@@ -55,12 +54,13 @@ type world struct {
 	watches []*watcher
 	// archiver is nil in runs without one.
 	archiver *archiver
-	// admins are the random numbers of all administrators, see client.
+	// adminRand is the random number generator of all administrators. It is separate for the same reason as a
+	// client's.
 	admins *rand.Rand
-	// revivals counts the tries to bring back a keyspace.
+	// undeletes counts the attempts to undelete a keyspace.
 	revivals int
 	nemesis  nemesis
-	// calm: faults and load are over, the cluster has to get going.
+	// healing is set once faults and load have stopped, and the cluster has to recover.
 	calm  bool
 	stats stats
 	parts []part
@@ -68,7 +68,7 @@ type world struct {
 	failed failure
 }
 
-// stats counts how often things happened, to show that runs do what they are for.
+// stats counts notable events, to show that runs exercise what they are meant to.
 type stats [counts]int
 
 const (
@@ -105,9 +105,9 @@ const (
 
 var countNames = [counts]string{
 	"writes acknowledged", "unknown", "reads", "events watched", "crashes", "elections", "snapshots",
-	"member changes", "members lost", "compactions", "leases expired", "bits flipped", "of them detected", "histories undecided", "starts with an image",
-	"keyspaces", "of them imported", "groups added", "keyspaces in them", "keyspaces moved", "keyspaces restored", "names used again", "keyspaces undeleted",
-	"disks emptied", "trials", "moments archived", "revisions between them", "gaps in the archive",
+	"member changes", "members lost", "compactions", "leases expired", "bits flipped", "of them detected", "histories undecided", "starts from an index checkpoint",
+	"keyspaces", "of them imported", "groups added", "keyspaces in them", "keyspaces moved", "keyspaces restored", "names reused", "keyspaces undeleted",
+	"disks emptied", "trials", "recovery points archived", "revisions between them", "gaps in the archive",
 }
 
 func (s *stats) add(o stats) {
@@ -124,7 +124,7 @@ func (s stats) String() string {
 	return strings.Join(text, ", ")
 }
 
-// failure is a check that failed. It ends the run as a panic.
+// failure is a failed check. It aborts the run as a panic value.
 type failure struct {
 	// kind is the same for all failures of a check.
 	kind, text string
@@ -146,7 +146,7 @@ func (w *world) tracef(format string, args ...any) {
 
 func (w *world) chance(p float64) bool { return p > 0 && w.rng.Float64() < p }
 
-// between is a time from low up to high.
+// between returns a random time in [low, high).
 func (w *world) between(low, high int64) int64 {
 	if high <= low {
 		return low
@@ -154,7 +154,7 @@ func (w *world) between(low, high int64) int64 {
 	return low + w.rng.Int64N(high-low)
 }
 
-// about returns a random time with this mean. It may be much longer.
+// jitter returns an exponentially distributed time with the given mean, capped at 20 times the mean.
 func (w *world) about(mean int64) int64 { return about(w.rng, mean) }
 
 func about(rng *rand.Rand, mean int64) int64 {
@@ -166,7 +166,7 @@ func (w *world) stamp() int64 {
 	return w.order
 }
 
-// event is something that will happen.
+// event is a callback that is scheduled at a simulated time.
 type event struct {
 	at  int64
 	seq uint64
@@ -194,7 +194,8 @@ func (w *world) after(delay int64, do func()) {
 	heap.Push(&w.queue, event{at: w.now + max(delay, 0), seq: w.seq, do: do})
 }
 
-// runUntil lets events happen until done says so or the time is over.
+// runUntil processes events until done returns true or the deadline passes, and reports whether done returned
+// true.
 func (w *world) runUntil(deadline int64, done func() bool) bool {
 	for {
 		if done != nil && done() {
@@ -219,8 +220,7 @@ type outcome struct {
 	stats stats
 	// failure is empty for a clean run; kind is its failure.kind.
 	failure, kind string
-	// parts has the parts that can be left out. faults describes the faults that
-	// occurred.
+	// parts has the parts that shrinking can omit. faults describes the faults that were injected.
 	parts  []part
 	faults []string
 }
@@ -232,8 +232,8 @@ func newWorld(seed uint64, fault planted, leave map[part]bool, verbose io.Writer
 	}
 }
 
-// run runs the seed, in a bubble. The caller has made crypto/rand deterministic, from which
-// raft draws its election time-outs.
+// run runs the simulation inside a synctest bubble. The caller must have seeded crypto/rand, from which Raft
+// draws its election timeouts.
 func (w *world) run() {
 	w.began = time.Now()
 	w.p = newProfile(w)
@@ -250,7 +250,7 @@ func (w *world) run() {
 	}
 }
 
-// try calls do, unless a check has failed already, and notes a check that fails.
+// try calls do unless a check has already failed, and records a check that fails in do.
 func (w *world) try(do func()) {
 	defer func() {
 		switch p := recover().(type) {
@@ -273,7 +273,7 @@ func (w *world) outcome() outcome {
 	}
 }
 
-// endAll ends the coroutines and requests that are left.
+// shutDown stops the remaining tasks and requests.
 func (w *world) endAll() {
 	for _, q := range w.running {
 		q.cancel()

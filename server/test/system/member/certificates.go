@@ -19,12 +19,13 @@ import (
 	"go.uber.org/zap"
 )
 
-// ForServers is the name of a certificate that no client may show.
+// ServerOnlyCert is the name for which WriteCerts issues a certificate that is not valid for client
+// authentication.
 const ForServers = "for-servers"
 
-// Certificates makes an authority and, signed by it, one certificate for each
-// name; files are named after it. As servers', they are valid for this machine and for
-// the keyspaces in the domain stores.test.
+// WriteCerts creates a CA and one certificate per name, and returns the directory that holds ca.pem, NAME.pem
+// and NAME.key. As server certificates, they are valid for localhost and for the keyspaces in the domain
+// stores.test.
 func Certificates(t *testing.T, names ...string) (dir string) {
 	t.Helper()
 	dir = t.TempDir()
@@ -74,7 +75,7 @@ func Certificates(t *testing.T, names ...string) (dir string) {
 	return dir
 }
 
-// ConnectWith makes a client that shows the certificate of a name.
+// ConnectWithCert returns a client that presents the named certificate from dir.
 func ConnectWith(t *testing.T, dir, name string, m *Member) *clientv3.Client {
 	t.Helper()
 	pair, err := tls.LoadX509KeyPair(filepath.Join(dir, name+".pem"), filepath.Join(dir, name+".key"))
@@ -84,7 +85,7 @@ func ConnectWith(t *testing.T, dir, name string, m *Member) *clientv3.Client {
 	pool := x509.NewCertPool()
 	ca, err := os.ReadFile(filepath.Join(dir, "ca.pem"))
 	if err != nil || !pool.AppendCertsFromPEM(ca) {
-		t.Fatal("no authority", err)
+		t.Fatal("failed to load the CA certificate:", err)
 	}
 	c, err := clientv3.New(clientv3.Config{
 		Endpoints: []string{"https://" + m.ClientAddr}, DialTimeout: 20 * time.Second, Logger: zap.NewNop(),

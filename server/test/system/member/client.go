@@ -24,14 +24,14 @@ func ID(t *testing.T, m *Member) uint64 {
 }
 
 const (
-	// Patience is how long a single call of a test may take.
+	// RequestTimeout is the timeout for a single request in a test.
 	Patience = 30 * time.Second
-	// StartPatience is how long members may need to serve and to agree on a leader:
-	// a busy machine starts a dozen of them at once.
+	// StartTimeout is how long members may take to start serving and elect a leader. It allows for a busy
+	// machine that starts a dozen members at once.
 	StartPatience = time.Minute
 )
 
-// HTTPGet is the body of the answer.
+// HTTPGet sends a GET request to url and returns the response body.
 func HTTPGet(t *testing.T, url string) string {
 	t.Helper()
 	req, err := http.NewRequestWithContext(Within(t, 10*time.Second), http.MethodGet, url, nil)
@@ -50,7 +50,7 @@ func HTTPGet(t *testing.T, url string) string {
 	return string(b)
 }
 
-// Connect makes a client of the given members.
+// Connect returns a client with the given members as its endpoints.
 func Connect(t *testing.T, members ...*Member) *clientv3.Client {
 	t.Helper()
 	var endpoints []string
@@ -59,7 +59,7 @@ func Connect(t *testing.T, members ...*Member) *clientv3.Client {
 	}
 	c, err := clientv3.New(clientv3.Config{
 		Endpoints: endpoints, DialTimeout: 5 * time.Second, Logger: zap.NewNop(),
-		// A killed member is back within the second: do not wait for it longer.
+		// A killed member restarts within a second, so keep the reconnect backoff short.
 		DialOptions: []grpc.DialOption{grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff: backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.5, MaxDelay: 500 * time.Millisecond}, MinConnectTimeout: time.Second,
 		})},
@@ -71,14 +71,14 @@ func Connect(t *testing.T, members ...*Member) *clientv3.Client {
 	return c
 }
 
-// Within is a context that ends after d, or with the test.
+// Timeout returns a context that expires after d, or is canceled when the test ends.
 func Within(t *testing.T, d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), d)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// Eventually calls check until it gives nil.
+// Eventually polls check until it returns nil, and fails the test if the timeout expires first.
 func Eventually(t *testing.T, limit time.Duration, check func() error) {
 	t.Helper()
 	deadline := time.Now().Add(limit)
@@ -88,8 +88,8 @@ func Eventually(t *testing.T, limit time.Duration, check func() error) {
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("after %s: %v", limit, err)
+			t.Fatalf("timed out after %s: %v", limit, err)
 		}
-		time.Sleep(20 * time.Millisecond) // between two looks, not instead of one
+		time.Sleep(20 * time.Millisecond) // poll interval
 	}
 }

@@ -11,17 +11,17 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// CheckHashes wants the same key space on every member, history included.
+// CheckHashes checks that all members have the same HashKV, which covers the keys and their history.
 func CheckHashes(t *testing.T, members []*Member) {
 	t.Helper()
 	ctx := Within(t, 60*time.Second)
 	var rev int64
 	for _, m := range members {
-		r, err := Connect(t, m).Get(ctx, "x") // linearizable: it has caught up
+		r, err := Connect(t, m).Get(ctx, "x") // A linearizable read waits for the member to catch up.
 		if err != nil {
 			t.Fatal(err)
 		}
-		if rev == 0 { // the others are at it, or beyond when a late write came
+		if rev == 0 { // The other members are at this revision, or past it if a late write was applied.
 			rev = r.Header.Revision
 		}
 	}
@@ -41,7 +41,7 @@ func CheckHashes(t *testing.T, members []*Member) {
 	}
 }
 
-// StartAll starts what does not run and waits until it serves.
+// StartAll starts the members that are not running, and waits until all members serve requests.
 func StartAll(members []*Member) {
 	for _, m := range members {
 		if !m.Running() {
@@ -58,7 +58,7 @@ func Others(members []*Member, but *Member) []*Member {
 	return slices.DeleteFunc(slices.Clone(members), func(m *Member) bool { return m == but })
 }
 
-// NewCluster makes n members that know each other, and starts none.
+// NewCluster configures a cluster of n members without starting them.
 func NewCluster(t *testing.T, engine string, n int, flags ...string) []*Member {
 	t.Helper()
 	var members []*Member
@@ -71,7 +71,7 @@ func NewCluster(t *testing.T, engine string, n int, flags ...string) []*Member {
 	return members
 }
 
-// Introduce tells the members of a new cluster where they reach each other.
+// SetInitialCluster sets each member's --initial-cluster to the advertised peer addresses of all members.
 func Introduce(members []*Member) {
 	var initial []string
 	for _, m := range members {
@@ -82,7 +82,7 @@ func Introduce(members []*Member) {
 	}
 }
 
-// StartCluster makes n members and waits until they serve.
+// StartCluster starts a cluster of n members and waits until they serve requests.
 func StartCluster(t *testing.T, engine string, n int, flags ...string) []*Member {
 	t.Helper()
 	members := NewCluster(t, engine, n, flags...)
@@ -90,7 +90,7 @@ func StartCluster(t *testing.T, engine string, n int, flags ...string) []*Member
 	return members
 }
 
-// Leader finds the member that leads.
+// Leader waits until a running member is the leader, and returns that member.
 func Leader(t *testing.T, members []*Member) *Member {
 	t.Helper()
 	var found *Member
@@ -109,7 +109,7 @@ func Leader(t *testing.T, members []*Member) *Member {
 				return nil
 			}
 		}
-		return fmt.Errorf("no member leads")
+		return fmt.Errorf("no member is the leader")
 	})
 	return found
 }

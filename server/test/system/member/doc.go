@@ -1,4 +1,4 @@
-// Package member runs members of real clusters for tests: each is a process of
-// the server, which can be killed, stopped and started again. server/cmd/metastore
-// and server/test/system use it; no production code may.
+// Package member runs real clusters for tests. Each member is a server process that can be killed, paused and
+// restarted. The tests of server/cmd/metastore and server/test/system use this package; production code must
+// not.
 package member

@@ -8,9 +8,9 @@ import (
 	"metastore.io/metastore/server/store/engine/rocksdb"
 )
 
-var onlyEngine = flag.String("member.engine", "", "the one storage engine to test; all of this build when not given")
+var onlyEngine = flag.String("member.engine", "", "storage engine to test (default: all engines in this build)")
 
-// Engines are the storage engines that this build has, or the wanted one.
+// Engines returns the storage engines in this build, or only the one selected with -member.engine.
 func Engines() []string {
 	if *onlyEngine != "" {
 		return []string{*onlyEngine}
@@ -21,8 +21,8 @@ func Engines() []string {
 	return []string{config.EngineMemory}
 }
 
-// EachEngine runs a test for each engine, at the same time: most tests wait for
-// members more than they work.
+// EachEngine runs test as a subtest for each engine. The subtests run in parallel, because they mostly wait
+// for members.
 func EachEngine(t *testing.T, test func(t *testing.T, engine string)) {
 	for _, e := range Engines() {
 		t.Run(e, func(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// Joiner is a member that is to join the others.
+// NewJoiner configures a member to join the existing cluster of members, without starting it.
 func Joiner(t *testing.T, name, engine string, members []*Member) *Member {
 	t.Helper()
 	m := New(t, name, engine)
@@ -21,8 +21,8 @@ func Joiner(t *testing.T, name, engine string, members []*Member) *Member {
 	return m
 }
 
-// AddLearner adds a member; a cluster whose members have just connected refuses
-// for a while, as etcd's does.
+// AddLearner adds m as a learner and returns its ID. It retries on ErrUnhealthy because, as in etcd, a
+// cluster rejects membership changes shortly after its members have connected.
 func AddLearner(t *testing.T, c *clientv3.Client, m *Member) uint64 {
 	t.Helper()
 	var id uint64
@@ -39,7 +39,7 @@ func AddLearner(t *testing.T, c *clientv3.Client, m *Member) uint64 {
 	return id
 }
 
-// Promote makes a learner a voter as soon as it has caught up.
+// Promote promotes a learner to a voter as soon as the learner has caught up.
 func Promote(t *testing.T, c *clientv3.Client, id uint64) {
 	t.Helper()
 	Eventually(t, 30*time.Second, func() error {

@@ -11,20 +11,20 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// Load writes to keys of its own, one after the other, and remembers for each
-// key the last acknowledged value. A write whose outcome is unknown is not
-// repeated: the key is left for good.
+// Load is a background write workload. Each writer puts its own keys sequentially, and Load records the last
+// acknowledged value of each key. After a write with an unknown outcome, the writer does not retry and never
+// writes that key again.
 type Load struct {
 	c      *clientv3.Client
 	acked  sync.Map // key → value
 	unsure sync.Map // key → struct{}
-	// Writes were acknowledged, Failed were not.
+	// Writes counts the acknowledged writes, and Failed counts the writes that returned an error.
 	Writes, Failed atomic.Int64
 	wg             sync.WaitGroup
 	stop           context.CancelFunc
 }
 
-// StartLoad has writers work until End.
+// StartLoad starts the given number of writers, which run until Stop is called.
 func StartLoad(c *clientv3.Client, writers int) *Load {
 	ctx, cancel := context.WithCancel(context.Background())
 	l := &Load{c: c, stop: cancel}
@@ -59,11 +59,11 @@ func (l *Load) write(ctx context.Context, writer int) {
 	}
 }
 
-// End stops the writers.
+// Stop stops the writers and waits for them to exit.
 func (l *Load) End() { l.stop(); l.wg.Wait() }
 
-// Verify wants every acknowledged value; a key with a write of unknown outcome
-// may hold that one instead.
+// Verify checks that each key has its last acknowledged value. A key with a write of unknown outcome only has
+// to exist.
 func (l *Load) Verify(t *testing.T, c *clientv3.Client) {
 	t.Helper()
 	r, err := c.Get(Within(t, 30*time.Second), "load/", clientv3.WithPrefix())
@@ -89,6 +89,6 @@ func (l *Load) Verify(t *testing.T, c *clientv3.Client) {
 		return true
 	})
 	if lost > 0 {
-		t.Fatalf("%d acknowledged writes are lost of %d", lost, l.Writes.Load())
+		t.Fatalf("lost %d of %d acknowledged writes", lost, l.Writes.Load())
 	}
 }

@@ -14,14 +14,14 @@ import (
 	"metastore.io/metastore/hack/test/freeport"
 )
 
-// Program is the server program that members run, and Env is added to its environment.
-// TestMain sets them.
+// Binary is the path of the server binary that members run, and Env is added to its environment. TestMain
+// sets both.
 var (
 	Program string
 	Env     []string
 )
 
-// Command is a command line of the program.
+// Command returns a command that runs Binary with the given arguments.
 func Command(args ...string) *exec.Cmd { return command(append([]string{Program}, args...)) }
 
 func command(words []string) *exec.Cmd {
@@ -35,31 +35,30 @@ func command(words []string) *exec.Cmd {
 type Member struct {
 	T         *testing.T
 	Name, Dir string
-	// Program is the server program that this member runs; "" for the common one.
+	// Binary overrides the package-level Binary for this member, unless it is empty.
 	Program string
 	Engine  string
-	// ClientAddr and PeerAddr are host:port; ClientAddr may be a Unix socket, too.
+	// ClientAddr and PeerAddr are listen addresses (host:port). ClientAddr may also be a Unix socket.
 	ClientAddr, PeerAddr string
 	// AdvertisedAddr is where the other members reach PeerAddr.
 	AdvertisedAddr string
 	// InitialCluster and ClusterState are the flags --initial-cluster and
 	// --initial-cluster-state.
 	InitialCluster, ClusterState string
-	// Flags are further flags, and Env is added to the environment.
+	// Flags are additional command-line flags, and Env is added to the environment.
 	Flags, Env []string
-	// Netns is the network namespace of the process, and Cgroup the folder of its
-	// cgroup; "" for the test's own.
+	// Netns is the network namespace of the process, and Cgroup is its cgroup directory. If empty, each is
+	// inherited from the test.
 	Netns, Cgroup string
-	// Output is what the process has printed, over all starts.
+	// Output collects the stdout and stderr of the process, across restarts.
 	Output *Output
 
 	cmd *exec.Cmd
-	// exited is closed when the process is gone.
+	// exited is closed when the process has exited.
 	exited chan struct{}
 }
 
-// New makes a member that is alone in its cluster, and does not start it. It is
-// killed when the test ends.
+// New configures a single-member cluster without starting it. The member is killed when the test ends.
 func New(t *testing.T, name, engine string) *Member {
 	t.Helper()
 	m := &Member{
@@ -77,7 +76,7 @@ func New(t *testing.T, name, engine string) *Member {
 	return m
 }
 
-// Args are the flags of Start.
+// Args returns the command-line arguments that Start uses.
 func (m *Member) Args() []string {
 	return append([]string{
 		"--name=" + m.Name, "--data-dir=" + m.Dir, "--storage-engine=" + m.Engine,
@@ -87,7 +86,7 @@ func (m *Member) Args() []string {
 	}, m.Flags...)
 }
 
-// ClientURL is where clients reach the member.
+// ClientURL returns the URL on which the member serves clients.
 func (m *Member) ClientURL() string {
 	if strings.HasPrefix(m.ClientAddr, "unix:") {
 		return m.ClientAddr
@@ -95,17 +94,17 @@ func (m *Member) ClientURL() string {
 	return "http://" + m.ClientAddr
 }
 
-// Start starts the process and does not wait until it serves.
+// Start starts the process without waiting for it to serve requests.
 func (m *Member) Start() {
 	m.T.Helper()
 	m.StartArgs(m.Args())
 }
 
-// StartArgs starts the process with these arguments alone.
+// StartArgs starts the process with args instead of Args.
 func (m *Member) StartArgs(args []string) {
 	m.T.Helper()
 	var through []string
-	if m.Cgroup != "" { // the process moves there before it becomes the server
+	if m.Cgroup != "" { // A shell joins the cgroup and then execs the server.
 		through = []string{"sh", "-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, m.Cgroup}
 	}
 	if m.Netns != "" {
@@ -113,7 +112,7 @@ func (m *Member) StartArgs(args []string) {
 	}
 	m.cmd = command(append(through, append([]string{cmp.Or(m.Program, Program)}, args...)...))
 	if len(through) == 0 {
-		m.cmd.Args[0] = "metastore" // also where a test's binary plays the server
+		m.cmd.Args[0] = "metastore" // even if a test binary acts as the server
 	}
 	m.cmd.Env = append(m.cmd.Env, m.Env...)
 	m.cmd.Stdout, m.cmd.Stderr = m.Output, m.Output
@@ -124,15 +123,15 @@ func (m *Member) StartArgs(args []string) {
 	m.exited = exited
 	cmd := m.cmd
 	go func() {
-		_ = cmd.Wait() // the state of the process says how it ended
+		_ = cmd.Wait() // cmd.ProcessState has the exit status.
 		close(exited)
 	}()
 }
 
-// PID is the ID of the process.
+// PID returns the process ID.
 func (m *Member) PID() int { return m.cmd.Process.Pid }
 
-// Running tells whether the process has started and not ended.
+// Running reports whether the process has started and not yet exited.
 func (m *Member) Running() bool {
 	if m.cmd == nil {
 		return false
@@ -153,49 +152,49 @@ func (m *Member) Signal(s os.Signal) {
 	}
 }
 
-// Kill ends the process at once, without a chance to write anything.
+// Kill sends SIGKILL to the process, if it is running, and waits for it to exit.
 func (m *Member) Kill() {
 	if m.Running() {
-		_ = m.cmd.Process.Kill() // it may end by itself just now
+		_ = m.cmd.Process.Kill() // The process may have just exited.
 		<-m.exited
 	}
 }
 
-// ExitCode waits for the end of the process.
+// ExitCode waits for the process to exit and returns its exit code.
 func (m *Member) ExitCode(limit time.Duration) int {
 	m.T.Helper()
 	select {
 	case <-m.exited:
 		return m.cmd.ProcessState.ExitCode()
 	case <-time.After(limit):
-		m.T.Fatalf("%s still runs after %s", m.Name, limit)
+		m.T.Fatalf("%s is still running after %s", m.Name, limit)
 		return 0
 	}
 }
 
-// Terminate stops the process as Kubernetes does.
+// Terminate sends SIGTERM, as Kubernetes does, and checks that the process shuts down gracefully.
 func (m *Member) Terminate() {
 	m.T.Helper()
 	m.Signal(syscall.SIGTERM)
 	if code := m.ExitCode(15 * time.Second); code != 0 {
-		m.T.Fatalf("%s ended with code %d after SIGTERM", m.Name, code)
+		m.T.Fatalf("%s exited with code %d after SIGTERM", m.Name, code)
 	}
 }
 
-// WaitServing waits until the member answers a linearizable read.
+// WaitServing waits until the member serves a linearizable read.
 func (m *Member) WaitServing() {
 	m.T.Helper()
 	m.WaitServingFor(StartPatience)
 }
 
-// WaitServingFor is WaitServing for members that need longer.
+// WaitServingFor is like WaitServing, with a custom timeout.
 func (m *Member) WaitServingFor(limit time.Duration) {
 	m.T.Helper()
 	c := Connect(m.T, m)
 	defer c.Close()
 	Eventually(m.T, limit, func() error {
 		if !m.Running() {
-			m.T.Fatalf("%s ended with code %d:\n%s", m.Name, m.ExitCode(time.Second), Tail(m.Output.String(), 20))
+			m.T.Fatalf("%s exited with code %d:\n%s", m.Name, m.ExitCode(time.Second), Tail(m.Output.String(), 20))
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()

@@ -6,7 +6,7 @@ import (
 	"sync"
 )
 
-// Output keeps what a process prints, for the test's log when it fails.
+// Output buffers the output of a process, so that a failed test can log it. It is safe for concurrent use.
 type Output struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -24,7 +24,7 @@ func (o *Output) String() string {
 	return o.b.String()
 }
 
-// Tail are the last lines of a text.
+// Tail returns the last lines of s.
 func Tail(s string, lines int) string {
 	all := strings.Split(s, "\n")
 	return strings.Join(all[max(0, len(all)-lines):], "\n")

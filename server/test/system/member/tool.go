@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// Tool returns a program that tests run, from the cache where make has put it. If it is
-// not there, Tool builds it there, from the module of this repository in folder.
+// Tool returns the path of a helper binary in the tool cache, which make populates. If the binary is missing,
+// Tool builds pkg from the Go module in moduleDir.
 func Tool(t *testing.T, folder, pkg string) string {
 	t.Helper()
 	cache := os.Getenv("METASTORE_CACHE")

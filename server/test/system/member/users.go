@@ -8,7 +8,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// ConnectAs makes a client of the given members that authenticates.
+// ConnectAs returns a client of the given members that authenticates as user.
 func ConnectAs(t *testing.T, user, password string, members ...*Member) *clientv3.Client {
 	t.Helper()
 	c := clientv3.Config{Username: user, Password: password, DialTimeout: 20 * time.Second, Logger: zap.NewNop()}
@@ -23,8 +23,8 @@ func ConnectAs(t *testing.T, user, password string, members ...*Member) *clientv
 	return client
 }
 
-// EnableAuth makes the users root, with the password top, and user, with the password
-// secret, who may read and write a/.
+// EnableAuth creates two users and enables authentication. "root" has the password "top". "user" has the
+// password "secret" and read-write permission on the prefix a/.
 func EnableAuth(t *testing.T, c *clientv3.Client) {
 	t.Helper()
 	ctx := Within(t, 30*time.Second)
