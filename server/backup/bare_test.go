@@ -8,7 +8,7 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// A snapshot file without a manifest is verified in the same way as for a restore.
+// A raw snapshot file gets the same checks from Verify as from Restore.
 func TestBareFileIsVerified(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 5)

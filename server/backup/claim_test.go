@@ -13,8 +13,8 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// Two clusters take a backup with the same name at the same time. One of them succeeds, and its
-// backup is there. The other one fails and leaves nothing.
+// When two clusters take a backup with the same name concurrently, one succeeds and its backup is intact. The
+// other fails and leaves no files.
 func TestTwoClustersWithOneName(t *testing.T) {
 	t.Parallel()
 	first, _ := serve(t, 10)
@@ -54,8 +54,7 @@ func TestTwoClustersWithOneName(t *testing.T) {
 	}
 }
 
-// interrupted is a destination of a process that is killed when it stores a certain file. It
-// cleans nothing up.
+// killingStore simulates a process that is killed when it writes a given file, and so never cleans up.
 type interrupted struct {
 	destination.Store
 	at     string
@@ -76,7 +75,7 @@ func (i *interrupted) Delete(ctx context.Context, name string) error {
 	return i.Store.Delete(ctx, name)
 }
 
-// kill begins the backup "b" in a process that is killed when it stores a certain file.
+// takeAndKill starts the backup "b" in a process that is killed when it writes the given file.
 func kill(t *testing.T, endpoint, dest, at string) *taker {
 	t.Helper()
 	k, err := newTaker(takeOptions(t, endpoint, "b", dest))
@@ -89,8 +88,7 @@ func kill(t *testing.T, endpoint, dest, at string) *taker {
 	return k
 }
 
-// A backup that was killed is taken again by its own cluster. Another cluster does not touch what
-// is there, until somebody deletes it.
+// A cluster can retake its own killed backup. Another cluster leaves the files alone until they are deleted.
 func TestClaimOfAKilledBackup(t *testing.T) {
 	t.Parallel()
 	first, _ := serve(t, 10)
@@ -110,7 +108,8 @@ func TestClaimOfAKilledBackup(t *testing.T) {
 	take(t, second, "b", dest, nil)
 }
 
-// The operator does not know whether a failed backup is complete all the same.
+// The operator cannot tell whether a failed backup was nevertheless completed, so DeleteIncomplete must keep
+// a complete one.
 func TestDeletionOfAnIncompleteBackup(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 10)
@@ -124,7 +123,7 @@ func TestDeletionOfAnIncompleteBackup(t *testing.T) {
 	verifies(t, "after the refusal", dest)
 }
 
-// meanwhile is a destination where something happens before or after an object is stored.
+// hookStore runs a hook before or after an object is written.
 type meanwhile struct {
 	destination.Store
 	before, after func(name string)
@@ -141,8 +140,8 @@ func (m meanwhile) Put(ctx context.Context, name string, r io.Reader, most int64
 	return err
 }
 
-// Two processes of the same cluster take the same backup, because the first was thought to be
-// dead. The second finishes first.
+// Two processes of one cluster take the same backup, because the first was presumed dead. The second finishes
+// first.
 func TestSecondProcessIsFaster(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 10)
@@ -167,8 +166,8 @@ func TestSecondProcessIsFaster(t *testing.T) {
 	}
 }
 
-// The same, but the later process has only replaced the snapshot when the first one goes on. The
-// first one must not describe what it has not stored, nor remove it.
+// As above, but the first process continues when the second has only replaced the snapshot. The first process
+// must neither write a manifest for that snapshot nor delete it.
 func TestSecondProcessIsInTheMidst(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 10)
@@ -202,7 +201,7 @@ func TestSecondProcessIsInTheMidst(t *testing.T) {
 	}
 }
 
-// Two clusters share a place. Older operators did not give each backup a place of its own.
+// Two clusters share a directory, because older operators did not give each backup its own.
 func TestDeletionOfAnotherClustersBackup(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 10)
@@ -232,7 +231,7 @@ func TestDeletionOfAnotherClustersBackup(t *testing.T) {
 	expect("none", own, failure.NotFound)
 }
 
-// failing is a destination that removes a few objects, and then does not answer any more.
+// failingDeleteStore deletes a few objects and then becomes unreachable.
 type failing struct {
 	destination.Store
 	drops int
@@ -245,7 +244,7 @@ func (f *failing) Delete(ctx context.Context, name string) error {
 	return f.Store.Delete(ctx, name)
 }
 
-// An interrupted deletion can be repeated, but only by the cluster that made the backup.
+// An interrupted deletion can be retried, but only for the cluster that took the backup.
 func TestInterruptedDeletion(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 10)
@@ -265,7 +264,7 @@ func TestInterruptedDeletion(t *testing.T) {
 	}
 }
 
-// deaf is a destination whose answer to the manifest is lost.
+// lostResponseStore writes the manifest but loses the response.
 type deaf struct{ destination.Store }
 
 func (d deaf) Put(ctx context.Context, name string, r io.Reader, most int64) error {
@@ -276,8 +275,7 @@ func (d deaf) Put(ctx context.Context, name string, r io.Reader, most int64) err
 	return err
 }
 
-// A complete backup is kept even if the process that made it does not know that it is
-// complete.
+// A complete backup is kept even if the process that took it never learns that the commit succeeded.
 func TestCompleteBackupStays(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 10)

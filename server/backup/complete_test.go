@@ -14,7 +14,7 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// verifies reads the whole backup "b".
+// wantVerified verifies the whole backup "b".
 func verifies(t *testing.T, what, dest string) {
 	t.Helper()
 	if _, err := Verify(t.Context(), VerifyOptions{Name: "b", From: destination.Location{URL: dest}, Logger: quiet}); err != nil {
@@ -22,7 +22,7 @@ func verifies(t *testing.T, what, dest string) {
 	}
 }
 
-// recorded is a destination that notes what a process stores.
+// recordingStore records the objects that a process writes.
 type recorded struct {
 	destination.Store
 	puts map[string][]byte
@@ -37,8 +37,8 @@ func (r recorded) Put(ctx context.Context, name string, from io.Reader, most int
 	return r.Store.Put(ctx, name, bytes.NewReader(b), most)
 }
 
-// A process is killed, or fails by itself, and the next one completes the backup. Then the last
-// requests of the first process arrive at the storage, to store or to remove an object.
+// A process is killed or fails, and its successor completes the backup. Delayed put and delete requests from
+// the first process then reach the object store.
 func TestLateRequestsOfAReplacedProcess(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 10)
@@ -90,7 +90,7 @@ func TestLateRequestsOfAReplacedProcess(t *testing.T) {
 	}
 }
 
-// refusing is a destination that refuses certain files.
+// rejectingStore rejects writes of certain files.
 type refusing struct {
 	destination.Store
 	file string
@@ -103,12 +103,12 @@ func (r refusing) Put(ctx context.Context, name string, from io.Reader, most int
 	return r.Store.Put(ctx, name, from, most)
 }
 
-// Each process removes what killed ones before it have left.
+// Each process deletes the files left by killed predecessors.
 func TestLeftoversOfKilledProcesses(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 10)
 	dest := t.TempDir()
-	for _, want := range []int{3, 2, 2} { // a snapshot and the claim; only the first process needs a receipt
+	for _, want := range []int{3, 2, 2} { // a snapshot and the name lock; only the first process needs a receipt
 		kill(t, endpoint, dest, lastStepFile)
 		if left := names(t, filepath.Join(dest, "b")); len(left) != want {
 			t.Errorf("%v is left", left)
@@ -121,8 +121,8 @@ func TestLeftoversOfKilledProcesses(t *testing.T) {
 	verifies(t, "after killed processes", dest)
 }
 
-// A process has looked at its claim for the last time, and stores its manifest while another one
-// begins. The other one must not remove the objects of this complete backup.
+// A process has passed its final lock check and is writing its manifest when another process starts. The
+// second process must not delete the objects of the now complete backup.
 func TestNextProcessBeginsInTheLastStep(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 10)
@@ -142,7 +142,7 @@ func TestNextProcessBeginsInTheLastStep(t *testing.T) {
 	verifies(t, "after the other process", dest)
 }
 
-// A backup is deleted while it is taken. Afterwards it is there as a whole, or not at all.
+// A backup that is deleted while it is being taken ends up either complete or absent.
 func TestDeletionOfARunningBackup(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 10)
@@ -174,7 +174,7 @@ func TestDeletionOfARunningBackup(t *testing.T) {
 	}
 }
 
-// completing is a destination where a manifest is stored when somebody removes the snapshot.
+// commitOnDeleteStore writes a manifest at the moment the snapshot is deleted.
 type completing struct {
 	destination.Store
 	manifest []byte
@@ -189,7 +189,7 @@ func (c completing) Delete(ctx context.Context, name string) error {
 	return c.Store.Delete(ctx, name)
 }
 
-// A backup becomes complete while it is deleted.
+// A backup is committed while it is being deleted.
 func TestDeletionOfABackupThatBecomesComplete(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 10)
@@ -201,7 +201,7 @@ func TestDeletionOfABackupThatBecomesComplete(t *testing.T) {
 	}
 }
 
-// silent is a destination that does not answer when a snapshot is read.
+// unreachableReadStore is unreachable when a snapshot is read.
 type silent struct{ destination.Store }
 
 func (s silent) Open(ctx context.Context, name string) (io.ReadCloser, int64, error) {
@@ -211,7 +211,7 @@ func (s silent) Open(ctx context.Context, name string) (io.ReadCloser, int64, er
 	return s.Store.Open(ctx, name)
 }
 
-// A backup whose snapshot is gone does not become complete, and does not count as complete.
+// A backup whose snapshot is missing is neither committed nor reported as complete.
 func TestLostObject(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 10)
@@ -247,7 +247,7 @@ func TestLostObject(t *testing.T) {
 	}
 }
 
-// slow is a destination that stores the manifest long after the request was given up.
+// delayedCommitStore writes the manifest long after the request has timed out.
 type slow struct {
 	destination.Store
 	manifest *[]byte
@@ -264,7 +264,7 @@ func (s slow) Put(ctx context.Context, name string, r io.Reader, most int64) err
 	return failure.Errorf(failure.Unreachable, "no answer")
 }
 
-// If nobody knows whether the manifest is stored, what it describes stays.
+// If the outcome of the manifest upload is unknown, the objects that it describes are kept.
 func TestLateManifest(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 10)
@@ -284,8 +284,8 @@ func TestLateManifest(t *testing.T) {
 	}
 }
 
-// Another process completes the backup, and the storage does not answer when this one looks at it.
-// The next try reports the complete backup.
+// Another process completes the backup, and the object store is unreachable when this process checks it. The
+// next attempt reports the complete backup.
 func TestOwnBackupBehindAnError(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 10)

@@ -8,7 +8,7 @@ import (
 	"metastore.io/metastore/server/backup/destination"
 )
 
-// readEveryWay verifies, restores and loads a source, which must have the given revision.
+// wantUsable verifies, restores and loads a source, and checks its revision.
 func readEveryWay(t *testing.T, name, dest string, etcdSnapshot bool, revision int64) {
 	t.Helper()
 	from := destination.Location{URL: dest}

@@ -10,13 +10,14 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// damaged is a backup of which a test changes bytes.
+// corruptibleBackup is a backup whose bytes a test modifies.
 type damaged struct {
 	name, dest, artifact, archive, manifest string
 	keys                                    Codec
 }
 
-// kinds returns small backups of the same store, one for each compression and encryption.
+// backupsForAllCodecs returns small backups of the same data, one per combination of compression and
+// encryption.
 func kinds(t *testing.T) []damaged {
 	endpoint, client := serve(t, 5)
 	addKeyspace(t, endpoint, client, "tenant", 5)
@@ -43,7 +44,7 @@ func (d damaged) verify(t *testing.T) error {
 	return err
 }
 
-// wantNotRestored checks that a restore is refused and touches nothing.
+// wantNotRestored checks that a restore fails without modifying anything.
 func (d damaged) wantNotRestored(t *testing.T, what string) {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "data")
@@ -55,7 +56,7 @@ func (d damaged) wantNotRestored(t *testing.T, what string) {
 	}
 }
 
-// A flipped bit is found in every file of a backup, with every compression and encryption.
+// A flipped bit is detected in every file of a backup, for every compression and encryption.
 func TestEveryFlippedBitIsFound(t *testing.T) {
 	t.Parallel()
 	testFlippedBits(t, 15)
@@ -86,7 +87,7 @@ func testFlippedBits(t *testing.T, flips int) {
 func (d damaged) flipBits(t *testing.T, file string, flips int) {
 	t.Helper()
 	good := read(t, file)
-	step := max(len(good)*8/flips, 1) | 1 // odd, so that it is another bit of each byte
+	step := max(len(good)*8/flips, 1) | 1 // odd, so that the bit position within the byte varies
 	for bit := 0; bit < len(good)*8; bit += step {
 		bad := bytes.Clone(good)
 		bad[bit/8] ^= 1 << (bit % 8)
@@ -94,7 +95,7 @@ func (d damaged) flipBits(t *testing.T, file string, flips int) {
 		err := d.verify(t)
 		reasons := []failure.Reason{failure.Corrupt}
 		if file == d.manifest {
-			reasons = append(reasons, failure.NewerFormat) // the bit is in the version of the format
+			reasons = append(reasons, failure.NewerFormat) // the bit is in the format number
 		}
 		if err == nil || !slices.Contains(reasons, failure.ReasonOf(err)) {
 			t.Fatalf("bit %d of %s is flipped, and verify says %s: %v", bit, filepath.Base(file), failure.ReasonOf(err), err)
@@ -106,7 +107,7 @@ func (d damaged) flipBits(t *testing.T, file string, flips int) {
 	write(t, file, good)
 }
 
-// A file that is cut, too long or missing is found.
+// A truncated, extended or missing file is detected.
 func TestTruncatedIsFound(t *testing.T) {
 	t.Parallel()
 	testTruncated(t, 5, 97)

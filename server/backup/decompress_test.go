@@ -14,7 +14,7 @@ import (
 	"metastore.io/metastore/server/node/config"
 )
 
-// A bare snapshot file may be compressed.
+// A raw snapshot file may be compressed.
 func TestCompressedBareSnapshot(t *testing.T) {
 	t.Parallel()
 	content, err := os.ReadFile("../cmd/metastore/testdata/etcd-v3.6.16.db.gz")

@@ -9,7 +9,7 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// The last part of a name, which tells the backups of two clusters apart, is needed only where
+// The last path element of a name distinguishes the backups of different clusters, and is required only if
 // there are several.
 func TestShortNames(t *testing.T) {
 	t.Parallel()
@@ -20,7 +20,7 @@ func TestShortNames(t *testing.T) {
 		return Verify(t.Context(), VerifyOptions{Name: name, From: destination.Location{URL: dest}, ClusterID: clusterID, Logger: quiet})
 	}
 	a := take(t, first, "apps/store/b/1", dest, nil)
-	a.Verified = VerifiedChecksum // verify has set this
+	a.Verified = VerifiedChecksum // set by Verify
 	if m, err := verify("apps/store/b", ""); err != nil || *m != *a {
 		t.Errorf("the only backup is %+v: %v", m, err)
 	}
@@ -41,7 +41,7 @@ func TestShortNames(t *testing.T) {
 		t.Errorf("restored is %+v: %v", done, err)
 	}
 
-	// An older operator has stored this one.
+	// This backup uses the layout of an older operator.
 	old := take(t, first, "apps/store/b", dest, nil)
 	if m, err := verify("apps/store/b", ""); err != nil || m.Name != old.Name {
 		t.Errorf("the backup with exactly this name is %+v: %v", m, err)

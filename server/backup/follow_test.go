@@ -42,7 +42,7 @@ func changeRandomly(t *testing.T, r *rand.Rand, c *clientv3.Client) {
 	}
 }
 
-// Each moment comes back exactly, whenever the follower was started again, began a copy, or clients compacted.
+// Every recovery point is restored exactly, regardless of archiver restarts, base snapshots and compactions.
 func TestEachMomentIsRestored(t *testing.T) {
 	t.Parallel()
 	seed := rand.Uint64()
@@ -75,7 +75,7 @@ func TestEachMomentIsRestored(t *testing.T) {
 		want[f.moment()] = keys
 		if r.IntN(2) == 0 {
 			must(t)(nil, f.Flush(t.Context()))
-			if r.IntN(2) == 0 && i < 8 { // members wait for few followers
+			if r.IntN(2) == 0 && i < 8 { // members hold back compaction for only a few archivers
 				f.start(o)
 			}
 		}
@@ -127,8 +127,8 @@ func TestRestoreToARevision(t *testing.T) {
 	}
 }
 
-// A revision selects the last point at which the keyspace had it, so that other keyspaces lose as little as possible.
-// The printed flags select that point again when the archive has grown.
+// A revision selects the last point at which the keyspace had it, so that other keyspaces lose as little as
+// possible. The printed flags select the same point after the archive has grown.
 func TestRevisionOfAQuietKeyspace(t *testing.T) {
 	t.Parallel()
 	endpoint, client := serve(t, 1)
@@ -180,8 +180,8 @@ func TestMomentHasLeasesUsersAndSettings(t *testing.T) {
 	}
 }
 
-// A follower that was away while the changes were compacted says so, and copies all keys. The times before and after
-// can be restored.
+// An archiver that was stopped while its next changes were compacted reports a gap and takes a base snapshot.
+// Points before and after the gap can be restored.
 func TestGap(t *testing.T) {
 	t.Parallel()
 	endpoint, client := serve(t, 3)
@@ -192,9 +192,9 @@ func TestGap(t *testing.T) {
 	must(t)(client.Delete(t.Context(), "k0"))
 	put, err := client.Put(t.Context(), "k1", "new")
 	must(t)(nil, err)
-	f.moment() // so the member waits for nobody
+	f.moment() // so that the member holds back no compaction
 	must(t)(client.Compact(t.Context(), put.Header.Revision))
-	must(t)(client.Defragment(t.Context(), endpoint)) // it waits for the compaction
+	must(t)(client.Defragment(t.Context(), endpoint)) // waits for the compaction to finish
 
 	f.clock = f.clock.Add(time.Hour - time.Minute)
 	f.start(o)
@@ -217,8 +217,8 @@ func TestGap(t *testing.T) {
 	}
 }
 
-// A tenant follows its keyspace and goes back by itself. Its revisions go on, and both histories can be restored. The
-// owner's follower sees no gap either, also not when members stop.
+// A tenant archives its own keyspace and restores it to an earlier point. Revisions keep increasing, and both
+// histories can be restored. The cluster owner's archiver sees no gap either, even when members stop.
 func TestKeyspaceGoesBack(t *testing.T) {
 	t.Parallel()
 	l, dest := startLandlord(t, config.EngineMemory, 3), t.TempDir()
@@ -241,7 +241,7 @@ func TestKeyspaceGoesBack(t *testing.T) {
 	if value, rev := load(ownDest, pitr.Target{Time: good}); value != "good" || rev <= 3 {
 		t.Errorf("the keyspace has %s at revision %d; want good at a higher revision than before", value, rev)
 	}
-	if i := slices.Index(l.endpoints, owner.config.Source.(*changeSource).source.endpoint); i < len(l.nodes)-1 { // the tenant needs the last one
+	if i := slices.Index(l.endpoints, owner.config.Source.(*changeSource).source.endpoint); i < len(l.nodes)-1 { // the tenant connects to the last member
 		must(t)(nil, l.nodes[i].Stop(t.Context()))
 	}
 	after := owner.stored()
@@ -260,7 +260,7 @@ func TestKeyspaceGoesBack(t *testing.T) {
 	wantReason(t, "a user without the role root", err, failure.AccessDenied)
 }
 
-// After a restore of the cluster, another one answers at the same address.
+// After a restore, a different cluster serves at the same address.
 func TestAnotherClusterBeginsANewHistory(t *testing.T) {
 	t.Parallel()
 	dest := t.TempDir()
@@ -276,7 +276,7 @@ func TestAnotherClusterBeginsANewHistory(t *testing.T) {
 	_, _, err := restoreUntil(t, dest, func(o *RestoreOptions) { o.Until.Time, o.ClusterID = before, fmt.Sprintf("%x", f.ClusterID) }, nil)
 	wantReason(t, "a moment of the cluster before", err, failure.WrongCluster)
 
-	// The second cluster reaches a revision that the first one had.
+	// The second cluster reaches a revision that the first cluster also had.
 	for _, value := range []string{"3", "4"} {
 		must(t)(newClient.Put(t.Context(), "k", value))
 	}
@@ -291,7 +291,7 @@ func TestAnotherClusterBeginsANewHistory(t *testing.T) {
 	wantMoment(t, dest, func(o *RestoreOptions) { o.Until.Revision, o.ClusterID = 4, fmt.Sprintf("%x", f.ClusterID) }, again, map[string]string{"": keysOf(t, newClient)})
 }
 
-// The cluster keeps its ID, and has the same change as before at the archiver's position.
+// The restored cluster keeps its ID, and has an identical change at the archiver's position.
 func TestRestoreThatKeepsTheClusterID(t *testing.T) {
 	t.Parallel()
 	dest := t.TempDir()
@@ -310,7 +310,7 @@ func TestRestoreThatKeepsTheClusterID(t *testing.T) {
 	}
 }
 
-// A copy stays as long as a kept moment builds on it.
+// A base snapshot is kept as long as a point in the recovery window depends on it.
 func TestOldChangesAreDeleted(t *testing.T) {
 	t.Parallel()
 	endpoint, client := serve(t, 1)
@@ -341,7 +341,8 @@ func TestOldChangesAreDeleted(t *testing.T) {
 	}
 }
 
-// Run outlasts a destination that is missing, tells of it, and stores what it has when it is stopped.
+// Run reports a missing destination and recovers from it, and flushes its buffered records when it is
+// stopped.
 func TestRun(t *testing.T) {
 	t.Parallel()
 	endpoint, client := serve(t, 1)
@@ -375,7 +376,7 @@ func TestRun(t *testing.T) {
 		return s.Revision == 3 && s.Reason == "" && s.Whole && !s.From.IsZero()
 	})
 
-	// The segment of this time is not stored yet.
+	// The segment for this time has not been uploaded yet.
 	must(t)(client.Put(t.Context(), "k", "last"))
 	wanted := time.Now().Add(2 * time.Second)
 	_, chosen, err := restoreUntil(t, dest, at(pitr.Target{Time: wanted}), nil)

@@ -15,7 +15,7 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// followed is a member with a follower.
+// archivedMember is a member together with its archiver.
 type followed struct {
 	*following
 	client *clientv3.Client
@@ -29,11 +29,12 @@ func followOne(t *testing.T) followed {
 	return followed{follow(t, followOptions(dest, Members{Endpoints: []string{endpoint}})), client, dest}
 }
 
-// put stores a moment with a new value, and returns a function that expects a restore to choose it.
+// put writes a value and archives a recovery point. It returns a function that checks that a target selects
+// this point.
 func (f followed) put(value string) (moment time.Time, want func(pitr.Target)) {
 	f.t.Helper()
 	must(f.t)(f.client.Put(f.t.Context(), "k", value))
-	f.Until = time.Time{} // so that a new moment comes after the clock has gone back
+	f.Until = time.Time{} // force a new point even if the clock went backwards
 	moment, keys := f.stored(), keysOf(f.t, f.client)
 	return moment, func(u pitr.Target) {
 		f.t.Helper()
@@ -41,7 +42,7 @@ func (f followed) put(value string) (moment time.Time, want func(pitr.Target)) {
 	}
 }
 
-// Moments from a clock that was ahead hide no later ones.
+// Points recorded while the clock was ahead do not hide later points.
 func TestClockThatWasAhead(t *testing.T) {
 	t.Parallel()
 	for _, ahead := range []time.Duration{30 * time.Minute, 1000 * time.Hour} {
@@ -65,7 +66,7 @@ func TestClockThatWasAhead(t *testing.T) {
 	}
 }
 
-// A follower that starts with a clock that is behind hides no true moments.
+// An archiver that starts with a clock that is behind does not hide correct points.
 func TestClockThatWasBehind(t *testing.T) {
 	t.Parallel()
 	f := followOne(t)
@@ -113,7 +114,7 @@ func TestSecondFollowerHidesNothing(t *testing.T) {
 	want(pitr.Target{Time: moment})
 	want(pitr.Target{Latest: true})
 
-	second.clock = f.clock.Add(10 * time.Minute) // it was away
+	second.clock = f.clock.Add(10 * time.Minute) // the second archiver was paused
 	second.stored()
 	must(t)(nil, second.Prune(t.Context()))
 	want(pitr.Target{Time: moment})
@@ -154,7 +155,7 @@ func TestDeletedChangesAreAGap(t *testing.T) {
 
 func TestSegmentThatWentWhileTheFollowerWasAway(t *testing.T) {
 	t.Parallel()
-	for gone := range 2 { // the copy, and a later one
+	for gone := range 2 { // the base snapshot, and a later segment
 		f := followOne(t)
 		for range 3 {
 			f.put("old")
@@ -170,7 +171,7 @@ func TestSegmentThatWentWhileTheFollowerWasAway(t *testing.T) {
 	}
 }
 
-// A moment needs no round but its own.
+// Restoring a point reads only that point's generation.
 func TestMomentAtTheEndOfACopy(t *testing.T) {
 	t.Parallel()
 	f := followOne(t)

@@ -16,10 +16,11 @@ import (
 	"metastore.io/metastore/server/tools/check"
 )
 
-// longAgo is where the clocks of followers begin, so that no restore waits for a segment.
+// longAgo is the start of the archivers' fake clocks. It is in the past, so that no restore waits for a
+// segment.
 var longAgo = time.Date(2020, 1, 2, 14, 0, 0, 0, time.UTC)
 
-// following is a follower that a test drives step by step, with a clock of its own.
+// testArchiver is an archiver that a test drives step by step, on a fake clock.
 type following struct {
 	pitr.Stepper
 	o      FollowOptions
@@ -43,7 +44,7 @@ func follow(t *testing.T, o FollowOptions) *following {
 	return f
 }
 
-// start restarts the follower. Records that were not stored are lost.
+// start restarts the archiver. Records that were not flushed are lost.
 func (f *following) start(o FollowOptions) {
 	f.t.Helper()
 	if f.Archiver != nil {
@@ -56,7 +57,8 @@ func (f *following) start(o FollowOptions) {
 	must(f.t)(nil, f.Resume(f.t.Context()))
 }
 
-// moment reads until there is a new moment with complete copies, a second after the last one.
+// nextPoint advances the clock by a second and polls until there is a new recovery point and no base snapshot
+// is in progress.
 func (f *following) moment() time.Time {
 	f.t.Helper()
 	ctx, cancel := context.WithTimeout(f.t.Context(), time.Minute)
@@ -73,7 +75,7 @@ func (f *following) moment() time.Time {
 	return f.Until
 }
 
-// stored is moment for one that is stored.
+// flushedPoint is like nextPoint, but also uploads the segment.
 func (f *following) stored() time.Time {
 	f.t.Helper()
 	at := f.moment()
@@ -101,7 +103,7 @@ func showKeys(r *pb.RangeResponse) string {
 	return text
 }
 
-// keysOf shows the keys that a client sees now.
+// currentKeys formats the keys that a client currently sees.
 func keysOf(t *testing.T, c *clientv3.Client) string {
 	t.Helper()
 	r, err := pb.NewKVClient(c.ActiveConnection()).Range(t.Context(), allKeys)
@@ -109,7 +111,8 @@ func keysOf(t *testing.T, c *clientv3.Client) string {
 	return showKeys(r)
 }
 
-// restoreUntil restores a moment, and shows the keys of each keyspace. look sees the state, if it is set.
+// restoreUntil restores a recovery point and returns the formatted keys of each keyspace. If inspect is not
+// nil, it is called with the restored state.
 func restoreUntil(t *testing.T, dest string, change func(*RestoreOptions), look func(*state.Machine)) (map[string]string, *pitr.Point, error) {
 	t.Helper()
 	o := restoreOptions("all", dest, filepath.Join(t.TempDir(), "data"))
@@ -135,7 +138,8 @@ func restoreUntil(t *testing.T, dest string, change func(*RestoreOptions), look 
 
 func at(u pitr.Target) func(*RestoreOptions) { return func(o *RestoreOptions) { o.Until = u } }
 
-// wantMoment expects a restore to choose a moment with these keys. The default keyspace has no name.
+// wantPoint checks that a restore selects the given point and has the given keys. The default keyspace has
+// the empty name.
 func wantMoment(t *testing.T, dest string, change func(*RestoreOptions), moment time.Time, want map[string]string) {
 	t.Helper()
 	got, chosen, err := restoreUntil(t, dest, change, nil)

@@ -38,7 +38,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// serve runs a member in this process that holds some keys.
+// startMember starts an in-process member with the given number of keys.
 func serve(t *testing.T, keys int, changes ...func(*config.Config)) (endpoint string, client *clientv3.Client) {
 	t.Helper()
 	address := freeport.On("127.0.0.1")
@@ -48,7 +48,7 @@ func serve(t *testing.T, keys int, changes ...func(*config.Config)) (endpoint st
 	c.AdvertiseClientURLs = c.ListenClientURLs
 	c.ListenPeerURLs = []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
 	c.KeyspaceDomain = domain
-	c.InitialClusterToken = address // each is a cluster of its own
+	c.InitialClusterToken = address // give each member its own cluster ID
 	for _, change := range changes {
 		change(&c)
 	}
@@ -77,7 +77,7 @@ func serve(t *testing.T, keys int, changes ...func(*config.Config)) (endpoint st
 	return endpoint, client
 }
 
-// addKeyspace makes a keyspace that holds some keys, and returns a client of it.
+// addKeyspace creates a keyspace with the given number of keys, and returns a client for it.
 func addKeyspace(t *testing.T, endpoint string, client *clientv3.Client, name string, keys int) *clientv3.Client {
 	t.Helper()
 	quota := int64(keys+1) << 30
@@ -105,7 +105,7 @@ func addKeyspace(t *testing.T, endpoint string, client *clientv3.Client, name st
 	return own
 }
 
-// take takes a backup into a folder.
+// take takes a backup into a directory.
 func take(t *testing.T, endpoint, name, dest string, change func(*TakeOptions)) *Manifest {
 	t.Helper()
 	o := takeOptions(t, endpoint, name, dest)
@@ -126,7 +126,7 @@ func takeOptions(t *testing.T, endpoint, name, dest string) TakeOptions {
 	}
 }
 
-// newKey makes an age key pair in two files.
+// newAgeKey generates an age key pair and writes it to two files.
 func newKey(t *testing.T) (recipients, identity string) {
 	t.Helper()
 	k, err := age.GenerateX25519Identity()
@@ -156,7 +156,7 @@ func read(t *testing.T, name string) []byte {
 	return b
 }
 
-// names lists a folder.
+// listDir returns the names in a directory.
 func names(t *testing.T, dir string) (all []string) {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
@@ -169,14 +169,14 @@ func names(t *testing.T, dir string) (all []string) {
 	return all
 }
 
-// restoreOptions returns the options for a member that is alone.
+// restoreOptions returns the options for restoring a single-member cluster.
 func restoreOptions(name, from, dir string) RestoreOptions {
 	o := RestoreOptions{Name: name, From: destination.Location{URL: from}, Member: config.Default(), Once: "w1", Logger: quiet}
 	o.Member.DataDir, o.Member.StorageEngine, o.Member.Logger = dir, config.EngineMemory, quiet
 	return o
 }
 
-// wantReason wants an error with a reason.
+// wantReason checks that err has one of the given reasons.
 func wantReason(t *testing.T, what string, err error, reasons ...failure.Reason) {
 	t.Helper()
 	for _, r := range reasons {
@@ -187,7 +187,8 @@ func wantReason(t *testing.T, what string, err error, reasons ...failure.Reason)
 	t.Errorf("%s: the reason is %s, want one of %v: %v", what, failure.ReasonOf(err), reasons, err)
 }
 
-// plant creates files of a user below dir. The returned function checks that they are unchanged.
+// createUserFiles creates files under dir that MetaStore does not own. The returned function checks that they
+// are unchanged.
 func plant(t *testing.T, dir string, files ...string) (intact func(after string)) {
 	t.Helper()
 	const content = `{"owner": "user"}`

@@ -22,21 +22,21 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// relay forwards requests to another member, but changes the snapshots.
+// relay forwards requests to a member, and lets a test tamper with the snapshots.
 type relay struct {
 	pb.UnimplementedMaintenanceServer
 	metastorepb.UnimplementedKeyspacesServer
 	to *clientv3.Client
-	// snapshot and export get each part of a snapshot; nil changes nothing. An error ends the stream,
-	// io.EOF as if the snapshot were complete.
+	// snapshot and export, if not nil, are called with each chunk of a snapshot. An error terminates the
+	// stream; io.EOF terminates it as if the snapshot were complete.
 	snapshot, export func(part []byte, remaining uint64) error
-	// silent leaves out the header that describes the snapshot, as etcd does.
+	// omitHeader drops the snapshot metadata header, like etcd, which never sends it.
 	silent bool
-	// gone is the name of a keyspace that is listed and then deleted; empty for none.
+	// deletedKeyspace, if not empty, names a keyspace that is listed but deleted before its export.
 	gone string
-	// beforeHash is called before each request for the hash, if it is not nil.
+	// beforeHash, if not nil, is called before each HashKV request.
 	beforeHash func()
-	// beforeRange is called before each read of keys, if it is not nil.
+	// beforeRange, if not nil, is called before each Range request.
 	beforeRange func()
 }
 
@@ -126,13 +126,13 @@ func (r *relay) serve(t *testing.T) (endpoint string) {
 	pb.RegisterKVServer(s, relayedKV{relay: r})
 	pb.RegisterMaintenanceServer(s, r)
 	metastorepb.RegisterKeyspacesServer(s, r)
-	go func() { _ = s.Serve(listener) }() // it ends with Stop
+	go func() { _ = s.Serve(listener) }() // returns when Stop is called
 	t.Cleanup(s.Stop)
 	return "http://" + listener.Addr().String()
 }
 
-// A backup is stored while a member sends it, without a copy in the scratch folder. Only a member
-// that does not say what its snapshot holds needs room there.
+// A snapshot is streamed to the destination without a copy in the scratch directory. Scratch space is needed
+// only if the member sends no snapshot metadata.
 func TestBackupStreams(t *testing.T) {
 	t.Parallel()
 	endpoint, client := serve(t, 50)
@@ -175,8 +175,8 @@ func TestBackupStreams(t *testing.T) {
 	}
 }
 
-// A snapshot that was cut off or damaged on its way never looks complete: another member sends it
-// again, or there is no backup.
+// A snapshot that was truncated or corrupted in transit is never committed: either another member sends it
+// again, or the backup fails.
 func TestInterruptedSnapshotIsNoBackup(t *testing.T) {
 	t.Parallel()
 	endpoint, client := serve(t, 50)
@@ -198,7 +198,7 @@ func TestInterruptedSnapshotIsNoBackup(t *testing.T) {
 				o := takeOptions(t, r.serve(t), "b", dest)
 				_, err := Take(t.Context(), o)
 				wantReason(t, "the only member fails", err, failure.Unreachable)
-				if left := names(t, dest); len(left) > 0 { // see takeBack
+				if left := names(t, dest); len(left) > 0 { // see backupWriter.cleanUp
 					if left = names(t, filepath.Join(dest, "b")); what == "snapshot" || len(left) != 1 || !strings.HasPrefix(left[0], claimPrefix) {
 						t.Errorf("it leaves %v", left)
 					}
@@ -220,7 +220,7 @@ func errAt(now bool, err error) error {
 	return nil
 }
 
-// A member that sends another number of bytes than it has said is not believed.
+// A snapshot whose size differs from the announced size is rejected.
 func TestSnapshotOfAnotherLength(t *testing.T) {
 	t.Parallel()
 	sum := sha256.Sum256([]byte("12345678"))
@@ -263,8 +263,8 @@ func TestSnapshotOfAnotherLength(t *testing.T) {
 	}
 }
 
-// If a member is compacted before it has told the hash of its snapshot, the backup takes another
-// snapshot, and leaves nothing of the first. After some tries, it is stored without a hash.
+// If a compaction happens before the member returns the snapshot's hash, the backup retakes the snapshot and
+// leaves nothing of the first one. After several attempts, it is stored without a hash.
 func TestCompactionBeforeTheHash(t *testing.T) {
 	t.Parallel()
 	for compactions, wantTries := range map[int]int{0: 1, 1: 2, 9: maxCompacted + 1} {
@@ -285,7 +285,7 @@ func TestCompactionBeforeTheHash(t *testing.T) {
 		k.to = meanwhile{Store: k.to, before: func(name string) {
 			if strings.HasPrefix(path.Base(name), snapshotFile) {
 				tries++
-				if there := names(t, filepath.Join(dest, "b")); len(there) != 1 { // the claim
+				if there := names(t, filepath.Join(dest, "b")); len(there) != 1 { // the name lock
 					t.Errorf("try %d finds %v", tries, there)
 				}
 			}
@@ -301,8 +301,7 @@ func TestCompactionBeforeTheHash(t *testing.T) {
 	}
 }
 
-// Keyspaces that are deleted before the member sends them are left out. Without any other, nothing of
-// an archive is stored.
+// Keyspaces that are deleted before their export are skipped. If none remain, no tar file is stored.
 func TestKeyspaceDeletedMeanwhile(t *testing.T) {
 	t.Parallel()
 	endpoint, client := serve(t, 5)
@@ -317,9 +316,9 @@ func TestKeyspaceDeletedMeanwhile(t *testing.T) {
 	}
 }
 
-// The claim is stored before the member makes its snapshot, because the snapshot takes room on the
-// member until it is sent. The member catches up after the claim, so the snapshot also holds the
-// writes that came while the destination was slow.
+// The name lock is written before the member creates its snapshot, because the snapshot occupies space on the
+// member until it is sent. The member catches up after that, so the snapshot includes the writes made while
+// the destination was slow.
 func TestClaimComesBeforeTheSnapshot(t *testing.T) {
 	t.Parallel()
 	_, client := serve(t, 5)
@@ -337,7 +336,7 @@ func TestClaimComesBeforeTheSnapshot(t *testing.T) {
 	take(t, r.serve(t), "b", dest, nil)
 }
 
-// A full scratch folder or a storage that fails is no member's fault.
+// A full scratch directory or a failing destination does not cause a retry with another member.
 func TestFailingDestinationIsAskedOnce(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 5)
@@ -354,7 +353,7 @@ func TestFailingDestinationIsAskedOnce(t *testing.T) {
 	}
 }
 
-// filling is a destination that takes a claim, and then a part of an object.
+// fillingStore accepts the name lock, and then runs out of space partway through an object.
 type filling struct {
 	destination.Store
 	puts *[]string

@@ -11,7 +11,7 @@ import (
 	"metastore.io/metastore/server/tools/check"
 )
 
-// checked returns the contents of a restored data dir.
+// checkDataDir returns the check report of a restored data directory.
 func checked(t *testing.T, dir string) *check.Report {
 	t.Helper()
 	r, err := check.Run(check.Options{DataDir: dir})
@@ -21,8 +21,7 @@ func checked(t *testing.T, dir string) *check.Report {
 	return r
 }
 
-// Only a backup with several keyspaces has the new format. A restore brings all of them back
-// unchanged.
+// Only a backup with several keyspaces uses format 2. A restore reproduces all keyspaces exactly.
 func TestKeyspacesAreRestored(t *testing.T) {
 	t.Parallel()
 	endpoint, client := serve(t, 3)
@@ -73,7 +72,7 @@ func TestKeyspacesAreRestored(t *testing.T) {
 	}
 }
 
-// testdata has a backup of each format, by the first version that wrote it.
+// testdata contains a backup of each format, written by the first version that supported it.
 func TestEveryFormatIsRestored(t *testing.T) {
 	t.Parallel()
 	for format, keyspaces := range map[int][]string{firstFormat: nil, keyspacesFormat: {"tenant-a 3", "tenant-b 0"}, attemptFormat: nil} {

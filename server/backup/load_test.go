@@ -14,7 +14,7 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// crowded has no room for the first files, and then takes one.
+// noSpaceClient rejects the first uploads for lack of space, and then accepts one.
 type crowded struct {
 	metastorepb.KeyspacesClient
 	refusals int
@@ -44,7 +44,8 @@ func (u *crowdedUpload) CloseAndRecv() (*metastorepb.KeyspaceImportResponse, err
 	return &metastorepb.KeyspaceImportResponse{}, nil
 }
 
-// A restore waits while the files of others take its room. It does not repeat a file that is refused otherwise.
+// Load waits while other imports occupy the space it needs. It does not retry an upload that is rejected for
+// another reason.
 func TestLoadWaitsForRoom(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {

@@ -13,8 +13,8 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// After a member was lost while its snapshot was stored, the next snapshot is copied first. So that
-// member has to keep its own copy only for a short time.
+// After a member fails during an upload, the next snapshot is spooled first, so that the next member has to
+// hold its snapshot only briefly.
 func TestSnapshotIsCopiedAfterLoss(t *testing.T) {
 	t.Parallel()
 	endpoint, client := serve(t, 50)
@@ -28,7 +28,7 @@ func TestSnapshotIsCopiedAfterLoss(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var copied []int // files, before each upload
+	var copied []int // number of spool files before each upload
 	k.to = meanwhile{Store: k.to, before: func(name string) {
 		if strings.HasPrefix(path.Base(name), snapshotFile) {
 			copied = append(copied, len(names(t, k.scratch.dir)))
@@ -43,7 +43,7 @@ func TestSnapshotIsCopiedAfterLoss(t *testing.T) {
 	}
 }
 
-// A copied snapshot is uploaded only once its hash is known.
+// A spooled snapshot is uploaded only after its hash is known.
 func TestCopyWaitsForTheHash(t *testing.T) {
 	t.Parallel()
 	_, client := serve(t, 50)
@@ -69,7 +69,7 @@ func TestCopyWaitsForTheHash(t *testing.T) {
 	}
 }
 
-// claimsOnly is a destination that takes a claim only.
+// lockOnlyStore accepts only the name lock.
 type claimsOnly struct{ destination.Store }
 
 func (f claimsOnly) Put(ctx context.Context, name string, r io.Reader, most int64) error {
@@ -79,7 +79,7 @@ func (f claimsOnly) Put(ctx context.Context, name string, r io.Reader, most int6
 	return failure.Errorf(failure.DestinationFull, "no room")
 }
 
-// The error of a destination is returned at once, even if the member sends nothing more.
+// A destination error is returned immediately, even if the member has stalled.
 func TestRefusedWhileMemberIsSilent(t *testing.T) {
 	t.Parallel()
 	_, client := serve(t, 5)

@@ -19,19 +19,18 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// lagging answers like a follower with the state of another member. It does not catch up with
-// its leader.
+// laggingMember acts as a follower that serves another member's stale state and never catches up.
 type lagging struct {
 	pb.UnimplementedKVServer
 	pb.UnimplementedMaintenanceServer
 	state pb.MaintenanceClient
 	// leader is 0 if the member has none.
 	cluster, leader uint64
-	// keyspaces is nil if the member knows nothing of them.
+	// keyspaces is nil if the member does not implement the Keyspaces service.
 	keyspaces metastorepb.KeyspacesServer
 }
 
-// unsure does not say whether its address belongs to a keyspace.
+// failingKeyspaces fails the request that determines whether an endpoint is a keyspace's address.
 type unsure struct {
 	metastorepb.UnimplementedKeyspacesServer
 }
@@ -86,12 +85,12 @@ func (l *lagging) serve(t *testing.T) (endpoint string) {
 	if l.keyspaces != nil {
 		metastorepb.RegisterKeyspacesServer(s, l.keyspaces)
 	}
-	go func() { _ = s.Serve(listener) }() // it ends with Stop
+	go func() { _ = s.Serve(listener) }() // returns when Stop is called
 	t.Cleanup(s.Stop)
 	return "http://" + listener.Addr().String()
 }
 
-// behind starts a member with some keys, and one that has fewer.
+// startLaggingPair starts an up-to-date member and a lagging member with fewer keys.
 func behind(t *testing.T, leader uint64) (ahead string, current *clientv3.Client, lag *lagging) {
 	t.Helper()
 	ahead, current = serve(t, 30)
@@ -103,8 +102,8 @@ func behind(t *testing.T, leader uint64) (ahead string, current *clientv3.Client
 	return ahead, current, &lagging{state: pb.NewMaintenanceClient(old.ActiveConnection()), cluster: st.Header.ClusterId, leader: leader}
 }
 
-// A backup holds all writes that were acknowledged before it began. So it is not taken from a
-// follower that lags behind, although followers are preferred.
+// A backup contains all writes acknowledged before it started. It is therefore not taken from a lagging
+// follower, although followers are preferred.
 func TestBackupHasWhatWasAcknowledged(t *testing.T) {
 	t.Parallel()
 	ahead, current, lag := behind(t, 7)
@@ -118,8 +117,8 @@ func TestBackupHasWhatWasAcknowledged(t *testing.T) {
 	}
 }
 
-// One name may lead to several members. If the connection to the one that has caught up is lost, the
-// next one may lead to a member that lags behind, whose snapshot does not count.
+// One endpoint can route to several members. If the connection to the member that caught up is lost, a new
+// connection may reach a lagging member, whose snapshot must be rejected.
 func TestSnapshotIsFromTheMemberThatCaughtUp(t *testing.T) {
 	t.Parallel()
 	ahead, _, lag := behind(t, 7)
@@ -153,7 +152,7 @@ func TestSnapshotIsFromTheMemberThatCaughtUp(t *testing.T) {
 	}
 }
 
-// A member without a leader is backed up only if the user names no other.
+// A member without a leader is backed up only if it is the only endpoint.
 func TestBackupWithoutLeader(t *testing.T) {
 	t.Parallel()
 	_, _, lag := behind(t, 0)

@@ -11,7 +11,7 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// small mounts a small file system.
+// mountSmallFS mounts a small file system.
 func small(t *testing.T, sizeKB string) string {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -29,7 +29,7 @@ func small(t *testing.T, sizeKB string) string {
 	return dir
 }
 
-// A full destination is reported, and nothing of the backup stays there.
+// A full destination is reported, and no files of the backup remain there.
 func TestFullDestination(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 200)
@@ -61,13 +61,13 @@ func TestReadOnlyDestination(t *testing.T) {
 	}
 }
 
-// A full scratch folder or volume is reported with the reason NoSpace.
+// A full scratch directory or data volume is reported with the reason NoSpace.
 func TestNoSpace(t *testing.T) {
 	t.Parallel()
 	endpoint, client := serve(t, 200)
 	o := takeOptions(t, endpoint, "b", t.TempDir())
 	o.Scratch = small(t, "24")
-	o.Members.Endpoints = []string{(&relay{to: client, silent: true}).serve(t)} // only its snapshot is copied there
+	o.Members.Endpoints = []string{(&relay{to: client, silent: true}).serve(t)} // only a snapshot without metadata is spooled
 	_, err := Take(t.Context(), o)
 	wantReason(t, "a full scratch folder", err, failure.NoSpace)
 	o.Members.Endpoints = []string{endpoint}

@@ -11,7 +11,7 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// userFiles resemble the files of a backup.
+// userFiles have names that resemble the files of a backup.
 var userFiles = []string{
 	"completing", "keyspaces.tar", "keyspaces.tar.gz", "manifest.json.bak", "snapshot.db", "snapshot.db-OLD", "snapshot.db.2025-12-01",
 	"snapshot.db.gz", "snapshot.db.part", "snapshot.db.part-00", "snapshot.db.zst", "taking-notes.txt",
@@ -66,7 +66,7 @@ func TestTakeAndDeleteKeepUserFiles(t *testing.T) {
 	}
 }
 
-// A claim or a manifest does not cover files that a user adds later.
+// A name lock or manifest does not cover files that a user adds later.
 func TestUserFilesAddedLater(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 5)
@@ -82,7 +82,8 @@ func TestUserFilesAddedLater(t *testing.T) {
 	wantFiles(t, "delete", dir, "snapshot.db", "snapshot.db.zst", "taking-2025")
 }
 
-// A backup is killed before or after it has stored its snapshot. Then a user stores a file of that name.
+// A backup is killed before or after uploading its snapshot. A user then stores a file with the snapshot's
+// name.
 func TestUserFileWithReservedName(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 5)
@@ -117,7 +118,8 @@ func TestUserManifestIsKept(t *testing.T) {
 	intact("the refusals")
 }
 
-// Claims of earlier versions list no names, and prove nothing about complete objects without an attempt ID.
+// Name locks from older versions list no names, and do not prove ownership of complete objects without an
+// attempt ID.
 func TestLeftoversOfEarlierVersion(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 5)
@@ -139,8 +141,8 @@ func TestLeftoversOfEarlierVersion(t *testing.T) {
 	}
 }
 
-// The proof of ownership outlives the files: in an interrupted deletion, with or without permission to
-// write a claim, and in a backup that did not remove the files of an earlier attempt.
+// The proof of ownership outlives the files it covers: in an interrupted deletion, with or without permission
+// to write a name lock, and in a backup that did not delete the files of an earlier attempt.
 func TestProofIsDeletedLast(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 5)

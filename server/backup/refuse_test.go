@@ -12,7 +12,7 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// A backup with the wrong manifest or key is refused, each case with its own reason.
+// A backup with an unusable manifest or the wrong key is rejected, with a specific reason for each case.
 func TestRefusals(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 3)
@@ -70,7 +70,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// Invalid arguments of Take are refused before any member is asked.
+// Take rejects invalid arguments before it contacts any member.
 func TestTakeRefusals(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "file")
@@ -109,7 +109,7 @@ func TestTakeRefusals(t *testing.T) {
 	}
 }
 
-// A backup that is cancelled leaves nothing.
+// A canceled backup leaves no files.
 func TestCancelledLeavesNothing(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 3)

@@ -24,7 +24,7 @@ func TestOnceWithReplacedSource(t *testing.T) {
 		if err := os.RemoveAll(filepath.Join(dest, "b")); err != nil {
 			t.Fatal(err)
 		}
-		k.mustRestore() // the source is not needed any more
+		k.mustRestore() // the source is no longer needed
 		if _, err := client.Put(t.Context(), "later", "x"); err != nil {
 			t.Fatal(err)
 		}

@@ -13,8 +13,8 @@ import (
 	"metastore.io/metastore/server/node/config"
 )
 
-// An attempt is interrupted at every step, and the next one asks for another backup with the same word.
-// It restores that backup, or fails if the first one is in place already.
+// A restore is interrupted at each step, and the next attempt requests a different backup with the same ID.
+// It restores that backup, or fails if the first one is already in place.
 func TestOnceWithAnotherBackup(t *testing.T) {
 	t.Parallel()
 	endpoint, client := serve(t, 5)
@@ -53,7 +53,8 @@ func TestSealDifferences(t *testing.T) {
 	at := current.Restored.Until.Time
 	for _, c := range []struct {
 		change func(*RestoreOptions)
-		// differs is the argument that is reported; legacy says that an earlier version's seal shows it, too.
+		// differs is the argument that should be reported. legacy means that a record from an older version
+		// also detects the difference.
 		differs string
 		legacy  bool
 	}{

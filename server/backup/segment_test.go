@@ -20,7 +20,7 @@ import (
 // The formats of a change archive.
 const flatFormat, segmentFormat = 1, 2
 
-// goldenChanges has a change archive of each format, as the first version with that format wrote it.
+// goldenArchives holds a change archive of each format, written by the first version that supported it.
 var goldenChanges = map[int]string{flatFormat: "pitr/testdata/changes1", segmentFormat: "pitr/testdata/changes2"}
 
 var writeChanges = flag.Bool("changes.write", false, "write the change archive of the newest format to testdata, if it is missing")
@@ -71,7 +71,7 @@ func goldenObjects(t testing.TB, dest string) (files []string) {
 	return files
 }
 
-// Neither verify nor a restore accepts changes whose second segment is not as it was stored.
+// Both verify and restore reject an archive whose second segment is corrupt or missing.
 func TestDamagedChanges(t *testing.T) {
 	t.Parallel()
 	resealed := func(b []byte) []byte {
@@ -79,7 +79,7 @@ func TestDamagedChanges(t *testing.T) {
 		return append(b[:len(b)-sha256.Size], sum[:]...)
 	}
 	for name, c := range map[string]struct {
-		change func(second, third []byte) []byte // nil removes it
+		change func(second, third []byte) []byte // returning nil deletes the segment
 		verify failure.Reason
 	}{
 		"a flipped bit":     {func(b, _ []byte) []byte { b[len(b)/2] ^= 1; return b }, failure.Corrupt},

@@ -14,7 +14,7 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// protected is a destination with a retention policy: nobody can replace or delete an object.
+// immutableStore has a retention policy that forbids overwriting and deleting objects.
 type protected struct{ destination.Store }
 
 func (p protected) Put(ctx context.Context, name string, r io.Reader, most int64) error {
@@ -29,7 +29,7 @@ func (p protected) Delete(_ context.Context, name string) error {
 	return failure.Errorf(failure.AccessDenied, "%s is protected", name)
 }
 
-// stale is a destination that returns the first version of an object for a long time.
+// staleReadStore keeps returning the first version of an object.
 type stale struct {
 	destination.Store
 	first map[string][]byte
@@ -50,8 +50,8 @@ func (s stale) Open(ctx context.Context, name string) (io.ReadCloser, int64, err
 	return io.NopCloser(bytes.NewReader(b)), int64(len(b)), r.Close()
 }
 
-// A process was killed. The next process cannot replace its claim, or still reads the old claim
-// after replacing it.
+// After a process is killed, its successor either cannot overwrite the name lock, or still reads the old lock
+// after overwriting it.
 func TestClaimThatCannotBeReplaced(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 10)
@@ -66,7 +66,7 @@ func TestClaimThatCannotBeReplaced(t *testing.T) {
 			t.Fatal(err)
 		}
 		next.to = change(next.to)
-		claim, _, err := next.to.Open(t.Context(), killed.claimed) // stale storage returns this version from now on
+		claim, _, err := next.to.Open(t.Context(), killed.claimed) // staleReadStore returns this version from now on
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -79,7 +79,7 @@ func TestClaimThatCannotBeReplaced(t *testing.T) {
 	}
 }
 
-// A process that has started after a deletion must still notice the next deletion.
+// A process that started after one deletion must still notice the next deletion.
 func TestDeletionsDiffer(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 10)
@@ -94,7 +94,7 @@ func TestDeletionsDiffer(t *testing.T) {
 	}
 }
 
-// unlisted is a destination whose lists lack the newest files.
+// staleListStore omits the newest files from listings.
 type unlisted struct{ destination.Store }
 
 func (u unlisted) Files(ctx context.Context, name string) ([]string, error) {
@@ -104,8 +104,8 @@ func (u unlisted) Files(ctx context.Context, name string) ([]string, error) {
 	}), err
 }
 
-// A process begins when another one completes the backup, or has just done so, and lists do not show
-// that yet. It must not remove the objects of the backup.
+// A process starts just as another one completes the backup, and listings do not show the manifest yet. It
+// must not delete the backup's objects.
 func TestLaggingLists(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 10)
@@ -140,8 +140,8 @@ func TestLaggingLists(t *testing.T) {
 	}
 }
 
-// A process is killed during its upload, and lists do not show its claim to the next one. The storage
-// finishes the upload later. That must not replace the snapshot of the complete backup.
+// A process is killed during its upload, and listings hide its name lock from its successor. When the object
+// store completes that upload later, it must not overwrite the snapshot of the complete backup.
 func TestUploadBehindALaggingList(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 10)
@@ -159,7 +159,7 @@ func TestUploadBehindALaggingList(t *testing.T) {
 	verifies(t, "after the late upload", dest)
 }
 
-// full is a destination without room until a snapshot is removed.
+// fullStore has no free space until a given snapshot is deleted.
 type full struct {
 	destination.Store
 	by string
@@ -173,7 +173,7 @@ func (f full) Put(ctx context.Context, name string, r io.Reader, most int64) err
 	return f.Store.Put(ctx, name, r, most)
 }
 
-// A killed process has left so much that the destination has no room for a claim.
+// The files of a killed process leave no space at the destination for a name lock.
 func TestLeftoversFillTheDestination(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 10)

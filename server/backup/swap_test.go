@@ -14,8 +14,8 @@ import (
 
 var errCrash = errors.New("crash")
 
-// crashing simulates the death of a process before a certain change of the disk: this change
-// and all later ones fail without an effect.
+// crashingFS simulates a crash before a given file system change: that change and all later ones fail without
+// effect.
 type crashing struct {
 	disk.FS
 	left int
@@ -78,7 +78,7 @@ func (c *crashing) Lock(name string) (io.Closer, error) {
 	return c.FS.Lock(name)
 }
 
-// oldFiles are the files of the data dir that is replaced.
+// oldFiles are the files in the data directory that is replaced.
 var oldFiles = []string{"MARKER", "engine", "log"}
 
 func finish(dir, once string) error {
@@ -86,14 +86,14 @@ func finish(dir, once string) error {
 	return err
 }
 
-// kept is a data dir with a backup to replace it by.
+// swapFixture is a data directory together with a backup to replace it with.
 type kept struct {
 	t       *testing.T
 	options RestoreOptions
 	dir     string
 }
 
-// newKept makes the data dir unless it is to be missing.
+// newSwapFixture returns a fixture. The data directory is created only if exists is true.
 func newKept(t *testing.T, dest string, there bool) *kept {
 	k := &kept{t: t, dir: filepath.Join(t.TempDir(), "data")}
 	k.options = restoreOptions("b", dest, k.dir)
@@ -108,7 +108,8 @@ func newKept(t *testing.T, dest string, there bool) *kept {
 	return k
 }
 
-// restore restores until the process crashes; a negative left is never.
+// restore runs a restore that crashes after the given number of file system changes, or never if the number
+// is negative.
 func (k *kept) restore(left int) (*Restored, error) {
 	k.t.Helper()
 	r, err := newRestorer(k.options)
@@ -127,7 +128,7 @@ func (k *kept) swap(left int) *swap {
 	return s
 }
 
-// isOld and isNew check the contents of a folder.
+// isOld and isNew report whether a directory holds the old or the restored data.
 func (k *kept) isOld(dir string) bool {
 	for _, f := range oldFiles {
 		if b, err := os.ReadFile(filepath.Join(dir, f)); err != nil || string(b) != f {
@@ -142,7 +143,7 @@ func (k *kept) isNew(dir string) bool {
 	return err == nil && found != nil
 }
 
-// wantOnly expects nothing beside the data dir except these.
+// wantOnly checks that only the directories with these suffixes exist next to the data directory.
 func (k *kept) wantOnly(what string, suffixes ...string) {
 	k.t.Helper()
 	want := map[string]bool{}
@@ -156,8 +157,8 @@ func (k *kept) wantOnly(what string, suffixes ...string) {
 	}
 }
 
-// A restore that crashes before any of its changes leaves the old data dir whole
-// where it was or beside, and is done by the next one. So are undo and finish.
+// A restore that crashes at any step leaves the old data directory intact, in place or moved aside, and the
+// next attempt completes it. The same holds for undo and finish.
 func TestRestoreSurvivesEveryCrash(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 5)
@@ -255,8 +256,8 @@ func TestFinishSurvivesEveryCrash(t *testing.T) {
 	}
 }
 
-// A data dir that is in use is not replaced. A restore without a word needs a new data
-// dir.
+// A data directory that is in use is not replaced. A restore without an ID requires that the data directory
+// does not exist.
 func TestDataDirIsProtected(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 5)

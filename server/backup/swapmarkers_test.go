@@ -26,7 +26,8 @@ func (k *kept) mustRestore() *Restored {
 	return done
 }
 
-// mustRestoreAsEarlierVersion leaves no marker in the old data directory, and no request in the seal.
+// mustRestoreAsEarlierVersion restores like an older version: without a marker in the old data directory, and
+// without arguments in the restore record.
 func (k *kept) mustRestoreAsEarlierVersion() {
 	k.t.Helper()
 	b, err := json.Marshal(seal{Once: "w1", Replaced: true, Restored: *k.mustRestore()})
@@ -66,7 +67,7 @@ func TestRestoreKeepsItsSourceAndNeighbors(t *testing.T) {
 	}
 }
 
-// A user's file or directory has a name that the restore needs, from the start or only later.
+// A user's file or directory occupies a path that the restore needs, either from the start or later on.
 func TestUnmarkedNeighborsAreKept(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 5)
@@ -87,9 +88,9 @@ func TestUnmarkedNeighborsAreKept(t *testing.T) {
 					t.Errorf("restore next to %s: %v", file, err)
 				}
 				intact("restore")
-				_ = finish(k.dir, "w1") // it may refuse
+				_ = finish(k.dir, "w1") // may fail
 				intact("finish")
-				told, _ := Undo(k.dir, "w1") // it may refuse
+				told, _ := Undo(k.dir, "w1") // may fail
 				intact("undo")
 				if told != "" || k.isNew(k.dir) != finished || k.isOld(k.dir) == finished {
 					t.Errorf("next to %s, the data directory has changed; undo reports %q", file, told)
@@ -139,7 +140,7 @@ func TestResumeAfterEarlierVersion(t *testing.T) {
 	type renames [][2]string
 	for _, c := range []struct {
 		what string
-		// renames lead from a completed restore to the state after the interruption.
+		// renames transform a completed restore into the state after the interruption.
 		renames      renames
 		finish, undo bool
 	}{
@@ -221,7 +222,7 @@ func TestUndoAndFinishKeepUserFiles(t *testing.T) {
 				t.Errorf("%s: %q, %v", suffix, told, err)
 			}
 		}
-		if left := names(t, k.dir+suffix); len(left) != 3 { // with the marker
+		if left := names(t, k.dir+suffix); len(left) != 3 { // including the marker
 			t.Errorf("%s holds %v", suffix, left)
 		}
 		read(t, filepath.Join(k.dir+suffix, "my.db"))

@@ -26,12 +26,13 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// landlord is a cluster whose members ask for certificates. Only administrators manage its keyspaces.
+// multiTenantCluster is a cluster that requires client certificates. Only administrators can manage its
+// keyspaces.
 type landlord struct {
 	nodes     []*node.Node
 	endpoints []string
-	// owner and tenant are folders with the certificates of an authority each. Those of the owner
-	// belong to members and administrators, and those of the tenant open the keyspace tenant.
+	// owner and tenant are directories with the certificates of one CA each. The owner's CA signs members and
+	// administrators; the tenant's CA grants access to the keyspace "tenant".
 	owner, tenant string
 }
 
@@ -45,7 +46,7 @@ func startLandlord(t *testing.T, engine string, members int) *landlord {
 		l.endpoints = append(l.endpoints, "https://"+clients[i])
 	}
 	l.nodes = make([]*node.Node, members)
-	var starting sync.WaitGroup // they wait for each other
+	var starting sync.WaitGroup // members must start concurrently to form a quorum
 	for i := range members {
 		c := config.Default()
 		c.Name, c.StorageEngine, c.DataDir, c.Logger = fmt.Sprint("m", i), engine, t.TempDir(), quiet
@@ -89,10 +90,11 @@ func startLandlord(t *testing.T, engine string, members int) *landlord {
 	return l
 }
 
-// asOwner says how an administrator reaches the members.
+// asOwner returns the connection settings of an administrator.
 func (l *landlord) asOwner() Members { return l.access(l.endpoints, l.owner, "root") }
 
-// asTenant says how the holder of a certificate reaches the keyspace. Its name leads to the last member.
+// asTenant returns the connection settings for the tenant keyspace with the given certificate. The keyspace's
+// address resolves to the last member.
 func (l *landlord) asTenant(certificate string) Members {
 	m := l.access([]string{"https://tenant." + domain + ":2379"}, l.tenant, certificate)
 	address := strings.TrimPrefix(l.endpoints[len(l.endpoints)-1], "https://")
@@ -123,8 +125,8 @@ func connect(t *testing.T, m Members) *clientv3.Client {
 	return client
 }
 
-// Whoever administers a keyspace can back it up, without a right in the cluster. A restore makes a
-// cluster of its own from this backup.
+// The administrator of a keyspace can back it up without any cluster-level permission. Restoring that backup
+// creates a standalone cluster.
 func TestTenantBacksUpItsKeyspace(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
@@ -170,7 +172,7 @@ func TestTenantBacksUpItsKeyspace(t *testing.T) {
 	})
 }
 
-// addUsers switches users on, with root and one without rights.
+// addUsers enables authentication, with root and an unprivileged user.
 func addUsers(t *testing.T, c *clientv3.Client) {
 	t.Helper()
 	for _, user := range []string{"root", "writer"} {
@@ -186,8 +188,8 @@ func addUsers(t *testing.T, c *clientv3.Client) {
 	}
 }
 
-// Without a leader, nobody knows what was acknowledged. The only address of a keyspace names no
-// survivor, so its backup fails.
+// Without a leader, a member may lack acknowledged writes. A keyspace's address does not identify a specific
+// surviving member, so the backup fails.
 func TestKeyspaceNeedsALeaderForItsBackup(t *testing.T) {
 	t.Parallel()
 	l := startLandlord(t, config.EngineMemory, 2)

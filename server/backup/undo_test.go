@@ -16,7 +16,7 @@ import (
 	"metastore.io/metastore/server/node/config"
 )
 
-// An undo puts the old data dir back. It deletes the restored one only if nobody has written to
+// Undo moves the old data directory back. It deletes the restored directory only if no client has written to
 // it.
 func TestUndoKeepsWhatWasWritten(t *testing.T) {
 	t.Parallel()
@@ -79,8 +79,8 @@ func TestUndoKeepsWhatWasWritten(t *testing.T) {
 	}
 }
 
-// A restore into a new folder was undone, or its undo was interrupted. The same restore is refused:
-// a second undo could not tell the restored data apart.
+// A restore into a new directory was undone, or its undo was interrupted. Repeating the restore fails,
+// because a second undo could not distinguish the two restored directories.
 func TestUndoneRestoreWithoutDataDir(t *testing.T) {
 	t.Parallel()
 	endpoint, _ := serve(t, 5)
@@ -143,7 +143,7 @@ func TestUndoKeepsChangedRolesAndLeases(t *testing.T) {
 	}
 }
 
-// run starts a member on a restored data dir, and may write a key.
+// runMember starts a member on a restored data directory, and optionally writes a key.
 func run(t *testing.T, c config.Config, dir string, write bool) {
 	t.Helper()
 	runWith(t, c, dir, func(client *clientv3.Client) (err error) {

@@ -13,7 +13,8 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// Every upload carries a checksum, except streams to Google, which cannot begin with one.
+// Every upload has a checksum, except streams to Google Cloud Storage, whose checksum is not known in
+// advance.
 func TestUploadsHaveSums(t *testing.T) {
 	for _, tc := range []struct {
 		endpoint string
@@ -35,7 +36,7 @@ func TestUploadsHaveSums(t *testing.T) {
 	}
 }
 
-// bucketAt returns a bucket whose storage answers requests with the given function.
+// newTestBucket returns a bucket backed by a test server with the given handler.
 func bucketAt(t *testing.T, answer http.HandlerFunc) *bucket {
 	t.Helper()
 	server := httptest.NewServer(answer)
@@ -47,15 +48,15 @@ func bucketAt(t *testing.T, answer http.HandlerFunc) *bucket {
 	return b
 }
 
-// A manifest that comes late does not replace another one. If none is there, it is stored, even by
-// storage that refuses the condition.
+// A delayed manifest does not overwrite an existing one. If none exists, it is stored even if the object
+// store rejects conditional writes.
 func TestManifestIsNotReplaced(t *testing.T) {
 	t.Parallel()
 	for _, status := range []int{400, 403, 404, 405, 412, 422, 501} {
 		for _, there := range []bool{false, true} {
 			var stored atomic.Bool
 			b := bucketAt(t, func(w http.ResponseWriter, r *http.Request) {
-				_, _ = io.Copy(io.Discard, r.Body) // the client notices a lost connection itself
+				_, _ = io.Copy(io.Discard, r.Body) // the client detects a lost connection itself
 				switch {
 				case r.Method == http.MethodPut && r.Header.Get("If-None-Match") == "":
 					stored.Store(true)
@@ -81,14 +82,14 @@ func TestManifestIsNotReplaced(t *testing.T) {
 	}
 }
 
-// Storage that is busy, or has another request for the same object, has not refused the condition.
+// An overloaded object store or a concurrent request does not count as a rejection of the condition.
 func TestManifestKeepsItsCondition(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct{ status, failures int }{{409, 1}, {409, firstRetries}, {429, firstRetries}, {500, firstRetries}, {503, firstRetries}} {
 		status, failures := tc.status, tc.failures
 		requests := 0
 		b := bucketAt(t, func(w http.ResponseWriter, r *http.Request) {
-			_, _ = io.Copy(io.Discard, r.Body) // the client notices a lost connection itself
+			_, _ = io.Copy(io.Discard, r.Body) // the client detects a lost connection itself
 			if r.Method != http.MethodPut {
 				w.WriteHeader(http.StatusNotFound)
 				return
@@ -105,13 +106,13 @@ func TestManifestKeepsItsCondition(t *testing.T) {
 		if stored := requests > failures; stored != (err == nil) || stored != (failures == 1) {
 			t.Errorf("%d: after %d requests: %v", status, requests, err)
 		}
-		if err != nil { // an earlier request may still be carried out
+		if err != nil { // an earlier request may still take effect
 			wantReason(t, strconv.Itoa(status), err, failure.Unreachable)
 		}
 	}
 }
 
-// If a policy allows lists only below a prefix, Amazon denies access to a missing object.
+// If a policy restricts listing to a prefix, Amazon S3 returns 403 for a missing object.
 func TestMissingObjectIsForbidden(t *testing.T) {
 	t.Parallel()
 	list := ""
@@ -129,7 +130,7 @@ func TestMissingObjectIsForbidden(t *testing.T) {
 	wantReason(t, "an object that is there", err, failure.AccessDenied)
 }
 
-// Some tools store an empty object for each folder. That is no file of a backup.
+// Some tools store an empty object for each directory. It must not be listed as a file.
 func TestFolderObject(t *testing.T) {
 	t.Parallel()
 	b := bucketAt(t, func(w http.ResponseWriter, _ *http.Request) {
@@ -140,7 +141,7 @@ func TestFolderObject(t *testing.T) {
 	}
 }
 
-// Some storages answer 404 if the object to delete is not there. A missing bucket stays an error.
+// Some object stores return 404 when a missing object is deleted. A missing bucket is still an error.
 func TestDropOfAMissingObject(t *testing.T) {
 	t.Parallel()
 	answer := ""

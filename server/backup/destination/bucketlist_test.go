@@ -15,7 +15,7 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// largestTestPage stands in for seaweedPageKeys, to keep the test small.
+// largestTestPage stands in for seaweedMaxKeys, to keep the test small.
 const largestTestPage = 2000
 
 // seaweedListings lists sorted keys as SeaweedFS 4.18 does in a versioned bucket: it reads max-keys + 2

@@ -31,7 +31,7 @@ func TestDropKeepsSymlinkedDirectory(t *testing.T) {
 	intact("drop")
 }
 
-// drop removes the empty directories that a concurrent put has just created.
+// Delete removes empty directories, including those that a concurrent Put has just created.
 func TestPutDuringDrop(t *testing.T) {
 	t.Parallel()
 	f := &folder{dir: t.TempDir()}

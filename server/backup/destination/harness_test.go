@@ -25,7 +25,7 @@ func write(t *testing.T, name string, b []byte) {
 	}
 }
 
-// wantReason wants an error with a reason.
+// wantReason checks that err has one of the given reasons.
 func wantReason(t *testing.T, what string, err error, reasons ...failure.Reason) {
 	t.Helper()
 	for _, r := range reasons {
@@ -36,7 +36,8 @@ func wantReason(t *testing.T, what string, err error, reasons ...failure.Reason)
 	t.Errorf("%s: the reason is %s, want one of %v: %v", what, failure.ReasonOf(err), reasons, err)
 }
 
-// plant creates files of a user below dir. The returned function checks that they are unchanged.
+// createUserFiles creates files under dir that MetaStore does not own. The returned function checks that they
+// are unchanged.
 func plant(t *testing.T, dir string, files ...string) (intact func(after string)) {
 	t.Helper()
 	const content = `{"owner": "user"}`

@@ -13,8 +13,8 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// amazon imitates the services that give the keys of a role to a pod with the right token. It
-// also imitates a storage that only this role may use.
+// startFakeAWS starts a server that issues an IAM role's credentials to a pod with the right token, and
+// serves a bucket that only this role can access.
 func amazon(t *testing.T) string {
 	t.Helper()
 	expires := time.Now().Add(time.Hour).UTC().Format(time.RFC3339)

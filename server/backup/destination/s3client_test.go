@@ -13,7 +13,7 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// inProcess serves requests without a network, whatever host they name.
+// inProcess serves requests without using the network, regardless of their host.
 type inProcess http.HandlerFunc
 
 func (serve inProcess) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -47,7 +47,8 @@ func TestS3EndpointAndRegion(t *testing.T) {
 		name, environment string
 		o                 S3
 		want              string
-		// requests is what check costs: 1 if the region is known, 2 if it is detected, 3 after a wrong guess.
+		// requests is the number of requests that Check sends: 1 if the region is known, 2 if it is detected,
+		// and 3 after a wrong guess.
 		requests int
 	}{
 		{"default", "", S3{}, regional, 2},

@@ -9,8 +9,8 @@ import (
 	"metastore.io/metastore/server/backup/codec"
 )
 
-// archiveCost runs an archiver for some days, and returns its cost on the last day, the cost of a restart, and the
-// most requests that a restore of that day takes.
+// archiveCost runs an archiver for the given number of days. It returns the cost of the last day, the cost of
+// a restart, and the maximum number of requests for a restore within that day.
 func archiveCost(t *testing.T, days, idleKeyspaces int, interval time.Duration) (day, restart storeCost, restoreRequests int) {
 	m := newModel(t, 400*24*time.Hour, 24*time.Hour)
 	m.o.Compression = codec.Zstd

@@ -28,7 +28,7 @@ func read(t *testing.T, name string) []byte {
 	return b
 }
 
-// wantReason wants an error with a reason.
+// wantReason checks that err has one of the given reasons.
 func wantReason(t *testing.T, what string, err error, reasons ...failure.Reason) {
 	t.Helper()
 	for _, r := range reasons {
@@ -49,7 +49,8 @@ func openDir(t testing.TB, dir string) destination.Store {
 	return s
 }
 
-// longAgo is where the clocks of followers begin, so that no restore waits for a segment.
+// longAgo is the start of the archivers' fake clocks. It is in the past, so that no restore waits for a
+// segment.
 var longAgo = time.Date(2020, 1, 2, 14, 0, 0, 0, time.UTC)
 
 func must(t *testing.T) func(any, error) {

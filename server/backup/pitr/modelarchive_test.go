@@ -29,9 +29,9 @@ type countingStore struct {
 	// dirs has the entries of each directory that ever existed; nil stands for a subdirectory or a deleted object.
 	dirs map[string]map[string][]byte
 	cost storeCost
-	// listLimit, if it is not 0, ends a listing silently after so many entries, counting the deleted ones.
+	// listLimit, if not 0, silently truncates a listing after that many entries, including deleted ones.
 	listLimit int
-	// listed, if it is set, runs after each listing.
+	// afterList, if set, is called after each listing.
 	listed func(dir string)
 }
 
@@ -112,7 +112,7 @@ func (s *countingStore) List(_ context.Context, dir, after string, found func(na
 	return nil
 }
 
-// objects returns the names of all objects that contain a text.
+// objects returns the names of all objects that contain a substring.
 func (s *countingStore) objects(with string) (all []string) {
 	for dir, entries := range s.dirs {
 		for file, b := range entries {
@@ -129,13 +129,14 @@ func (s *countingStore) objects(with string) (all []string) {
 type modelKeyspace struct {
 	name     string
 	revision int64
-	// gap makes the next response report a gap. slow is how many more responses its base snapshot takes.
+	// gap makes the next response report a gap. slow is the number of further responses that the base
+	// snapshot takes.
 	gap  bool
 	slow int
 }
 
-// model is an archiver of a modeled cluster, for tests that need more time or keyspaces than real
-// members allow. Only the request is replaced.
+// model runs a real archiver against a modeled change feed, for tests that need more time or more keyspaces
+// than real members allow.
 type model struct {
 	*Archiver
 	t         *testing.T
@@ -178,7 +179,7 @@ func (m *model) dropReplaced() {
 	must(m.t)(nil, Stepper{m.Archiver}.DeleteReplaced(m.t.Context()))
 }
 
-// respond answers the archiver's next request.
+// respond returns the response to the archiver's next request.
 func (m *model) respond() *metastorepb.ChangesResponse {
 	r := &metastorepb.ChangesResponse{ClusterId: m.clusterID}
 	if !m.dataSince.IsZero() {
@@ -214,7 +215,8 @@ func (m *model) respond() *metastorepb.ChangesResponse {
 	return r
 }
 
-// step stores a segment with one record, and prunes when the archiver asks for that. It returns the time of the record.
+// step uploads a segment with one record, prunes if the archiver requests it, and returns the time of the
+// record.
 func (m *model) step() time.Time {
 	m.t.Helper()
 	ctx := m.t.Context()
@@ -232,7 +234,8 @@ func (m *model) step() time.Time {
 	return m.last
 }
 
-// run takes steps for some time, with a write to the default keyspace before each. It returns the last point.
+// run steps through the given duration, with a write to the default keyspace before each step. It returns the
+// time of the last point.
 func (m *model) run(d time.Duration) (last time.Time) {
 	m.t.Helper()
 	for range d / m.interval {
@@ -246,7 +249,7 @@ func (m *model) find(u Target, keyspace string) (*found, error) {
 	return m.archive.find(m.t.Context(), NewQuery(u, keyspace, false))
 }
 
-// want expects a point at a time, and replays it.
+// want checks that a target selects the point at the given time, and replays that point.
 func (m *model) want(u Target, keyspace string, at time.Time) {
 	m.t.Helper()
 	r, err := m.archive.Replay(m.t.Context(), NewQuery(u, keyspace, false), "", changefeed.ContentsOptions{SizesOnly: true}, quiet)
@@ -258,7 +261,7 @@ func (m *model) want(u Target, keyspace string, at time.Time) {
 	}
 }
 
-// wantRefused expects a message that contains a text.
+// wantRefused checks that a target fails with the given reason and a message that contains text.
 func (m *model) wantRefused(u Target, keyspace string, reason failure.Reason, text string) {
 	m.t.Helper()
 	if got, err := m.find(u, keyspace); failure.ReasonOf(err) != reason || err == nil || !strings.Contains(err.Error(), text) {

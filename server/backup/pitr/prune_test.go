@@ -38,7 +38,7 @@ func TestClockThatJumpsAheadPrunesNothing(t *testing.T) {
 	}
 }
 
-// Rounds with times in the future expire like all others once the clock is right again.
+// Generations with future timestamps expire normally once the clock is correct again.
 func TestRoundsFromAWrongClockExpire(t *testing.T) {
 	t.Parallel()
 	m := newModel(t, 20*time.Minute, 10*time.Minute)
@@ -50,7 +50,7 @@ func TestRoundsFromAWrongClockExpire(t *testing.T) {
 	}
 }
 
-// SeaweedFS ends a listing without an error after a number of entries, which includes delete markers.
+// SeaweedFS silently truncates a listing after a number of entries that includes delete markers.
 func TestListingsThatEndEarly(t *testing.T) {
 	t.Parallel()
 	m := newModel(t, 10*time.Minute, 5*time.Minute)
@@ -63,7 +63,7 @@ func TestListingsThatEndEarly(t *testing.T) {
 		t.Errorf("the status is %+v, with the base snapshots %v", s, m.store.objects("-full"))
 	}
 
-	// Even a listing that lacks the current round causes no new base snapshot.
+	// Even a listing that lacks the active generation does not trigger a new base snapshot.
 	m.store.listLimit = 1
 	must(t)(nil, m.prune(t.Context()))
 	if m.currentRound().lost {
@@ -81,7 +81,7 @@ func TestLatestNeedsTheNewestRound(t *testing.T) {
 	m.want(Target{Time: early}, "", early)
 }
 
-// Whenever the archiver replaces the recent segments by a pack, a restore sees them in one form or the other.
+// No matter when the archiver replaces the recent segments with a pack, a restore sees one or the other.
 func TestPackIsStoredDuringARestore(t *testing.T) {
 	t.Parallel()
 	for listings := range 8 {
@@ -97,7 +97,8 @@ func TestPackIsStoredDuringARestore(t *testing.T) {
 	}
 }
 
-// An archiver that runs for a moment next to the regular one must not hide what that stores afterwards.
+// A second archiver that runs briefly must not hide the segments that the regular archiver uploads
+// afterwards.
 func TestShortLivedSecondArchiver(t *testing.T) {
 	t.Parallel()
 	m := newModel(t, time.Hour, time.Hour)
@@ -128,7 +129,7 @@ func TestSecondArchiverOutlivesTheFirst(t *testing.T) {
 	must(t)(m.archive.VerifyAll(t.Context()))
 }
 
-// An archiver that is killed during the first upload of a round leaves an empty directory.
+// An archiver that is killed during a generation's first upload leaves an empty directory.
 func TestEmptyRoundIsNoGap(t *testing.T) {
 	t.Parallel()
 	m := newModel(t, time.Hour, time.Hour)
@@ -157,7 +158,8 @@ func TestArchiveOfFormat1IsContinued(t *testing.T) {
 		t.Errorf("the status is %+v", m.Status())
 	}
 
-	// The newest object that earlier versions see has a format that they refuse, and the 45 bytes that they require.
+	// The newest object that older versions see has a format that they reject, and the minimum length of 45
+	// bytes that they check first.
 	m.restart()
 	flat := m.store.objects("/changes/")
 	if b := m.store.dirs["all/changes"][filepath.Base(flat[len(flat)-1])]; len(flat) != 4 || len(b) < 45 || b[len(segmentMagic)] != segmentFormat {
@@ -168,7 +170,7 @@ func TestArchiveOfFormat1IsContinued(t *testing.T) {
 	}
 }
 
-// The rounds of format 1 expire one by one, so that the archive does not grow after an upgrade.
+// Format 1 generations expire one by one, so that the archive does not grow after an upgrade.
 func TestRoundsOfFormat1Expire(t *testing.T) {
 	t.Parallel()
 	m := newModel(t, 30*time.Minute, 10*time.Minute)

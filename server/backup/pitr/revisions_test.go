@@ -9,7 +9,8 @@ import (
 	"metastore.io/metastore/server/backup/failure"
 )
 
-// observed is the state of one keyspace at a record. life changes when the keyspace is recreated or has a gap.
+// observed is the state of one keyspace at a record. life changes when the keyspace is recreated or has a
+// gap.
 type observed struct {
 	at       time.Time
 	life     int
@@ -34,7 +35,7 @@ func lastPointsWith(timeline []observed, revision int64) (times []time.Time) {
 	return times
 }
 
-// Searches skip most of an archive. They find what a look at every record finds.
+// Searches skip most of an archive, and must return the same result as a scan of every record.
 func TestSearchAgreesWithTheWholeTimeline(t *testing.T) {
 	t.Parallel()
 	seed := rand.Uint64()
@@ -95,7 +96,8 @@ func TestSearchAgreesWithTheWholeTimeline(t *testing.T) {
 	}
 }
 
-// A restored cluster has the revision before the archiver sees it, or after it has stopped. The user may mean either history.
+// A restored cluster may have had the revision while it was not being archived. The user could mean either
+// history.
 func TestRevisionThatOnlyAnAbandonedHistoryHas(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -124,7 +126,7 @@ func TestRevisionThatOnlyAnAbandonedHistoryHas(t *testing.T) {
 	}
 }
 
-// A member that is older than the last record vouches for the positions.
+// A failover to a member whose data is older than the last record continues the same history.
 func TestFailoverContinuesTheHistory(t *testing.T) {
 	t.Parallel()
 	m := newModel(t, time.Hour, time.Hour)
@@ -137,7 +139,7 @@ func TestFailoverContinuesTheHistory(t *testing.T) {
 	}
 }
 
-// Points from a clock that was ahead are not the last ones.
+// Points recorded while the clock was ahead are not treated as the latest.
 func TestRevisionAfterTheClockWasAhead(t *testing.T) {
 	t.Parallel()
 	m := newModel(t, time.Hour, time.Hour)

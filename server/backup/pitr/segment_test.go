@@ -16,15 +16,16 @@ import (
 	"metastore.io/metastore/server/store/changefeed"
 )
 
-// Segments are written as "ID<PARENT", with f for a full and w for a whole one. Each begins a second after the one before.
+// Segments are written as "ID<PARENT", with f if they start a base snapshot and w if they complete one. Each
+// starts a second after the previous one.
 func TestRounds(t *testing.T) {
 	for segments, want := range map[string]string{
 		"1<0fw 2<1 3<2":               "[1 2 3]",
 		"1<0f 2<1w 3<2f 4<3w 5<4":     "[1 2 3 4] [3 4 5]",
-		"1<0fw 2<1f 3<2f 4<3w":        "[1 2 3 4] [2 3 4] [3 4]", // a copy was begun again
-		"1<0fw 2<1 3<1 4<3":           "[1 3 4]",                 // the second one came late
-		"1<0fw 2<1 3<1 4<3 5<2":       "[1 2 5]",                 // two followers
-		"2<1 3<2fw 4<3":               "[3 4]",                   // the first round is being deleted
+		"1<0fw 2<1f 3<2f 4<3w":        "[1 2 3 4] [2 3 4] [3 4]", // a base snapshot was restarted
+		"1<0fw 2<1 3<1 4<3":           "[1 3 4]",                 // segment 2 arrived late
+		"1<0fw 2<1 3<1 4<3 5<2":       "[1 2 5]",                 // two archivers
+		"2<1 3<2fw 4<3":               "[3 4]",                   // the first generation is being deleted
 		"1<0fw 2<1 3<0fw 4<3":         "[1 2] [3 4]",
 		"1<0fw 3<2 4<3 5<4fw 6<5 7<7": "[1] [5 6]",
 	} {
@@ -51,7 +52,7 @@ func TestRounds(t *testing.T) {
 	}
 }
 
-// FuzzSegment gives each input the right checksum, so that all decoders see it.
+// FuzzSegment adds a valid checksum to each input, so that it reaches all decoders.
 func FuzzSegment(f *testing.F) {
 	for _, file := range slices.Concat(goldenObjects(f, goldenChanges[flatFormat]), goldenObjects(f, goldenChanges[segmentFormat])) {
 		b, err := os.ReadFile(file)
@@ -95,7 +96,7 @@ func FuzzSegment(f *testing.F) {
 	})
 }
 
-// goldenChanges has a change archive of each format, as the first version with that format wrote it.
+// goldenArchives holds a change archive of each format, written by the first version that supported it.
 var goldenChanges = map[int]string{flatFormat: "testdata/changes1", segmentFormat: "testdata/changes2"}
 
 // goldenObjects returns the paths of the objects in a change archive, oldest first.

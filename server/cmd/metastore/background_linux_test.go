@@ -10,14 +10,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Every thread of a backup has made way before a member hears of it.
+// All threads of a backup run at idle priority before it contacts a member.
 func TestBackupIsInTheBackground(t *testing.T) {
 	t.Setenv(inBackground, "1")
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = listener.Close() }() // its connections go with the process
+	defer func() { _ = listener.Close() }() // accepted connections are closed when the process exits
 	asked := make(chan struct{})
 	go func() {
 		if _, err := listener.Accept(); err == nil {

@@ -37,12 +37,12 @@ func fillRandom(t *testing.T, c *clientv3.Client, size int) {
 	}
 }
 
-// backupProcess is a command of backup that runs.
+// backupProcess is a running backup subcommand.
 type backupProcess struct {
 	cmd  *exec.Cmd
 	file string
 	out  member.Output
-	// ended is closed when the process is gone; err is then its result.
+	// ended is closed when the process has exited. err is valid from then on.
 	ended chan struct{}
 	err   error
 }
@@ -57,7 +57,7 @@ func startBackup(t *testing.T, args ...string) *backupProcess {
 	}
 	go func() { p.err = p.cmd.Wait(); close(p.ended) }()
 	t.Cleanup(func() {
-		_ = p.cmd.Process.Kill() // usually, it has ended already
+		_ = p.cmd.Process.Kill() // usually the process has already exited
 		<-p.ended
 	})
 	return p
@@ -82,7 +82,7 @@ func (p *backupProcess) terminate(t *testing.T) {
 	}
 }
 
-// result waits for the end.
+// result waits for the process to exit and returns its result file and exit code.
 func (p *backupProcess) result(t *testing.T) (r backupResult, code int) {
 	t.Helper()
 	select {
@@ -100,14 +100,14 @@ func (p *backupProcess) result(t *testing.T) (r backupResult, code int) {
 	return r, p.cmd.ProcessState.ExitCode()
 }
 
-// A member that is killed in the middle of its snapshot is replaced by another.
+// If a member is killed during its snapshot, the backup continues with another member.
 func TestSoakBackupSurvivesLostMember(t *testing.T) {
 	t.Parallel()
 	takeWithLostMember(t, 8<<20, "--to", t.TempDir())
 }
 
-// takeWithLostMember takes the backup b of a store of size bytes, and kills its first member in the
-// middle.
+// takeWithLostMember takes the backup b of size bytes of data, and kills the first source member partway
+// through.
 func takeWithLostMember(t *testing.T, size int, to ...string) {
 	t.Helper()
 	members := member.StartCluster(t, config.EngineMemory, 3)
@@ -132,8 +132,8 @@ func takeWithLostMember(t *testing.T, size int, to ...string) {
 	wantHolds(t, lead, r.Manifest)
 }
 
-// A member is compacted while it sends its snapshot. The backup has the hash from before, or is taken
-// again.
+// A compaction happens while a member sends its snapshot. The backup either has the hash from before the
+// compaction, or is retaken.
 func TestSoakBackupOfCompactedMember(t *testing.T) {
 	t.Parallel()
 	m := member.New(t, "m0", config.EngineMemory)
@@ -163,7 +163,7 @@ func TestSoakBackupOfCompactedMember(t *testing.T) {
 	}
 }
 
-// A backup that is told to end does, and leaves nothing.
+// A backup that receives SIGTERM exits and leaves no files.
 func TestBackupStops(t *testing.T) {
 	t.Parallel()
 	m := member.New(t, "m0", config.EngineMemory)
@@ -185,8 +185,8 @@ func TestBackupStops(t *testing.T) {
 	}
 }
 
-// Restores are killed at various moments. A later restore completes the work, and the old data
-// dir is kept until then.
+// Restores are killed at various points. A later restore completes the work, and the old data directory is
+// kept until then.
 func TestSoakBackupRestoreKilled(t *testing.T) {
 	t.Parallel()
 	m := member.New(t, "m0", config.EngineMemory)
@@ -227,7 +227,7 @@ func TestSoakBackupRestoreKilled(t *testing.T) {
 	wantHolds(t, m, taken)
 }
 
-// A backup reaches members that need TLS and a user. A wrong password is reported as such.
+// A backup works against members that require TLS and authentication. A wrong password is reported as such.
 func TestBackupOfGuardedMembers(t *testing.T) {
 	dir := member.Certificates(t, "server")
 	m := member.New(t, "m0", config.EngineMemory)
@@ -257,8 +257,8 @@ func TestBackupOfGuardedMembers(t *testing.T) {
 	}
 }
 
-// A snapshot of a real etcd starts a cluster of MetaStore, and etcd's own tool
-// starts an etcd from a backup of MetaStore. A backup of the etcd itself is complete, too.
+// A snapshot of a real etcd restores to a MetaStore cluster, and etcdutl restores an etcd from a MetaStore
+// backup. A backup taken from etcd is also complete.
 func TestBackupAndEtcd(t *testing.T) {
 	t.Parallel()
 	etcd := startEtcd(t, filepath.Join(t.TempDir(), "etcd"), freeport.On("127.0.0.1"))
@@ -302,7 +302,7 @@ func TestBackupAndEtcd(t *testing.T) {
 	wantBareRefusals(t, file)
 }
 
-// wantBareRefusals expects that bare files are checked like backups.
+// wantBadSnapshotsRejected checks that corrupt raw snapshot files are rejected like corrupt backups.
 func wantBareRefusals(t *testing.T, file string) {
 	t.Helper()
 	content, err := os.ReadFile(file)
@@ -327,14 +327,14 @@ func wantBareRefusals(t *testing.T, file string) {
 	wantRefused(t, failure.InvalidArgument, "", restoreArgs(m, "../none", dir, "--etcd-snapshot")...)
 }
 
-// flip changes one bit in the middle.
+// flipBit flips one bit in the middle of b.
 func flip(b []byte) []byte {
 	b = bytes.Clone(b)
 	b[len(b)/2] ^= 1
 	return b
 }
 
-// Flags and arguments that are wrong have a result file, too.
+// Invalid flags and arguments also produce a result file.
 func TestBackupFlags(t *testing.T) {
 	t.Parallel()
 	m := member.New(t, "m", config.EngineMemory)

@@ -25,7 +25,7 @@ import (
 
 const keyspaceFlag, keyspaceDomain = "--keyspace-domain=stores.test", "stores.test"
 
-// inKeyspace is a client that was given the host name of a keyspace, and reaches one member.
+// keyspaceClient returns a client that connects to one member under a keyspace's host name.
 func inKeyspace(t *testing.T, name string, m *member.Member) *clientv3.Client {
 	t.Helper()
 	c, err := clientv3.New(clientv3.Config{
@@ -41,7 +41,7 @@ func inKeyspace(t *testing.T, name string, m *member.Member) *clientv3.Client {
 	return c
 }
 
-// onKeyspaces runs a command of metastore keyspace that succeeds.
+// mustKeyspace runs a metastore keyspace subcommand that must succeed.
 func onKeyspaces(t *testing.T, m *member.Member, args ...string) string {
 	t.Helper()
 	out, errs, code := subcommands{t, []string{"keyspace", "--endpoints=" + m.ClientURL()}}.run(args...)
@@ -51,7 +51,7 @@ func onKeyspaces(t *testing.T, m *member.Member, args ...string) string {
 	return out
 }
 
-// held describes the content of a keyspace on a member.
+// summarizeKeyspace summarizes the contents of a keyspace on a member.
 func held(t *testing.T, name string, m *member.Member) string {
 	t.Helper()
 	c := inKeyspace(t, name, m)
@@ -66,8 +66,8 @@ func held(t *testing.T, name string, m *member.Member) string {
 	return fmt.Sprintf("revision %d, %d keys, hash %d, compacted to %d", r.Header.Revision, r.Count, h.Hash, h.CompactRevision)
 }
 
-// A backup of a whole cluster brings all keyspaces to each member of a new one. A backup with
-// a damaged keyspace is refused.
+// A backup of a whole cluster restores all keyspaces on every member of a new cluster. A backup with a
+// corrupt keyspace is rejected.
 func TestSoakBackupRestoresKeyspaces(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
@@ -118,8 +118,8 @@ func TestSoakBackupRestoresKeyspaces(t *testing.T) {
 	})
 }
 
-// wantKeyspacesGoOn wants restored keyspaces to take writes, and new ones beside them, which
-// all members have after a restart.
+// wantKeyspacesWritable checks that restored keyspaces accept writes, that new keyspaces can be created, and
+// that all members have both after a restart.
 func wantKeyspacesGoOn(t *testing.T, members []*member.Member) {
 	t.Helper()
 	onKeyspaces(t, members[0], "create", "new")
@@ -139,8 +139,8 @@ func wantKeyspacesGoOn(t *testing.T, members []*member.Member) {
 	}
 }
 
-// A member that has lost its quorum can still be backed up, with all keyspaces. Such a backup
-// does not claim to hold all acknowledged writes.
+// A member without a quorum can still be backed up, including all keyspaces. Such a backup is not guaranteed
+// to contain all acknowledged writes.
 func TestSoakBackupWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	members := member.StartCluster(t, member.Engines()[0], 2, keyspaceFlag)

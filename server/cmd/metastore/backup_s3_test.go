@@ -18,7 +18,7 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// ageKey makes a key pair in two files.
+// ageKey generates an age key pair and writes it to two files.
 func ageKey(t *testing.T) (recipients, identity string) {
 	t.Helper()
 	k, err := age.GenerateX25519Identity()
@@ -35,7 +35,7 @@ func ageKey(t *testing.T) (recipients, identity string) {
 	return recipients, identity
 }
 
-// startAlone starts a cluster of one member.
+// startSingleMember starts a single-member cluster.
 func startAlone(t *testing.T) *member.Member {
 	t.Helper()
 	m := member.New(t, "m0", config.EngineMemory)
@@ -44,8 +44,8 @@ func startAlone(t *testing.T) *member.Member {
 	return m
 }
 
-// A backup in S3 is taken, listed, verified, restored and deleted like one in a
-// folder, compressed and encrypted, over TLS.
+// A compressed and encrypted backup can be taken, listed, verified, restored and deleted in S3 over TLS, just
+// like in a directory.
 func TestBackupToS3(t *testing.T) {
 	s := startS3(t)
 	s.use()
@@ -66,7 +66,7 @@ func TestBackupToS3(t *testing.T) {
 		t.Errorf("list ends with %d and prints %s %s: %v", code, out, errs, err)
 	}
 	mustBackup(t, with("verify", "ns/c/b1", "--from", dest)...)
-	mustBackup(t, with("verify", "ns/c", "--from", dest)...) // it is the only one there
+	mustBackup(t, with("verify", "ns/c", "--from", dest)...) // the short name is unambiguous
 	wantRefused(t, failure.AlreadyExists, "ns/c/b1", with("take", "ns/c/b1", "--to", dest, "--endpoints", endpointsOf(m))...)
 	wantRefused(t, failure.AlreadyExists, "is complete", with("delete", "ns/c/b1", "--from", dest, "--incomplete")...)
 	r := member.NewCluster(t, config.EngineMemory, 1)[0]
@@ -79,7 +79,7 @@ func TestBackupToS3(t *testing.T) {
 	s.wantEmpty()
 }
 
-// A faulty storage or bucket is reported with its reason, before a member is asked.
+// A misconfigured object store or bucket is reported with its reason before any member is contacted.
 func TestBackupS3Refusals(t *testing.T) {
 	s := startS3(t)
 	s.use()
@@ -98,11 +98,11 @@ func TestBackupS3Refusals(t *testing.T) {
 	s.wantEmpty()
 }
 
-// partsOfUpload is more than one part of an upload, which is 16 MiB.
+// partsOfUpload is larger than one 16 MiB part of a multipart upload.
 const partsOfUpload = 40 << 20
 
-// An upload in parts that is interrupted, by a signal or by the storage's end, is not
-// visible and leaves nothing.
+// A multipart upload that is interrupted by a signal or by an object store outage never becomes visible, and
+// leaves no objects.
 func TestBackupS3Interrupted(t *testing.T) {
 	s := startS3(t)
 	s.use()
@@ -138,7 +138,8 @@ func TestBackupS3Interrupted(t *testing.T) {
 	}
 }
 
-// A member is lost when parts of its snapshot are stored. They go, and another member's backup is there.
+// A member fails after parts of its snapshot were uploaded. Those parts are removed, and the backup completes
+// from another member.
 func TestBackupToS3SurvivesLostMember(t *testing.T) {
 	s := startS3(t)
 	s.use()

@@ -17,7 +17,7 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// backupCommand runs a command of backup, and gives its result file and exit code.
+// backupCommand runs a backup subcommand and returns its result file and exit code.
 func backupCommand(t *testing.T, args ...string) (backupResult, int) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "result")
@@ -36,7 +36,7 @@ func backupCommand(t *testing.T, args ...string) (backupResult, int) {
 	return r, code
 }
 
-// mustBackup is backupCommand for a command that succeeds.
+// mustBackup runs a backup subcommand that must succeed.
 func mustBackup(t *testing.T, args ...string) backupResult {
 	t.Helper()
 	r, code := backupCommand(t, args...)
@@ -46,7 +46,7 @@ func mustBackup(t *testing.T, args ...string) backupResult {
 	return r
 }
 
-// wantRefused is backupCommand for a command that fails for a reason.
+// wantRefused runs a backup subcommand that must fail with the given reason and a message that contains text.
 func wantRefused(t *testing.T, reason failure.Reason, text string, args ...string) backupResult {
 	t.Helper()
 	r, code := backupCommand(t, args...)
@@ -68,7 +68,7 @@ func endpointsOf(members ...*member.Member) string {
 	return strings.Join(urls, ",")
 }
 
-// restoreArgs are the arguments that restore a member to its data dir.
+// restoreArgs returns the arguments that restore a backup into a member's data directory.
 func restoreArgs(m *member.Member, name, from string, more ...string) []string {
 	return append([]string{
 		"restore", name, "--from", from, "--data-dir", m.Dir, "--name", m.Name, "--storage-engine", m.Engine,
@@ -76,7 +76,7 @@ func restoreArgs(m *member.Member, name, from string, more ...string) []string {
 	}, more...)
 }
 
-// fillHistory writes keys with a history that was compacted, deletes and leases.
+// fillHistory writes keys with a compacted history, deletions and leases.
 func fillHistory(t *testing.T, c *clientv3.Client, keys int) {
 	t.Helper()
 	ctx := member.Within(t, time.Minute)
@@ -103,7 +103,7 @@ func fillHistory(t *testing.T, c *clientv3.Client, keys int) {
 	}
 }
 
-// wantHolds compares what a member holds with a manifest.
+// wantMatchesManifest compares a member's contents with a manifest.
 func wantHolds(t *testing.T, m *member.Member, want *backup.Manifest) {
 	t.Helper()
 	c := member.Connect(t, m)
@@ -117,8 +117,8 @@ func wantHolds(t *testing.T, m *member.Member, want *backup.Manifest) {
 	}
 }
 
-// A backup of three members comes from a follower, passes every test, and starts
-// a new cluster of three that holds the same.
+// A backup of a three-member cluster is taken from a follower, passes all verifications, and restores to a
+// new three-member cluster with the same contents.
 func TestBackupRestoresCluster(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {

@@ -15,10 +15,12 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// awaitStored waits until the follower at an address has stored a moment after now, and returns it.
+// awaitArchived waits until the archiver at the address has uploaded a recovery point later than now, and
+// returns its status.
 func awaitStored(t *testing.T, address string) (s pitr.ArchiverStatus) {
 	t.Helper()
-	// A moment is the time at which an answer arrived. The second one from now on was asked for later than now.
+	// A point's time is when its response arrived. Only the second point from now is certain to have been
+	// requested after now.
 	after := time.Now()
 	for range 2 {
 		member.Eventually(t, member.Patience, func() error {
@@ -42,7 +44,8 @@ func awaitStored(t *testing.T, address string) (s pitr.ArchiverStatus) {
 	return s
 }
 
-// followAndGoBack follows a member, and restores a time and a revision. place has the flags of the destination.
+// archiveAndRestore archives a member's changes, and restores to a time and to a revision. destFlags holds
+// the destination's flags.
 func followAndGoBack(t *testing.T, dest string, place ...string) {
 	t.Helper()
 	m := startAlone(t)

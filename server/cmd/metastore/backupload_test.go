@@ -19,11 +19,12 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// With this domain, 127.0.0.1 is the address of the keyspace 127, and localhost leads to the default one. So
-// commands reach both without DNS.
+// With this domain, 127.0.0.1 is the address of the keyspace "127", and localhost routes to the default
+// keyspace. Commands can therefore reach both without DNS.
 const addressDomain, atAddress = "--keyspace-domain=0.0.1", "127"
 
-// startWithAddress runs a member with the keyspace 127. own and admin are the URLs of both keyspaces.
+// startWithAddress starts a member with the keyspace "127". own is that keyspace's URL, and admin is the
+// default keyspace's.
 func startWithAddress(t *testing.T, engine string) (m *member.Member, own, admin string) {
 	t.Helper()
 	m = member.NewCluster(t, engine, 1, addressDomain)[0]
@@ -38,7 +39,7 @@ func startWithAddress(t *testing.T, engine string) (m *member.Member, own, admin
 	return m, own, admin
 }
 
-// wantValue wants a key to have a value at an address.
+// wantValue checks the value of the test key.
 func wantValue(t *testing.T, c *clientv3.Client, want string) {
 	t.Helper()
 	r, err := c.Get(member.Within(t, member.Patience), "k")
@@ -47,7 +48,7 @@ func wantValue(t *testing.T, c *clientv3.Client, want string) {
 	}
 }
 
-// A backup replaces the contents of a running keyspace, whichever keyspace of a cluster it comes from.
+// Any keyspace of a backup can replace the contents of a running keyspace.
 func TestBackupIsLoadedIntoAKeyspace(t *testing.T) {
 	t.Parallel()
 	m, own, admin := startWithAddress(t, member.Engines()[0])
@@ -87,7 +88,7 @@ func TestBackupIsLoadedIntoAKeyspace(t *testing.T) {
 	if err != nil || len(archives) != 2 {
 		t.Fatal(archives, err)
 	}
-	for _, file := range append(archives, snapshot) { // damage to any part counts
+	for _, file := range append(archives, snapshot) { // corruption in any object must be detected
 		b, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
@@ -111,7 +112,7 @@ func TestBackupIsLoadedIntoAKeyspace(t *testing.T) {
 	wantValue(t, c, "old")
 }
 
-// A member that is slow to answer fails no restore.
+// A member that responds slowly does not make a load fail.
 func TestLoadWaitsForASlowMember(t *testing.T) {
 	t.Parallel()
 	m, own, _ := startWithAddress(t, config.EngineMemory)
@@ -131,8 +132,8 @@ func TestLoadWaitsForASlowMember(t *testing.T) {
 	}
 }
 
-// stallingRelay returns a URL that leads to an address. Each connection passes on only the first bytes of its client,
-// and drops the rest.
+// stallingRelay returns the URL of a proxy for an address. Each connection forwards only the client's first
+// passedBytes bytes, and discards the rest.
 func stallingRelay(t *testing.T, to string, passedBytes int64) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -141,7 +142,7 @@ func stallingRelay(t *testing.T, to string, passedBytes int64) string {
 	}
 	var running sync.WaitGroup
 	t.Cleanup(func() { _ = l.Close(); running.Wait() })
-	carry := func(client net.Conn) { // any error ends the connection
+	carry := func(client net.Conn) { // any error closes the connection
 		defer client.Close()
 		server, err := net.Dial("tcp", to)
 		if err != nil {
@@ -165,7 +166,7 @@ func stallingRelay(t *testing.T, to string, passedBytes int64) string {
 	return "http://" + l.Addr().String()
 }
 
-// A load that is killed leaves the keyspace as it was, and can be repeated at once.
+// A killed load leaves the keyspace unchanged, and can be retried immediately.
 func TestSoakKilledLoadIsRepeated(t *testing.T) {
 	t.Parallel()
 	m, own, admin := startWithAddress(t, member.Engines()[0])
@@ -183,7 +184,7 @@ func TestSoakKilledLoadIsRepeated(t *testing.T) {
 	if _, err := c.Put(member.Within(t, member.Patience), "k", "new"); err != nil {
 		t.Fatal(err)
 	}
-	// The file has 16 MiB, so this load cannot end before it is killed.
+	// The file has 16 MiB, so the load cannot finish before it is killed.
 	killed := member.Command("backup", "load", "all", "--from", dest, "--endpoints", stallingRelay(t, m.ClientAddr, 8<<20))
 	if err := killed.Start(); err != nil {
 		t.Fatal(err)

@@ -16,7 +16,7 @@ import (
 	"metastore.io/metastore/server/tools/check"
 )
 
-// runCheck runs the subcommand in a process of its own.
+// runCheck runs the check subcommand in a separate process.
 func runCheck(t *testing.T, args ...string) (code int, stdout, stderr string) {
 	t.Helper()
 	var out, errOut strings.Builder
@@ -30,7 +30,7 @@ func runCheck(t *testing.T, args ...string) (code int, stdout, stderr string) {
 	return cmd.ProcessState.ExitCode(), out.String(), errOut.String()
 }
 
-// checked is the report of a whole data dir.
+// mustCheck returns the check report of an intact data directory.
 func checked(m *member.Member, args ...string) (r check.Report) {
 	m.T.Helper()
 	code, out, errOut := runCheck(m.T, append(args, "--json", m.Dir)...)
@@ -40,8 +40,8 @@ func checked(m *member.Member, args ...string) (r check.Report) {
 	return r
 }
 
-// Members that are killed under load keep intact data dirs with the same hash. They report
-// this hash when they run again. One of the members has received its state as a snapshot.
+// Members that are killed under load leave intact data directories with equal hashes, and report the same
+// hash after a restart. One member received its state as a snapshot.
 func TestSoakCheckAfterKill(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
@@ -55,7 +55,7 @@ func TestSoakCheckAfterKill(t *testing.T) {
 			}
 			return nil
 		})
-		// Without history the state is smaller than the log, and is flushed.
+		// Without history, the state is smaller than the WAL, so it is flushed.
 		r, err := c.Get(member.Within(t, member.Patience), "k")
 		if err != nil {
 			t.Fatal(err)

@@ -8,15 +8,15 @@ import (
 	"testing"
 )
 
-// choke is a proxy for a server. It stops each connection after a number of bytes.
+// stallingProxy is a TCP proxy that stalls each connection after a number of bytes.
 type choke struct {
 	address string
-	// reached is closed once a connection stops, released by release.
+	// reached is closed when a connection stalls. released is closed by release.
 	reached, released chan struct{}
 	once, freed       sync.Once
 }
 
-// newChoke stops connections after limit bytes to the server, or from it.
+// newStallingProxy returns a proxy that stalls after limit bytes to or from the server.
 func newChoke(t *testing.T, target string, limit int64, toServer bool) *choke {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -25,7 +25,7 @@ func newChoke(t *testing.T, target string, limit int64, toServer bool) *choke {
 	}
 	c := &choke{address: l.Addr().String(), reached: make(chan struct{}), released: make(chan struct{})}
 	var running sync.WaitGroup
-	var open sync.Map // every connection, so that it ends with the test
+	var open sync.Map // all connections, to close them when the test ends
 	running.Go(func() {
 		for {
 			client, err := l.Accept()
@@ -56,7 +56,7 @@ func newChoke(t *testing.T, target string, limit int64, toServer bool) *choke {
 	return c
 }
 
-// carry copies until one side ends, and then ends both.
+// forward copies until one side closes, and then closes both.
 func (c *choke) carry(to, from net.Conn, limit int64) {
 	_, err := io.CopyN(to, from, limit)
 	if err == nil {
@@ -64,8 +64,8 @@ func (c *choke) carry(to, from net.Conn, limit int64) {
 		<-c.released
 		_, err = io.Copy(to, from)
 	}
-	_ = errors.Join(err, to.Close(), from.Close()) // a connection may end at any time
+	_ = errors.Join(err, to.Close(), from.Close()) // a connection may close at any time
 }
 
-// release lets the stopped connections go on.
+// release resumes the stalled connections.
 func (c *choke) release() { c.freed.Do(func() { close(c.released) }) }

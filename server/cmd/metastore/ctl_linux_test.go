@@ -13,8 +13,8 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// startPod starts a member as the operator does: its command line names nothing
-// but a config file. ctl runs in its container.
+// startPod starts a member the way the operator does, with only a config file on its command line. The
+// returned ctl runs as if in that member's container.
 func startPod(t *testing.T, settings string) (*member.Member, ctl) {
 	t.Helper()
 	m := member.New(t, "store-0", config.EngineMemory)
@@ -38,7 +38,7 @@ func startPod(t *testing.T, settings string) (*member.Member, ctl) {
 	return m, c
 }
 
-// Without a flag, ctl gets in where clients need TLS, a certificate and a password.
+// Without flags, ctl connects to a member that requires TLS, a client certificate and a password.
 func TestCtlInAContainer(t *testing.T) {
 	t.Parallel()
 	dir := member.Certificates(t, "store-client-tls", "root")
@@ -56,7 +56,8 @@ func TestCtlInAContainer(t *testing.T) {
 	if out, err := c.command("get", "a").CombinedOutput(); err == nil || !strings.Contains(string(out), "permission denied") {
 		t.Errorf("the member's certificate is nobody's, and reads: %v\n%s", err, out)
 	}
-	// Another certificate wins, however it is given.
+	// Explicit settings override the local member's defaults, whether they come from flags or the
+	// environment.
 	c.want("a\n1", "--cert="+file("root.pem"), "--key="+file("root.key"), "get", "a")
 	c.environment = append(c.environment, "ETCDCTL_CERT="+file("root.pem"), "ETCDCTL_KEY="+file("root.key"))
 	c.want("a\n1", "get", "a")

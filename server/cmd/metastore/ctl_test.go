@@ -19,9 +19,10 @@ import (
 )
 
 const (
-	// asEtcdctl makes this test binary the real etcdctl.
+	// asEtcdctl is the environment variable that makes the test binary run as the real etcdctl.
 	asEtcdctl = "METASTORE_TEST_AS_ETCDCTL"
-	// inContainerOf is the folder in /proc of the process that ctl takes for process 1.
+	// inContainerOf is the environment variable with the /proc directory that ctl treats as that of process
+	// 1.
 	inContainerOf = "METASTORE_TEST_IN_CONTAINER_OF"
 )
 
@@ -37,7 +38,7 @@ func TestAccess(t *testing.T) {
 		{"http://10.0.0.1:1", "http://m:1", "http://10.0.0.1:1", false},
 		{"https://0.0.0.0:1,http://0.0.0.0:2", "https://m:1", "http://localhost:2", false},
 		{"https://0.0.0.0:1", "https://m:1", "https://localhost:1", true},
-		// The certificate does not name the address that is listened on.
+		// The certificate is not valid for the listen address.
 		{"https://10.0.0.1:1", "http://x:1,https://localhost:1", "https://localhost:1", true},
 	} {
 		conf := config.Default()
@@ -58,7 +59,8 @@ func TestAccess(t *testing.T) {
 	}
 }
 
-// A member whose certificate ctl cannot show says so, until another is given.
+// If the member's certificate is not valid for client authentication, ctl warns unless another certificate is
+// specified.
 func TestCtlWithACertificateForServers(t *testing.T) {
 	dir := member.Certificates(t, member.ForServers)
 	config := config.Default()
@@ -77,11 +79,11 @@ func TestCtlWithACertificateForServers(t *testing.T) {
 	}
 }
 
-// The settings may name a certificate that the running member does not know yet. ctl then shows the one from
-// before.
+// The configuration may name a client certificate that the running member does not trust yet. ctl then
+// presents the previous one.
 func TestCtlBeforeTheMemberRestarts(t *testing.T) {
 	defer func(usual time.Duration) { answerTimeout = usual }(answerTimeout)
-	answerTimeout = member.Patience // a late answer would count as none
+	answerTimeout = member.Patience // a slow handshake would count as a failure
 	dir := member.Certificates(t, "store", "clients", "admin")
 	file := func(name string) string { return filepath.Join(dir, name) }
 	for authority, want := range map[string]string{"ca.pem": file("admin.pem"), "clients.pem": file("store.pem")} {
@@ -130,7 +132,7 @@ func TestCtlHasAllOfEtcdctl(t *testing.T) {
 	got := run(asServer, "ctl", "--help")
 	_, commands, _ := strings.Cut(run(asEtcdctl, "--help"), "Key-value commands")
 	for _, line := range strings.Split(commands, "\n") {
-		// A script for completion would be for a program called ctl.
+		// The completion command is omitted, because its script would be for a binary called ctl.
 		if strings.HasPrefix(line, "  ") && !strings.HasPrefix(line, "  completion") && !strings.Contains(got, "\n  "+strings.Fields(line)[0]+" ") {
 			t.Errorf("there is no %s", line)
 		}

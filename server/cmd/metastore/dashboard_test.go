@@ -14,7 +14,7 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// hack/test/install has the test of the page in a browser.
+// The browser test of the page is in hack/test/install.
 func TestDashboardWithTLSAndUsers(t *testing.T) {
 	t.Parallel()
 	dir := member.Certificates(t, "server")
@@ -41,7 +41,7 @@ func TestDashboardWithTLSAndUsers(t *testing.T) {
 	}
 }
 
-// The dashboard logs in at another member when its own has stopped and its token has ended.
+// The dashboard authenticates at another member after its member has stopped and its token has expired.
 func TestSoakDashboardOutlivesItsMember(t *testing.T) {
 	t.Parallel()
 	members := member.StartCluster(t, config.EngineMemory, 3, "--bcrypt-cost=4")
@@ -63,7 +63,8 @@ func TestSoakDashboardOutlivesItsMember(t *testing.T) {
 	untilShown("The cluster has no leader")
 }
 
-// startDashboard returns a function that waits until the page has a text. Root's password is on the standard input.
+// startDashboard starts a dashboard, and returns a function that waits until the page contains a text. Root's
+// password is passed on standard input.
 func startDashboard(t *testing.T, flags ...string) (untilShown func(string)) {
 	t.Helper()
 	address := freeport.On("127.0.0.1")

@@ -13,16 +13,16 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// someone is a user that owns nothing, as containers run as.
+// unprivilegedUID is a user that owns no files, like the user of a container.
 const someone = 65532
 
-// asSomeone runs the program as another user than the owner of all files.
+// runUnprivileged runs the binary as a user that owns none of the files.
 func asSomeone(t *testing.T, args ...string) (output string, code int) {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("needs root, to run a program as another user")
 	}
-	program, err := os.Open(member.Program) // its folder is closed for others
+	program, err := os.Open(member.Program) // other users cannot access the binary's directory
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,8 +39,7 @@ func asSomeone(t *testing.T, args ...string) (output string, code int) {
 	return string(out), cmd.ProcessState.ExitCode()
 }
 
-// If a member may not use a file, the error names the file's owner, the member's user, and a
-// remedy.
+// If access to a file is denied, the error names the file's owner, the process's user, and a remedy.
 func TestFilesOfAnotherUser(t *testing.T) {
 	t.Parallel()
 	dir, err := os.MkdirTemp("", "denied")

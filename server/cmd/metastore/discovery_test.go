@@ -20,8 +20,7 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// asksDNS makes a server of this test binary ask the name server at that
-// address.
+// dnsServerEnv is the environment variable with the address of the DNS server that a test member uses.
 const asksDNS = "METASTORE_TEST_DNS"
 
 func useTestDNS() {
@@ -34,8 +33,8 @@ func useTestDNS() {
 	}}
 }
 
-// startDNS starts a name server that lists the members for SRV questions about a service, and
-// knows their hosts. Each answer takes the given time. Processes with the returned variable ask
+// startDNS starts a DNS server that lists the members in SRV responses for a service, and resolves their host
+// names. Each response is delayed by the given time. Processes with the returned environment variable use
 // this server.
 func startDNS(t *testing.T, service string, members []*member.Member, after time.Duration) (variable string) {
 	t.Helper()
@@ -52,7 +51,7 @@ func startDNS(t *testing.T, service string, members []*member.Member, after time
 				return // closed
 			}
 			if answer := answerDNS(b[:n], service, members); answer != nil {
-				time.AfterFunc(after, func() { _, _ = conn.WriteTo(answer, from) }) // the asker asks again
+				time.AfterFunc(after, func() { _, _ = conn.WriteTo(answer, from) }) // the client retries
 			}
 		}
 	})
@@ -86,7 +85,7 @@ func answerDNS(question []byte, service string, members []*member.Member) []byte
 	return b
 }
 
-// without starts a member without its list of members.
+// startWithoutInitialCluster starts a member without --initial-cluster.
 func without(m *member.Member, extra ...string) {
 	var args []string
 	for _, a := range m.Args() {
@@ -97,7 +96,7 @@ func without(m *member.Member, extra ...string) {
 	m.StartArgs(append(args, extra...))
 }
 
-// wantMembers waits until all members answer and list n members.
+// wantMembers waits until all members respond and list n members.
 func wantMembers(t *testing.T, members []*member.Member, n int) {
 	t.Helper()
 	for _, m := range members {
@@ -112,7 +111,7 @@ func wantMembers(t *testing.T, members []*member.Member, n int) {
 	}
 }
 
-// Members find each other through DNS. A member that DNS does not list is refused.
+// Members discover each other through DNS SRV records. A member that is not listed is rejected.
 func TestDiscoverBySRV(t *testing.T) {
 	t.Parallel()
 	members := member.NewCluster(t, member.Engines()[0], 3)
@@ -125,7 +124,7 @@ func TestDiscoverBySRV(t *testing.T) {
 		without(m, "--discovery-srv=test", "--discovery-srv-name=blue")
 	}
 	wantMembers(t, members, 3)
-	// Once it has begun, a member does not need DNS any more.
+	// After bootstrapping, a member no longer needs DNS.
 	members[2].Kill()
 	without(members[2], "--discovery-srv=nowhere")
 	members[2].WaitServing()
@@ -141,7 +140,7 @@ func TestDiscoverBySRV(t *testing.T) {
 	}
 }
 
-// A member that joins needs DNS until it has its first state.
+// A joining member needs DNS until it has received its initial state.
 func TestJoinerDiscoversAgain(t *testing.T) {
 	t.Parallel()
 	members := member.NewCluster(t, member.Engines()[0], 1)
@@ -151,7 +150,7 @@ func TestJoinerDiscoversAgain(t *testing.T) {
 	members[0].Start()
 	members[0].WaitServing()
 	member.AddLearner(t, member.Connect(t, members[0]), joiner)
-	without(joiner, "--discovery-srv=test", "--listen-peer-urls=http://"+freeport.On("127.0.0.1")) // no state comes there
+	without(joiner, "--discovery-srv=test", "--listen-peer-urls=http://"+freeport.On("127.0.0.1")) // the wrong peer address keeps it from receiving state
 	member.Eventually(t, 20*time.Second, func() error {
 		marker, err := os.ReadFile(filepath.Join(joiner.Dir, "MARKER"))
 		if err == nil && !strings.Contains(string(marker), `"starts":1`) {
@@ -169,8 +168,7 @@ func TestJoinerDiscoversAgain(t *testing.T) {
 	})
 }
 
-// Members find each other although each answer of DNS takes long, as it does when the first name
-// server is dead.
+// Discovery succeeds even if every DNS response is slow, as when the first name server is down.
 func TestSoakSlowDNS(t *testing.T) {
 	t.Parallel()
 	members := member.NewCluster(t, member.Engines()[0], 3)
@@ -183,7 +181,7 @@ func TestSoakSlowDNS(t *testing.T) {
 	member.StartAll(members)
 }
 
-// Members find each other through another cluster: as many as its size key says, no more.
+// Members discover each other through a discovery cluster, up to the number in its size key.
 func TestDiscoverByToken(t *testing.T) {
 	t.Parallel()
 	registry := member.StartCluster(t, member.Engines()[0], 1)
@@ -208,14 +206,14 @@ func TestDiscoverByToken(t *testing.T) {
 	if code := late.ExitCode(20 * time.Second); code != exit.Failure || !strings.Contains(late.Output.String(), "discovery: cluster is full") {
 		t.Errorf("a fourth member ends with %d:\n%s", code, late.Output)
 	}
-	// Once it has begun, a member does not need the registry any more.
+	// After bootstrapping, a member no longer needs the discovery cluster.
 	registry[0].Kill()
 	members[1].Kill()
 	without(members[1], discovery...)
 	members[1].WaitServing()
 }
 
-// A signal ends a member that waits for others.
+// A signal terminates a member that is waiting for its peers.
 func TestDiscoveryEndsWithASignal(t *testing.T) {
 	t.Parallel()
 	registry := member.StartCluster(t, member.Engines()[0], 1)

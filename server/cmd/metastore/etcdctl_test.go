@@ -20,7 +20,7 @@ import (
 type ctl struct {
 	t         *testing.T
 	endpoints string
-	// environment comes on top of the test's own.
+	// environment is added to the test's environment.
 	environment []string
 }
 
@@ -67,11 +67,12 @@ func (c ctl) want(want string, args ...string) {
 	}
 }
 
-// etcdctl's commands against three members.
+// etcdctl's commands work against a three-member cluster.
 func TestEtcdctl(t *testing.T) {
 	t.Parallel()
 	engine := member.Engines()[0]
-	// The check would refuse a new member until the others have been connected for five seconds.
+	// The strict reconfiguration check would reject a new member until the others have been connected for
+	// five seconds.
 	members := member.StartCluster(t, engine, 3, "--strict-reconfig-check=false")
 	c := ctlOf(t, members...)
 	c.keys()
@@ -108,7 +109,7 @@ func (c ctl) watch() {
 		c.t.Fatal(err)
 	}
 	defer func() {
-		_ = cmd.Process.Kill() // a watch never ends by itself
+		_ = cmd.Process.Kill() // a watch never exits on its own
 		_ = cmd.Wait()
 	}()
 	member.Eventually(c.t, 10*time.Second, func() error {

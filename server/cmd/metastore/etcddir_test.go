@@ -15,7 +15,7 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// A member that finds etcd's data dir names the command that takes over the data. That command
+// A member that finds an etcd data directory prints the command that migrates the data, and that command
 // works.
 func TestDataDirOfEtcd(t *testing.T) {
 	t.Parallel()
@@ -23,7 +23,7 @@ func TestDataDirOfEtcd(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const sumBytes = 32 // etcd's own file lacks the sum at the end of a snapshot
+	const sumBytes = 32 // etcd's database file lacks a snapshot's trailing checksum
 	etcd := filepath.Join(t.TempDir(), "etcd")
 	snapDir := filepath.Join(etcd, "member", "snap")
 	if err := os.MkdirAll(snapDir, 0o700); err != nil {
@@ -32,7 +32,7 @@ func TestDataDirOfEtcd(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(snapDir, "db"), snapshot[:len(snapshot)-sumBytes], 0o600); err != nil {
 		t.Fatal(err)
 	}
-	m := member.New(t, "default", config.EngineMemory) // the command names no other
+	m := member.New(t, "default", config.EngineMemory) // the printed command uses the default name
 	fresh := m.Dir
 	m.Dir = etcd
 	m.Start()

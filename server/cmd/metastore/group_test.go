@@ -25,7 +25,7 @@ func onGroups(t *testing.T, m *member.Member) subcommands {
 	return subcommands{t, []string{"group", "--endpoints=" + m.ClientURL()}}
 }
 
-// groupsOf returns the groups that a member lists.
+// listGroups returns the groups that a member lists.
 func groupsOf(t *testing.T, m *member.Member) (all []*metastorepb.Group) {
 	t.Helper()
 	out, errs, code := onGroups(t, m).run("list", "--json")
@@ -42,7 +42,8 @@ func groupsOf(t *testing.T, m *member.Member) (all []*metastorepb.Group) {
 	return all
 }
 
-// addGroups adds groups to a cluster with one, and waits until each member leads the same number.
+// addGroups adds groups to a single-group cluster, and waits until each member leads the same number of
+// groups.
 func addGroups(t *testing.T, members []*member.Member) {
 	t.Helper()
 	for id := 2; id <= groupCount; id++ {
@@ -63,8 +64,8 @@ func addGroups(t *testing.T, members []*member.Member) {
 	})
 }
 
-// putInGroup makes a keyspace with a command, and repeats that until the keyspace is in the given
-// group. A new keyspace goes to the group with the fewest, unless that group is electing a leader.
+// putInGroup creates a keyspace with the given command, and retries until the keyspace is in the given group.
+// A new keyspace is placed in the group with the fewest keyspaces, unless that group is electing a leader.
 func putInGroup(t *testing.T, m *member.Member, group int, name string, how ...string) {
 	t.Helper()
 	member.Eventually(t, member.StartPatience, func() error {
@@ -78,12 +79,11 @@ func putInGroup(t *testing.T, m *member.Member, group int, name string, how ...s
 	})
 }
 
-// etcdctl does in a keyspace of any group what it does in an etcd. The keyspace has users of its
-// own.
+// etcdctl behaves in a keyspace of any group as it does against etcd. The keyspace has its own users.
 func TestSoakEtcdctlInGroups(t *testing.T) {
 	t.Parallel()
 	members := member.StartCluster(t, member.Engines()[0], 3, "--keyspace-domain=test", "--bcrypt-cost=4")
-	dns := startDNS(t, "", members, 0) // it knows host0.test and so on
+	dns := startDNS(t, "", members, 0) // resolves host0.test and so on
 	addGroups(t, members)
 	var all []ctl
 	for i := range groupCount {
@@ -112,15 +112,15 @@ func TestSoakEtcdctlInGroups(t *testing.T) {
 	ctlOf(t, members...).want("", "get", "x")
 }
 
-// Keyspaces of all groups are served by every member, and can be copied, moved out, deleted, and
-// restored from a backup.
+// Every member serves the keyspaces of all groups, and they can be copied, exported, deleted and restored
+// from a backup.
 func TestSoakKeyspacesInGroups(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
 		members := member.StartCluster(t, engine, 3, keyspaceFlag)
 		addGroups(t, members)
 		want := map[string]string{}
-		var awaitExpiry []func() // by group; the leases run out at the same time
+		var awaitExpiry []func() // one per group; the leases expire concurrently
 		for group := 1; group <= groupCount; group++ {
 			name := fmt.Sprint("tenant-", group)
 			putInGroup(t, members[0], group, name, "create", name)
@@ -160,8 +160,8 @@ func TestSoakKeyspacesInGroups(t *testing.T) {
 	})
 }
 
-// useThroughAll has clients of each member write, read and watch a keyspace. It returns a function
-// that waits for their lease to expire. The lease is long enough for a busy machine.
+// useThroughAll writes, reads and watches a keyspace through each member. It returns a function that waits
+// for the clients' lease to expire. The TTL is long enough for a busy machine.
 func useThroughAll(t *testing.T, members []*member.Member, name string) (awaitExpiry func()) {
 	t.Helper()
 	const leaseSeconds = 10
@@ -184,7 +184,7 @@ func useThroughAll(t *testing.T, members []*member.Member, name string) (awaitEx
 	return func() {
 		t.Helper()
 		var events []string
-		for len(events) < 2*len(members) { // each key is put, and goes with the lease
+		for len(events) < 2*len(members) { // each key is put, and deleted when the lease expires
 			r, ok := <-watch
 			if !ok || r.Err() != nil {
 				t.Fatalf("the watch of %s ends with %v after %v", name, errors.Join(r.Err(), ctx.Err()), events)
@@ -199,8 +199,8 @@ func useThroughAll(t *testing.T, members []*member.Member, name string) (awaitEx
 	}
 }
 
-// restoreGroups makes another cluster from a backup. It has all keyspaces in one group, and can
-// get more groups again.
+// restoreGroups restores a backup into a new cluster, which has all keyspaces in one group and can add groups
+// again.
 func restoreGroups(t *testing.T, members []*member.Member, want map[string]string) {
 	t.Helper()
 	dest := t.TempDir()
@@ -228,7 +228,8 @@ func restoreGroups(t *testing.T, members []*member.Member, want map[string]strin
 	}
 }
 
-// With users on, only root adds a group, and strangers do not see any. Clients of a keyspace learn nothing of groups.
+// With authentication enabled, only root can add a group, and unauthenticated clients cannot list groups.
+// Clients of a keyspace see no groups.
 func TestGroupCommandsWithUsers(t *testing.T) {
 	t.Parallel()
 	m := member.New(t, "m0", config.EngineMemory)

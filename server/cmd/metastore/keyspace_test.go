@@ -25,7 +25,7 @@ import (
 
 const testDomain = "stores.test"
 
-// tenant is the client of a tenant, who was given the host name of a keyspace.
+// tenantClient returns a client that connects under a keyspace's host name.
 func tenant(t *testing.T, m *member.Member, name string) *clientv3.Client {
 	t.Helper()
 	c, err := clientv3.New(clientv3.Config{
@@ -45,7 +45,7 @@ func tenant(t *testing.T, m *member.Member, name string) *clientv3.Client {
 // member.
 type subcommands struct {
 	t *testing.T
-	// always holds the command and the flags for every call.
+	// baseArgs holds the command and the flags for every call.
 	always []string
 }
 
@@ -82,12 +82,13 @@ func (k subcommands) refuse(code int, text string, args ...string) {
 	}
 }
 
-// as is k with a user.
+// as returns a copy of k that authenticates as user.
 func (k subcommands) as(user string) subcommands {
 	return subcommands{k.t, append(slices.Clone(k.always), "--user="+user)}
 }
 
-// An etcd moves into a keyspace and out again with all that it has: revisions, users, leases.
+// An etcd snapshot can be imported into a keyspace and exported again, with all its revisions, users and
+// leases.
 func TestKeyspaceOfAnEtcd(t *testing.T) {
 	t.Parallel()
 	etcd := startEtcd(t, filepath.Join(t.TempDir(), "etcd"), freeport.On("127.0.0.1"))
@@ -123,7 +124,7 @@ func TestKeyspaceOfAnEtcd(t *testing.T) {
 		k.want("has no alarms", "disarm", "restored")
 		wantStatus(t, out)
 		back := restoreEtcd(t, out, 0)
-		ctx := member.Within(t, time.Minute) // the other one has ended if this engine had to wait for its turn
+		ctx := member.Within(t, time.Minute) // the earlier context may have expired while this subtest waited to run
 		for name, c := range map[string]*clientv3.Client{"the keyspace": tenant(t, m, "moved"), "the etcd that was restored from it": back.client3} {
 			hash, err := c.HashKV(ctx, c.Endpoints()[0], want.Header.Revision)
 			if err != nil || hash.Hash != want.Hash {
@@ -185,7 +186,7 @@ func TestKeyspaceCommandsThatFail(t *testing.T) {
 	}
 }
 
-// A deleted keyspace can come back, unless it was deleted with --now.
+// A deleted keyspace can be undeleted, unless it was deleted with --now.
 func TestUndeleteCommands(t *testing.T) {
 	t.Parallel()
 	m := member.New(t, "m0", config.EngineMemory)
@@ -214,7 +215,7 @@ func TestUndeleteCommands(t *testing.T) {
 	k.refuse(1, `soft-deleted keyspace "b" not found`, "undelete", "b")
 }
 
-// Before a keyspace is deleted for good, the user reads why.
+// The warning before a permanent deletion explains why it is permanent.
 func TestConsequenceOfDelete(t *testing.T) {
 	for _, c := range []struct {
 		now, comesBack bool
@@ -230,7 +231,7 @@ func TestConsequenceOfDelete(t *testing.T) {
 	}
 }
 
-// With users on, only root manages keyspaces.
+// With authentication enabled, only root can manage keyspaces.
 func TestKeyspaceCommandsWithUsers(t *testing.T) {
 	t.Parallel()
 	m := member.New(t, "m0", config.EngineMemory)

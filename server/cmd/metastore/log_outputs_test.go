@@ -19,7 +19,7 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// Several outputs get every line.
+// Every line is written to every output.
 func TestLogOutputs(t *testing.T) {
 	t.Parallel()
 	m := member.New(t, "m", config.EngineMemory)
@@ -48,8 +48,8 @@ func TestLogOutputs(t *testing.T) {
 	}
 }
 
-// Clients are served while nobody reads the log: neither stderr nor a named pipe
-// among several outputs.
+// Clients are served while nobody reads the log, whether it goes to stderr or to a named pipe among several
+// outputs.
 func TestLogThatNobodyReads(t *testing.T) {
 	t.Parallel()
 	m := member.New(t, "m", config.EngineMemory)
@@ -74,11 +74,11 @@ func TestLogThatNobodyReads(t *testing.T) {
 	if b, err := os.ReadFile(file); err != nil || !bytes.Contains(b, []byte("ready to serve")) {
 		t.Errorf("the file beside has %d bytes: %v", len(b), err)
 	}
-	// A reader that comes while the process ends gets whole lines, up to the last one.
+	// A reader that attaches during shutdown receives complete lines, including the last one.
 	w.Close()
 	read := make(chan string)
 	go func() {
-		b, _ := io.ReadAll(r) // until the process has ended
+		b, _ := io.ReadAll(r) // until the process exits
 		read <- string(b)
 	}()
 	if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
@@ -95,8 +95,7 @@ func TestLogThatNobodyReads(t *testing.T) {
 	}
 }
 
-// A full pipe may get a reader only when the member ends. The reader still learns why
-// it ends.
+// If a full pipe gets a reader only while the member is exiting, the reader still receives the exit message.
 func TestLastLineArrives(t *testing.T) {
 	t.Parallel()
 	m := member.New(t, "m", config.EngineMemory)
@@ -109,7 +108,7 @@ func TestLastLineArrives(t *testing.T) {
 	if err := errors.Join(cmd.Start(), w.Close()); err != nil {
 		t.Fatal(err)
 	}
-	member.Eventually(t, member.Patience, func() error { // the folder is looked at
+	member.Eventually(t, member.Patience, func() error { // wait until the member has opened the data directory
 		_, err := os.Stat(filepath.Join(m.Dir, "LOCK"))
 		return err
 	})
@@ -126,7 +125,7 @@ func TestLastLineArrives(t *testing.T) {
 	}
 }
 
-// A member goes on when the reader of its log ends.
+// A member keeps running when the reader of its log exits.
 func TestLogReaderEnds(t *testing.T) {
 	t.Parallel()
 	m := member.New(t, "m", config.EngineMemory)

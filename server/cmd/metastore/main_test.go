@@ -12,15 +12,14 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// The tests run real members: this test binary, started again as the server.
+// The tests run real members by re-executing the test binary with this environment variable set.
 const asServer = "METASTORE_TEST_AS_SERVER"
 
-// With inBackground, the server's commands make way for all other processes, as they do
-// for users. Without it they do not, since they would get nowhere beside the tests of
-// other packages.
+// If inBackground is set, commands lower their CPU priority as they do in production. By default they do not,
+// because they would starve while other packages' tests run.
 const inBackground = "METASTORE_TEST_IN_BACKGROUND"
 
-// With shortRetries, the server's commands give up within seconds if a storage is gone.
+// If shortRetries is set, commands give up within seconds when the object store is unreachable.
 const shortRetries = "METASTORE_TEST_SHORT_RETRIES"
 
 func TestMain(m *testing.M) {
@@ -40,6 +39,6 @@ func TestMain(m *testing.M) {
 		os.Exit(0)
 	}
 	member.Program, member.Env = os.Args[0], []string{asServer + "=1"}
-	_ = flag.Set("test.parallel", "8") // most tests wait for members; the command line may say otherwise
+	_ = flag.Set("test.parallel", "8") // most tests wait for members; the command line overrides this
 	os.Exit(m.Run())
 }

@@ -25,8 +25,7 @@ func startProxy(t *testing.T, members []*member.Member, args ...string) *member.
 	return p
 }
 
-// Requests and streams of clients pass through both proxies, and go on when a member is
-// lost.
+// Requests and streams pass through both proxies, and keep working when a member fails.
 func TestProxies(t *testing.T) {
 	t.Parallel()
 	members := member.StartCluster(t, member.Engines()[0], 3)

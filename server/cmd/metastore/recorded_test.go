@@ -19,8 +19,8 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// recorded has the answers of an older version of etcd, whose snapshot was kept. make
-// etcd-snapshots records both.
+// recordedEtcd holds the responses of an older etcd version whose snapshot is in testdata. "make
+// etcd-snapshots" records both.
 type recorded struct {
 	Version   string
 	Revisions []struct {
@@ -39,8 +39,7 @@ type recorded struct {
 	}
 }
 
-// MetaStore can start from snapshots of older etcd versions, and gives the same answers as
-// they did.
+// MetaStore restores snapshots of older etcd versions, and returns the same responses as they did.
 func TestRecordedSnapshotsRestore(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob(filepath.Join("testdata", "etcd-v3.*.db.gz"))
@@ -70,7 +69,7 @@ func TestRecordedSnapshotsRestore(t *testing.T) {
 	}
 }
 
-// A restore that succeeds warns of nothing.
+// A successful restore logs no warnings.
 func TestRestoreWithoutWarnings(t *testing.T) {
 	t.Parallel()
 	file := unpack(t, filepath.Join("testdata", "etcd-v3.6.16.db.gz"))

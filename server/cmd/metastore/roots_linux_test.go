@@ -13,7 +13,7 @@ import (
 
 const withoutRoots = "METASTORE_TEST_WITHOUT_ROOTS"
 
-// A container image has no certificates except the ones built into the program.
+// The container image has no CA certificates other than those built into the binary.
 func TestPublicAuthoritiesAreKnownWithoutTheSystems(t *testing.T) {
 	if os.Getenv(withoutRoots) == "" {
 		nothing := filepath.Join(t.TempDir(), "nothing")
@@ -31,7 +31,7 @@ func TestPublicAuthoritiesAreKnownWithoutTheSystems(t *testing.T) {
 			t.Fatal(err)
 		}
 		if root.Constraint != nil {
-			continue // it is trusted for some certificates only
+			continue // this CA is trusted only under constraints
 		}
 		if _, err := c.Verify(x509.VerifyOptions{CurrentTime: c.NotBefore.Add(time.Hour)}); err != nil {
 			t.Fatalf("%s: %v", c.Subject, err)

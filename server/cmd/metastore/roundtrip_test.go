@@ -20,15 +20,15 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// The round trips between etcd and MetaStore carry this many keys.
+// The number of keys in the round trips between etcd and MetaStore.
 const roundTripKeys, soakRoundTripKeys = 3_200, 100_000
 
 // dataset describes the content that fill has written to a store.
 type dataset struct {
 	keys int
-	// revs are revisions that can be read, ascending. The store is compacted to the first
-	// one. hashes are the revisions whose hashes are compared. The first one is left out,
-	// since the store that was compacted answers with a hash from before.
+	// revs lists readable revisions in ascending order; the store is compacted to the first. hashes lists the
+	// revisions whose hashes are compared. It omits the first, because a compacted store returns a cached
+	// hash from before the compaction.
 	revs, hashes []int64
 	leases       []clientv3.LeaseID
 }
@@ -108,7 +108,7 @@ func (f *filler) round(from, to int, value string, put ...clientv3.OpOption) int
 	return slices.Max(revs)
 }
 
-// users are root and guest, who may read the keys.
+// users creates root and guest, who has read access to the keys.
 func (f *filler) users() {
 	f.t.Helper()
 	c, ctx := f.c, f.ctx
@@ -124,7 +124,7 @@ func (f *filler) users() {
 	f.must(errors.Join(errs[:]...))
 }
 
-// answers are all that a store can tell of a dataset.
+// responses holds everything that a store returns about a dataset.
 type answers struct {
 	keys   []*clientv3.GetResponse    // at the revisions of the dataset
 	events []*clientv3.Event          // since the compaction
@@ -159,8 +159,8 @@ func ask(t *testing.T, c *clientv3.Client, d dataset) (a answers) {
 	return a
 }
 
-// wantSame compares what a store tells with what another one has told: keys at revisions,
-// events since the compaction, hashes, leases with their keys, users and roles.
+// wantSame compares a store's responses with those of another store: keys at revisions, events since the
+// compaction, hashes, leases with their keys, users and roles.
 func wantSame(t *testing.T, c *clientv3.Client, want answers, d dataset) {
 	t.Helper()
 	got := ask(t, c, d)
@@ -216,7 +216,7 @@ func rangeAll(t *testing.T, c *clientv3.Client, rev int64) *clientv3.GetResponse
 	return r
 }
 
-// eventsOf watches everything from one revision to another.
+// watchEvents returns all events between two revisions.
 func eventsOf(t *testing.T, c *clientv3.Client, from, to int64) (events []*clientv3.Event) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -276,7 +276,7 @@ func usersAndRoles(t *testing.T, c *clientv3.Client) (all []string) {
 	return all
 }
 
-// wantGuest turns auth on and lets guest in, who may read key and not write it.
+// wantGuest enables authentication and checks that guest can read key but not write it.
 func wantGuest(t *testing.T, c *clientv3.Client, key, value string) {
 	t.Helper()
 	ctx := member.Within(t, time.Minute)
@@ -296,8 +296,7 @@ func wantGuest(t *testing.T, c *clientv3.Client, key, value string) {
 	}
 }
 
-// A snapshot of MetaStore, saved by etcdctl while clients write, starts a real
-// etcd.
+// A MetaStore snapshot, saved by etcdctl while clients write, restores to a real etcd.
 func TestSnapshotStartsEtcd(t *testing.T) {
 	t.Parallel()
 	testSnapshotStartsEtcd(t, roundTripKeys)
@@ -338,8 +337,7 @@ func testSnapshotStartsEtcd(t *testing.T, keys int) {
 	})
 }
 
-// A snapshot of a real etcd starts a cluster of three, as it is and with its
-// revision bumped.
+// A snapshot of a real etcd restores to a three-member cluster, with and without a revision bump.
 func TestSoakSnapshotOfEtcdRestores(t *testing.T) {
 	t.Parallel()
 	etcd := startEtcd(t, t.TempDir(), freeport.On("127.0.0.1"))
@@ -366,8 +364,7 @@ func TestSoakSnapshotOfEtcdRestores(t *testing.T) {
 	t.Run("bumped", func(t *testing.T) { wantBumped(t, file, want.keys[len(want.keys)-1].Kvs, d) })
 }
 
-// wantBumped compares a store whose revision was bumped with an etcd whose revision was
-// bumped, too.
+// wantBumped compares MetaStore with etcd after both were restored with a revision bump.
 func wantBumped(t *testing.T, file string, before []*mvccpb.KeyValue, d dataset) {
 	const bump = 1_000_000
 	etcd := restoreEtcd(t, file, bump)
@@ -388,7 +385,7 @@ func wantBumped(t *testing.T, file string, before []*mvccpb.KeyValue, d dataset)
 	})
 }
 
-// restoreCluster makes three data dirs of a file, and starts them.
+// restoreCluster restores a file into three data directories and starts the members.
 func restoreCluster(t *testing.T, engine, file string) []*member.Member {
 	t.Helper()
 	members := member.NewCluster(t, engine, 3)

@@ -18,7 +18,7 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// s3Server is a real S3 server on a folder, with TLS.
+// s3Server is a real S3 server with TLS, backed by a directory.
 type s3Server struct {
 	t         *testing.T
 	address   string
@@ -58,7 +58,7 @@ func startS3(t *testing.T) *s3Server {
 }
 
 func (s *s3Server) kill() {
-	_ = s.cmd.Process.Kill() // it may be dead already
+	_ = s.cmd.Process.Kill() // the server may already have exited
 	_ = s.cmd.Wait()
 }
 
@@ -79,18 +79,18 @@ func (s *s3Server) connect() {
 	}
 }
 
-// use gives the commands of the test the server's credentials.
+// use sets the server's credentials in the environment of the test's commands.
 func (s *s3Server) use() {
 	s.t.Setenv("AWS_ACCESS_KEY_ID", s.accessKey)
 	s.t.Setenv("AWS_SECRET_ACCESS_KEY", s3Secret)
 }
 
-// args are the flags with which a command reaches the server.
+// args returns the flags for connecting to the server.
 func (s *s3Server) args(address string) []string {
 	return []string{"--s3-endpoint", "https://" + address, "--s3-region", "us-east-1", "--s3-ca-file", s.ca}
 }
 
-// wantEmpty wants that neither objects nor uploads are there.
+// wantEmpty checks that the bucket has neither objects nor incomplete uploads.
 func (s *s3Server) wantEmpty() {
 	s.t.Helper()
 	ctx := member.Within(s.t, 10*time.Second)

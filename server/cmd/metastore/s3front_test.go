@@ -16,12 +16,12 @@ import (
 	"time"
 )
 
-// s3Rule refuses a request to a storage with a status and S3's code for it, or lets it pass
-// with the status 0.
+// s3Rule returns the HTTP status and S3 error code with which to reject a request, or status 0 to let it
+// through.
 type s3Rule func(r *http.Request) (status int, code string)
 
-// startFront starts a proxy in front of the storage. It refuses requests by a rule, because
-// the storage itself cannot do this.
+// startProxy starts a proxy in front of the object store that rejects requests according to a rule, which the
+// server itself cannot do.
 func (s *s3Server) startFront(rule s3Rule) (address string) {
 	s.t.Helper()
 	pair, err := tls.LoadX509KeyPair(filepath.Join(s.certs, "s3.pem"), filepath.Join(s.certs, "s3.key"))
@@ -31,7 +31,7 @@ func (s *s3Server) startFront(rule s3Rule) (address string) {
 	behind := &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.SetURL(&url.URL{Scheme: "https", Host: s.address})
-			r.Out.Host = r.In.Host // it is signed
+			r.Out.Host = r.In.Host // the Host header is signed
 		},
 		Transport: s.transport, ErrorLog: log.New(io.Discard, "", 0),
 	}
@@ -47,7 +47,7 @@ func (s *s3Server) startFront(rule s3Rule) (address string) {
 			behind.ServeHTTP(w, r)
 			return
 		}
-		_, _ = io.Copy(io.Discard, r.Body) // as the storage does
+		_, _ = io.Copy(io.Discard, r.Body) // as a real object store does
 		w.Header().Set("Content-Type", "application/xml")
 		w.WriteHeader(status)
 		_, _ = fmt.Fprintf(w, "<Error><Code>%s</Code><Message>refused by the test</Message></Error>", code)
@@ -58,10 +58,10 @@ func (s *s3Server) startFront(rule s3Rule) (address string) {
 	return front.Listener.Addr().String()
 }
 
-// cutShort, as a code without a status, ends the connection in the midst of the answer.
+// cutShort, as a code with status 0, closes the connection partway through the response.
 const cutShort = "cut short"
 
-// cutting ends the connection after so many bytes.
+// truncatingWriter closes the connection after a number of bytes.
 type cutting struct {
 	http.ResponseWriter
 	left int
@@ -70,13 +70,13 @@ type cutting struct {
 func (c *cutting) Write(p []byte) (int, error) {
 	n, err := c.ResponseWriter.Write(p[:min(len(p), c.left)])
 	if c.left -= n; c.left == 0 {
-		_ = http.NewResponseController(c.ResponseWriter).Flush() // it may be gone
+		_ = http.NewResponseController(c.ResponseWriter).Flush() // the client may have disconnected
 		panic(http.ErrAbortHandler)
 	}
 	return n, err
 }
 
-// hideMissing, as a code without a status, turns the answer that an object is missing into a refusal.
+// hideMissing, as a code with status 0, turns a 404 response into a 403.
 const hideMissing = "hide missing"
 
 type hiding struct{ http.ResponseWriter }
@@ -88,7 +88,7 @@ func (h hiding) WriteHeader(status int) {
 	h.ResponseWriter.WriteHeader(status)
 }
 
-// shaky cuts each download of a snapshot short.
+// truncateDownloads interrupts every download of a snapshot.
 func shaky(r *http.Request) (int, string) {
 	if r.Method == http.MethodGet && strings.Contains(r.URL.Path, "/snapshot.db") {
 		return 0, cutShort
@@ -96,7 +96,7 @@ func shaky(r *http.Request) (int, string) {
 	return 0, ""
 }
 
-// busyFor refuses each upload for a while, since its first request.
+// busyFor rejects each upload for the given time after its first request.
 func busyFor(d time.Duration) s3Rule {
 	var mu sync.Mutex
 	since := map[string]time.Time{}
@@ -116,7 +116,7 @@ func busyFor(d time.Duration) s3Rule {
 	}
 }
 
-// locked is the rule of a bucket whose objects are locked by default.
+// objectLockRule imitates a bucket with a default object lock.
 func locked(r *http.Request) (int, string) {
 	if r.Method == http.MethodPut && r.Header.Get("Content-Md5") == "" {
 		return http.StatusBadRequest, "InvalidRequest"
@@ -124,9 +124,8 @@ func locked(r *http.Request) (int, string) {
 	return 0, ""
 }
 
-// usualPolicy allows what docs/backup.md names: to read, write and delete objects below
-// metastore/, to abort uploads, and to list that folder. With such a policy, Amazon does not say that
-// an object is missing.
+// usualPolicy allows what docs/backup.md lists: reading, writing and deleting objects under metastore/,
+// aborting uploads, and listing that prefix. With such a policy, Amazon S3 returns 403 for a missing object.
 func usualPolicy(r *http.Request) (int, string) {
 	q := r.URL.Query()
 	allowed := strings.HasPrefix(r.URL.Path, "/backups/metastore/")
@@ -139,8 +138,8 @@ func usualPolicy(r *http.Request) (int, string) {
 	return 0, hideMissing
 }
 
-// Backups work even if the storage is busy for a while, locks objects, loses connections, or
-// has a policy with only the necessary rights.
+// Backups work even if the object store is temporarily overloaded, locks objects, drops connections, or
+// grants only the minimum permissions.
 func TestBackupS3Rules(t *testing.T) {
 	s := startS3(t)
 	s.use()

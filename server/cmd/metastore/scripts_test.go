@@ -16,7 +16,7 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// Scripts and runbooks of etcd find in the log what they search for.
+// The log contains the lines that scripts and runbooks written for etcd search for.
 func TestLogLinesOfEtcd(t *testing.T) {
 	t.Parallel()
 	m := member.New(t, "m", config.EngineMemory)

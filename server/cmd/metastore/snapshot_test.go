@@ -39,7 +39,7 @@ type etcdServer struct {
 	stop func()
 }
 
-// startEtcd starts a real etcd on a data dir, which may be restored or new.
+// startEtcd starts a real etcd on a new or restored data directory.
 func startEtcd(t *testing.T, dir, peer string) *etcdServer {
 	t.Helper()
 	e := &etcdServer{dir: dir, client: freeport.On("127.0.0.1"), peer: peer}
@@ -67,7 +67,7 @@ func startEtcd(t *testing.T, dir, peer string) *etcdServer {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = e.client3.Close() })
-	member.Eventually(t, time.Minute, func() error { // until then, its snapshots have no version
+	member.Eventually(t, time.Minute, func() error { // until then, etcd's snapshots have no storage version
 		if v := s.Server.StorageVersion(); v == nil || v.String() != snapshotVersion {
 			return fmt.Errorf("etcd has the storage version %v", v)
 		}
@@ -76,7 +76,7 @@ func startEtcd(t *testing.T, dir, peer string) *etcdServer {
 	return e
 }
 
-// restoreEtcd makes a data dir of a real etcd with its own tool, and starts it.
+// restoreEtcd restores a snapshot with etcdutl and starts a real etcd on it.
 func restoreEtcd(t *testing.T, file string, bump uint64) *etcdServer {
 	t.Helper()
 	dir, peer := filepath.Join(t.TempDir(), "etcd"), freeport.On("127.0.0.1")
@@ -91,7 +91,7 @@ func restoreEtcd(t *testing.T, file string, bump uint64) *etcdServer {
 	return startEtcd(t, dir, peer)
 }
 
-// command runs this program's own command and returns its output and exit code.
+// command runs the metastore binary and returns its output and exit code.
 func command(t *testing.T, args ...string) (stdout, stderr string, code int) {
 	t.Helper()
 	cmd := member.Command(args...)
@@ -105,7 +105,7 @@ func command(t *testing.T, args ...string) (stdout, stderr string, code int) {
 	return out.String(), errs.String(), cmd.ProcessState.ExitCode()
 }
 
-// restore makes a member's data dir from a snapshot, and starts it.
+// restore restores a member's data directory from a snapshot, and starts the member.
 func restore(m *member.Member, file string, args ...string) {
 	m.T.Helper()
 	args = append([]string{
@@ -160,7 +160,7 @@ func keepWriting(t *testing.T, c *clientv3.Client) (stop func()) {
 	}
 }
 
-// wantStatus compares what etcdutl and this program tell of a file.
+// wantStatus checks that etcdutl and metastore report the same status for a file.
 func wantStatus(t *testing.T, file string) {
 	t.Helper()
 	want, err := snapshot.NewV3(zap.NewNop()).Status(file)
@@ -181,8 +181,8 @@ func wantStatus(t *testing.T, file string) {
 	}
 }
 
-// Three members restored from the same file form a cluster. If the restore of one of them was
-// forgotten, it refuses to start empty.
+// Three members restored from the same file form a cluster. A member that was not restored refuses to start
+// empty.
 func TestSnapshotRestoresCluster(t *testing.T) {
 	t.Parallel()
 	one := member.New(t, "one", config.EngineMemory)
@@ -227,7 +227,7 @@ func TestSnapshotRestoresCluster(t *testing.T) {
 	}
 }
 
-// A member that was restored from other data than its peers does not join them, and logs why.
+// A member restored from different data than its peers does not join them, and logs why.
 func TestSoakRestoredFromDifferentData(t *testing.T) {
 	t.Parallel()
 	packed := filepath.Join("testdata", "etcd-v3.6.16.db.gz")
@@ -252,7 +252,7 @@ func TestSoakRestoredFromDifferentData(t *testing.T) {
 	}
 }
 
-// A restore that cannot work is refused in one sentence, and touches nothing.
+// An invalid restore fails with a one-line error, and modifies nothing.
 func TestSnapshotRefusals(t *testing.T) {
 	t.Parallel()
 	m := member.New(t, "m0", config.EngineMemory)
@@ -318,7 +318,7 @@ func TestSnapshotRefusals(t *testing.T) {
 	}
 }
 
-// wantNothingLeft checks that no files are left in the folder for temporary snapshots.
+// wantNothingLeft checks that no files remain in the directory for temporary snapshots.
 func wantNothingLeft(t *testing.T, m *member.Member) {
 	t.Helper()
 	if names, err := os.ReadDir(filepath.Join(m.Dir, "tmp")); err != nil && !errors.Is(err, os.ErrNotExist) || len(names) > 0 {

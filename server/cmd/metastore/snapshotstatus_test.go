@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// The command lines of guides for etcdutl and for etcdctl before v3.6 work, or fail.
+// Command lines from guides for etcdutl, and for etcdctl before v3.6, either work or fail with an error.
 func TestSnapshotCommandsOfGuides(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "restored")

@@ -16,7 +16,7 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// Each bad start ends with its exit code and one plain sentence.
+// Each invalid setting makes the member exit with the right code and a one-line error.
 func TestRefusedSettings(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -54,7 +54,7 @@ func TestRefusedSettings(t *testing.T) {
 	}
 }
 
-// runWith starts the member with exactly these flags, beside a data dir.
+// runWith starts the member with only these flags and a data directory.
 func runWith(m *member.Member, args ...string) {
 	m.T.Helper()
 	m.InitialCluster, m.Flags = "", nil
@@ -118,7 +118,7 @@ func TestEnvironment(t *testing.T) {
 	}
 }
 
-// The content of the data dir decides whether a member may start.
+// The contents of the data directory determine whether a member may start.
 func TestDataDir(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -201,8 +201,7 @@ func TestEngineOfDataDirStays(t *testing.T) {
 	}
 }
 
-// rewriteMarker changes the marker as a newer version would write it, checksum
-// included.
+// rewriteMarker modifies the marker as a newer version would write it, including the checksum.
 func rewriteMarker(t *testing.T, m *member.Member, old, replacement string) {
 	t.Helper()
 	name := filepath.Join(m.Dir, "MARKER")

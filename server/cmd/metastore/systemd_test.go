@@ -11,11 +11,11 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// systemd hears of a member only once it serves: here, once the second of two members
-// makes the quorum.
+// A member notifies systemd only when it can serve: here, once the second of two members completes the
+// quorum.
 func TestSystemdIsTold(t *testing.T) {
 	t.Parallel()
-	dir, err := os.MkdirTemp("", "notify") // a socket's path is short
+	dir, err := os.MkdirTemp("", "notify") // socket paths have a length limit
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 	"metastore.io/metastore/server/sys/disk"
 )
 
-// A new cluster that waits for a founder is not told to upgrade.
+// A new cluster that is waiting for an initial member is not advised to upgrade.
 func TestUpgradeStatusWithMissingFounder(t *testing.T) {
 	var out strings.Builder
 	err := printUpgrade(&out, &metastorepb.UpgradeStatusResponse{
@@ -22,7 +22,7 @@ func TestUpgradeStatusWithMissingFounder(t *testing.T) {
 	}
 }
 
-// The operator limits the feature level of a restore in place through the environment.
+// For an in-place restore, the operator limits the feature level through an environment variable.
 func TestBackupRestoreLimitsFeatureLevel(t *testing.T) {
 	for value, want := range map[string]state.Level{"": state.NewestLevel, "1": state.FirstLevel} {
 		t.Setenv("METASTORE_MAX_FEATURE_LEVEL", value)

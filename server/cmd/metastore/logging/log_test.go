@@ -88,7 +88,7 @@ func TestLogRotation(t *testing.T) {
 		t.Fatal(err)
 	}
 	long := strings.Repeat("x", 64<<10)
-	for range 40 { // two and a half megabytes
+	for range 40 { // 2.5 MB in total
 		l.Slog.Info(long)
 	}
 	entries, err := os.ReadDir(dir)
@@ -98,7 +98,7 @@ func TestLogRotation(t *testing.T) {
 	for _, e := range entries {
 		info, err := e.Info()
 		if err != nil {
-			continue // an old one, deleted meanwhile
+			continue // a rotated file that has been deleted
 		}
 		if info.Size() > 1<<20 {
 			t.Errorf("%s has %d bytes", e.Name(), info.Size())

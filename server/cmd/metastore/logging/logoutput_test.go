@@ -34,8 +34,7 @@ func fullPipe(t *testing.T) (r, w *os.File) {
 	return r, w
 }
 
-// Lines that do not fit into a pipe without a reader are lost and counted. The others
-// arrive whole and in order.
+// Lines that do not fit into a blocked pipe are dropped and counted. The others arrive complete and in order.
 func TestOutputThatHangs(t *testing.T) {
 	r, w := fullPipe(t)
 	o := &output{w: w, tell: func(lost int) []byte { return fmt.Appendf(nil, "lost %d\n", lost) }}
@@ -84,7 +83,7 @@ func TestOutputThatHangs(t *testing.T) {
 	}
 }
 
-// refusing fails as a full disk does: in the midst of a line.
+// fullDiskWriter fails partway through a line, like a full disk.
 type refusing struct {
 	mu   sync.Mutex
 	room int
@@ -109,15 +108,14 @@ func (r *refusing) free(n int) {
 	r.room = n
 }
 
-// A line that has begun is finished once there is room; lines that found none are
-// counted.
+// A partially written line is completed once there is space. Lines that could not be written are counted.
 func TestOutputWithoutRoom(t *testing.T) {
 	r := &refusing{}
 	o := &output{w: r, tell: func(lost int) []byte { return fmt.Appendf(nil, "lost %d\n", lost) }}
 	fmt.Fprintln(o, "one")
 	fmt.Fprintln(o, "two")
 	r.free(9)
-	fmt.Fprintln(o, "three") // two letters of it fit
+	fmt.Fprintln(o, "three") // only two bytes of this line fit
 	r.free(1000)
 	fmt.Fprintln(o, "four")
 	if err := o.Sync(); err != nil {

@@ -26,7 +26,7 @@ func readFile(t *testing.T, text string) (c config.Config, warned []string, err 
 	}
 	c, err = f.Config(fs)
 	logging.Sync()
-	lines, _ := os.ReadFile(log) // a file that is refused makes none
+	lines, _ := os.ReadFile(log) // a rejected config file creates no log
 	for l := range strings.Lines(string(lines)) {
 		var fields struct{ Level, Key, Flag string }
 		if err := json.Unmarshal([]byte(l), &fields); err != nil {
@@ -39,8 +39,8 @@ func readFile(t *testing.T, text string) (c config.Config, warned []string, err 
 	return c, warned, err
 }
 
-// A config file from the sample of an earlier etcd, with all its keys: warnings name
-// those that have no meaning any more, and the others take effect.
+// The sample config files of older etcd releases are accepted. Obsolete keys produce warnings, and the others
+// take effect.
 func TestConfigFilesOfEarlierReleases(t *testing.T) {
 	c, warned, err := readFile(t, `
 name: old
@@ -94,7 +94,7 @@ feature-gates: CompactHashCheck=true
 	}
 }
 
-// Files as editors, Windows and people write them.
+// Config files are accepted in the variations that editors, Windows and users produce.
 func TestConfigFilesAsPeopleSaveThem(t *testing.T) {
 	const plain = "name: m0\nlog-outputs: [LOG]\npre-vote: false\ncipher-suites: [TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256]\npeer-transport-security:\n  auto-tls: true\n"
 	for what, text := range map[string]string{

@@ -17,7 +17,7 @@ import (
 	"metastore.io/metastore/server/node/config"
 )
 
-// etcdFlags are the flags of a real etcd: embed's and the few that its main adds.
+// etcdFlags returns the flags of a real etcd: those of package embed, and the few that etcd's main adds.
 func etcdFlags() *flag.FlagSet {
 	fs := flag.NewFlagSet("etcd", flag.ContinueOnError)
 	embed.NewConfig().AddFlags(fs)
@@ -28,7 +28,7 @@ func etcdFlags() *flag.FlagSet {
 	return fs
 }
 
-// otherDefaults are the flags whose default is not etcd's, and why.
+// otherDefaults lists the flags whose default differs from etcd's, with the reason.
 var otherDefaults = map[string]string{
 	"initial-cluster": "made of the name and the advertised URLs, whatever they are",
 	"v2-deprecation":  "etcd shows none and enforces this one",
@@ -59,8 +59,8 @@ func TestEveryFlagOfEtcd(t *testing.T) {
 	}
 }
 
-// Every flag of etcd is taken from the command line in both forms, from the
-// environment, and as a key of the config file.
+// Every etcd flag is accepted on the command line with one or two dashes, from the environment, and as a
+// config file key.
 func TestEveryFlagFromEverywhere(t *testing.T) {
 	etcdFlags().VisitAll(func(f *flag.Flag) {
 		if f.Name == "config-file" {
@@ -101,7 +101,7 @@ func TestEveryFlagFromEverywhere(t *testing.T) {
 	})
 }
 
-// sample is some value of a flag that has none by default.
+// sampleValue returns a valid value for a flag that has no default.
 func sample(name string) string {
 	switch {
 	case strings.HasSuffix(name, "urls"):
@@ -136,7 +136,7 @@ func TestTwoDashes(t *testing.T) {
 	}
 }
 
-// build is the config that command line and file make.
+// build returns the configuration for a command line and a config file.
 func build(t *testing.T, args []string, file string) (config.Config, error) {
 	t.Helper()
 	f, fs := newFlags()
@@ -247,8 +247,8 @@ discovery-config:
 	}
 }
 
-// Config files that work with etcd: keys that nobody knows have no effect, the last of several keys
-// with one name counts, and large numbers may be as Helm writes them. Capital letters do not matter.
+// Config files that work with etcd are accepted: unknown keys are ignored, the last duplicate key wins, keys
+// are case-insensitive, and large numbers may use Helm's scientific notation.
 func TestTolerantConfigFile(t *testing.T) {
 	c, err := build(t, nil, `
 nmae: x
@@ -431,8 +431,7 @@ func TestEnvironmentRules(t *testing.T) {
 	}
 }
 
-// If a member listens on all addresses and no flag says what to advertise, it advertises the host
-// that others reach.
+// A member that listens on all addresses and has no advertise URL advertises the host's default address.
 func TestDefaultHost(t *testing.T) {
 	c, err := build(t, []string{"--storage-engine=memory", "--listen-peer-urls=http://0.0.0.0:2390"}, "")
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 	"metastore.io/metastore/server/node/config"
 )
 
-// parseFlags parses arguments in the same way as the command serve.
+// parseFlags parses arguments in the same way as the server command.
 func parseFlags(args ...string) (config.Config, *pflag.FlagSet, error) {
 	var f Flags
 	fs := pflag.NewFlagSet("metastore", pflag.ContinueOnError)
@@ -28,9 +28,9 @@ func parseFlags(args ...string) (config.Config, *pflag.FlagSet, error) {
 	return c, fs, err
 }
 
-// FuzzFlags parses any arguments, one a line. They are refused with a sentence, or give
-// a valid configuration. A config file with the same settings gives the same
-// configuration. Empty values are left out, since a config file cannot set them.
+// FuzzFlags parses arbitrary arguments, one per line. They must either fail with an error message or produce
+// a valid configuration, and an equivalent config file must produce the same configuration. Empty values are
+// skipped, because a config file cannot set them.
 func FuzzFlags(f *testing.F) {
 	f.Add("--name=a\n--storage-engine=memory")
 	f.Add("--listen-client-urls=http://127.0.0.1:1\n--advertise-client-urls=http://h:1,https://h:2\n--max-txn-ops=5")
@@ -68,7 +68,7 @@ func FuzzFlags(f *testing.F) {
 	})
 }
 
-// asFile writes the flags that were set as a config file, if one can say it.
+// asFile renders the flags that were set as a config file. ok is false if a config file cannot express them.
 func asFile(fs *pflag.FlagSet) (text string, ok bool) {
 	var file strings.Builder
 	ok = true
@@ -85,8 +85,8 @@ func asFile(fs *pflag.FlagSet) (text string, ok bool) {
 	return file.String(), ok && isYAMLText(file.String())
 }
 
-// isYAMLText: YAML has no way to write some characters as they are, and folds
-// line ends.
+// isYAMLText reports whether s survives a round trip through YAML, which cannot represent some characters
+// literally and folds line breaks.
 func isYAMLText(s string) bool {
 	for _, line := range strings.Split(strings.TrimSuffix(s, "\n"), "\n") {
 		_, value, _ := strings.Cut(line, ": ")
@@ -102,8 +102,8 @@ func isYAMLText(s string) bool {
 	return true
 }
 
-// FuzzConfigFile reads any config file: it is refused with a sentence that names
-// it, or gives a valid configuration.
+// FuzzConfigFile reads an arbitrary config file. It must either fail with an error that names the file, or
+// produce a valid configuration.
 func FuzzConfigFile(f *testing.F) {
 	f.Add([]byte("name: a\nstorage-engine: memory\n"))
 	f.Add([]byte("client-transport-security:\n  cert-file: x\n  auto-tls: true\npeer-transport-security: {}\n"))

@@ -45,7 +45,7 @@ func buildLog(t *testing.T, args []string, file string) string {
 	return string(log)
 }
 
-// Words are taken as a MetaStoreCluster spells them.
+// Enum flags accept the spellings that MetaStoreCluster uses.
 func TestWordsOfAClusterObject(t *testing.T) {
 	c, err := build(t, []string{"--storage-engine=Memory", "--auto-compaction-mode=Revision", "--rocksdb-compression=ZSTD"}, "")
 	if err != nil || c.StorageEngine != config.EngineMemory || c.AutoCompactionMode != "revision" || c.RocksDB.Compression != rocksdb.ZSTD {
@@ -60,7 +60,7 @@ func TestWordsOfAClusterObject(t *testing.T) {
 	}
 }
 
-// A program without RocksDB says so to those who did not ask for the memory engine.
+// A binary without RocksDB logs a warning, unless the memory engine was requested explicitly.
 func TestMemoryEngineByDefaultIsTold(t *testing.T) {
 	const told = "built without RocksDB"
 	if log := buildLog(t, nil, ""); strings.Contains(log, told) == rocksdb.Built {
@@ -71,7 +71,7 @@ func TestMemoryEngineByDefaultIsTold(t *testing.T) {
 	}
 }
 
-// etcd's --wal-dir puts the log on another disk. Here it does not, and the log says so.
+// In etcd, --wal-dir moves the WAL to another disk. MetaStore ignores the flag, and logs an error.
 func TestWALDirIsAnError(t *testing.T) {
 	for _, log := range []string{
 		buildLog(t, []string{"--storage-engine=memory", "--wal-dir=/fast"}, ""),
@@ -83,8 +83,8 @@ func TestWALDirIsAnError(t *testing.T) {
 	}
 }
 
-// A config file of etcd replaces etcd's flags, which the log then names. It does not
-// replace MetaStore's own flags.
+// A config file overrides etcd's flags, and the log lists the ignored ones. It does not override MetaStore's
+// own flags.
 func TestFlagsBesideAConfigFile(t *testing.T) {
 	c, err := build(t, []string{"--storage-engine=memory", "--force-new-cluster-once=word"}, "name: a\n")
 	if err != nil || c.ForceNewClusterOnce != "word" {
@@ -93,7 +93,7 @@ func TestFlagsBesideAConfigFile(t *testing.T) {
 	etcd := etcdFlags()
 	_, fs := newFlags()
 	fs.VisitAll(func(fl *pflag.Flag) {
-		inFile := []string{clientCNsFlag, clientSkipFlag} // etcd has them there only
+		inFile := []string{clientCNsFlag, clientSkipFlag} // etcd has these only as config file keys
 		ofEtcd := etcd.Lookup(fl.Name) != nil || fl.Hidden || slices.Contains(inFile, fl.Name)
 		if own(fl.Name) == ofEtcd {
 			t.Errorf("--%s is etcd's: %v", fl.Name, ofEtcd)
@@ -112,8 +112,8 @@ func TestFeatureGatesAddUp(t *testing.T) {
 	}
 }
 
-// Flags of an earlier etcd, as kubeadm gives them, are refused, and the error names the
-// present ones.
+// Flags of older etcd releases, such as those that kubeadm passes, are rejected with the names of their
+// replacements.
 func TestFlagsOfEarlierReleases(t *testing.T) {
 	for _, c := range []struct{ args, says string }{
 		{"--name=m --experimental-initial-corrupt-check=true --experimental-watch-progress-notify-interval=5s --snapshot-count=10000",
@@ -139,8 +139,8 @@ func TestFlagsOfEarlierReleases(t *testing.T) {
 	}
 }
 
-// Without --data-dir, a member does not start empty next to etcd's default data directory. One that
-// already has data there keeps starting.
+// Without --data-dir, a member refuses to start empty next to etcd's default data directory. A member that
+// already has its own data there still starts.
 func TestDefaultDataDirOfEtcd(t *testing.T) {
 	t.Chdir(t.TempDir())
 	configure := func() error {
