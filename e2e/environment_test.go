@@ -12,6 +12,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes"
@@ -135,6 +136,14 @@ func (e *environment) namespace(ctx context.Context) string {
 			Expect(client.IgnoreNotFound(e.client.Delete(ctx, ns))).To(Succeed())
 		})
 	}
+	// Jobs have no CPU request by default. On a saturated machine, such pods get almost no CPU time, and
+	// their requests time out.
+	Expect(e.client.Create(ctx, &corev1.LimitRange{
+		ObjectMeta: metav1.ObjectMeta{Namespace: ns.Name, Name: "default-cpu"},
+		Spec: corev1.LimitRangeSpec{Limits: []corev1.LimitRangeItem{{
+			Type: corev1.LimitTypeContainer, DefaultRequest: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("50m")},
+		}}},
+	})).To(Succeed())
 	return ns.Name
 }
 

@@ -71,6 +71,7 @@ spec:
         image: metastore.test/local-path-provisioner:1
         imagePullPolicy: Never
         command: [/local-path-provisioner, start, --config, /etc/config/config.json]
+        resources: {requests: {cpu: 50m}}
         volumeMounts: [{name: c, mountPath: /etc/config/}]
         env:
         - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
