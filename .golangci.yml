@@ -1,4 +1,4 @@
-# Linters that find mistakes; style is gofmt's and the reader's.
+# Only linters that find bugs are enabled. Style is left to gofmt and code review.
 version: "2"
 linters:
   default: none
@@ -19,13 +19,13 @@ linters:
     - wastedassign
   settings:
     staticcheck:
-      # Mistakes only: no quick fixes, comment forms, dot imports (ginkgo), nor
+      # Disable the style checks: quick fixes, comment formats, dot imports (used by Ginkgo), and
       # spelled-out protobuf tags (4<<3 | 0).
       checks: [all, -QF*, -ST1000, -ST1001, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022, -SA4016]
     errorlint:
-      errorf: false # an error that callers must not unwrap is printed with %s
+      errorf: false # errors that callers must not unwrap are formatted with %s on purpose
     misspell:
-      ignore-rules: [nmae] # what a user might mistype, in a test
+      ignore-rules: [nmae] # a deliberate typo in a test
     errcheck:
       exclude-functions:
         - fmt.Fprint
@@ -41,6 +41,6 @@ linters:
     presets: [std-error-handling]
     rules:
       - path: (_test\.go|enginetest/)
-        linters: [errorlint, errcheck] # tests compare the very value that they handed in, and check the outcome
+        linters: [errorlint, errcheck] # tests compare injected errors by identity, and assert on the outcome instead of each error
 formatters:
   enable: [gofmt]

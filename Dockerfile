@@ -1,5 +1,6 @@
-# Two images: `docker build --target server .` and `docker build --target operator .`
-# Without Docker, `make image` builds the same images. hack/test/install/dockerfile_test.go runs these stages.
+# Builds two images: `docker build --target server .` and `docker build --target operator .`
+# `make image` builds the same images without Docker. hack/test/install/dockerfile_test.go tests
+# these stages.
 
 FROM golang:1.26-trixie AS source
 WORKDIR /src
@@ -14,7 +15,7 @@ COPY server/store/engine/rocksdb/include server/store/engine/rocksdb/include
 RUN make static-packages
 COPY server server
 RUN make server-image-files
-# On PATH, for `kubectl exec store-0 -- metastore ctl ...`.
+# Put the binary on PATH, for `kubectl exec store-0 -- metastore ctl ...`.
 RUN mkdir -p path/usr/local/bin && ln -s /metastore path/usr/local/bin/metastore
 
 FROM source AS operator-build

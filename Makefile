@@ -6,15 +6,15 @@ MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
 
 VERSION        ?= 0.2.0
-# All stored formats were first released with this commit, see docs/development.md.
+# The commit that first released all on-disk formats; see docs/development.md.
 RELEASED       := 46f06bc
 SERVER_IMAGE   ?= metastore.io/metastore:$(VERSION)
 OPERATOR_IMAGE ?= metastore.io/metastore-operator:$(VERSION)
 IMAGE_LIMIT_MB := 80
-# The manifest for krew names the plugin's archives below this address.
+# The base URL of the plugin archives in the krew manifest.
 RELEASE_URL    ?= https://metastore.io/releases/v$(VERSION)
 
-# This folder has everything that is built once and kept between runs.
+# The cache directory for tools and other artifacts that are built once and reused between runs.
 METASTORE_CACHE ?= $(HOME)/.cache/metastore
 export METASTORE_CACHE VERSION SERVER_IMAGE OPERATOR_IMAGE
 
@@ -33,7 +33,7 @@ RELEASED_SERVER := $(RELEASED_DIR)/metastore
 BUILD_RELEASED   = $(WITH_ROCKSDB) ROCKSDB_TAGS='$(ROCKSDB_TAGS)' GO_TAGS='$(GO_TAGS)' STATIC_FLAGS='$(STATIC_FLAGS)' hack/test/released.sh $(RELEASED) $(RELEASED_DIR)
 LINT           := env GOLANGCI_LINT_CACHE=$(METASTORE_CACHE)/golangci $(GOLANGCI_LINT) run
 STAGE          := hack/build/stage.sh
-# This runs go test, and names the skipped tests with their reasons. `make verify` vets.
+# GO_TEST runs go test and lists the skipped tests with their reasons. go vet runs in `make verify`.
 GO_TEST        := $(GOTESTSUM) --format standard-quiet -- -vet=off
 
 # hack/build/rocksdb.sh supplies the cgo flags in place of grocksdb's own. A static binary needs the pure Go
@@ -53,8 +53,8 @@ CGO_CFLAGS   ?= -O2
 CGO_CXXFLAGS ?= -O2
 export GOFLAGS CGO_CFLAGS CGO_CXXFLAGS
 
-# `make run` and the tests of `make test` use RocksDB if it can be had. FIND_ROCKSDB decides that for a
-# sub-make, and ROCKSDB=none decides it by hand. All other targets require RocksDB.
+# `make run` and `make test` use RocksDB if it is available. FIND_ROCKSDB detects it for a sub-make,
+# and ROCKSDB=none disables it. All other targets require RocksDB.
 FIND_ROCKSDB = ROCKSDB=$(or $(filter none,$(ROCKSDB)),$$(hack/build/find-rocksdb.sh --or-none))
 ifeq ($(ROCKSDB),none)
 WITH_ENGINES := env CGO_ENABLED=0
@@ -66,26 +66,26 @@ ENGINE_TAGS  := $(ROCKSDB_TAGS)
 ENGINES      := the memory engine and RocksDB $(ROCKSDB)
 endif
 
-# `make image ARCH=arm64` makes programs and images for arm64 on amd64, and the other way round.
-# Their names then end with the architecture.
+# `make image ARCH=arm64` cross-compiles binaries and images for arm64 on amd64, and vice versa. The
+# names of cross-compiled files end with the architecture.
 HOST_ARCH := $(if $(filter aarch64 arm64,$(shell uname -m)),arm64,amd64)
 ARCH      := $(HOST_ARCH)
 FOR_ARCH   = hack/build/for-arch.sh $(ARCH)
-OF_ARCH    = $(if $(filter-out $(HOST_ARCH),$(ARCH)),-$(ARCH))
+ARCH_SUFFIX    = $(if $(filter-out $(HOST_ARCH),$(ARCH)),-$(ARCH))
 
 MODULES := . hack/tools hack/test/s3server hack/generate/protobuf hack/cluster/kubernetes/src/kube hack/cluster/kubernetes/src/addons
 GENERATED := server/rpc/metastorepb api/v1alpha1/zz_generated.deepcopy.go config/crd/bases config/rbac/role.yaml \
              charts/metastore/files docs/reference.md hack/build/image/etc/ssl/certs/ca-certificates.crt
 
-##@ Use
+##@ Run
 
 .PHONY: help
 help: ## list the targets
 	@awk 'BEGIN {FS = ":.*## "} /^##@ / {printf "\n%s\n", substr($$0, 5)} /^[a-z0-9-]+:.*## / {printf "  %-17s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
-	@printf '\nWhat is built once is kept in %s\n' '$(METASTORE_CACHE)'
+	@printf '\nTools and build artifacts are cached in %s\n' '$(METASTORE_CACHE)'
 
 .PHONY: run
-run: go-is-there ## one server on 127.0.0.1:2379; MEMBER=2 and MEMBER=3 join it; DATA_DIR= chooses where the data is
+run: require-go ## run a member on 127.0.0.1:2379; MEMBER=2 and MEMBER=3 join its cluster; DATA_DIR= sets the data directory
 	@$(MAKE) $(FIND_ROCKSDB) build-for-run
 	@exec hack/cluster/run.sh '$(MEMBER)' '$(DATA_DIR)'
 MEMBER   ?= 1
@@ -96,10 +96,10 @@ build-for-run:
 	@$(STAGE) 'build: bin/metastore, with $(strip $(ENGINES))' $(WITH_ENGINES) go build -tags $(ENGINE_TAGS) -ldflags '-s -w' -o bin/metastore ./server/cmd/metastore
 
 .PHONY: demo
-demo: image ## three members on Kubernetes lose a pod while a client writes; KEEP=1 leaves them running
+demo: image ## run a three-member cluster on Kubernetes and delete a pod while a client writes; KEEP=1 leaves the cluster running
 	@hack/cluster/with-cluster.sh hack/cluster/demo.sh
 
-# An image with kube-apiserver and etcd, for control planes on keyspaces.
+# A test image with kube-apiserver and etcd, used to run control planes on keyspaces.
 KUBE_IMAGE := metastore.test/control-plane:1
 
 .PHONY: control-plane-image
@@ -109,33 +109,34 @@ control-plane-image: image
 	  $(METASTORE_CACHE)/kubernetes/bin/kube:/usr/local/bin/kube $(METASTORE_CACHE)/kubernetes/bin/etcd:/usr/local/bin/etcd
 
 .PHONY: tenants
-tenants: control-plane-image ## TENANTS=10 control planes of Kubernetes, each on a keyspace of one cluster, while things happen to some of them, and what they cost beside an etcd; KEEP=1 leaves them running
+tenants: control-plane-image ## run TENANTS (10) Kubernetes control planes on keyspaces of one cluster, disrupt some of them, and compare their resource usage with a dedicated etcd; KEEP=1 leaves them running
 	@command -v curl >/dev/null || hack/build/apt.sh curl
 	@MORE_IMAGES=dist/control-plane.tar KUBE_IMAGE=$(KUBE_IMAGE) hack/cluster/with-cluster.sh hack/bench/tenants.sh
 
-##@ Check
+##@ Test
 
 .PHONY: test
-test: go-is-there ## unit, contract and multi-member server tests on both engines, the simulator, operator tests with envtest
+test: require-go ## run the unit, contract and multi-member tests on both engines, the simulator, and the operator's envtest suite
 	@hack/build/report.sh $(MAKE) $(FIND_ROCKSDB) test-stages
 
-# The limit is for a package that hangs. What a test waits for has a limit of its own.
+# This timeout only catches a test package that hangs. Each wait in a test has its own timeout.
 TEST_FLAGS ?= -timeout 30m
-# Many tests wait for timers or for other processes, so more packages run at once than there are CPUs.
+# Many tests wait for timers or for other processes, so run more packages in parallel than there are
+# CPUs.
 TEST_PARALLEL ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 2)))
 WITH_ENVTEST  := env KUBEBUILDER_ASSETS='$(ENVTEST)'
 RUN_TESTS      = $(WITH_ENVTEST) SPEC_PROCESSES=4 $(WITH_ENGINES) $(GO_TEST) -tags $(ENGINE_TAGS) -p $(TEST_PARALLEL) $(TEST_FLAGS)
 SOAK_TESTS    := ^TestSoak
 QUICK_TESTS    = $(RUN_TESTS) -skip '$(SOAK_TESTS)|$(S3_TESTS)'
 # go test starts packages in the order given, so the slowest ones come first.
-PROGRAM_PACKAGES := ./operator/controller/controllertest ./server/cmd/metastore ./operator/... ./api/... ./hack
+COMMAND_PACKAGES := ./operator/controller/controllertest ./server/cmd/metastore ./operator/... ./api/... ./hack
 SERVER_PACKAGES   = ./server/node ./server/test/differential ./server/backup \
   $$(go list ./server/... ./hack/... | grep -vE '/(server/test/system|server/cmd/metastore|hack|hack/test/install)$$')
 
 .PHONY: test-stages
 test-stages: test-tools $(GOTESTSUM)
 	@echo 'With an empty build cache, the first results appear after a few minutes of compiling.'
-	@$(STAGE) 'test: all packages, with $(strip $(ENGINES))' $(QUICK_TESTS) $(PROGRAM_PACKAGES) $(SERVER_PACKAGES)
+	@$(STAGE) 'test: all packages, with $(strip $(ENGINES))' $(QUICK_TESTS) $(COMMAND_PACKAGES) $(SERVER_PACKAGES)
 	@$(STAGE) 'test: a build without RocksDB' env CGO_ENABLED=0 $(GO_TEST) -tags $(GO_TAGS) $(TEST_FLAGS) ./server/store/engine/rocksdb
 
 .PHONY: test-server
@@ -144,15 +145,15 @@ test-server: packages $(GOTESTSUM)
 
 .PHONY: test-programs
 test-programs: packages test-tools $(GOTESTSUM)
-	@$(STAGE) 'test: commands, CRDs and operator' $(QUICK_TESTS) $(PROGRAM_PACKAGES)
+	@$(STAGE) 'test: commands, CRDs and operator' $(QUICK_TESTS) $(COMMAND_PACKAGES)
 
 .PHONY: test-soak
-test-soak: packages test-tools $(GOTESTSUM) ## the long variants of those tests, named TestSoak...: more seeds, more data, the operator's rarer paths
+test-soak: packages test-tools $(GOTESTSUM) ## run the long-running TestSoak... tests, which use more seeds and more data and cover the operator's rare paths
 	@hack/build/report.sh $(STAGE) 'test: soak' $(RUN_TESTS) -run '$(SOAK_TESTS)' \
 	  $$(grep -rl '^func TestSoak' --include='*_test.go' ./api ./hack ./operator ./server | sed 's|/[^/]*$$||' | sort -u)
 
 .PHONY: test-one
-test-one: test-tools $(if $(findstring hack/test/install,$(PACKAGE)),install-test-tools) $(if $(findstring test/system,$(PACKAGE)),test-packages) ## the tests of PACKAGE= alone; TEST= picks one by its name, SPEC= one of the operator's by its text
+test-one: test-tools $(if $(findstring hack/test/install,$(PACKAGE)),install-test-tools) $(if $(findstring test/system,$(PACKAGE)),test-packages) ## run the tests of PACKAGE=; TEST= selects a test by name, SPEC= an operator spec by its text
 	@$(MAKE) $(FIND_ROCKSDB) test-one-stage
 
 .PHONY: test-one-stage
@@ -161,38 +162,38 @@ test-one-stage:
 	  $(if $(TEST),-run '^$(subst /,$$/^,$(TEST))$$') $(PACKAGE) $(if $(SPEC),-args -ginkgo.focus='$(SPEC)')
 
 .PHONY: test-tools
-test-tools: go-is-there
+test-tools: require-go
 	@hack/test/envtest.sh '$(ENVTEST)'
 
 .PHONY: test-rocksdb-versions
-test-rocksdb-versions: packages ## the engine's tests against each of ROCKSDB_VERSIONS, and upgrades and rollbacks between them; needs micromamba
+test-rocksdb-versions: packages ## run the engine tests against each of ROCKSDB_VERSIONS, and test upgrades and rollbacks between them; requires micromamba
 	@ROCKSDB_TAGS=$(ROCKSDB_TAGS) hack/test/rocksdb-versions.sh $(ROCKSDB_VERSIONS)
 ROCKSDB_VERSIONS ?= 7.8 8.5 9.10 10.9 11.8
 
 .PHONY: test-debian
-test-debian: go-is-there ## make run on a bare system of each of DEBIAN_SUITES; needs root
-	@for suite in $(DEBIAN_SUITES); do $(STAGE) "test: make run on a bare Debian $$suite" hack/test/run-on-debian.sh $$suite; done
+test-debian: require-go ## test `make run` on a minimal installation of each of DEBIAN_SUITES; requires root
+	@for suite in $(DEBIAN_SUITES); do $(STAGE) "test: make run on a minimal Debian $$suite" hack/test/run-on-debian.sh $$suite; done
 DEBIAN_SUITES ?= bookworm trixie
 
-# This tests what users install: packages, charts, kinds and documents, with helm and kubectl. It is part
-# of test-system, since its tools take minutes to build.
+# test-install tests the packages, charts, CRDs and documentation with helm and kubectl. It is part
+# of test-system rather than test, because its tools take minutes to build.
 .PHONY: test-install
 test-install: install-test-tools $(GOTESTSUM)
-	@$(STAGE) 'test: packages, charts, kinds, documents and dashboard' $(WITH_ROCKSDB) $(GO_TEST) -tags $(ROCKSDB_TAGS) $(TEST_FLAGS) ./hack/test/install
+	@$(STAGE) 'test: packages, charts, CRDs, documentation and dashboard' $(WITH_ROCKSDB) $(GO_TEST) -tags $(ROCKSDB_TAGS) $(TEST_FLAGS) ./hack/test/install
 
 .PHONY: install-test-tools
 install-test-tools: install-test-packages kube-assets release-here $(KUBECONFORM) $(PROMTOOL) $(KREW)
 
-# Packages are installed on a small system of their own, which only root can start.
+# The tests install the release packages in a minimal Debian container, which only root can start.
 .PHONY: install-test-packages
 install-test-packages:
 	@command -v chromium >/dev/null || hack/build/apt.sh chromium
 	@hack/build/apt.sh gpg gpg-agent
 	@[ "$$(id -u)" != 0 ] || { hack/build/apt.sh procps systemd-container && $(MAKE) -s $(BARE_SYSTEM); }
 
-# A clone without history lacks the released version, and skips the test of upgrades from it.
+# A shallow clone lacks the released commit, so it skips the upgrade test.
 .PHONY: test-system
-test-system: ## what users install; real members killed, cut off, without power or room, behind and overloaded: a little of faults, overload, large and upgrade-test; backups to a real S3 server
+test-system: ## run the installation tests, short versions of faults, overload, large and upgrade-test, and backup tests against a real S3 server
 	@hack/build/report.sh $(MAKE) test-system-stages
 
 .PHONY: test-system-stages
@@ -200,26 +201,27 @@ test-system-stages: test-packages install-test-packages $(GOTESTSUM) $(S3_SERVER
 	@git cat-file -e '$(RELEASED)^{commit}' 2>/dev/null && $(MAKE) $(RELEASED_SERVER) || [ $$? = 128 ] || exit 1
 	@hack/test/beside.sh '$(MAKE) test-install' '$(MAKE) test-members'
 	@$(STAGE) 'test: backups to S3' $(WITH_ROCKSDB) $(GO_TEST) -tags $(ROCKSDB_TAGS) $(TEST_FLAGS) -run '$(S3_TESTS)' ./server/cmd/metastore
-# `make test` leaves these tests out: they need a server that takes minutes to build.
+# `make test` skips these tests, because they need an S3 server that takes minutes to build.
 S3_TESTS := TestBackup.*S3
 
 .PHONY: test-members
 test-members: test-packages kube-assets $(GOTESTSUM)
-	@$(STAGE) 'test: whole systems under faults' env KUBEBUILDER_ASSETS=$(METASTORE_CACHE)/kubernetes/assets $(WITH_ROCKSDB) $(GO_TEST) -tags $(ROCKSDB_TAGS) $(TEST_FLAGS) -count=1 ./server/test/system/... \
+	@$(STAGE) 'test: clusters under fault injection' env KUBEBUILDER_ASSETS=$(METASTORE_CACHE)/kubernetes/assets $(WITH_ROCKSDB) $(GO_TEST) -tags $(ROCKSDB_TAGS) $(TEST_FLAGS) -count=1 ./server/test/system/... \
 	  -upgrade.from="$$(ls $(RELEASED_SERVER) 2>/dev/null)"
 
 .PHONY: test-emulated
-test-emulated: static-packages ## engines, log and stored data on a processor of the other architecture, arm64 or amd64, which is emulated
+test-emulated: static-packages ## test the engines, the WAL and the on-disk formats on the other architecture (arm64 or amd64), emulated with qemu
 	@hack/build/apt.sh qemu-user-static
-	@$(STAGE) 'test: engines and log on $(EMULATED)' $(GO_TEST_EMULATED) ./server/store/engine/... ./server/raft/wal
-	@$(STAGE) 'test: stored data on $(EMULATED)' $(GO_TEST_EMULATED) -run 'Test(Soak)?Golden$$' ./server/node
+	@$(STAGE) 'test: engines and WAL on $(EMULATED)' $(GO_TEST_EMULATED) ./server/store/engine/... ./server/raft/wal
+	@$(STAGE) 'test: on-disk formats on $(EMULATED)' $(GO_TEST_EMULATED) -run 'Test(Soak)?Golden$$' ./server/node
 EMULATED         := $(if $(filter arm64,$(HOST_ARCH)),amd64,arm64)
-# This leaves out a test that starts itself: the system would have to know the emulator.
+# Skip the test that re-executes its own binary, which would need qemu to be registered with
+# binfmt_misc.
 GO_TEST_EMULATED  = $(WITH_ROCKSDB) hack/build/for-arch.sh $(EMULATED) go test -vet=off -tags $(ROCKSDB_TAGS) -ldflags '$(STATIC_FLAGS)' $(TEST_FLAGS) \
   -skip /KilledWhileWriting -exec qemu-$(if $(filter arm64,$(EMULATED)),aarch64,x86_64)-static
 
 .PHONY: upgrade-test
-upgrade-test: upgrade-server-test upgrade-operator-test ## from the released version to this one and back: members in one cluster, killed and behind; then operator and chart on Kubernetes
+upgrade-test: upgrade-server-test upgrade-operator-test ## test upgrade from, and rollback to, the released version: first a cluster with killed and lagging members, then the operator and chart on Kubernetes
 
 .PHONY: upgrade-server-test
 upgrade-server-test: test-packages $(RELEASED_SERVER)
@@ -238,39 +240,39 @@ RELEASED_SERVER_IMAGE   := metastore.test/metastore:released
 RELEASED_OPERATOR_IMAGE := metastore.test/metastore-operator:released
 
 .PHONY: e2e
-e2e: image release-here $(S3_SERVER) ## the ginkgo suite on real Kubernetes; E2E_FOCUS= picks specs by their text
+e2e: image release-here $(S3_SERVER) ## run the Ginkgo end-to-end suite on a real Kubernetes cluster; E2E_FOCUS= selects specs by their text
 	@$(STAGE) 'e2e: compile' go test -c -tags $(GO_TAGS) -o bin/e2e.test ./e2e
 	@go build -tags $(GO_TAGS) -o $(TOOLS)/ginkgo github.com/onsi/ginkgo/v2/ginkgo
 	@NODES=4 hack/cluster/with-cluster.sh hack/test/e2e.sh || status=$$?; cat dist/e2e-slowest || true; exit $${status:-0}
 
 .PHONY: e2e-tenants
-e2e-tenants: control-plane-image ## ten control planes, each on a keyspace of one cluster, while things happen to some of them
+e2e-tenants: control-plane-image ## run the e2e specs that start ten control planes on keyspaces of one cluster and disrupt some of them
 	@MORE_IMAGES=dist/control-plane.tar KUBE_IMAGE=$(KUBE_IMAGE) E2E_FOCUS='Control planes on keyspaces' $(MAKE) e2e
 
 .PHONY: e2e-on-metastore
-e2e-on-metastore: ## the same, on a Kubernetes that itself lives on three members of MetaStore
+e2e-on-metastore: ## run the e2e suite on a Kubernetes cluster whose own datastore is a three-member MetaStore cluster
 	@STORE=$(CURDIR)/bin/metastore ETCD_STORAGE_ENGINE=$(STORAGE_ENGINE) CLUSTER=local $(MAKE) e2e
 
 .PHONY: conformance
-conformance: build conformance-tools ## etcd's and Kubernetes' own suites; KEYSPACE=1 has them use a keyspace beside busy ones; STORAGE_ENGINE=, SERVER=etcd, and SUITE=, GROUP=, RUN= pick tests
+conformance: build conformance-tools ## run the upstream etcd and Kubernetes test suites; KEYSPACE=1 runs them in a keyspace while others are under load; STORAGE_ENGINE= and SERVER=etcd select the server; SUITE=, GROUP= and RUN= select tests
 	@$(CONFORMANCE) $(CONFORMANCE_SERVER) -keyspace=$(if $(KEYSPACE),true,false) -suite '$(SUITE)' -group '$(GROUP)' -run '$(RUN)'
 
 .PHONY: conformance-fast
-conformance-fast: build conformance-tools ## of those suites the subset for every change, on both engines
+conformance-fast: build conformance-tools ## run the subset of the conformance suites that CI runs, on both engines
 	@$(CONFORMANCE) -server bin/metastore -engine rocksdb,memory -fast
 	@$(CONFORMANCE) -server bin/metastore -engine rocksdb,memory -fast -keyspace
 
 .PHONY: clients
-clients: build ## etcd's clients of v3.4 to today and two of Python, each a walk through the API, on both engines
+clients: build ## smoke-test both engines with etcd's Go clients from v3.4 to the current version, and with two Python clients
 	@hack/test/old-clients.sh bin/metastore rocksdb memory
 
 .PHONY: sim
-sim: go-is-there ## simulate SEEDS clusters under faults; a failure prints the seed that replays it
+sim: require-go ## simulate SEEDS clusters with injected faults; a failure prints the seed that reproduces it
 	@go test -tags $(GO_TAGS) ./server/test/sim -run 'TestSim$$' -v -sim.seeds=$(SEEDS) -timeout 0
 SEEDS ?= 1000
 
 .PHONY: faults
-faults: test-packages ## CYCLES kills of real members, power cuts, partitions, bad disks, a member REVISIONS behind; STORAGE_ENGINE= for one engine
+faults: test-packages ## run CYCLES rounds of kills, power loss, partitions and disk faults against real members, and catch up a member that is REVISIONS behind; STORAGE_ENGINE= selects one engine
 	@$(WITH_ROCKSDB) go test -tags $(ROCKSDB_TAGS) ./server/test/system -run 'TestFaults|TestVolume' -v -timeout 0 -count=1 -parallel 2 \
 	  -faults.cycles=$(CYCLES) -faults.revisions=$(REVISIONS) -member.engine=$(STORAGE_ENGINE)
 CYCLES         ?= 500
@@ -278,68 +280,68 @@ REVISIONS      ?= 1000000
 STORAGE_ENGINE ?=
 
 .PHONY: overload
-overload: packages ## 10,000 connections, 1,000 watches and 20 clients that read nothing, 100 MB/s of puts, within 1 GiB; CGROUP=/sys/fs/cgroup makes a cgroup there
+overload: packages ## check that a member stays within 1 GiB with 10,000 connections, 1,000 watches, 20 stalled clients and 100 MB/s of puts; CGROUP=/sys/fs/cgroup creates a cgroup there
 	@$(WITH_ROCKSDB) go test -tags $(ROCKSDB_TAGS) ./server/test/system -run 'TestOverload' -v -timeout 0 -count=1 \
 	  -overload.conns=10000 -overload.watches=1000 -overload.stalled=20 -overload.mbps=100 -overload.for=30s \
 	  -overload.cgroup=$(CGROUP) -member.engine=rocksdb
 CGROUP ?=
 
 .PHONY: large
-large: packages ## KEYS keys (10,000,000) in a member with MIB MiB (1024), RocksDB unless STORAGE_ENGINE=: loaded, compacted, read, scanned, started again; CGROUP= as for overload
+large: packages ## load, compact, read, scan and restart a member with KEYS keys (10,000,000) and MIB MiB of memory (1024); STORAGE_ENGINE= defaults to rocksdb; CGROUP= as for overload
 	@$(WITH_ROCKSDB) go test -tags $(ROCKSDB_TAGS) ./server/test/system -run 'TestLarge' -v -timeout 0 -count=1 \
 	  -large.keys=$(or $(KEYS),10000000) -overload.mib=$(or $(MIB),1024) -overload.cgroup=$(CGROUP) -member.engine=$(or $(STORAGE_ENGINE),rocksdb)
 
 .PHONY: operator-scale
-operator-scale: build-operator test-tools ## the operator's memory and API requests with CLUSTERS clusters (200) of MEMBERS members (3), KEYSPACES keyspaces (2000) and their backups; OPERATORS= compares binaries
+operator-scale: build-operator test-tools ## measure the operator's memory and API requests with CLUSTERS clusters (200) of MEMBERS members (3), KEYSPACES keyspaces (2000) and their backups; OPERATORS= lists binaries to compare
 	@$(WITH_ENVTEST) GOGC=400 go test -tags $(GO_TAGS) ./operator/controller/controllertest -run 'TestSoakController$$' -v -count=1 -timeout 3h \
 	  -ginkgo.focus='An operator at scale' -scale.clusters=$(or $(CLUSTERS),200) -scale.members=$(or $(MEMBERS),3) \
 	  -scale.keyspaces=$(or $(KEYSPACES),2000) -scale.operators='$(or $(OPERATORS),$(CURDIR)/bin/metastore-operator)'
 
 .PHONY: etcd-snapshots
-etcd-snapshots: go-is-there ## build older versions of etcd and record snapshots of them as test data
+etcd-snapshots: require-go ## build older etcd versions and record their snapshots as test data
 	@GO_TAGS=$(GO_TAGS) hack/generate/etcd-snapshots.sh $(OLD_ETCD)
 OLD_ETCD ?= v3.5.35 v3.6.16
 
 .PHONY: allocations
-allocations: packages ## commit what requests allocate now as the budget that tests hold them to
+allocations: packages ## record the current allocations per request as the budget that the tests enforce
 	@$(WITH_ROCKSDB) go test -tags $(ROCKSDB_TAGS) ./server/node -run 'TestAllocationsOfRequests$$' -v -count=1 -allocations.write
 
 .PHONY: golden
-golden: packages ## keep data dirs of this version of the format as test data; those of older versions stay as they are
+golden: packages ## record golden data directories for the current format version; those of older versions are not changed
 	@$(WITH_ROCKSDB) go test -tags $(ROCKSDB_TAGS) ./server/node -run 'TestWriteGolden$$' -v -count=1 -golden.write
 
 .PHONY: race
-race: test-packages install-test-tools $(S3_SERVER) $(GOTESTSUM) ## all tests with the race detector; RACE= picks packages
+race: test-packages install-test-tools $(S3_SERVER) $(GOTESTSUM) ## run all tests with the race detector; RACE= selects packages
 	@$(WITH_ROCKSDB) KUBEBUILDER_ASSETS=$(METASTORE_CACHE)/kubernetes/assets $(GO_TEST) -race -tags $(ROCKSDB_TAGS) -timeout 60m $(RACE)
 RACE ?= ./api/... ./hack/... ./operator/... ./server/...
 
 .PHONY: metamorphic
-metamorphic: packages ## OPS operations from SEED on both engines, with other settings, crashes and snapshots: the same answers
+metamorphic: packages ## check that OPS operations generated from SEED return the same responses across engines, settings, crashes and snapshots
 	@$(WITH_ROCKSDB) go test -tags $(ROCKSDB_TAGS) ./server/raft/replica -run 'TestMetamorphic$$' -v -timeout 0 -count=1 -metamorphic.ops=$(OPS) -metamorphic.seed=$(SEED)
 OPS  ?= 1000000
 SEED ?= 0
 
 .PHONY: fuzz
-fuzz: go-is-there ## fuzz every decoder for FUZZ_SECONDS each; FUZZ= picks targets by name or folder
+fuzz: require-go ## fuzz each decoder for FUZZ_SECONDS; FUZZ= selects targets by name or directory
 	@GO_TAGS=$(GO_TAGS) hack/test/fuzz.sh $(FUZZ_SECONDS) '$(FUZZ)'
 FUZZ_SECONDS ?= 60
 FUZZ         ?= .
 
 .PHONY: fuzz-short
-fuzz-short: go-is-there ## fuzz every decoder for a moment, without coverage
-	@GO_TAGS=$(GO_TAGS) FUZZ_BLIND=1 $(STAGE) 'fuzz: every decoder, a moment' hack/test/fuzz.sh 0.3
+fuzz-short: require-go ## fuzz each decoder briefly, without coverage guidance
+	@GO_TAGS=$(GO_TAGS) FUZZ_BLIND=1 $(STAGE) 'fuzz: every decoder, briefly' hack/test/fuzz.sh 0.3
 
 .PHONY: damage
-damage: packages ## flip FLIPS bits of real data dirs, one at a time: found or made good, never served; SEED= replays
+damage: packages ## flip FLIPS bits in real data directories, one at a time, and check that corruption is detected or repaired, never served; SEED= reproduces a run
 	@$(WITH_ROCKSDB) go test -tags $(ROCKSDB_TAGS) ./server/node -run 'TestDamage$$' -v -damage.flips=$(FLIPS) -damage.seed=$(SEED) -timeout 0 | grep -v ': flip '
 FLIPS ?= 1000
 
 .PHONY: differential
-differential: packages ## OPS random requests to etcd and to both engines, every answer compared, and then for several keyspaces at once; SEED= replays or varies
+differential: packages ## send OPS random requests to etcd and both engines and compare every response, then repeat with concurrent keyspaces; SEED= sets the seed
 	@$(WITH_ROCKSDB) go test -tags $(ROCKSDB_TAGS) ./server/test/differential -run 'TestSameAnswersAsEtcd(InKeyspaces)?$$' -v -count=1 -timeout 0 -difftest.ops=$(OPS) -difftest.seed=$(SEED)
 
 .PHONY: bench
-bench: build ## real etcd and both engines under load in ROUNDS, medians and ratios; WORKLOAD=, MEMBERS=, DISK=, ENGINE=, PIN=1, BARE=1 adds grpc-go alone
+bench: build ## benchmark etcd and both engines for ROUNDS rounds, and print medians and ratios; options: WORKLOAD=, MEMBERS=, DISK=, ENGINE=, PIN=1; BARE=1 adds a bare grpc-go baseline
 	@hack/cluster/kubernetes/binaries.sh etcd
 	@go build -o bin/ ./hack/bench $(if $(BARE),./hack/bench/bare)
 	@bin/bench -etcd $(METASTORE_CACHE)/kubernetes/bin/etcd -metastore bin/metastore -engine '$(or $(ENGINE),$(BENCH_ENGINES))' \
@@ -348,34 +350,34 @@ bench: build ## real etcd and both engines under load in ROUNDS, medians and rat
 BENCH_ENGINES := rocksdb,memory
 
 .PHONY: backup-bench
-backup-bench: build ## a backup of KEYS keys, puts beside it, and the way back, beside etcdutl and etcd, in ROUNDS; ENGINE=, SCRATCH= is the folder
+backup-bench: build ## benchmark backing up KEYS keys, concurrent puts, and the restore compared with etcdutl and etcd; options: ROUNDS=, ENGINE=, SCRATCH= (the working directory)
 	@hack/build/apt.sh bc curl time
 	@hack/cluster/kubernetes/binaries.sh etcd etcdutl
 	@ENGINE='$(ENGINE)' SCRATCH='$(SCRATCH)' hack/bench/backup-bench.sh $(or $(KEYS),1000000) $(or $(ROUNDS),3)
 
-# These folders have files that are only built without RocksDB.
+# The directories that contain files which are only compiled without RocksDB.
 WITHOUT_ROCKSDB = $(sort $(dir $(shell grep -rlE '^//go:build .*!rocksdb' --include=*.go .)))
 
 .PHONY: lint
-lint: packages $(GOLANGCI_LINT) ## format, vet and lint; unlike verify, it changes no file
+lint: packages $(GOLANGCI_LINT) ## check formatting, and run vet and the linters; unlike verify, this changes no files
 	@$(STAGE) 'verify: format' hack/test/check.sh format
 	@$(STAGE) 'verify: scripts' hack/test/check.sh scripts
 	@$(STAGE) 'verify: vet and lint' $(WITH_ROCKSDB) $(LINT) --build-tags $(ROCKSDB_TAGS) ./...
-	@$(STAGE) 'verify: lint what differs without RocksDB' $(LINT) --build-tags $(GO_TAGS) $(WITHOUT_ROCKSDB)
+	@$(STAGE) 'verify: lint the build without RocksDB' $(LINT) --build-tags $(GO_TAGS) $(WITHOUT_ROCKSDB)
 
 .PHONY: verify
-verify: lint $(CONTROLLER_GEN) ## format, vet, lint, tidy modules, generated files up to date
+verify: lint $(CONTROLLER_GEN) ## run lint, and check that the modules are tidy and the generated files are up to date
 	@$(STAGE) 'verify: modules are tidy' hack/test/check.sh tidy $(MODULES)
 	@$(STAGE) 'verify: generated files' hack/test/check.sh generated $(GENERATED)
 
-##@ Make
+##@ Build
 
 # controller-gen's pattern for quantities accepts values that Go cannot parse, such as 1e0.5. This sed
 # command replaces it; operator/sanitize has the same limits.
 QUANTITY_PATTERN := s/(pattern: ).*KMGTPE.*/\1^[+-]?([0-9]{1,64}([.][0-9]{0,64})?|[.][0-9]{1,64})([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]{1,3})?$$/
 
 .PHONY: generate
-generate: $(CONTROLLER_GEN) ## protobuf code, deep copies, CRDs, RBAC, the chart's copies of them and of alerts and dashboard, docs/reference.md, the images' certificate authorities
+generate: $(CONTROLLER_GEN) ## generate protobuf code, deepcopy functions, CRDs, RBAC, the chart's copies of CRDs, RBAC, alerts and dashboard, docs/reference.md, and the images' CA bundle
 	@$(CONTROLLER_GEN) object paths=./api/...
 	@$(CONTROLLER_GEN) crd paths=./api/... output:crd:artifacts:config=config/crd/bases
 	@sed -E -i.bak '$(QUANTITY_PATTERN)' config/crd/bases/*.yaml && rm config/crd/bases/*.bak
@@ -388,131 +390,133 @@ generate: $(CONTROLLER_GEN) ## protobuf code, deep copies, CRDs, RBAC, the chart
 	@go run -tags $(GO_TAGS) ./hack/generate/cabundle hack/build/image/etc/ssl/certs/ca-certificates.crt
 
 .PHONY: foreign-kinds
-foreign-kinds: go-is-there ## definitions of the kinds of Prometheus' operator, Flux and Argo CD, and the fields of kubeadm, as test data
+foreign-kinds: require-go ## update the test data with the CRDs of the Prometheus operator, Flux and Argo CD, and kubeadm's configuration fields
 	@go run -tags $(GO_TAGS) ./hack/generate/foreigncrds hack/test/install/testdata/kinds
 
-# Systems such as Fedora and macOS lack the static libraries. Images require them, see static-packages.
+# Systems such as Fedora and macOS lack the static libraries, so the server is linked dynamically
+# there. Images require a static binary; see static-packages.
 .PHONY: build-server
 build-server: packages
 	@flags='$(STATIC_FLAGS)'; \
-	  $(if $(OF_ARCH),,hack/build/find-rocksdb.sh --or-dynamic $(STATIC_LINK) >/dev/null || flags='-s -w';) \
-	  $(STAGE) 'build: bin/metastore$(OF_ARCH)' $(WITH_ROCKSDB) $(FOR_ARCH) go build -tags $(ROCKSDB_TAGS) -ldflags "$$flags" -o bin/metastore$(OF_ARCH) ./server/cmd/metastore
+	  $(if $(ARCH_SUFFIX),,hack/build/find-rocksdb.sh --or-dynamic $(STATIC_LINK) >/dev/null || flags='-s -w';) \
+	  $(STAGE) 'build: bin/metastore$(ARCH_SUFFIX)' $(WITH_ROCKSDB) $(FOR_ARCH) go build -tags $(ROCKSDB_TAGS) -ldflags "$$flags" -o bin/metastore$(ARCH_SUFFIX) ./server/cmd/metastore
 
 .PHONY: build-operator
-build-operator: go-is-there
-	@$(STAGE) 'build: bin/metastore-operator$(OF_ARCH)' env CGO_ENABLED=0 GOARCH=$(ARCH) go build -tags $(GO_TAGS) -ldflags '-s -w' -o bin/metastore-operator$(OF_ARCH) ./operator/cmd/operator
+build-operator: require-go
+	@$(STAGE) 'build: bin/metastore-operator$(ARCH_SUFFIX)' env CGO_ENABLED=0 GOARCH=$(ARCH) go build -tags $(GO_TAGS) -ldflags '-s -w' -o bin/metastore-operator$(ARCH_SUFFIX) ./operator/cmd/operator
 
 .PHONY: build
-build: build-server build-operator ## bin/metastore (RocksDB inside) and bin/metastore-operator, static where the system allows; ARCH=arm64 or amd64
+build: build-server build-operator ## build bin/metastore (with RocksDB) and bin/metastore-operator, statically linked where possible; ARCH=arm64 or amd64
 
 # The Dockerfile uses these two targets as well.
 .PHONY: server-image-files operator-image-files
 server-image-files: static-packages build-server
-	@hack/release/licenses.sh dist/licenses/metastore bin/metastore$(OF_ARCH)
+	@hack/release/licenses.sh dist/licenses/metastore bin/metastore$(ARCH_SUFFIX)
 operator-image-files: build-operator
-	@hack/release/licenses.sh dist/licenses/metastore-operator bin/metastore-operator$(OF_ARCH)
+	@hack/release/licenses.sh dist/licenses/metastore-operator bin/metastore-operator$(ARCH_SUFFIX)
 
 .PHONY: plugin
-plugin: go-is-there ## bin/kubectl-metastore, the plugin for kubectl
+plugin: require-go ## build the kubectl plugin, bin/kubectl-metastore
 	@$(STAGE) 'build: bin/kubectl-metastore' env CGO_ENABLED=0 go build -tags $(GO_TAGS) -ldflags '-s -w' -o bin/ ./operator/cmd/kubectl-metastore
 
 .PHONY: image
-image: server-image-files operator-image-files ## docker-archives of both images in dist/, without docker; ARCH=arm64 or amd64
+image: server-image-files operator-image-files ## build both images as docker-archives in dist/, without Docker; ARCH=arm64 or amd64
 	@go build -tags $(GO_TAGS) -o bin/mkimage ./hack/build/mkimage
-	@bin/mkimage -o dist/metastore$(OF_ARCH).tar -t $(SERVER_IMAGE) -user 65532:65532 -entrypoint /metastore -link /usr/local/bin/metastore=/metastore bin/metastore$(OF_ARCH):/metastore hack/build/image:/ dist/licenses/metastore:/licenses
-	@bin/mkimage -o dist/metastore-operator$(OF_ARCH).tar -t $(OPERATOR_IMAGE) -user 65532:65532 -entrypoint /metastore-operator bin/metastore-operator$(OF_ARCH):/metastore-operator hack/build/image:/ dist/licenses/metastore-operator:/licenses
-	@for f in metastore$(OF_ARCH) metastore-operator$(OF_ARCH); do \
+	@bin/mkimage -o dist/metastore$(ARCH_SUFFIX).tar -t $(SERVER_IMAGE) -user 65532:65532 -entrypoint /metastore -link /usr/local/bin/metastore=/metastore bin/metastore$(ARCH_SUFFIX):/metastore hack/build/image:/ dist/licenses/metastore:/licenses
+	@bin/mkimage -o dist/metastore-operator$(ARCH_SUFFIX).tar -t $(OPERATOR_IMAGE) -user 65532:65532 -entrypoint /metastore-operator bin/metastore-operator$(ARCH_SUFFIX):/metastore-operator hack/build/image:/ dist/licenses/metastore-operator:/licenses
+	@for f in metastore$(ARCH_SUFFIX) metastore-operator$(ARCH_SUFFIX); do \
 	  size=$$(( ($$(stat -c %s dist/$$f.tar) + 999999) / 1000000 )); \
-	  echo "dist/$$f.tar: $$size MB (at most $(IMAGE_LIMIT_MB))"; \
-	  [ $$size -lt $(IMAGE_LIMIT_MB) ] || { echo "error: dist/$$f.tar is too large"; exit 1; }; \
+	  echo "dist/$$f.tar: $$size MB (limit $(IMAGE_LIMIT_MB) MB)"; \
+	  [ $$size -lt $(IMAGE_LIMIT_MB) ] || { echo "error: dist/$$f.tar exceeds the size limit"; exit 1; }; \
 	done
 
 .PHONY: manifest
-manifest: kube-assets ## dist/metastore.yaml: the operator in one file, for kubectl apply --server-side -f
+manifest: kube-assets ## render the operator as a single manifest, dist/metastore.yaml, for kubectl apply --server-side -f
 	@mkdir -p dist
 	@hack/release/manifest.sh dist/metastore.yaml
 
 .PHONY: release
-release: static-packages kube-assets ## what a version consists of, into dist/release: programs, images, Debian packages, plugin, charts, manifests, SBOM, checksums; SIGNING_KEY= signs it
+release: static-packages kube-assets ## build a release in dist/release: binaries, images, Debian packages, plugin, charts, manifests, SBOM and checksums; SIGNING_KEY= signs it
 	@$(STAGE) 'release $(VERSION)' $(RELEASE_ENV) hack/release/release.sh dist/release
 	@ls -l dist/release
 
 .PHONY: release-here
-release-here: static-packages kube-assets ## the same, quickly and for this machine alone, into dist/release-here
-	@$(STAGE) 'release $(VERSION) for this machine' $(RELEASE_ENV) hack/release/release.sh dist/release-here here
+release-here: static-packages kube-assets ## build a release for the host platform only, in dist/release-here (faster)
+	@$(STAGE) 'release $(VERSION) for the host platform' $(RELEASE_ENV) hack/release/release.sh dist/release-here here
 
 .PHONY: release-check
-release-check: release ## the release once more, of sources elsewhere: the same bytes
-	@$(STAGE) 'release, once more' $(RELEASE_ENV) hack/release/release-check.sh dist/release
+release-check: release ## check that the release is reproducible by rebuilding it from a copy of the sources
+	@$(STAGE) 'release: check reproducibility' $(RELEASE_ENV) hack/release/release-check.sh dist/release
 
 RELEASE_ENV = env RELEASE_URL='$(RELEASE_URL)' GO_TAGS='$(GO_TAGS)' ROCKSDB_TAGS='$(ROCKSDB_TAGS)' STATIC_FLAGS='$(STATIC_FLAGS)'
 
 .PHONY: clean
-clean: ## what make left in this folder; the cache stays
+clean: ## remove bin/ and dist/; the cache is kept
 	@rm -rf bin dist
 
-# The targets above need these.
+# Prerequisites of the targets above.
 
 .PHONY: packages
-packages: go-is-there
+packages: require-go
 	@hack/build/find-rocksdb.sh >/dev/null
 
 .PHONY: static-packages
-static-packages: go-is-there
+static-packages: require-go
 	@hack/build/find-rocksdb.sh --static $(STATIC_LINK) >/dev/null
 
-# Tests of faults make file systems and networks with these packages.
+# The fault-injection tests use these packages to create file systems and networks.
 .PHONY: test-packages
 test-packages: packages
 	@hack/build/apt.sh e2fsprogs iproute2 mount util-linux
 
-.PHONY: go-is-there
-go-is-there:
-	@command -v go >/dev/null || { echo 'error: Go is not installed, or not on PATH (https://go.dev/dl; go.mod says which version)'; exit 1; }
+.PHONY: require-go
+require-go:
+	@command -v go >/dev/null || { echo 'error: Go is not installed, or not on PATH (https://go.dev/dl; see go.mod for the required version)'; exit 1; }
 
 .PHONY: conformance-tools
-conformance-tools: go-is-there
+conformance-tools: require-go
 	@hack/build/apt.sh curl
 	@hack/cluster/kubernetes/binaries.sh etcd etcdctl etcdutl
 	@go build -tags $(GO_TAGS) -o bin/conformance ./hack/test/conformance
 ETCD_BIN    := $(METASTORE_CACHE)/kubernetes/bin
 CONFORMANCE := bin/conformance -scratch $(METASTORE_CACHE)/conformance -etcdctl $(ETCD_BIN)/etcdctl -etcdutl $(ETCD_BIN)/etcdutl
-# SERVER=etcd runs the suites on real etcd, which has no choice of engines.
+# SERVER=etcd runs the suites against upstream etcd, which has no storage engine option.
 CONFORMANCE_SERVER = $(if $(filter etcd,$(SERVER)),-server $(ETCD_BIN)/etcd,-server $(or $(SERVER),bin/metastore) -engine $(or $(STORAGE_ENGINE),rocksdb))
 
 .PHONY: kube-assets
-kube-assets: go-is-there
+kube-assets: require-go
 	@hack/cluster/kubernetes/binaries.sh testkube testcontrollers etcd helm
 
-$(CONTROLLER_GEN): hack/tools/go.mod hack/tools/go.sum | go-is-there
+$(CONTROLLER_GEN): hack/tools/go.mod hack/tools/go.sum | require-go
 	@$(STAGE) 'tools: controller-gen' go build -C hack/tools -tags $(GO_TAGS) -ldflags '-s -w' -o $(TOOLS)/ sigs.k8s.io/controller-tools/cmd/controller-gen
 	@touch $@
 
 $(PROMTOOL):
 	@hack/test/promtool.sh $@
 
-# krew needs a version of client-go that the other tools cannot share.
-$(KREW): | go-is-there
+# krew is installed separately, because its client-go version conflicts with that of the other
+# tools.
+$(KREW): | require-go
 	@$(STAGE) 'tools: krew' env CGO_ENABLED=0 GOBIN=$(TOOLS) go install -tags $(GO_TAGS) sigs.k8s.io/krew/cmd/krew@v0.4.3
 
 $(BARE_SYSTEM): hack/test/bare-system.sh
-	@$(STAGE) 'tools: a system without a compiler' hack/test/bare-system.sh $@ '' systemd,systemd-sysv,passwd,sudo,git,gpgv
+	@$(STAGE) 'tools: a minimal Debian root file system' hack/test/bare-system.sh $@ '' systemd,systemd-sysv,passwd,sudo,git,gpgv
 
-$(KUBECONFORM): hack/tools/go.mod hack/tools/go.sum | go-is-there
+$(KUBECONFORM): hack/tools/go.mod hack/tools/go.sum | require-go
 	@$(STAGE) 'tools: kubeconform' go build -C hack/tools -tags $(GO_TAGS) -ldflags '-s -w' -o $(TOOLS)/ github.com/yannh/kubeconform/cmd/kubeconform
 	@touch $@
 
-$(GOTESTSUM): hack/tools/go.mod hack/tools/go.sum | go-is-there
+$(GOTESTSUM): hack/tools/go.mod hack/tools/go.sum | require-go
 	@$(STAGE) 'tools: gotestsum' go build -C hack/tools -tags $(GO_TAGS) -ldflags '-s -w' -o $(TOOLS)/ gotest.tools/gotestsum
 	@touch $@
 
-$(GOLANGCI_LINT): hack/tools/go.mod hack/tools/go.sum | go-is-there
+$(GOLANGCI_LINT): hack/tools/go.mod hack/tools/go.sum | require-go
 	@$(STAGE) 'tools: golangci-lint (once, about 4 minutes on two cores)' go build -C hack/tools -tags $(GO_TAGS) -ldflags '-s -w' -o $(TOOLS)/ github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 	@touch $@
 
 $(RELEASED_SERVER): | static-packages
 	@$(STAGE) 'build: the released server, $(RELEASED)' $(BUILD_RELEASED) server
 
-$(S3_SERVER): hack/test/s3server/go.mod hack/test/s3server/go.sum | go-is-there
+$(S3_SERVER): hack/test/s3server/go.mod hack/test/s3server/go.sum | require-go
 	@$(STAGE) 'tools: an S3 server for tests (once, about 3 minutes on two cores)' go build -C hack/test/s3server -tags $(GO_TAGS) -ldflags '-s -w' -o $(TOOLS)/ github.com/versity/versitygw/cmd/versitygw
 	@touch $@

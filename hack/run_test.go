@@ -15,14 +15,14 @@ import (
 	"metastore.io/metastore/hack/test/freeport"
 )
 
-// local runs the same as `make run`, with the test's own ports and data dir.
+// localCluster runs members as `make run` does, with the test's own ports and data directory.
 type local struct {
 	t           *testing.T
 	data        string
 	environment []string
 }
 
-// localMember is one terminal in which run.sh runs.
+// localMember is a running run.sh process and its captured output.
 type localMember struct {
 	cmd   *exec.Cmd
 	ended chan error
@@ -45,7 +45,7 @@ func (m *localMember) output() string {
 func (l *local) command(member string) *exec.Cmd {
 	cmd := exec.Command("cluster/run.sh", member, l.data)
 	cmd.Env = append(os.Environ(), l.environment...)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C reaches a whole group
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C signals the whole process group
 	return cmd
 }
 
@@ -57,7 +57,7 @@ func (l *local) start(member string) *localMember {
 	if err := m.cmd.Start(); err != nil {
 		l.t.Fatal(err)
 	}
-	l.t.Cleanup(func() { _ = syscall.Kill(-m.cmd.Process.Pid, syscall.SIGKILL) }) // it has ended already, unless the test failed
+	l.t.Cleanup(func() { _ = syscall.Kill(-m.cmd.Process.Pid, syscall.SIGKILL) }) // the process has already exited, unless the test failed
 	go func() { m.ended <- m.cmd.Wait() }()
 	for deadline := time.Now().Add(60 * time.Second); !strings.Contains(m.output(), "In another terminal:"); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(deadline) {
@@ -67,7 +67,7 @@ func (l *local) start(member string) *localMember {
 	return m
 }
 
-// interrupt presses Ctrl-C.
+// interrupt simulates Ctrl-C, and waits for the members to exit.
 func (l *local) interrupt(members ...*localMember) {
 	l.t.Helper()
 	for _, m := range members {
@@ -87,7 +87,7 @@ func (l *local) interrupt(members ...*localMember) {
 	}
 }
 
-// refused checks that the command fails with one plain line.
+// wantStartError checks that starting the member fails with a one-line error that contains want.
 func (l *local) refused(member, want string) {
 	l.t.Helper()
 	out, err := l.command(member).CombinedOutput()
@@ -96,7 +96,7 @@ func (l *local) refused(member, want string) {
 	}
 }
 
-// paste runs a command that a member has printed.
+// runHint runs the suggested command that contains substr from the member's output.
 func (l *local) paste(m *localMember, what string) string {
 	l.t.Helper()
 	for line := range strings.Lines(m.output()) {
@@ -114,7 +114,7 @@ func (l *local) paste(m *localMember, what string) string {
 	return ""
 }
 
-// TestRun tries everything that `make run` offers to a new user.
+// TestRun follows every step that `make run` suggests to a new user.
 func TestRun(t *testing.T) {
 	var ports []string
 	for range 6 {
@@ -130,7 +130,7 @@ func TestRun(t *testing.T) {
 		"METASTORE=" + server,
 		"PORTS=" + strings.Join(ports, " "), "ETCDCTL_ENDPOINTS=127.0.0.1:" + ports[0],
 	}}
-	l.refused("2", "start that with: make run")
+	l.refused("2", "start it with: make run")
 	first := l.start("1")
 	l.refused("1", fmt.Sprintf("port %s is in use", ports[0]))
 	l.paste(first, "ctl put greeting hello")
@@ -145,7 +145,7 @@ func TestRun(t *testing.T) {
 	}
 	l.interrupt(first, second, third)
 
-	// Two of the three start again, on the data from before.
+	// Restart two of the three members with their existing data.
 	again := make(chan *localMember)
 	go func() { again <- l.start("2") }()
 	first = l.start("1")

@@ -1,9 +1,10 @@
 #!/bin/bash
-# backup-bench.sh KEYS ROUNDS measures bin/metastore: a backup of a store with KEYS keys
-# (32 B, with values of 256 B), puts with and without a backup at the same time, and the
-# time from a backup to a member that serves. It also measures this time for etcd, with
-# the same snapshot and etcdutl. It prints medians of interleaved rounds; CPU time is
-# the sum of all threads. ENGINE= and SCRATCH= choose the engine and the folder.
+# backup-bench.sh KEYS ROUNDS benchmarks backup and restore with bin/metastore and KEYS keys
+# (32-byte keys, 256-byte values). It measures the backup, put latency with and without a concurrent
+# backup, and the time from the start of a restore until the member is ready. For comparison, it
+# restores the same snapshot with etcdutl and etcd. It prints the medians of interleaved rounds; CPU
+# time is summed over all threads. ENGINE= and SCRATCH= select the storage engine and the working
+# directory.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -19,7 +20,7 @@ finish() {
 }
 trap finish EXIT
 
-# start LOG COMMAND... starts a server and waits until it serves.
+# start LOG COMMAND... starts a server and waits until it is healthy.
 start() {
   local log=$1
   shift
@@ -37,14 +38,15 @@ addresses=(--name m --initial-cluster "m=$peer" --listen-peer-urls "$peer" --ini
 restored=(--name m --initial-cluster "m=$peer" --initial-advertise-peer-urls "$peer")
 
 puts() { bin/metastore bench put --endpoints "$client" --key-space "$keys" --quiet "$@"; }
-# p99 SECONDS puts random keys for that long, and prints the p99 in microseconds.
+# p99 SECONDS puts random keys for SECONDS, and prints the p99 latency in microseconds.
 p99() { puts --in-flight 16 --duration "${1}s" --json "$work/report.json" >/dev/null && field p99 "$work/report.json"; }
 field() { grep -o "\"$1[a-zA-Z_]*\": *[0-9.]*" "$2" | head -n 1 | grep -o '[0-9.]*$'; }
-# timed FILE COMMAND... adds a line to FILE: seconds, CPU seconds, peak memory in MB.
+# timed FILE COMMAND... runs a command and appends its wall seconds, CPU seconds and peak RSS in MB
+# to FILE.
 timed() {
   local file=$1
   shift
-  sync # earlier commands leave work for the disk
+  sync # flush the dirty pages of earlier commands
   /usr/bin/time -o "$work/time" -f '%e %U %S %M' "$@" >"$work/command.log" 2>&1 || { cat "$work/command.log" >&2; exit 1; }
   awk '{print $1, $2 + $3, $4 / 1024}' "$work/time" >>"$work/$file"
 }
@@ -53,9 +55,9 @@ now() { date +%s.%N; }
 median() { sort -n | awk '{v[NR] = $1} END {print v[int((NR + 1) / 2)]}'; }
 column() { awk -v c="$2" '{print $c}' "$work/$1" | median; }
 
-# started FILE COMMAND... adds a line to FILE: seconds until a server serves, and its
-# CPU seconds until then.
-started() {
+# time_startup FILE COMMAND... starts a server and appends the wall and CPU seconds until it is
+# healthy to FILE.
+time_startup() {
   local file=$1 begin
   shift
   sync
@@ -74,14 +76,14 @@ start server.log bin/metastore --data-dir "$work/data" --storage-engine "$engine
 puts --sequential --count "$keys" --duration 10m --in-flight 256 >/dev/null
 take plain plain --compression none
 take packed packed
-p99 2 >/dev/null # warm
+p99 2 >/dev/null # warm up
 n=0
 for i in $(seq "$rounds"); do
   p99 25 >>"$work/p99-alone"
   rm -f "$work/enough"
   while [ ! -e "$work/enough" ]; do take beside "beside$i-$((n++))"; done &
   loop=$!
-  p99 25 >>"$work/p99-beside" # longer than a backup beside puts takes
+  p99 25 >>"$work/p99-beside" # longer than one backup takes under load
   touch "$work/enough"
   wait "$loop"
   take take "quiet$i"
@@ -93,23 +95,23 @@ size=$(stat -c %s "$work/backups/plain/snapshot.db") stored=$(stat -c %s "$work/
 for _ in $(seq "$rounds"); do
   rm -rf "$work/ours" "$work/theirs"
   timed restore bin/metastore backup restore packed --from "$work/backups" --data-dir "$work/ours" --storage-engine "$engine" --log-level error "${restored[@]}"
-  started start bin/metastore --data-dir "$work/ours" --storage-engine "$engine" "${addresses[@]}"
+  time_startup start bin/metastore --data-dir "$work/ours" --storage-engine "$engine" "${addresses[@]}"
   timed etcdutl "$binaries/etcdutl" snapshot restore "$work/backups/plain/snapshot.db" --data-dir "$work/theirs" "${restored[@]}"
-  started etcd "$binaries/etcd" --data-dir "$work/theirs" --quota-backend-bytes 8589934592 "${addresses[@]}"
+  time_startup etcd "$binaries/etcd" --data-dir "$work/theirs" --quota-backend-bytes 8589934592 "${addresses[@]}"
 done
 
 row() { printf '%-46s %10s %10s %10s\n' "$@"; }
 figures() { row "$1" "$(column "$2" 1) s" "$(column "$2" 2) s" "$(printf '%.0f MB' "$(column "$2" 3)")"; }
 sum() { echo "$(column "$1" "$3") + $(column "$2" "$3")" | bc; }
 echo "$keys keys, $engine: a snapshot of $((size >> 20)) MB, stored as $((stored >> 20)) MB"
-row '' wall CPU peak
+row '' wall CPU 'peak RSS'
 figures 'backup take' take
-figures '  beside puts' beside
+figures '  with concurrent puts' beside
 figures 'backup restore' restore
-row '  and start until it serves' "$(printf %.2f "$(column start 1)") s" "$(column start 2) s" ''
+row '  startup until healthy' "$(printf %.2f "$(column start 1)") s" "$(column start 2) s" ''
 figures 'etcdutl snapshot restore' etcdutl
-row '  and start of etcd until it serves' "$(printf %.2f "$(column etcd 1)") s" "$(column etcd 2) s" ''
-row 'restore and start, of etcd and etcdutl' \
+row '  etcd startup until healthy' "$(printf %.2f "$(column etcd 1)") s" "$(column etcd 2) s" ''
+row 'restore and startup, relative to etcd' \
   "$(echo "scale=2; $(sum restore start 1) / $(sum etcdutl etcd 1)" | bc)" "$(echo "scale=2; $(sum restore start 2) / $(sum etcdutl etcd 2)" | bc)" ''
-row "put's p99 alone, and while backups are taken" "$(median <"$work/p99-alone") us" "$(median <"$work/p99-beside") us" ''
-row "the server's peak" '' '' "$(printf '%.0f MB' "$(cat "$work/server-peak")")"
+row "put p99 without and with concurrent backups" "$(median <"$work/p99-alone") us" "$(median <"$work/p99-beside") us" ''
+row "server peak RSS" '' '' "$(printf '%.0f MB' "$(cat "$work/server-peak")")"

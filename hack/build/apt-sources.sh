@@ -1,6 +1,6 @@
 #!/bin/bash
-# apt-sources.sh SUITE DIRECTORY copies this machine's apt sources for its distribution into a
-# directory, rewritten for another suite of that distribution. An empty SUITE keeps this machine's.
+# apt-sources.sh SUITE DIRECTORY copies the host's Debian or Ubuntu apt sources into DIRECTORY,
+# rewritten to use SUITE. An empty SUITE means the host's suite.
 set -euo pipefail
 # shellcheck disable=SC1091
 . /etc/os-release

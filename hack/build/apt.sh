@@ -1,9 +1,9 @@
 #!/bin/bash
-# apt.sh PACKAGE... installs the Debian packages that are missing, and says so. On a system without
-# apt it names them and succeeds, since their contents may be installed in another way.
+# apt.sh PACKAGE... installs the Debian packages that are missing. On a system without apt, it lists
+# the packages and succeeds, because they may have been installed in another way.
 set -euo pipefail
 
-command -v apt-get >/dev/null || { echo "note: assuming that these are installed (Debian's names): $*" >&2 && exit; }
+command -v apt-get >/dev/null || { echo "note: assuming that the equivalents of these Debian packages are installed: $*" >&2 && exit; }
 
 missing=()
 for package in "$@"; do

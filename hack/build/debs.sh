@@ -1,7 +1,7 @@
 #!/bin/bash
 # debs.sh DIRECTORY SUITE ARCH PACKAGE... unpacks packages of any Debian suite and architecture into
-# a new directory, without installing them. It uses this machine's mirrors, and keeps the .deb files
-# in DIRECTORY/packages. An empty SUITE stands for this machine's.
+# a new directory, without installing them. It uses the host's mirrors, and keeps the .deb files in
+# DIRECTORY/packages. An empty SUITE means the host's suite.
 set -euo pipefail
 directory=$1 suite=$2 arch=$3
 shift 3

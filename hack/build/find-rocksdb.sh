@@ -1,10 +1,10 @@
 #!/bin/bash
-# find-rocksdb.sh prints the version of the RocksDB to build with, and installs one with apt-get if
-# there is none. If none is usable, it says in one line how to get one, and fails.
+# find-rocksdb.sh prints the version of RocksDB that builds will use, and installs RocksDB with
+# apt-get if it is missing. If no version is usable, it prints one line of advice and fails.
 #
 #   find-rocksdb.sh --or-none                print "none" instead of failing
 #   find-rocksdb.sh --static LDFLAG...       require the libraries for a static link with these flags
-#   find-rocksdb.sh --or-dynamic LDFLAG...   the same, for a caller that then links dynamically
+#   find-rocksdb.sh --or-dynamic LDFLAG...   like --static, for a caller that falls back to dynamic linking
 set -eo pipefail
 hack=$(dirname "$0")
 

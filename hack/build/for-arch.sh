@@ -1,7 +1,6 @@
 #!/bin/bash
-# for-arch.sh ARCH COMMAND... runs a command that builds for amd64 or arm64, on a machine of
-# either kind. To build for the other kind, it installs a compiler, and keeps Debian's
-# libraries for it in the cache.
+# for-arch.sh ARCH COMMAND... runs a build command that targets amd64 or arm64. If ARCH differs from
+# the host's architecture, it installs a cross-compiler and caches Debian's libraries for ARCH.
 set -euo pipefail
 
 arch=$1
@@ -9,7 +8,7 @@ shift
 case $arch in
   amd64) compiler=x86-64-linux-gnu ;;
   arm64) compiler=aarch64-linux-gnu ;;
-  *) echo "error: ARCH is '$arch'; amd64 and arm64 are possible" >&2 && exit 1 ;;
+  *) echo "error: unsupported ARCH '$arch': must be amd64 or arm64" >&2 && exit 1 ;;
 esac
 export GOARCH=$arch
 [ "$(go env GOHOSTARCH)" != "$arch" ] || exec "$@"

@@ -1,6 +1,6 @@
 #!/bin/bash
-# report.sh COMMAND... runs a command. If it fails, the last lines say what failed in
-# its stages, see stage.sh. Inside another report.sh, only the outer one prints them.
+# report.sh COMMAND... runs a command and, if it fails, ends the output with a summary of the failed
+# stages (see stage.sh). When calls are nested, only the outermost one prints the summary.
 set -uo pipefail
 
 [ -z "${FAILED_TESTS:-}" ] || exec "$@"

@@ -1,11 +1,11 @@
 #!/bin/bash
 # rocksdb.sh COMMAND... runs a command with the cgo flags that compile and link against RocksDB.
-# It looks for RocksDB in $ROCKSDB_PREFIX, then asks pkg-config and Homebrew, and otherwise relies
+# It looks for RocksDB in $ROCKSDB_PREFIX, then queries pkg-config and Homebrew, and otherwise relies
 # on the compiler's default paths. $ROCKSDB_LDFLAGS adds linker flags.
 #
 #   rocksdb.sh --check [LDFLAG...]   print the version, or fail and print why RocksDB is not usable
 #
-# This script has to work with the bash 3.2 of macOS.
+# This script must work with bash 3.2, which macOS ships.
 set -eo pipefail
 
 shim=$(cd "$(dirname "$0")/../../server/store/engine/rocksdb/include" && pwd)
@@ -40,11 +40,11 @@ version=$major.$minor.$patch
 has_library() { [ -e "$([ -n "$lib" ] && echo "$lib/$1" || "${compiler[@]}" "-print-file-name=$1")" ]; }
 ldflags=(${lib:+"-L$lib" "-Wl,-rpath,$lib"} -lrocksdb)
 if has_library librocksdb.so || has_library librocksdb.dylib; then
-  : # a shared library names its own dependencies
+  : # a shared library records its own dependencies
 elif has_library librocksdb.a; then
   ldflags+=(-lsnappy -lz -lbz2 -llz4 -lzstd)
 elif [ -n "$lib" ]; then
-  # The linker would take the system's library, which need not match these headers.
+  # The linker would fall back to the system's library, which may not match these headers.
   unusable "RocksDB's library is not in $lib"
 fi
 read -ra extra <<<"$ROCKSDB_LDFLAGS"
@@ -60,7 +60,7 @@ if [ "$1" = --check ]; then
   exit
 fi
 
-# Go's build cache does not notice changed headers, but it does notice changed flags.
+# Go's build cache ignores changes to headers, so put their version and checksum into the flags.
 cppflags+=("-DMETASTORE_ROCKSDB_HEADERS=$version-$(cksum <"$shim/rocksdb/c.h" | cut -d' ' -f1)")
 export CGO_ENABLED=1
 CGO_CPPFLAGS="$(printf "'%s' " "${cppflags[@]}")$CGO_CPPFLAGS" CGO_LDFLAGS="$(printf "'%s' " "${ldflags[@]}")$CGO_LDFLAGS" exec env "$@"

@@ -1,7 +1,8 @@
 #!/bin/bash
-# stage.sh NAME COMMAND... announces a stage, runs it, and prints its duration. If tests fail, it
-# repeats gotestsum's summary of the failures; under report.sh that comes at the very end. If
-# TEST_TIMES names a directory, gotestsum writes each test's duration there, for slowest.sh.
+# stage.sh NAME COMMAND... prints the stage's name, runs the command, and prints its duration. If
+# tests fail, it repeats gotestsum's failure summary, which report.sh defers to the end of the
+# output. If TEST_TIMES is set to a directory, gotestsum writes the test durations there for
+# slowest.sh.
 set -uo pipefail
 
 name=$1
@@ -24,7 +25,7 @@ echo "    FAILED after $SECONDS s: $name" >&2
   if [ -s "$events" ]; then
     GOTESTSUM_JSONFILE='' GOTESTSUM_JSONFILE_TIMING_EVENTS='' "$METASTORE_CACHE/tools/gotestsum" \
       --format none --hide-summary skipped --raw-command -- cat "$events" | tail -n 200
-    echo 'To run one test alone: make test-one PACKAGE=./DIRECTORY TEST=NAME'
+    echo 'To run a single test: make test-one PACKAGE=./DIRECTORY TEST=NAME'
   fi
 } >>"${FAILED_TESTS:-/dev/stderr}"
 exit $status

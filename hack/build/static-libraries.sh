@@ -1,6 +1,7 @@
 #!/bin/bash
-# static-libraries.sh prints the Debian packages that own the C and C++ libraries in a static server,
-# separated by commas. It asks the linker, with the flags in $STATIC_LINK, so that it misses none.
+# static-libraries.sh prints a comma-separated list of the Debian packages that own the C and C++
+# libraries in the static server binary. The list comes from a trial link with $STATIC_LINK, so no
+# library is missed.
 set -euo pipefail
 
 inputs=$(mktemp)

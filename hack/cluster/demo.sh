@@ -1,6 +1,6 @@
 #!/bin/bash
-# demo.sh runs three members on Kubernetes. A pod is deleted while a client writes; it
-# comes back and catches up. with-cluster.sh provides the environment.
+# demo.sh runs a three-member cluster on Kubernetes, deletes a pod while a client writes, and shows
+# that the recreated pod catches up. with-cluster.sh provides the environment.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -16,7 +16,7 @@ finish() {
   local status=$?
   [ ! -e "$work/writer.pid" ] || kill "$(cat "$work/writer.pid")" 2>/dev/null || true
   if [ $status -ne 0 ]; then
-    echo "the demo failed; what Kubernetes knows:" >&2
+    echo "the demo failed; diagnostics from Kubernetes:" >&2
     {
       kube get metastoreclusters,pods,pvc -o wide
       kube get events --sort-by=.lastTimestamp | tail -n 15
@@ -33,9 +33,9 @@ trap finish EXIT
 
 etcdctl() { "$ETCDCTL" --dial-timeout=2s --command-timeout=5s "$@"; }
 
-# write_on ENDPOINTS puts one key after the other until it is ended, and records the
-# acknowledged ones.
-write_on() {
+# write_loop ENDPOINTS puts keys sequentially until it is killed, and records the acknowledged
+# writes.
+write_loop() {
   local i=0
   while :; do
     i=$((i + 1))
@@ -47,20 +47,20 @@ write_on() {
 
 acknowledged() { wc -l <"$work/acknowledged"; }
 
-# until_written N waits until N more writes are acknowledged.
-until_written() {
+# wait_for_writes N waits until N more writes are acknowledged.
+wait_for_writes() {
   local goal deadline=$((SECONDS + 60))
   goal=$(($(acknowledged) + $1))
   while [ "$(acknowledged)" -lt "$goal" ]; do
-    ((SECONDS < deadline)) || { echo "the writer makes no progress:" >&2; tail -n 3 "$work/writer.log" >&2; return 1; }
+    ((SECONDS < deadline)) || { echo "the writer is stalled:" >&2; tail -n 3 "$work/writer.log" >&2; return 1; }
     sleep 0.2
   done
 }
 
-headline "the operator: config/default, with the image built here"
+headline "Installing the operator from config/default with the locally built image"
 install_operator
 
-headline "a MetaStoreCluster of $members members"
+headline "Creating a MetaStoreCluster with $members members"
 cat >"$work/cluster.yaml" <<EOF
 apiVersion: metastore.io/v1alpha1
 kind: MetaStoreCluster
@@ -76,27 +76,27 @@ spec:
 EOF
 sed 's/^/       /' "$work/cluster.yaml"
 kube apply -f "$work/cluster.yaml" >/dev/null
-until_ready "$name" "$members"
+wait_until_ready "$name" "$members"
 kube get pods -o wide | sed 's/^/       /'
 
-headline "a key, written to one member and read from another"
+headline "Writing a key to one member and reading it from another"
 first=$(address_of "$name-0")
 second=$(address_of "$name-1")
 say "etcdctl put greeting hello        (member $name-0)"
 etcdctl --endpoints="$first" put greeting hello >/dev/null
 say "etcdctl get greeting              (member $name-1)"
-answer=$(etcdctl --endpoints="$second" get greeting --print-value-only)
-say "  $answer"
-[ "$answer" = hello ]
+value=$(etcdctl --endpoints="$second" get greeting --print-value-only)
+say "  $value"
+[ "$value" = hello ]
 
-headline "a client writes without end"
+headline "Starting a client that writes continuously"
 victim=$name-2
-write_on "$first,$second" &
+write_loop "$first,$second" &
 echo $! >"$work/writer.pid"
-until_written 20
+wait_for_writes 20
 say "$(acknowledged) writes acknowledged"
 
-headline "pod $victim is deleted while it writes"
+headline "Deleting pod $victim while the client writes"
 before=$(acknowledged)
 old=$(kube get pod "$victim" -o jsonpath='{.metadata.uid}')
 kube delete pod "$victim" --wait=false >/dev/null
@@ -107,16 +107,16 @@ for _ in $(seq 600); do
 done
 [ "$uid" != "$old" ]
 kube wait --for=condition=Ready "pod/$victim" --timeout=120s >/dev/null
-until_ready "$name" "$members"
-until_written 20
+wait_until_ready "$name" "$members"
+wait_for_writes 20
 kill "$(cat "$work/writer.pid")"
 wait "$(cat "$work/writer.pid")" 2>/dev/null || true
 rm "$work/writer.pid"
-say "the pod is back; $(($(acknowledged) - before)) writes were acknowledged meanwhile, $(acknowledged) in all"
+say "the pod is back; $(($(acknowledged) - before)) writes were acknowledged in the meantime, $(acknowledged) in total"
 
-headline "the pod that was away has every one of them"
+headline "Checking that the recreated pod has every acknowledged write"
 third=$(address_of "$victim")
-# A member answers serializable reads from its own data alone.
+# A serializable read is served from the member's local data, so it shows what this member has.
 last=$(tail -n 1 "$work/acknowledged")
 for _ in $(seq 100); do
   [ -z "$(etcdctl --endpoints="$third" get "demo/$last" --consistency=s --print-value-only)" ] || break
@@ -127,8 +127,8 @@ lost=$(sort "$work/acknowledged" | comm -23 - "$work/found" | wc -l)
 say "acknowledged: $(acknowledged), missing on $victim: $lost"
 [ "$lost" = 0 ]
 
-headline "status"
+headline "Showing the cluster status"
 kube get metastorecluster "$name" | sed 's/^/       /'
-etcdctl --endpoints="$first,$second,$third" endpoint status -w table | # only these of its many columns
+etcdctl --endpoints="$first,$second,$third" endpoint status -w table | # show only the main columns
   awk -F'│' '/│/ {printf "       %s %s %s %s %s %s\n", $2, $3, $6, $10, $12, $14}'
 printf '\nThe demo took %d s.\n' $((SECONDS - begin))

@@ -1,6 +1,6 @@
 #!/bin/bash
-# kind-node.sh start|stop NODE switches a node of a kind cluster on or off; stop is like
-# pulling the plug.
+# kind-node.sh start|stop NODE starts or stops a node of a kind cluster; stop simulates a power
+# failure.
 # kind-node.sh exec NODE COMMAND... runs a command inside the node.
 set -euo pipefail
 

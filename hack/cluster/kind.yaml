@@ -1,4 +1,4 @@
-# The cluster that `make demo` and `make e2e` make where docker runs.
+# The kind cluster that `make demo` and `make e2e` create when Docker is available.
 kind: Cluster
 apiVersion: kind.x-k8s.io/v1alpha4
 nodes:

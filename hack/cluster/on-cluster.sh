@@ -1,5 +1,5 @@
-# on-cluster.sh has what the demos share. They source it after setting: namespace, steps, work (a
-# folder). with-cluster.sh provides the environment.
+# on-cluster.sh contains the helpers that the demos share. A demo sources it after setting
+# $namespace, $steps and $work (a temporary directory). with-cluster.sh provides the environment.
 # shellcheck shell=bash disable=SC2154
 begin=$SECONDS
 step=0
@@ -10,7 +10,7 @@ headline() {
 say() { printf '       %s\n' "$*"; }
 kube() { "$KUBECTL" -n "$namespace" "$@"; }
 
-# install_operator applies config/default with the image that was built here, and makes the namespace.
+# install_operator applies config/default with the locally built image, and creates the namespace.
 install_operator() {
   mkdir "$work/kustomize"
   cat >"$work/kustomize/kustomization.yaml" <<EOF
@@ -25,16 +25,16 @@ EOF
   "$KUBECTL" create namespace "$namespace" --dry-run=client -o yaml | "$KUBECTL" apply -f - >/dev/null
 }
 
-# remove_all deletes what install_operator has made, unless KEEP is 1.
+# remove_all deletes the objects that install_operator created, unless KEEP=1.
 remove_all() {
   [ "${KEEP:-}" != 1 ] || return 0
   "$KUBECTL" delete namespace "$namespace" --ignore-not-found --wait=false >/dev/null || true
   "$KUBECTL" delete --ignore-not-found --wait=false -f "$work/operator.yaml" >/dev/null 2>&1 || true
 }
 
-# address_of POD [PORT] prints the address at which this machine reaches a pod's port, by default that
-# for a member's clients. If pods cannot be dialled, each call opens a new port-forward, and adds its
-# process to $work/forwards.
+# address_of POD [PORT] prints an address at which the host can reach a pod's port (by default, the
+# client port). If pod IPs are not routable, each call starts a new port-forward and appends its PID
+# to $work/forwards.
 address_of() {
   local port=${2:-2379}
   if [ "$REACH" = direct ]; then
@@ -53,15 +53,15 @@ address_of() {
   return 1
 }
 
-# until_ready CLUSTER MEMBERS waits until the operator reports that the cluster is ready, and shows each
-# change of the status.
-until_ready() {
+# wait_until_ready CLUSTER MEMBERS waits until the operator reports the cluster as Ready, and prints
+# each status change.
+wait_until_ready() {
   local deadline=$((SECONDS + 150)) seen='' now
   while :; do
-    now=$(kube get metastorecluster "$1" -o 'jsonpath={.status.conditions[?(@.type=="Ready")].status}: {.status.readyReplicas} of {.spec.replicas} pods ready {.status.operation.type} {.status.operation.step}' 2>/dev/null) || now='not seen yet'
+    now=$(kube get metastorecluster "$1" -o 'jsonpath={.status.conditions[?(@.type=="Ready")].status}: {.status.readyReplicas} of {.spec.replicas} pods ready {.status.operation.type} {.status.operation.step}' 2>/dev/null) || now='not found yet'
     [ "$now" = "$seen" ] || { say "$now"; seen=$now; }
     [[ $now != "True: $2 of $2 "* ]] || return 0
-    ((SECONDS < deadline)) || { echo "not ready in time" >&2; return 1; }
+    ((SECONDS < deadline)) || { echo "timed out waiting for cluster $1 to become ready" >&2; return 1; }
     sleep 0.5
   done
 }

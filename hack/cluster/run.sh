@@ -1,16 +1,16 @@
 #!/bin/bash
-# run.sh MEMBER DATA_DIR runs one of three members on this machine: 1 begins a cluster,
-# 2 and 3 join it. `make run` calls it. A member goes on with the data in its data dir.
+# run.sh MEMBER DATA_DIR runs one of three local members: member 1 bootstraps a cluster, and members
+# 2 and 3 join it. A restarted member reuses its data directory. `make run` calls this script.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 member=$1
 data=$(mkdir -p "$2" && cd "$2" && pwd -P)
 metastore=${METASTORE:-$PWD/bin/metastore}
-read -ra ports <<<"${PORTS:-2379 2380 22379 22380 32379 32380}" # two ports for each member: one for clients, one for members
+read -ra ports <<<"${PORTS:-2379 2380 22379 22380 32379 32380}" # a client port and a peer port per member
 
 fail() { echo "error: $*" >&2; exit 1; }
-[[ $member =~ ^[123]$ ]] || fail "MEMBER=$member is not valid: 1, 2 or 3 is allowed"
+[[ $member =~ ^[123]$ ]] || fail "invalid MEMBER=$member: must be 1, 2 or 3"
 client=http://127.0.0.1:${ports[$((member * 2 - 2))]}
 peer=http://127.0.0.1:${ports[$((member * 2 - 1))]}
 first=http://127.0.0.1:${ports[0]}
@@ -18,10 +18,10 @@ first_peer=http://127.0.0.1:${ports[1]}
 [ "$member" = 1 ] || data=$data-$member
 
 for url in "$client" "$peer"; do
-  ! (: <>"/dev/tcp/127.0.0.1/${url##*:}") 2>/dev/null || fail "port ${url##*:} is in use; does member $member run already?"
+  ! (: <>"/dev/tcp/127.0.0.1/${url##*:}") 2>/dev/null || fail "port ${url##*:} is in use; is member $member already running?"
 done
 
-# ctl URL ARGUMENTS... runs metastore ctl on the member at URL.
+# ctl URL ARGUMENTS... runs metastore ctl against the member at URL.
 ctl() { ETCDCTL_ENDPOINTS=$1 "$metastore" ctl "${@:2}"; }
 show() { printf '+ %s\n' "$*"; }
 
@@ -33,11 +33,12 @@ if [ "$member" = 1 ]; then
 else
   server+=(--initial-cluster="member-1=$first_peer,member-$member=$peer" --initial-cluster-state=existing)
   if [ ! -e "$data/MARKER" ]; then
-    members=$(ctl "$first" --command-timeout=2s member list 2>/dev/null) || fail "member $member joins the first one, which does not answer on $first; start that with: make run"
+    members=$(ctl "$first" --command-timeout=2s member list 2>/dev/null) || fail "member $member cannot join, because member 1 is not responding on $first; start it with: make run"
     if [[ $members != *"$peer,"* ]]; then
       add=(member add "member-$member" --peer-urls="$peer")
       show "$metastore" ctl "${add[@]}"
-      # A member that has just joined has to be connected for a while first.
+      # The cluster is considered unhealthy, and rejects new members, until the previously added
+      # member has been connected for a while.
       for try in {1..40}; do
         ! error=$(ctl "$first" "${add[@]}" 2>&1 >/dev/null) || break
         [[ $error == *unhealthy* && $try -lt 40 ]] || fail "$error"
@@ -49,34 +50,34 @@ else
 fi
 mkdir -p "$data"
 
-# A data directory keeps its engine, also after RocksDB has been installed or removed.
+# A data directory keeps its storage engine, even if RocksDB is installed or removed later.
 engine=$(sed -n 's/.*"engine": *"\([a-z]*\)".*/\1/p' "$data/MARKER" 2>/dev/null || true)
 if [[ $("$metastore" version) == *'RocksDB Version: none'* ]]; then
-  [ "$engine" != rocksdb ] || fail "$data holds data of the RocksDB engine, which this build lacks; install RocksDB, or choose another DATA_DIR"
+  [ "$engine" != rocksdb ] || fail "$data was created with the RocksDB engine, which this build does not include; install RocksDB, or choose another DATA_DIR"
   engine=memory
 elif [ "$engine" = memory ]; then
-  echo "note: $data holds data of the memory engine; for the RocksDB engine, choose another DATA_DIR"
+  echo "note: $data was created with the memory engine; to use the RocksDB engine, choose another DATA_DIR"
 fi
 engine=${ETCD_STORAGE_ENGINE:-${engine:-rocksdb}}
 
-# hints waits until the member answers, and then prints the next steps.
+# hints waits until the member is healthy, and then prints the next steps.
 hints() {
   until ctl "$client" --command-timeout=1s endpoint health >/dev/null 2>&1; do
     kill -0 $$ 2>/dev/null || return 0
     sleep 0.2
   done
-  printf '\nMember %s serves on %s with the %s engine; Ctrl-C stops it.\nIts data is in %s, its log in %s.log.\n' "$member" "$client" "$engine" "$data" "$data"
+  printf '\nMember %s is serving on %s with the %s engine. Press Ctrl-C to stop it.\nData directory: %s\nLog file: %s.log\n' "$member" "$client" "$engine" "$data" "$data"
   if [ "$member" != 1 ]; then
-    printf 'More than half of the members have to run: of two both, of three any two.\n'
+    printf 'The cluster needs a quorum: both members of two, or any two of three.\n'
     printf '\nIn another terminal:\n  %q ctl --endpoints=%s get greeting\n' "$metastore" "${client#http://}"
     return 0
   fi
-  local make folder=''
+  local make data_dir_arg=''
   printf -v make 'make -C %q run' "$PWD"
-  [ "$data" -ef "${METASTORE_CACHE:-$HOME/.cache/metastore}/data" ] || printf -v folder ' DATA_DIR=%q' "$data"
+  [ "$data" -ef "${METASTORE_CACHE:-$HOME/.cache/metastore}/data" ] || printf -v data_dir_arg ' DATA_DIR=%q' "$data"
   printf '\nIn another terminal:\n'
   printf '  %q ctl %s\n' "$metastore" 'put greeting hello' "$metastore" 'get greeting' "$metastore" 'watch greeting'
-  printf '  %s MEMBER=%s%s\n' "$make" 2 "$folder" "$make" 3 "$folder"
+  printf '  %s MEMBER=%s%s\n' "$make" 2 "$data_dir_arg" "$make" 3 "$data_dir_arg"
 }
 hints &
 ETCD_STORAGE_ENGINE=$engine exec "${server[@]}" --log-outputs="$data.log"

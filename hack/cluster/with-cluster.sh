@@ -1,19 +1,23 @@
 #!/bin/bash
-# with-cluster.sh COMMAND... runs COMMAND against a real Kubernetes with both
-# images of dist/ on it, and takes that Kubernetes down afterwards. It is
-#   the one of $KUBECONFIG, when that is set: images must be where it can pull
-#     them (SERVER_IMAGE, OPERATOR_IMAGE), and it is left as it was;
-#   else kind, where docker runs;
-#   else the local one of hack/cluster/kubernetes.
-# MORE_IMAGES are files of images that COMMAND needs besides.
-# CLUSTER=kubeconfig|kind|local chooses by hand. KEEP=1 leaves it running.
-# STORE=SERVER makes the control plane of the local one live on three members of
-# that server, which must agree and be without alarms when COMMAND has ended.
+# with-cluster.sh COMMAND... runs COMMAND against a real Kubernetes cluster that has both images
+# from dist/ loaded, and tears the cluster down afterwards. It uses the first of these:
+#   1. the cluster in $KUBECONFIG, if set. It must be able to pull SERVER_IMAGE and OPERATOR_IMAGE,
+#      and is not torn down.
+#   2. a kind cluster, if Docker is running.
+#   3. the local cluster of hack/cluster/kubernetes.
 #
-# COMMAND finds in its environment:
+# Options, set in the environment:
+#   CLUSTER      kubeconfig, kind or local; overrides the choice above
+#   MORE_IMAGES  additional image archives to load
+#   KEEP=1       leaves the cluster running
+#   STORE        a server binary; the local control plane uses three members of it instead of etcd.
+#                After COMMAND exits, the members must have equal hashes and no alarms.
+#
+# COMMAND receives these environment variables:
 #   KUBECONFIG, KUBECTL, ETCDCTL
-#   REACH     direct: pods' and services' addresses can be dialled; forward: only through port-forward
-#   NODE_SH   a script that takes start|stop NODE and exec NODE COMMAND...; empty where nodes are not ours to stop
+#   REACH        "direct" if pod and Service IPs are routable, "forward" if port-forwarding is needed
+#   NODE_SH      a script that accepts "start|stop NODE" and "exec NODE COMMAND..."; empty if the
+#                nodes are not managed by this script
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 repo=$PWD
@@ -23,16 +27,16 @@ read -ra images <<<"dist/metastore.tar dist/metastore-operator.tar ${MORE_IMAGES
 
 die() { echo "error: $*" >&2; exit 1; }
 [ $# -gt 0 ] || die "usage: with-cluster.sh COMMAND..."
-[ -n "${SERVER_IMAGE:-}" ] && [ -n "${OPERATOR_IMAGE:-}" ] || die "SERVER_IMAGE and OPERATOR_IMAGE are not set; call make demo or make e2e"
+[ -n "${SERVER_IMAGE:-}" ] && [ -n "${OPERATOR_IMAGE:-}" ] || die "SERVER_IMAGE and OPERATOR_IMAGE are not set; run make demo or make e2e"
 
-docker_runs() { command -v docker >/dev/null && timeout 10 docker info >/dev/null 2>&1; }
+docker_is_running() { command -v docker >/dev/null && timeout 10 docker info >/dev/null 2>&1; }
 
 choose() {
   if [ -n "${CLUSTER:-}" ]; then
     echo "$CLUSTER"
   elif [ -n "${KUBECONFIG:-}" ]; then
     echo kubeconfig
-  elif docker_runs; then
+  elif docker_is_running; then
     echo kind
   else
     echo local
@@ -46,7 +50,7 @@ use_kubectl_from_path() {
 kubeconfig_up() {
   [ -n "${KUBECONFIG:-}" ] || die "CLUSTER=kubeconfig but KUBECONFIG is not set"
   use_kubectl_from_path
-  "$KUBECTL" version >/dev/null || die "the cluster of KUBECONFIG=$KUBECONFIG does not answer"
+  "$KUBECTL" version >/dev/null || die "the cluster in KUBECONFIG=$KUBECONFIG is not reachable"
   export KUBECONFIG REACH=forward NODE_SH=
 }
 kubeconfig_down() { :; }
@@ -67,16 +71,16 @@ kind_down() { "$KIND" delete cluster --quiet --name $kind_name --kubeconfig "$KU
 kind_hint() { echo "export KUBECONFIG=$KUBECONFIG"; }
 
 local_up() {
-  [ "$(id -u)" = 0 ] || die "the local Kubernetes needs root; without root, use docker or a KUBECONFIG"
-  exec 9>/run/metastore-local.lock # held as long as this script lives; the programs that it starts close it
-  flock -n 9 || { echo "waiting for another run that uses the local Kubernetes"; flock 9; }
+  [ "$(id -u)" = 0 ] || die "the local Kubernetes cluster requires root; otherwise, start Docker or set KUBECONFIG"
+  exec 9>/run/metastore-local.lock # held until this script exits; child processes close the descriptor
+  flock -n 9 || { echo "waiting for another run that uses the local Kubernetes cluster"; flock 9; }
   hack/cluster/kubernetes/cluster.sh up
   hack/cluster/kubernetes/cluster.sh load "${images[@]}"
   KUBECTL=$cache/kubernetes/assets/kubectl
   export REACH=direct NODE_SH=$repo/hack/cluster/kubernetes/node.sh
 }
 local_down() { hack/cluster/kubernetes/cluster.sh down; }
-local_hint() { echo "hack/cluster/kubernetes/cluster.sh kubectl get pods    (hack/cluster/kubernetes/cluster.sh down ends it)"; }
+local_hint() { echo "hack/cluster/kubernetes/cluster.sh kubectl get pods    (hack/cluster/kubernetes/cluster.sh down stops the cluster)"; }
 
 child=
 clean_up() {
@@ -87,7 +91,7 @@ clean_up() {
     echo "left running (KEEP=1):"
     "${kind}_hint"
   elif [ "$kind" != kubeconfig ]; then
-    echo "taking Kubernetes down ($kind)"
+    echo "tearing down the Kubernetes cluster ($kind)"
     "${kind}_down" || status=1
   fi
   exit $status
@@ -105,9 +109,9 @@ echo "==> Kubernetes: $kind"
 "${kind}_up"
 export KUBECTL
 
-into=()
-[ "$kind" != local ] || into=(hack/cluster/kubernetes/cluster.sh run)
-"${into[@]}" "$@" 9>&- &
+wrapper=()
+[ "$kind" != local ] || wrapper=(hack/cluster/kubernetes/cluster.sh run)
+"${wrapper[@]}" "$@" 9>&- &
 child=$!
 status=0
 wait "$child" || status=$?

@@ -1,6 +1,6 @@
 #!/bin/bash
-# etcd-snapshots.sh VERSION... builds these versions of etcd, each in its own module. As
-# test data, it records a small snapshot of each version, and the version's answers.
+# etcd-snapshots.sh VERSION... builds the given etcd versions, each in its own module. For each
+# version, it records a small snapshot and the expected responses as test data.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 

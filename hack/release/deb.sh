@@ -1,6 +1,6 @@
 #!/bin/bash
-# deb.sh BINARY LICENSES ARCH FILE packs the server, the directory with its licenses and config/debian into a Debian package.
-# release.sh calls it, with VERSION and SOURCE_DATE_EPOCH in its environment.
+# deb.sh BINARY LICENSES ARCH FILE builds a Debian package from the server binary, the LICENSES
+# directory and config/debian. release.sh calls it with VERSION and SOURCE_DATE_EPOCH set.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 

@@ -1,6 +1,6 @@
 #!/bin/bash
-# krew.sh ARCHIVE... prints the manifest from which krew installs the kubectl plugin. The archives
-# are called kubectl-metastore-VERSION-OS-ARCH.tar.gz, and will be published below RELEASE_URL.
+# krew.sh ARCHIVE... prints the krew manifest of the kubectl plugin. The archives must be named
+# kubectl-metastore-VERSION-OS-ARCH.tar.gz, and are published under RELEASE_URL.
 set -euo pipefail
 
 cat <<EOF

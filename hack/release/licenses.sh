@@ -1,6 +1,7 @@
 #!/bin/bash
-# licenses.sh DIRECTORY BINARY... writes MetaStore's LICENSE into a directory, and the licenses of all
-# that the binaries link as THIRD_PARTY_LICENSES. A binary that uses cgo is a static server.
+# licenses.sh DIRECTORY BINARY... copies MetaStore's LICENSE into DIRECTORY, and writes the licenses
+# of the binaries' dependencies to THIRD_PARTY_LICENSES. A binary that uses cgo is assumed to be the
+# statically linked server.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 

@@ -1,6 +1,6 @@
 #!/bin/bash
-# manifest.sh FILE renders config/default, with the images of OPERATOR_IMAGE and
-# SERVER_IMAGE, into one file that `kubectl apply --server-side -f` installs.
+# manifest.sh FILE renders config/default into a single file for `kubectl apply --server-side -f`,
+# using the images in OPERATOR_IMAGE and SERVER_IMAGE.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -11,6 +11,6 @@ for image in "metastore.io/metastore-operator $OPERATOR_IMAGE" "metastore.io/met
   rendered=$(sed -E "s|(image: \|--server-image=)$name:[^ ]+\$|\1$wanted|" <<<"$rendered")
 done
 for wanted in "image: $OPERATOR_IMAGE" "--server-image=$SERVER_IMAGE"; do
-  grep -qF -e "$wanted" <<<"$rendered" || { echo "error: config/default has no place for $wanted" >&2; exit 1; }
+  grep -qF -e "$wanted" <<<"$rendered" || { echo "error: could not set $wanted in config/default" >&2; exit 1; }
 done
 printf '%s\n' "$rendered" >"$1"

@@ -1,7 +1,7 @@
 #!/bin/bash
-# release-check.sh FOLDER checks the release in FOLDER: a copy of the sources, in
-# another place and with other file times, has to give the same bytes. The charts have
-# to render, the programs to start, and the checksums to be right.
+# release-check.sh DIRECTORY checks that the release in DIRECTORY is reproducible: a build from a
+# copy of the sources, with a different path and file times, must be byte-identical. It also checks
+# that the charts render, the binaries start and the checksums match.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -19,6 +19,6 @@ export SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
 mkdir -p "$work/elsewhere"
 git ls-files -z --cached --others --exclude-standard | xargs -0 cp --parents -t "$work/elsewhere"
 SIGNING_KEY='' "$work/elsewhere/hack/release/release.sh" "$work/second"
-diff "$first/SHA256SUMS" "$work/second/SHA256SUMS" || { echo "error: the second release has other bytes" >&2; exit 1; }
-echo "the same bytes, built twice:"
+diff "$first/SHA256SUMS" "$work/second/SHA256SUMS" || { echo "error: the release is not reproducible: the rebuild has different checksums" >&2; exit 1; }
+echo "both builds are identical:"
 cat "$first/SHA256SUMS"

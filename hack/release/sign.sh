@@ -1,6 +1,6 @@
 #!/bin/bash
-# sign.sh FOLDER KEY signs a release with a key of gpg: its checksums, which cover every other
-# file, and its charts in the form that helm checks.
+# sign.sh DIRECTORY KEY signs a release with a GPG key. It signs SHA256SUMS, which covers every
+# other file, and writes a Helm provenance file for each chart.
 set -euo pipefail
 
 command -v gpg >/dev/null || "$(dirname "$0")/../build/apt.sh" gpg gpg-agent
@@ -13,7 +13,7 @@ for chart in chart-*.tgz; do
   sum=$(sha256sum <"$chart" | cut -d' ' -f1)
   {
     tar -xzOf "$chart" --wildcards --no-wildcards-match-slash '*/Chart.yaml'
-    # A registry gives the chart back under its second name.
+    # A chart pulled from a registry has no "chart-" prefix, so list both file names.
     printf '\n...\nfiles:\n  %s: sha256:%s\n  %s: sha256:%s\n' "$chart" "$sum" "${chart#chart-}" "$sum"
   } | sign --clearsign --output "$chart.prov"
 done

@@ -1,6 +1,6 @@
 #!/bin/bash
-# bare-system.sh DIRECTORY SUITE PACKAGE,... creates a minimal Debian without a compiler, from this
-# machine's mirrors. An empty SUITE stands for this machine's.
+# bare-system.sh DIRECTORY SUITE PACKAGE,... creates a minimal Debian root file system without a
+# compiler, from the host's mirrors. An empty SUITE means the host's suite.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -15,6 +15,6 @@ mkdir -p "$(dirname "$1")"
 mmdebstrap --quiet --variant=essential --include="$3" "$suite" "$1.new" "$sources"/*
 echo '127.0.0.1 localhost' >"$1.new/etc/hosts"
 echo localhost >"$1.new/etc/hostname"
-touch "$1.new" # for make
+touch "$1.new" # make compares this timestamp
 rm -rf "$1"
 mv -T "$1.new" "$1"

@@ -1,20 +1,19 @@
 #!/bin/bash
-# beside.sh BACKGROUND FOREGROUND runs two commands at once. The first gets the processor
-# time that the second leaves, but at least about a tenth, or as much as the second with
-# NICENESS=0. Its output is shown once the second has ended. The script fails if either of
-# them fails.
+# beside.sh BACKGROUND FOREGROUND runs two commands concurrently. BACKGROUND runs at a lower
+# priority: it gets the idle CPU time but at least about a tenth, or an equal share with NICENESS=0.
+# Its output is shown after FOREGROUND exits. The script fails if either command fails.
 set -uo pipefail
 
 log=$(mktemp)
-end() {
+cleanup() {
   kill -- "-$background" 2>/dev/null
   rm -f "$log"
 }
-set -m # its own process group, which can be ended as a whole
+set -m # use a separate process group, so that the whole job can be killed
 nice -n "${NICENESS:-10}" bash -c "$1" >"$log" 2>&1 </dev/null &
 background=$!
 set +m
-trap end EXIT
+trap cleanup EXIT
 trap 'exit 130' INT TERM
 
 bash -c "$2" || exit

@@ -1,10 +1,10 @@
 #!/bin/bash
 # check.sh format | scripts | tidy MODULE... | generated PATH...
-# The parts of `make verify` that take more than one command.
+# Runs the checks of `make verify` that need more than one command.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-# tracked PATTERN... prints the repository's files that exist, also new ones.
+# tracked PATTERN... prints the matching files in the working tree, including untracked ones.
 tracked() { git ls-files --cached --others --exclude-standard -- "$@" | sort -u | while read -r f; do [ ! -e "$f" ] || echo "$f"; done; }
 
 check_format() {
@@ -30,14 +30,14 @@ check_tidy() {
 
 fingerprint() { find "$@" -type f -print0 2>/dev/null | sort -z | xargs -0 sha256sum; }
 
-# check_generated leaves the new files in place, to be committed.
+# check_generated leaves the regenerated files in place, so that they can be committed.
 check_generated() {
   local before after
   before=$(fingerprint "$@" || true)
   make generate
   after=$(fingerprint "$@")
   [ "$before" = "$after" ] || {
-    echo "out of date, and generated anew; commit them:"
+    echo "these files were out of date and have been regenerated; commit them:"
     diff <(echo "$before") <(echo "$after") | awk '/^[<>]/ {print "  " $3}' | sort -u
     return 1
   }

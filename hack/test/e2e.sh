@@ -1,5 +1,5 @@
 #!/bin/bash
-# e2e.sh runs the compiled suite bin/e2e.test with what with-cluster.sh exports.
+# e2e.sh runs the compiled suite bin/e2e.test in the environment that with-cluster.sh provides.
 set -euo pipefail
 cd "$(dirname "$0")/../../e2e"
 
@@ -10,6 +10,6 @@ export METASTORE_E2E=1 E2E_LOGS=${E2E_LOGS:-$PWD/../dist/e2e-logs} E2E_SLOWEST=$
 rm -rf "$E2E_LOGS" "$E2E_SLOWEST"
 plain=()
 [ -t 1 ] || plain=(--no-color)
-# Specs mostly wait for pods, so four processes run specs at a time on two cores.
+# Specs mostly wait for pods, so four parallel processes work well even on two cores.
 exec "$cache/tools/ginkgo" --procs="${E2E_PROCS:-4}" --timeout 55m -v --poll-progress-after 3m "${plain[@]}" \
   ${E2E_FOCUS:+--focus "$E2E_FOCUS"} ../bin/e2e.test

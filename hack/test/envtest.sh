@@ -15,12 +15,12 @@ SETUP_ENVTEST=sigs.k8s.io/controller-runtime/tools/setup-envtest@v0.25.3
 
 out=$1
 missing=' kube-apiserver kube-controller-manager kubectl etcd '
-lacks() { [[ $missing == *" $1 "* ]]; }
+is_missing() { [[ $missing == *" $1 "* ]]; }
 
-# link FILE NAME uses a binary, unless an earlier source had it. A link that is already right stays,
-# since another test run may be using it.
+# link FILE NAME symlinks a binary, unless an earlier source provided it. A correct link is left
+# untouched, because another test run may be using it.
 link() {
-  lacks "$2" && [ -x "$1" ] || return 0
+  is_missing "$2" && [ -x "$1" ] || return 0
   [ "$out/$2" -ef "$1" ] || ln -sfn "$1" "$out/$2"
   missing=${missing/ $2 / }
 }
@@ -60,11 +60,12 @@ from_setup_envtest() {
   link_all "$directory"
 }
 
-# from_modules BINARY NAME... builds or unpacks a binary, if one of its names is still missing.
+# from_modules BINARY NAME... builds or unpacks BINARY and links it as each NAME that is still
+# missing.
 from_modules() {
   local binary=$1 name
   for name in "${@:2}"; do
-    lacks "$name" || continue
+    is_missing "$name" || continue
     "$KUBE_DIR/binaries.sh" "$binary"
     link "$BIN/$binary" "$name"
   done
@@ -75,9 +76,9 @@ if [ -n "${KUBEBUILDER_ASSETS:-}" ]; then
   [ -d "$KUBEBUILDER_ASSETS" ] || die "KUBEBUILDER_ASSETS=$KUBEBUILDER_ASSETS is not a directory; unset it to download the binaries"
   link_all "$(cd "$KUBEBUILDER_ASSETS" && pwd)"
 fi
-if [ -n "${KUBE_BUNDLE:-}" ] || is_there kube hack/cluster/kubernetes/src/kube; then from_modules kube kube-apiserver kube-controller-manager kubectl; fi
-if lacks kube-apiserver || lacks kube-controller-manager; then from_conda; fi
-if lacks kube-apiserver; then from_setup_envtest; fi
+if [ -n "${KUBE_BUNDLE:-}" ] || is_cached kube hack/cluster/kubernetes/src/kube; then from_modules kube kube-apiserver kube-controller-manager kubectl; fi
+if is_missing kube-apiserver || is_missing kube-controller-manager; then from_conda; fi
+if is_missing kube-apiserver; then from_setup_envtest; fi
 from_modules testkube kube-apiserver kubectl
 from_modules testcontrollers kube-controller-manager
 from_modules etcd etcd

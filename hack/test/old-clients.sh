@@ -1,7 +1,7 @@
 #!/bin/bash
-# old-clients.sh SERVER ENGINE... builds hack/test/oldclients/walk with older versions of
-# etcd's client, each in its own module. It runs them, today's client, and two clients
-# in Python against a member of each engine.
+# old-clients.sh SERVER ENGINE... builds the smoke test hack/test/oldclients/walk with older
+# versions of etcd's Go client, each in its own module. It runs those builds, the current client and
+# two Python clients against a member with each engine.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -15,13 +15,13 @@ for module in hack/test/oldclients/v3.*; do
   build=$METASTORE_CACHE/oldclients/$version
   mkdir -p "$build"
   cp "$module/go.mod" "$module/go.sum" hack/test/oldclients/walk/main.go "$build/"
-  # Before 3.5 (here 3.4.16) the client was a package of the server's module.
+  # Before v3.5 (the test uses 3.4.16), the client was part of the server's module.
   [ "$version" != v3.4 ] || sed -i 's#go.etcd.io/etcd/client/v3#go.etcd.io/etcd/clientv3#' "$build/main.go"
   go build -C "$build" -o walk .
   clients+=("Go $version=$build/walk")
 done
 
-# The clients in Python are Debian's packages, for Debian's own Python.
+# The Python clients are Debian packages, so they need Debian's /usr/bin/python3.
 hack/build/apt.sh python3-etcd3 python3-etcd3gw
 for name in etcd3 etcd3gw; do
   version=$(dpkg-query -W -f '${Version}' "python3-$name")

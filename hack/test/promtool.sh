@@ -1,6 +1,6 @@
 #!/bin/bash
-# promtool.sh FILE gets promtool, Prometheus' tool for rules, out of Debian's package.
-# It does not install the package, which would start a server.
+# promtool.sh FILE extracts promtool from Debian's prometheus package into FILE. The package is not
+# installed, because that would start a Prometheus server.
 set -euo pipefail
 file=$1
 
@@ -14,7 +14,7 @@ trap 'rm -rf "$work"' EXIT
 cd "$work"
 log=$(apt-get download prometheus 2>&1) || {
   apt-get update -qq >/dev/null 2>&1 || true
-  log=$(apt-get download prometheus 2>&1) || { echo "$log"; echo "error: the package prometheus, which has promtool, cannot be downloaded"; exit 1; }
+  log=$(apt-get download prometheus 2>&1) || { echo "$log"; echo "error: could not download the prometheus package, which contains promtool"; exit 1; }
 }
 dpkg-deb -x prometheus_*.deb .
 mkdir -p "$(dirname "$file")"

@@ -1,15 +1,15 @@
 #!/bin/bash
-# released.sh COMMIT FOLDER builds a released version in a folder, for tests of upgrades: the
-# server, the operator and the charts. It skips the parts that are already there. Build tags
-# and flags come from the environment.
+# released.sh COMMIT DIRECTORY builds the server, operator and charts of a released version into
+# DIRECTORY, for the upgrade tests. It skips the parts that already exist. Build tags and flags come
+# from the environment.
 #
-# released.sh COMMIT FOLDER server builds the server only.
+# `released.sh COMMIT DIRECTORY server` builds only the server.
 set -euo pipefail
-commit=$1 folder=$2 what=${3:-all}
+commit=$1 dir=$2 what=${3:-all}
 root=$(cd "$(dirname "$0")/../.." && pwd)
 
-wanted=("$folder/metastore")
-[ "$what" = server ] || wanted+=("$folder/metastore-operator" "$folder/charts/metastore")
+wanted=("$dir/metastore")
+[ "$what" = server ] || wanted+=("$dir/metastore-operator" "$dir/charts/metastore")
 missing=0
 for f in "${wanted[@]}"; do [ -e "$f" ] || missing=1; done
 [ $missing = 1 ] || exit 0
@@ -18,15 +18,15 @@ git -C "$root" cat-file -e "$commit^{commit}" 2>/dev/null ||
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 git -C "$root" archive "$commit" | tar -x -C "$work"
-mkdir -p "$folder"
+mkdir -p "$dir"
 cd "$work"
-if [ ! -e "$folder/metastore" ]; then
+if [ ! -e "$dir/metastore" ]; then
   go build -buildvcs=false -tags "$ROCKSDB_TAGS" -ldflags "$STATIC_FLAGS" -o metastore ./server/cmd/metastore
-  mv metastore "$folder/"
+  mv metastore "$dir/"
 fi
 [ "$what" != server ] || exit 0
-if [ ! -e "$folder/metastore-operator" ]; then
+if [ ! -e "$dir/metastore-operator" ]; then
   CGO_ENABLED=0 go build -buildvcs=false -tags "$GO_TAGS" -ldflags '-s -w' -o metastore-operator ./operator/cmd/operator
-  mv metastore-operator "$folder/"
+  mv metastore-operator "$dir/"
 fi
-[ -e "$folder/charts/metastore" ] || cp -r charts "$folder/charts"
+[ -e "$dir/charts/metastore" ] || cp -r charts "$dir/charts"

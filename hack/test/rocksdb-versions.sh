@@ -1,7 +1,8 @@
 #!/bin/bash
-# rocksdb-versions.sh VERSION... runs the RocksDB engine's tests against each version, and then checks
-# that these versions and the installed one open each other's databases. RocksDB 7.8 comes from Debian
-# 12 and the others from conda-forge; they are kept in the cache. `make test-rocksdb-versions` calls it.
+# rocksdb-versions.sh VERSION... runs the RocksDB engine tests against each version, and then checks
+# that these versions and the installed one can open each other's databases. RocksDB 7.8 comes from
+# Debian 12 and the others from conda-forge; downloads are cached. `make test-rocksdb-versions`
+# calls this script.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 

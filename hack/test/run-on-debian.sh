@@ -1,6 +1,7 @@
 #!/bin/bash
-# run-on-debian.sh SUITE checks that `make run` serves with the RocksDB engine on a new Debian that has
-# only make and Go. The system gets a copy of the sources, and this machine's Go and Go modules.
+# run-on-debian.sh SUITE checks that `make run` starts a member with the RocksDB engine on a fresh
+# Debian system that has only make and Go. The system gets a copy of the sources, and the host's Go
+# toolchain and module cache.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -16,8 +17,8 @@ go mod download
 cat >"$system/check" <<'EOF_CHECK'
 set -euo pipefail
 cd /src
-! command -v gcc g++ || { echo "error: the system is not bare" >&2 && exit 1; }
-# The system shares this machine's network, where etcd's usual ports may be in use.
+! command -v gcc g++ || { echo "error: the test system already has a compiler" >&2 && exit 1; }
+# The chroot shares the host's network, where etcd's default ports may be in use.
 PORTS='23790 23800' make run > >(tee /run.log) 2>&1 &
 until grep -qs 'In another terminal' /run.log; do kill -0 $! && sleep 1 || exit 1; done
 bin/metastore ctl --endpoints=127.0.0.1:23790 put greeting hello
@@ -26,7 +27,7 @@ ls /root/.cache/metastore/data/engine/*/CURRENT >/dev/null
 bin/metastore version | grep 'RocksDB Version: [0-9]'
 EOF_CHECK
 
-# The mounts and the processes end with the namespaces.
+# Use new namespaces, so that all mounts and processes are cleaned up on exit.
 unshare --mount --pid --fork --kill-child bash -euc '
   mount --bind -o ro "$(go env GOROOT)" "$0/usr/local/go"
   mount --bind -o ro "$(go env GOMODCACHE)" "$0/root/go/pkg/mod"

@@ -1,7 +1,7 @@
 #!/bin/bash
-# slowest.sh FOLDER N prints the N slowest tests of all runs that wrote their times to
-# FOLDER: gotestsum's events (*.json) and lines "SECONDS NAME" (*.txt). A test that only
-# waits for its subtests is left out.
+# slowest.sh DIRECTORY N prints the N slowest tests recorded in DIRECTORY, which contains gotestsum
+# events (*.json) and lines of the form "SECONDS NAME" (*.txt). Tests with subtests are omitted in
+# favor of their subtests.
 set -euo pipefail
 
 {

@@ -1,13 +1,13 @@
 #!/bin/bash
-# binaries.sh [NAME...] puts the programs that the local Kubernetes and the tests need
-# into the cache. If $KUBE_BUNDLE names an archive, it unpacks them from there;
-# otherwise it builds them from Go modules. It skips programs that are there already.
-# Without names, it gets what the cluster itself needs. `testkube` and `testcontrollers`
-# are the parts of `kube` that tests need: they are only built if `kube` is not there.
+# binaries.sh [NAME...] caches the binaries that the local Kubernetes cluster and the tests need. It
+# unpacks them from the archive in $KUBE_BUNDLE if that is set, and otherwise builds them from Go
+# modules. Binaries that are already cached are skipped. Without arguments, it provides the binaries
+# of the cluster itself. `testkube` and `testcontrollers` are the subsets of `kube` that tests need,
+# and are only built if `kube` is not cached.
 . "$(dirname "$0")/lib.sh"
 
-# NAME MODULE PACKAGE. Most of their packages are in the product too. With the same
-# versions (hack/modules_test.go), flags and tags, these are compiled only once.
+# Each line is NAME MODULE PACKAGE. These binaries share most dependencies with MetaStore. Using the
+# same versions (see hack/modules_test.go), flags and tags compiles those only once.
 catalogue='
 kube                    hack/cluster/kubernetes/src/kube    .
 testkube                hack/cluster/kubernetes/src/kube    ./testkube
@@ -37,12 +37,13 @@ unpack() {
   for name in "$@"; do echo bundle >"$BIN/.$name.stamp"; done
 }
 
-# show_progress TOTAL counts the packages that the compiler names.
+# show_progress TOTAL counts the packages that `go build -v` prints, and reports progress
+# periodically.
 show_progress() {
   local total=$1 count=0 shown=$SECONDS line
   while read -r line; do
     case $line in
-    *[[:space:]]*) echo "         $line" ;; # not a package: an error of the compiler, or a download
+    *[[:space:]]*) echo "         $line" ;; # not a package: a compiler error or a download message
     *) count=$((count + 1)) ;;
     esac
     if ((SECONDS - shown >= 15)); then
@@ -57,8 +58,9 @@ build() {
   case $name in kube | testkube | kubectl) flags="$flags $(version_flags)" ;; esac
   cd "$REPO_DIR/$module"
   total=$(go list -deps -tags $tags "$package" | wc -l)
-  # Only tests run test*: without optimization their own packages compile in two thirds
-  # of the time. The others are in the product too, and so they are compiled already.
+  # The test* binaries only run in tests, so disable optimization for the Kubernetes packages, which
+  # saves a third of the compile time. The other packages are shared with MetaStore and already
+  # compiled.
   local compile=()
   [[ $name != test* ]] || compile=(-gcflags 'k8s.io/kubernetes/...=-N -l -dwarf=false')
   go build -v -tags $tags ${compile[@]+"${compile[@]}"} -ldflags "$flags" -o "$BIN/$name.new" "$package" 2>&1 | show_progress "$total"
@@ -75,20 +77,20 @@ exec 8>"$KUBE_CACHE/binaries.lock"
 
 missing=()
 for name in "${wanted[@]}"; do
-  if [[ $name == test* ]] && { [ -n "${KUBE_BUNDLE:-}" ] || is_there kube hack/cluster/kubernetes/src/kube; }; then name=kube; fi
-  read -r _ module package < <(grep "^$name " <<<"$catalogue") || die "no such program: $name"
-  is_there "$name" "$module" || [[ " ${missing[*]:-} " == *" $name $module "* ]] || missing+=("$name $module $package")
+  if [[ $name == test* ]] && { [ -n "${KUBE_BUNDLE:-}" ] || is_cached kube hack/cluster/kubernetes/src/kube; }; then name=kube; fi
+  read -r _ module package < <(grep "^$name " <<<"$catalogue") || die "unknown binary: $name"
+  is_cached "$name" "$module" || [[ " ${missing[*]:-} " == *" $name $module "* ]] || missing+=("$name $module $package")
 done
 
 if [ ${#missing[@]} -gt 0 ]; then
   if [ -n "${KUBE_BUNDLE:-}" ]; then
-    [ -e "$KUBE_BUNDLE" ] || die "KUBE_BUNDLE=$KUBE_BUNDLE is not there; unset it to build from Go modules"
+    [ -e "$KUBE_BUNDLE" ] || die "KUBE_BUNDLE=$KUBE_BUNDLE does not exist; unset it to build from Go modules"
     "$REPO_DIR/hack/build/apt.sh" xz-utils
     unpack "${missing[@]%% *}"
   else
     command -v go >/dev/null || die "Go is not installed, or not on PATH"
     export CGO_ENABLED=0
-    say "building from Go modules, once: ${missing[*]%% *}"
+    say "building from Go modules (first run only): ${missing[*]%% *}"
     i=0
     for entry in "${missing[@]}"; do
       i=$((i + 1))
@@ -99,10 +101,10 @@ if [ ${#missing[@]} -gt 0 ]; then
   fi
 fi
 
-# This is the folder for envtest's KUBEBUILDER_ASSETS. kube runs the component whose
-# name it is called by.
+# Populate the directory for envtest's KUBEBUILDER_ASSETS. kube is a multi-call binary that selects
+# the component by the name it is invoked with.
 kube=kube controllers=kube
-is_there kube hack/cluster/kubernetes/src/kube || kube=testkube controllers=testcontrollers
+is_cached kube hack/cluster/kubernetes/src/kube || kube=testkube controllers=testcontrollers
 for name in kube-apiserver kube-scheduler kubectl; do ln -sfn "../bin/$kube" "$ASSETS/$name"; done
 ln -sfn "../bin/$controllers" "$ASSETS/kube-controller-manager"
 ln -sfn ../bin/etcd "$ASSETS/etcd"

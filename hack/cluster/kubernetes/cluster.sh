@@ -1,20 +1,20 @@
 #!/bin/bash
-# cluster.sh: a real Kubernetes on this machine without docker.
+# cluster.sh runs a real Kubernetes cluster on this machine, without Docker.
 #
-#   up                 start it (NODES=3); what an earlier run left is taken down first
-#   down               end it and remove its state; fine to call at any time
-#   load FILE.tar...   put images into every node
-#   node start|stop N  power of one node; node exec N COMMAND...
-#   kubectl ARG...     with the administrator's rights
-#   run COMMAND...     where pods, services and nodes are reachable, KUBECONFIG set
-#   store              the members of a control plane that lives on $STORE, which
-#                      must hold the same bytes and have raised no alarm
-#   config             prints the path of that kubeconfig
+#   up                 start the cluster (NODES=3), after removing leftovers of an earlier run
+#   down               stop the cluster and remove its state; safe to call at any time
+#   load FILE.tar...   load images into every node
+#   node start|stop N  power a node on or off; node exec N COMMAND... runs a command on it
+#   kubectl ARG...     run kubectl as the cluster administrator
+#   run COMMAND...     run a command with KUBECONFIG set and routes to pods, Services and nodes
+#   store              check that the $STORE members of the control plane have equal hashes
+#                      and no alarms
+#   config             print the path of the administrator's kubeconfig
 . "$(dirname "$0")/lib.sh"
 
 packages='containerd runc containernetworking-plugins iptables nftables conntrack iproute2 busybox-static openssl'
 
-# system_images packs the images that every node runs, if their parts are newer.
+# system_images builds the images that every node runs, unless they are up to date.
 system_images() {
   mkdir -p "$IMAGES"
   local tools=$KUBE_CACHE/tools
@@ -48,7 +48,7 @@ up() {
   local n
   on_each "$(seq 1 "$NODES")" start_node
   for n in $(seq 1 "$NODES"); do
-    LOG_HINT=$STATE/log/node$n-kubelet.log until_true 120 "node$n to register" kubectl get node "node$n"
+    LOG_HINT=$STATE/log/node$n-kubelet.log wait_for 120 "node$n to register" kubectl get node "node$n"
   done
   kubectl apply -f "$KUBE_DIR/manifests/" >"$STATE/log/manifests.log"
   kubectl wait --for=condition=Ready nodes --all --timeout=180s >/dev/null
@@ -59,12 +59,12 @@ up() {
 
 down() {
   need_root
-  command -v ip >/dev/null || return 0 # nothing of ours can run without it
+  command -v ip >/dev/null || return 0 # no cluster can be running without iproute2
   local n
   for n in $(seq 1 9); do
     [ ! -e "/run/netns/$(node_netns "$n")" ] || "$KUBE_DIR/node.sh" stop "$n"
   done
-  end_netns $NET_PREFIX
+  delete_netns $NET_PREFIX
   rm -rf "$STATE"
 }
 
@@ -82,7 +82,7 @@ load_into() {
   done
 }
 
-# on_each NUMBERS COMMAND ARG... runs COMMAND NUMBER ARG... for all nodes at once.
+# on_each NUMBERS COMMAND ARG... runs COMMAND NUMBER ARG... for all nodes in parallel.
 on_each() {
   local n pid pids=() numbers=$1 command=$2
   shift 2
@@ -95,20 +95,20 @@ on_each() {
 
 store_ctl() { in_control "$BIN/etcdctl" --endpoints "$(store_clients "$STORE_MEMBERS")" "$@"; }
 
-# store_hashes REVISION prints each member's hash of everything up to that revision.
+# store_hashes REVISION prints each member's HashKV at that revision.
 store_hashes() { store_ctl endpoint hashkv --rev "$1" | cut -d, -f2; }
 
 store() {
-  [ -n "${STORE:-}" ] || die "STORE is not set: this control plane lives on etcd"
+  [ -n "${STORE:-}" ] || die "STORE is not set: this control plane uses etcd"
   store_ctl endpoint status --write-out table
   local revision alarms
   revision=$(store_ctl get / --limit 1 --write-out fields | sed -n 's/^"Revision" : //p')
   store_hashes "$revision" >"$STATE/store-hashes"
   [ "$(wc -l <"$STATE/store-hashes")" = "$STORE_MEMBERS" ] && [ "$(sort -u "$STATE/store-hashes" | wc -l)" = 1 ] ||
-    die "the members of the control plane's store differ at revision $revision: $(paste -sd' ' "$STATE/store-hashes")"
+    die "the control plane's datastore members have different hashes at revision $revision: $(paste -sd' ' "$STATE/store-hashes")"
   alarms=$(store_ctl alarm list)
-  [ -z "$alarms" ] || die "the control plane's store has raised an alarm: $alarms"
-  say "the control plane's $STORE_MEMBERS members hold the same bytes at revision $revision"
+  [ -z "$alarms" ] || die "the control plane's datastore has raised an alarm: $alarms"
+  say "the control plane's $STORE_MEMBERS datastore members have the same hash at revision $revision"
 }
 
 verb=${1:-}

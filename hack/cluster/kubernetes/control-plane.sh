@@ -1,15 +1,15 @@
 #!/bin/bash
-# control-plane.sh starts the store, kube-apiserver, kube-controller-manager and
-# kube-scheduler, in the control plane's network namespace. The store is one etcd. If
-# STORE names a server that takes etcd's flags, the store is three members of that
-# server instead.
+# control-plane.sh starts the datastore, kube-apiserver, kube-controller-manager and kube-scheduler
+# in the control plane's network namespace. The datastore is a single etcd member. If STORE is set
+# to a server binary that accepts etcd's flags, three members of that server are used instead.
 . "$(dirname "$0")/lib.sh"
 
 pki=$STATE/pki
-export GOGC=300 # the API server spends much of its time on garbage, and there is enough memory
+export GOGC=300 # trade memory for CPU: the API server spends much of its time in garbage collection
 mkdir -p "$STATE/log"
 
-# start NAME COMMAND... runs a command in its own session. It ends with the namespace.
+# start NAME COMMAND... runs a command in its own session. The process is killed when the namespace
+# is deleted.
 start() {
   local log=$STATE/log/$1.log
   shift
@@ -17,7 +17,7 @@ start() {
 }
 
 if [ -z "${STORE:-}" ]; then
-  # A test cluster does not have to survive a crash of the machine.
+  # Skip fsync, because a test cluster does not need to survive a host crash.
   start etcd "$BIN/etcd" --data-dir "$STATE/etcd" --unsafe-no-fsync --log-level warn \
     --listen-client-urls "$(store_client 1)" --advertise-client-urls "$(store_client 1)" --listen-peer-urls "$(store_peer 1)"
   members=1
@@ -45,7 +45,7 @@ start kube-apiserver "$BIN/kube" kube-apiserver --etcd-servers="$(store_clients 
   --requestheader-extra-headers-prefix=X-Remote-Extra- \
   --proxy-client-cert-file="$pki/front-proxy.crt" --proxy-client-key-file="$pki/front-proxy.key"
 
-LOG_HINT=$STATE/log/kube-apiserver.log until_true 120 "kube-apiserver to be ready" kubectl get --raw /readyz
+LOG_HINT=$STATE/log/kube-apiserver.log wait_for 120 "kube-apiserver to be ready" kubectl get --raw /readyz
 
 start kube-controller-manager "$BIN/kube" kube-controller-manager --kubeconfig="$pki/controller-manager.conf" \
   --leader-elect=false --use-service-account-credentials --service-account-private-key-file="$pki/sa.key" \

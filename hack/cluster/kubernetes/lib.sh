@@ -1,9 +1,9 @@
 # shellcheck shell=bash disable=SC2034
-# Settings and small functions that the scripts of the local Kubernetes share.
-# Everything it keeps is below $KUBE_CACHE; everything it runs is inside network
-# namespaces. Their names begin with $NET_PREFIX, so that the scripts find them again.
+# Settings and helpers shared by the scripts of the local Kubernetes cluster. All state is stored
+# under $KUBE_CACHE, and all processes run in network namespaces whose names start with $NET_PREFIX,
+# so that the scripts can find them again.
 #
-#   namespace mskube    control plane, the switch, and whoever tests the cluster
+#   namespace mskube    the control plane, the bridge, and test clients
 #   namespace mskubeN   node N, with its own mount, pid, uts, ipc and cgroup namespaces
 
 set -euo pipefail
@@ -23,7 +23,7 @@ NODE_NET=172.30.0    # .1 is the control plane, .1N is node N
 POD_NET=10.244       # node N has POD_NET.N.0/24
 SERVICE_NET=10.96    # a /16
 ADMIN_CONFIG=$STATE/pki/admin.conf
-STORE_MEMBERS=3      # if the control plane's store is $STORE
+STORE_MEMBERS=3      # used only if $STORE is set
 
 say() { printf '[%4ds] %s\n' "$SECONDS" "$*"; }
 
@@ -32,25 +32,25 @@ die() {
   exit 1
 }
 
-# stamp MODULE prints a hash of the module's sources and of the versions that it names.
-# For this repository's own module only the versions count: the programs' sources are in
-# other modules.
+# stamp MODULE prints a hash of the module's sources and dependency versions. For the root module
+# only go.mod is hashed, because the binaries built from it have their sources in other modules.
 stamp() {
   local files='find . -type f'
   [ "$1" != . ] || files='echo go.mod'
   (cd "$REPO_DIR/$1" && $files | LC_ALL=C sort | xargs cksum) | cksum | tr ' ' -
 }
 
-# is_there NAME MODULE tells whether a binary is in the cache and up to date.
-is_there() { [ -x "$BIN/$1" ] && grep -qx -e "$(stamp "$2")" -e bundle "$BIN/.$1.stamp" 2>/dev/null; }
+# is_cached NAME MODULE succeeds if the binary is in the cache and up to date.
+is_cached() { [ -x "$BIN/$1" ] && grep -qx -e "$(stamp "$2")" -e bundle "$BIN/.$1.stamp" 2>/dev/null; }
 
-# in_control runs a command where pods, services and nodes are reachable.
+# in_control runs a command in the control plane's network namespace, where pods, Services and nodes
+# are reachable.
 in_control() { nsenter --net="/run/netns/$NET_PREFIX" "$@"; }
 
 kubectl() { in_control env KUBECONFIG="$ADMIN_CONFIG" "$BIN/kube" kubectl "$@"; }
 
-# These print the URLs of member N of the control plane's store; store_clients N prints
-# the URLs of members 1 to N.
+# store_client N and store_peer N print the client and peer URL of member N of the control plane's
+# datastore. store_clients N prints the client URLs of members 1 to N.
 store_client() { echo "http://127.0.0.1:$((2369 + 10 * $1))"; }
 store_peer() { echo "http://127.0.0.1:$((2370 + 10 * $1))"; }
 store_clients() {
@@ -59,15 +59,15 @@ store_clients() {
   echo "$urls"
 }
 
-# until_true SECONDS WHAT COMMAND... repeats the command until it succeeds. After that
-# time it shows the last lines of the log in $LOG_HINT, if any, and gives up.
-until_true() {
+# wait_for SECONDS DESCRIPTION COMMAND... retries the command until it succeeds. On timeout, it
+# prints the end of the log file in $LOG_HINT, if any, and exits.
+wait_for() {
   local deadline=$((SECONDS + $1)) what=$2
   shift 2
   until "$@" >/dev/null 2>&1; do
     if ((SECONDS >= deadline)); then
       [ -n "${LOG_HINT:-}" ] && [ -e "$LOG_HINT" ] && tail -n 15 "$LOG_HINT" >&2
-      die "$what: not after waiting long enough${LOG_HINT:+ (log: $LOG_HINT)}"
+      die "timed out waiting for $what${LOG_HINT:+ (log: $LOG_HINT)}"
     fi
     sleep 0.2
   done
@@ -75,23 +75,23 @@ until_true() {
 
 node_netns() { echo "$NET_PREFIX$1"; }
 
-# netns_pids NAME prints the processes in one of our network namespaces.
+# netns_pids NAME prints the PIDs of the processes in a network namespace.
 netns_pids() { ip netns pids "$1" 2>/dev/null || true; }
 
 no_pids_in() { [ -z "$(netns_pids "$1")" ]; }
 
-# end_netns NAME ends every process in the namespace, and then removes it.
-end_netns() {
+# delete_netns NAME kills every process in the namespace, and then deletes the namespace.
+delete_netns() {
   [ -e "/run/netns/$1" ] || return 0
   local pids
   pids=$(netns_pids "$1")
   # shellcheck disable=SC2086
   [ -z "$pids" ] || kill -KILL $pids 2>/dev/null || true
-  until_true 30 "processes of namespace $1 to end" no_pids_in "$1"
+  wait_for 30 "the processes in namespace $1 to exit" no_pids_in "$1"
   ip netns del "$1"
 }
 
-# node_init_pid N prints the ID that this machine gives to the node's process 1.
+# node_init_pid N prints the host PID of the node's init process.
 node_init_pid() {
   local pid
   for pid in $(netns_pids "$(node_netns "$1")"); do
@@ -111,4 +111,4 @@ running_nodes() {
   return 0
 }
 
-need_root() { [ "$(id -u)" = 0 ] || die "the local Kubernetes needs root (or a kind that can run docker, or a KUBECONFIG)"; }
+need_root() { [ "$(id -u)" = 0 ] || die "the local Kubernetes cluster requires root; otherwise, use kind with Docker or set KUBECONFIG"; }

@@ -1,7 +1,9 @@
 #!/bin/bash
-# network.sh control            the control plane's namespace with a bridge: the switch
-# network.sh plug N | unplug N  node N's namespace and its cable
-# network.sh services           sends the services' addresses to a node that runs
+# network.sh sets up the network of the local Kubernetes cluster.
+#
+#   control            create the control plane's namespace and the bridge
+#   plug N | unplug N  create or delete node N's namespace and veth pair
+#   services           route the Service CIDR through a running node
 . "$(dirname "$0")/lib.sh"
 
 bridge_up() {
@@ -33,13 +35,13 @@ plug() {
   nsenter --net="/run/netns/$ns" sh -c 'echo 1 >/proc/sys/net/ipv4/ip_forward'
 }
 
-# unplug cuts the cable first, so that nothing more gets out of the node.
+# unplug deletes the veth pair before killing the processes, so that no more packets leave the node.
 unplug() {
   ip -n $NET_PREFIX link del "node$1" 2>/dev/null || true
-  end_netns "$(node_netns "$1")"
+  delete_netns "$(node_netns "$1")"
 }
 
-# The kube-proxy of a running node serves the services' addresses.
+# route_services routes the Service CIDR to the kube-proxy of a running node.
 route_services() {
   local n
   n=$(running_nodes)

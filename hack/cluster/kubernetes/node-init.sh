@@ -1,18 +1,18 @@
 #!/bin/bash
-# node-init.sh N is process 1 of node N. It already runs in the node's own namespaces
-# and control groups, so nobody else sees its mounts. When one of its three programs
-# ends, the node ends.
+# node-init.sh N is the init process (PID 1) of node N. It starts inside the node's namespaces and
+# cgroups, so its mounts are private. The node stops when containerd, the kubelet or kube-proxy
+# exits.
 . "$(dirname "$0")/lib.sh"
 
 n=$1 name=node$1
-disk=$STATE/$name # this survives a power failure
+disk=$STATE/$name # persists across simulated power failures
 log=$STATE/log
 
 mount_cgroups() {
   if [ "$(stat -fc %T /sys/fs/cgroup)" = cgroup2fs ]; then
     mount -t cgroup2 cgroup2 /sys/fs/cgroup
-    # A group that has processes cannot pass controllers to its subgroups, so the
-    # processes move to a subgroup first.
+    # A cgroup that contains processes cannot delegate controllers, so move the processes to a child
+    # cgroup first.
     mkdir -p /sys/fs/cgroup/init
     local pid
     while read -r pid; do echo "$pid" >/sys/fs/cgroup/init/cgroup.procs || true; done </sys/fs/cgroup/cgroup.procs
@@ -29,8 +29,8 @@ mount_cgroups() {
   mount -t cgroup -o none,name=systemd cgroup /sys/fs/cgroup/systemd
 }
 
-# The kubelet sets these for the whole machine. Here it sees files that already hold these
-# values, so it does not change the settings of the machine.
+# The kubelet would set these sysctls for the whole host. Bind-mount files that already contain the
+# expected values, so that it leaves the host unchanged.
 pin_sysctls() {
   local key value file
   while read -r key value; do
@@ -57,10 +57,10 @@ mount_disk() {
   mkdir -p /var/log/pods /var/log/containers
 }
 
-cni_folder() {
-  local folder
-  for folder in /usr/lib/cni /opt/cni/bin /usr/libexec/cni; do
-    [ -x $folder/bridge ] && echo $folder && return
+cni_dir() {
+  local dir
+  for dir in /usr/lib/cni /opt/cni/bin /usr/libexec/cni; do
+    [ -x $dir/bridge ] && echo $dir && return
   done
   die "the CNI plugins are not installed (Debian: containernetworking-plugins)"
 }
@@ -77,7 +77,7 @@ state = "/run/containerd"
   sandbox_image = "metastore.test/pause:1"
   restrict_oom_score_adj = true
   [plugins."io.containerd.grpc.v1.cri".cni]
-    bin_dir = "$(cni_folder)"
+    bin_dir = "$(cni_dir)"
     conf_dir = "/etc/cni/net.d"
   [plugins."io.containerd.grpc.v1.cri".containerd]
     snapshotter = "overlayfs"
@@ -129,7 +129,7 @@ EOF
 
 hostname "$name"
 mount --make-rprivate /
-umount -l /run/netns 2>/dev/null || true # otherwise this node would keep the others' networks alive
+umount -l /run/netns 2>/dev/null || true # otherwise this node would keep the other nodes' network namespaces alive
 mkdir -p "$disk/sysctl"
 mount -t proc proc /proc
 mount -t sysfs sysfs /sys
@@ -141,24 +141,23 @@ mount --make-rshared / # so that pods see the volumes that the kubelet mounts
 write_settings
 
 containerd --config "$disk/containerd.toml" >"$log/$name-containerd.log" 2>&1 &
-programs=($!)
-LOG_HINT=$log/$name-containerd.log until_true 60 "containerd on $name" ctr version
+pids=($!)
+LOG_HINT=$log/$name-containerd.log wait_for 60 "containerd on $name" ctr version
 for image in "$IMAGES"/*.tar; do
   [ ! -e "$disk/imported-$(basename "$image")" ] || continue
   ctr -n k8s.io images import "$image" >/dev/null
   touch "$disk/imported-$(basename "$image")"
 done
-# The kubelet ends if containerd answers but is not ready yet. So it is started again, as by
-# systemd.
+# The kubelet exits if containerd responds but is not ready yet, so restart it as systemd would.
 kubelet() {
   until "$BIN/kube" kubelet --config="$disk/kubelet.yaml" --kubeconfig="$STATE/pki/$name.conf" --hostname-override="$name" \
     --node-ip="$NODE_NET.1$n" --node-labels="topology.kubernetes.io/zone=zone$n"; do sleep 1; done
 }
 kubelet >"$log/$name-kubelet.log" 2>&1 &
-programs+=($!)
+pids+=($!)
 "$BIN/kube" kube-proxy --config="$disk/proxy.yaml" >"$log/$name-proxy.log" 2>&1 &
-programs+=($!)
+pids+=($!)
 
-wait -n "${programs[@]}" || true
-echo "one of containerd, kubelet and kube-proxy ended"
+wait -n "${pids[@]}" || true
+echo "containerd, kubelet or kube-proxy exited"
 exit 1

@@ -1,6 +1,6 @@
 #!/bin/bash
-# pki.sh makes one certificate authority, and a certificate and kubeconfig for each part
-# of the local Kubernetes. Each new cluster gets new ones.
+# pki.sh creates a CA, and a certificate and kubeconfig for each component of the local Kubernetes
+# cluster. They are regenerated for every new cluster.
 . "$(dirname "$0")/lib.sh"
 
 mkdir -p "$STATE/pki"

@@ -67,7 +67,7 @@ kind: Service
 metadata: {name: kube-dns, namespace: kube-system, labels: {k8s-app: kube-dns}}
 spec:
   clusterIP: 10.96.0.10
-  internalTrafficPolicy: Local  # a node that is stopped takes only its own DNS with it
+  internalTrafficPolicy: Local  # stopping a node does not affect DNS on the other nodes
   selector: {k8s-app: kube-dns}
   ports:
   - {name: dns, port: 53, protocol: UDP}
