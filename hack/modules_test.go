@@ -8,9 +8,8 @@ import (
 	"golang.org/x/mod/modfile"
 )
 
-// builtTogether are the modules that one run of make builds. A package that several of
-// them need is compiled only once if they all use the same version of it and of its
-// dependencies.
+// builtTogether lists the modules that a single make invocation builds. A shared package is compiled only
+// once if they all use the same versions of it and of its dependencies.
 var builtTogether = []string{".", "hack/cluster/kubernetes/src/kube", "hack/cluster/kubernetes/src/addons", "hack/test/s3server"}
 
 func TestModulesAgreeOnVersions(t *testing.T) {

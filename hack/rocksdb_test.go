@@ -40,7 +40,8 @@ func runScript(path string, env []string, args ...string) (stdout, stderr string
 	return out.String(), errs.String(), err
 }
 
-// compilerWith is a compiler that finds the headers of a RocksDB version, and links with an exit code.
+// fakeCompiler returns a compiler script that reports the given RocksDB header version, and exits with
+// linkExit when linking.
 func compilerWith(version, linkExit string) string {
 	return `case "$*" in *" -E "*) while read -r _; do :; done; echo ` + version + ` ;; *) echo "cannot find -lrocksdb"; exit ` + linkExit + ` ;; esac`
 }

@@ -9,7 +9,7 @@ import (
 	"go.uber.org/goleak"
 )
 
-// TestMain also looks for goroutines that nobody ends.
+// TestMain also checks for leaked goroutines.
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func testRuns(perSecond ...float64) (list []report) {
@@ -50,7 +50,7 @@ func TestWhatToMeasure(t *testing.T) {
 		t.Errorf("got %v", got)
 	}
 	for flags, want := range map[string]string{
-		"-members=2": "-members=2 is not valid: 1, 3 or 1,3 is allowed", "-disk=tape": "-disk=tape is not valid",
+		"-members=2": "-members=2 is not valid: must be 1, 3 or 1,3", "-disk=tape": "-disk=tape is not valid",
 		"-engine=x": "-engine=x is not valid", "-workload=put-1,x": "-workload=x is not valid", "-rounds=0": "-rounds=0 is not valid",
 	} {
 		if _, err := parse([]string{flags}); err == nil || !strings.HasPrefix(err.Error(), want) {

@@ -20,12 +20,13 @@ import (
 const (
 	busyLists  = 4
 	leasedKeys = 1_000_000
-	// apartTime is the pause between two kinds of work, so that the first does not count for the
-	// second.
+	// phaseGap is the pause between two measured operations, so that one does not affect the results of the
+	// next.
 	apartTime = 2 * time.Second
 )
 
-// busyStore measures the longest put during each kind of work that touches all of a million keys.
+// measureHeavyOperations measures the maximum put latency during each operation that touches all of a million
+// keys.
 func busyStore(ctx context.Context, c *cluster) (figures []figure, err error) {
 	conn, err := c.members[0].dial()
 	if err != nil {
@@ -38,8 +39,8 @@ func busyStore(ctx context.Context, c *cluster) (figures []figure, err error) {
 	const lease = 1
 	put := []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("other")}}}}
 	for _, work := range []struct {
-		beside string
-		do     func() error
+		operation string
+		do        func() error
 	}{
 		{"nothing", func() error { time.Sleep(probeTime); return nil }},
 		{"clients that list all", func() error { return c.listWithoutEnd(ctx, all) }},
@@ -70,7 +71,7 @@ func busyStore(ctx context.Context, c *cluster) (figures []figure, err error) {
 		{"new keys with one lease", func() error { return putLeased(ctx, conn, lease, leasedKeys, unorderedKey) }},
 		{"the end of their lease", func() error {
 			_, err := pb.NewLeaseClient(conn).LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: lease})
-			for isTimeout(err) { // etcd is still at work
+			for isTimeout(err) { // etcd is still revoking the lease
 				_, err = kv.Range(ctx, &pb.RangeRequest{Key: all.Key})
 			}
 			return err
@@ -82,16 +83,16 @@ func busyStore(ctx context.Context, c *cluster) (figures []figure, err error) {
 			return work.do()
 		})
 		if err != nil {
-			return nil, fmt.Errorf("beside %s: %w", work.beside, err)
+			return nil, fmt.Errorf("measure put latency during %s: %w", work.operation, err)
 		}
-		figures = append(figures, longest(work.beside, took))
+		figures = append(figures, longest(work.operation, took))
 	}
 	return figures, nil
 }
 
 func unorderedKey(n int) []byte { return fmt.Appendf(nil, "leased/%08x", bits.Reverse32(uint32(n))) }
 
-// putLeased grants a lease, and puts keys with it. Their number is a multiple of 100.
+// putLeased grants a lease and puts keys that are attached to it. keys must be a multiple of 100.
 func putLeased(ctx context.Context, conn *grpc.ClientConn, lease int64, keys int, key func(int) []byte) error {
 	_, err := pb.NewLeaseClient(conn).LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: lease, TTL: 3600})
 	for n := 0; n < keys && err == nil; n += 100 {
@@ -104,19 +105,19 @@ func putLeased(ctx context.Context, conn *grpc.ClientConn, lease int64, keys int
 	return err
 }
 
-// longest returns the longest put as a figure.
+// maxLatencyFigure returns the maximum put latency during an operation.
 func longest(beside string, took waits) figure {
 	return figure{"longest put beside " + beside, float64(took[len(took)-1].Microseconds()) / 1000, "ms"}
 }
 
-// unread is gRPC's codec for clients that throw the answers away. Decoding them would delay the
-// measured puts in the client.
+// discardCodec is a gRPC codec that discards responses. Decoding them would use client CPU time and delay the
+// measured puts.
 type unread struct{ encoding.CodecV2 }
 
 // Unmarshal implements encoding.CodecV2.
 func (unread) Unmarshal(mem.BufferSlice, any) error { return nil }
 
-// withoutAnswer makes calls on a connection of their own, and throws their answers away.
+// withDiscardingClient runs calls on a separate connection that discards all responses.
 func (c *cluster) withoutAnswer(calls func(pb.KVClient, ...grpc.CallOption) error) error {
 	conn, err := c.members[0].dial()
 	if err != nil {
@@ -126,7 +127,8 @@ func (c *cluster) withoutAnswer(calls func(pb.KVClient, ...grpc.CallOption) erro
 	return calls(pb.NewKVClient(conn), grpc.MaxCallRecvMsgSize(1<<30), grpc.ForceCodecV2(unread{encoding.GetCodecV2(proto.Name)}))
 }
 
-// listWithoutEnd makes clients list the same keys again and again. Each has its own connection.
+// listRepeatedly lists the same range in a loop from concurrentListers clients, each with its own connection,
+// for probeDuration.
 func (c *cluster) listWithoutEnd(ctx context.Context, all *pb.RangeRequest) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTime)
 	defer cancel()
@@ -139,8 +141,8 @@ func (c *cluster) listWithoutEnd(ctx context.Context, all *pb.RangeRequest) erro
 				}
 				return err
 			})
-			if ctx.Err() != nil || status.Code(err) == codes.DeadlineExceeded { // the server may notice it first
-				err = nil // the time is over
+			if ctx.Err() != nil || status.Code(err) == codes.DeadlineExceeded { // the server may see the deadline expire first
+				err = nil // the measurement is over
 			}
 			failed <- err
 		}()

@@ -13,16 +13,18 @@ import (
 )
 
 const (
-	// hourOfChanges is what 500 writes a second make in an hour.
+	// hourOfChanges is the number of revisions that 500 writes per second produce in an hour.
 	hourOfChanges = 500 * 3600
-	// followTime is how long a follower gets to read what it lacks. It asks each second.
+	// archiverCatchUpTime is how long the archiver gets to read the remaining changes. The archiver polls
+	// once per second.
 	followTime = 2 * time.Second
-	// changesPairs is how often a load runs on two members, one of them with a follower. The median of the pairs counts.
+	// archiverTrials is how many times each load runs on a pair of members, one of which has an archiver. The
+	// median of the trials is reported.
 	changesPairs = 7
 )
 
-// keptChanges measures what metastore backup follow costs a member, and how long an hour of changes takes to
-// restore. etcd has nothing like it.
+// measureChangeArchive measures the CPU overhead of "metastore backup follow" on a member, and the time to
+// restore an hour of changes. etcd has no equivalent.
 func keptChanges(ctx context.Context, c *cluster) (figures []figure, err error) {
 	if !c.server.keyspaces {
 		return nil, nil
@@ -51,11 +53,11 @@ func keptChanges(ctx context.Context, c *cluster) (figures []figure, err error) 
 	return figures, nil
 }
 
-// cpuOfPuts returns the microseconds that a put takes of two new members. If follows is set, the chosen one has a
-// follower.
+// measurePutCPU starts two single-member clusters and returns the CPU microseconds per put of each. If
+// withArchiver is set, an archiver reads from the cluster at index archived.
 //
-// Both are loaded at the same time. One after the other, their figures would differ by more than a follower
-// costs: the speed of a shared machine changes, and the follower slows down the loader on its core.
+// Both clusters are loaded concurrently. In sequential runs, the noise would exceed the archiver's overhead:
+// the speed of a shared machine varies, and the archiver slows down the load generator that shares its core.
 func (c *cluster) cpuOfPuts(ctx context.Context, rate string, chosen int, follows bool) (micros [2]float64, err error) {
 	var pair [2]*cluster
 	for i := range pair {
@@ -92,7 +94,8 @@ func (c *cluster) cpuOfPuts(ctx context.Context, rate string, chosen int, follow
 	return micros, err
 }
 
-// restoreHour stores an hour of changes, which are written as fast as possible, and restores all of them.
+// restoreHour archives an hour's worth of changes, written as fast as possible, and measures the time to
+// restore them.
 func (c *cluster) restoreHour(ctx context.Context) ([]figure, error) {
 	folder, err := c.follow(ctx, func() error {
 		_, err := c.put(ctx, fmt.Sprint("--count=", hourOfChanges), "--key-space=100000", "--duration=10m")
@@ -102,18 +105,19 @@ func (c *cluster) restoreHour(ctx context.Context) ([]figure, error) {
 	if err != nil {
 		return nil, err
 	}
-	stop(c.members) // they would take processor time
+	stop(c.members) // free their CPU time for the measurement
 	engine := strings.TrimPrefix(c.server.name, "metastore ")
 	began := time.Now()
 	restore := []string{c.MetaStore, "backup", "restore", "changes", fmt.Sprint("--until-revision=", hourOfChanges), "--from=" + folder,
 		"--storage-engine=" + engine, "--data-dir=" + filepath.Join(c.dir, "restored")}
 	if out, err := command(ctx, c.Pin, serverCore, restore).CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("restore an hour: %w\n%s", err, out)
+		return nil, fmt.Errorf("restore an hour of changes: %w\n%s", err, out)
 	}
 	return []figure{{"restore of an hour of changes", time.Since(began).Seconds(), "s"}}, nil
 }
 
-// follow stores the changes of the cluster in a new folder while do runs.
+// withArchiver archives the cluster's changes while do runs, and returns the new directory that holds the
+// archive.
 func (c *cluster) follow(ctx context.Context, do func() error) (folder string, err error) {
 	if folder, err = os.MkdirTemp(c.dir, "changes-"); err != nil {
 		return "", err
@@ -124,21 +128,21 @@ func (c *cluster) follow(ctx context.Context, do func() error) (folder string, e
 		return "", err
 	}
 	err = do()
-	_ = follower.cmd.Process.Signal(syscall.SIGTERM) // it may have ended
+	_ = follower.cmd.Process.Signal(syscall.SIGTERM) // the process may already have exited
 	<-follower.ended
 	if !follower.cmd.ProcessState.Success() {
 		text, readErr := os.ReadFile(folder + ".log")
-		return "", errors.Join(err, readErr, fmt.Errorf("the follower failed: %s", text))
+		return "", errors.Join(err, readErr, fmt.Errorf("the archiver failed: %s", text))
 	}
-	// A follower that reaches no member also ends without an error.
+	// The archiver also exits successfully if it never reached a member, so verify the archive.
 	verify := []string{c.MetaStore, "backup", "verify", "changes", "--from=" + folder}
 	if out, verifyErr := command(ctx, c.Pin, loaderCore, verify).CombinedOutput(); verifyErr != nil {
-		return "", errors.Join(err, fmt.Errorf("verify the changes: %w\n%s", verifyErr, out))
+		return "", errors.Join(err, fmt.Errorf("verify the change archive: %w\n%s", verifyErr, out))
 	}
 	return folder, err
 }
 
-// put runs the loader.
+// put runs the load generator's put scenario with additional flags.
 func (c *cluster) put(ctx context.Context, flags ...string) (*report, error) {
 	return c.load(ctx, c.members, append([]string{"bench", "put", "--in-flight=64", "--connections=8"}, flags...), c.dir)
 }

@@ -13,16 +13,16 @@ import (
 	"google.golang.org/grpc"
 )
 
-// costsOf is how many connections, streams or watchers are opened to measure the cost of a
-// single one.
+// costSampleSize is the number of connections, streams or watchers that are opened to measure the average
+// cost of one.
 const costsOf = 1000
 
-// restTime is how long a server is left alone before its memory is read. By then, the work of
-// opening connections has ended.
+// quiesceTime is how long a server stays idle before its memory is read, so that it can finish setting up
+// connections.
 const restTime = time.Second
 
-// costs measures what a member needs for an idle connection, stream and watcher: memory
-// of the heap and the stacks, and goroutines.
+// measureConnectionCosts measures the memory (heap and stacks) and goroutines that a member needs per idle
+// connection, stream and watcher.
 func costs(ctx context.Context, c *cluster) ([]figure, error) {
 	m := c.members[0]
 	var figures []figure
@@ -52,10 +52,10 @@ func costs(ctx context.Context, c *cluster) ([]figure, error) {
 	return figures, nil
 }
 
-// holdings are the memory and the goroutines of a process at one moment.
+// runtimeStats holds a process's heap and stack memory and its goroutine count.
 type holdings struct{ bytes, goroutines float64 }
 
-// holds makes the member collect its garbage, and returns the remaining memory and goroutines.
+// readRuntimeStats forces a garbage collection in the member, and then reads its Go runtime metrics.
 func (m *member) holds(ctx context.Context) (h holdings, err error) {
 	time.Sleep(restTime)
 	if err := m.get(ctx, "/debug/pprof/heap?gc=1", func(string) {}); err != nil {
@@ -75,12 +75,12 @@ func (m *member) holds(ctx context.Context) (h holdings, err error) {
 		}
 	})
 	if err == nil && found != 3 {
-		err = errors.New("metrics of Go are missing")
+		err = errors.New("the Go runtime metrics are missing from /metrics")
 	}
 	return h, err
 }
 
-// get calls each with every line of a page.
+// get fetches an HTTP path from the member and calls onLine for each line of the response.
 func (m *member) get(ctx context.Context, path string, each func(line string)) error {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+m.client+path, nil)
 	if err != nil {
@@ -101,7 +101,7 @@ func (m *member) get(ctx context.Context, path string, each func(line string)) e
 	return err
 }
 
-// openConnections opens connections, each of which has made one call.
+// openConnections opens connections and sends one request on each.
 func openConnections(ctx context.Context, m *member) (func() error, error) {
 	var conns []*grpc.ClientConn
 	end := func() (err error) {
@@ -141,7 +141,7 @@ func openStreams(ctx context.Context, m *member) (func() error, error) {
 	return conn.Close, nil
 }
 
-// openWatchers opens watchers on one stream, each with its own key.
+// openWatchers creates watchers on a single stream, each for a different key.
 func openWatchers(ctx context.Context, m *member) (func() error, error) {
 	conn, err := m.dial()
 	if err != nil {
@@ -157,7 +157,7 @@ func openWatchers(ctx context.Context, m *member) (func() error, error) {
 	return conn.Close, nil
 }
 
-// watchOne adds a watcher of the key with a number.
+// watchOne creates a watcher for the key "watched-<number>".
 func watchOne(s pb.Watch_WatchClient, number int) error {
 	return createWatch(s, &pb.WatchCreateRequest{Key: fmt.Appendf(nil, "watched-%d", number)})
 }
@@ -169,7 +169,7 @@ func createWatch(s pb.Watch_WatchClient, create *pb.WatchCreateRequest) error {
 	}
 	reply, err := s.Recv()
 	if err == nil && !reply.Created {
-		err = fmt.Errorf("not created: %v", reply)
+		err = fmt.Errorf("the watcher was not created: %v", reply)
 	}
 	return err
 }

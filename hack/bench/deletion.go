@@ -11,8 +11,8 @@ import (
 
 const deletedKeys = 1_000_000
 
-// busyDeletion moves a large keyspace to another group, and then deletes it, while a quiet tenant
-// puts. etcd has nothing like it.
+// measureMoveAndDelete measures a quiet tenant's put latency while a large keyspace is moved to another Raft
+// group and then deleted. etcd has no equivalent.
 func busyDeletion(ctx context.Context, c *cluster) ([]figure, error) {
 	if !c.server.keyspaces {
 		return nil, nil
@@ -31,7 +31,7 @@ func busyDeletion(ctx context.Context, c *cluster) ([]figure, error) {
 	fill := []string{c.MetaStore, "bench", "put", "--sequential", "--value-size=256", "--key-space=" + keys, "--count=" + keys, "--duration=10m",
 		"--in-flight=256", "--connections=8", "--quiet", "--endpoints=" + c.members[0].client, "--host-name=large." + keyspaceDomain}
 	if out, err := command(ctx, c.Pin, loaderCore, fill).CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("fill a keyspace: %w\n%s", err, out)
+		return nil, fmt.Errorf("fill the keyspace: %w\n%s", err, out)
 	}
 	group, err := metastorepb.NewGroupsClient(conn).Add(ctx, &metastorepb.GroupAddRequest{})
 	if err != nil {
@@ -39,8 +39,8 @@ func busyDeletion(ctx context.Context, c *cluster) ([]figure, error) {
 	}
 	figures := []figure{longest("nothing", alone)}
 	for _, work := range []struct {
-		beside string
-		do     func() error
+		operation string
+		do        func() error
 	}{
 		{"a move", func() error {
 			_, err := keyspaces.Move(ctx, &metastorepb.KeyspaceMoveRequest{Name: "large", Group: group.Group.Id})
@@ -52,13 +52,13 @@ func busyDeletion(ctx context.Context, c *cluster) ([]figure, error) {
 		}},
 	} {
 		with, err := probeDuring(ctx, conn, c.inStore("quiet"), func() error {
-			defer time.Sleep(probeTime) // its rows are deleted now
+			defer time.Sleep(probeTime) // keep measuring while the rows are purged in the background
 			return work.do()
 		})
 		if err != nil {
-			return nil, fmt.Errorf("beside %s: %w", work.beside, err)
+			return nil, fmt.Errorf("measure put latency during %s: %w", work.operation, err)
 		}
-		figures = append(append(figures, beside(work.beside, alone, with)...), longest(work.beside, with))
+		figures = append(append(figures, beside(work.operation, alone, with)...), longest(work.operation, with))
 	}
 	return figures, nil
 }

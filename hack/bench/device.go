@@ -7,12 +7,13 @@ import (
 	"syscall"
 )
 
-const sectorBytes = 512 // the unit of /proc/diskstats on every device
+const sectorBytes = 512 // /proc/diskstats uses this unit regardless of the device
 
-// deviceWritten returns how many bytes all processes have written so far to the device that
-// holds dir; 0 without a device. Linux also counts for each process, but it counts too much.
-// If a few bytes of a page are written again, it counts all pages that the cache manages
-// together. This was 256 kB for each put.
+// deviceBytesWritten returns the total bytes that all processes have written to the block device that holds
+// dir, or 0 if there is no such device.
+//
+// Linux's per-process I/O counters are not used because they overcount: rewriting a few bytes of a page is
+// charged for all pages that the page cache manages as one unit, which was 256 kB per put.
 func deviceWritten(dir string) (float64, error) {
 	info, err := os.Stat(dir)
 	if err != nil {
@@ -30,11 +31,12 @@ func deviceWritten(dir string) (float64, error) {
 	return sectorsWritten(string(text), fmt.Sprint(major), fmt.Sprint(minor)) * sectorBytes, nil
 }
 
-// sectorsWritten finds the tenth field of the device's line.
+// sectorsWritten returns the "sectors written" counter, the tenth field of the device's line in
+// /proc/diskstats.
 func sectorsWritten(diskstats, major, minor string) (n float64) {
 	for line := range strings.Lines(diskstats) {
 		if f := strings.Fields(line); len(f) > 9 && f[0] == major && f[1] == minor {
-			_, _ = fmt.Sscan(f[9], &n) // on an error it stays 0
+			_, _ = fmt.Sscan(f[9], &n) // n stays 0 on a parse error
 		}
 	}
 	return n

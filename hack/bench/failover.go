@@ -14,22 +14,23 @@ import (
 )
 
 const (
-	// putEvery is the time between two puts while a leader is replaced. The outage is
-	// measured no more exactly than this.
+	// failoverPutInterval is the interval between puts during a failover, and therefore the resolution of the
+	// measured outage.
 	putEvery = 5 * time.Millisecond
-	// failoverLimit is how long it may take to replace a leader.
+	// failoverTimeout is the maximum time allowed to elect a new leader.
 	failoverLimit = 15 * time.Second
-	// settleTime is how long puts go on after they are acknowledged again, so that a
-	// second outage counts too.
+	// settleTime is how long puts continue after they succeed again, so that a second outage is also
+	// measured.
 	settleTime = time.Second
 )
 
-// failover kills the leader, and later stops one cleanly, while puts go to the other
-// members. It returns the longest time without an acknowledged put.
+// measureFailover kills the leader with SIGKILL, and then stops the next leader gracefully with SIGTERM,
+// while sending puts to the other members. For each case it returns the longest gap between acknowledged
+// puts.
 func failover(ctx context.Context, c *cluster) ([]figure, error) {
 	members := c.members
 	if len(members) < 3 {
-		return nil, fmt.Errorf("a leader is replaced among 3 members, not %d", len(members))
+		return nil, fmt.Errorf("the failover workload needs 3 members, got %d", len(members))
 	}
 	var figures []figure
 	for _, signal := range []syscall.Signal{syscall.SIGKILL, syscall.SIGTERM} {
@@ -50,7 +51,7 @@ func failover(ctx context.Context, c *cluster) ([]figure, error) {
 	return figures, nil
 }
 
-// leading finds the leader, and returns it and the others.
+// findLeader returns the leader and the other members.
 func leading(ctx context.Context, members []*member) (leader *member, others []*member, err error) {
 	for _, m := range members {
 		conn, err := m.dial()
@@ -68,7 +69,7 @@ func leading(ctx context.Context, members []*member) (leader *member, others []*
 		}
 	}
 	if leader == nil || len(others) != len(members)-1 {
-		return nil, nil, errors.New("there is not one leader")
+		return nil, nil, errors.New("the cluster does not have exactly one leader")
 	}
 	return leader, others, nil
 }
@@ -77,7 +78,7 @@ func (m *member) dial() (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///"+m.client, grpc.WithTransportCredentials(insecure.NewCredentials()))
 }
 
-// outage returns the longest time between two acknowledged puts from the start of deed.
+// measureOutage calls disrupt, and returns the longest gap between two acknowledged puts afterwards.
 func outage(ctx context.Context, members []*member, deed func() error) (longest time.Duration, err error) {
 	ctx, cancel := context.WithTimeout(ctx, failoverLimit)
 	defer cancel()
@@ -114,7 +115,7 @@ func outage(ctx context.Context, members []*member, deed func() error) (longest 
 			})
 		case at := <-acked:
 			longest, last = max(longest, at.Sub(last)), at
-			// The leader may acknowledge a few more puts after it is told to end.
+			// The leader may acknowledge a few more puts after it receives the signal.
 			if settled == nil || longest == at.Sub(began) {
 				settled = time.After(settleTime)
 			}
@@ -122,7 +123,7 @@ func outage(ctx context.Context, members []*member, deed func() error) (longest 
 			if time.Since(last) < settleTime {
 				return longest, nil
 			}
-			settled = nil // there is an outage now
+			settled = nil // an outage is in progress, so keep waiting
 		case <-ctx.Done():
 			return 0, fmt.Errorf("no put was acknowledged for %s", time.Since(last))
 		}

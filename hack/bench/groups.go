@@ -17,22 +17,22 @@ import (
 const (
 	busyMembers   = 3
 	busyKeyspaces = 9
-	// spreadLimit is how long it may take until every member leads a group.
+	// leaderBalanceTimeout is how long to wait until each Raft group is led by a different member.
 	spreadLimit = 30 * time.Second
 )
 
-// busyGroups measures the CPU time of a put in all members together, and the busiest member's part
-// of it, with one group and with one group per member. etcd has no groups.
+// measureRaftGroups measures the CPU time per put summed over all members, and the busiest member's share of
+// it, first with one Raft group and then with one group per member. etcd has no equivalent.
 func busyGroups(ctx context.Context, c *cluster) ([]figure, error) {
 	if !c.server.keyspaces {
 		return nil, nil
 	}
-	stop(c.members) // they would take processor time
+	stop(c.members) // free their CPU time for the measurement
 	var figures []figure
 	for _, groups := range []int{1, busyMembers} {
 		l, err := c.loadGroups(ctx, groups)
 		if err != nil {
-			return nil, fmt.Errorf("groups %d: %w", groups, err)
+			return nil, fmt.Errorf("with %d Raft groups: %w", groups, err)
 		}
 		with := fmt.Sprintf(", groups %d", groups)
 		figures = append(figures,
@@ -43,11 +43,12 @@ func busyGroups(ctx context.Context, c *cluster) ([]figure, error) {
 	return figures, nil
 }
 
-// groupLoad is how much busy keyspaces did, and the CPU seconds of all members and of the busiest
-// one.
+// groupLoad is the result of loading all keyspaces: the number of puts, the throughput, and the CPU seconds
+// of all members and of the busiest member.
 type groupLoad struct{ puts, perSecond, cpu, busiest float64 }
 
-// loadGroups puts to keyspaces of a new cluster, through all of its members.
+// loadGroups starts a cluster with the given number of Raft groups, and sends puts to its keyspaces through
+// all members.
 func (c *cluster) loadGroups(ctx context.Context, groups int) (l groupLoad, err error) {
 	dir := filepath.Join(c.dir, fmt.Sprint("groups-", groups))
 	members, err := c.server.start(ctx, busyMembers, dir, c.Pin)
@@ -78,8 +79,8 @@ func (c *cluster) loadGroups(ctx context.Context, groups int) (l groupLoad, err 
 	return l, err
 }
 
-// fillGroups adds groups to a new cluster until it has that many, and makes the same number of
-// keyspaces in each.
+// createGroups adds Raft groups to a new cluster until it has the given number, and creates the same number
+// of keyspaces in each.
 func fillGroups(ctx context.Context, conn *grpc.ClientConn, groups int) error {
 	service := metastorepb.NewGroupsClient(conn)
 	for range groups - 1 {
@@ -103,7 +104,7 @@ func fillGroups(ctx context.Context, conn *grpc.ClientConn, groups int) error {
 	}
 	for _, n := range in {
 		if n != busyKeyspaces/groups {
-			return fmt.Errorf("the groups have different numbers of keyspaces: %v", in)
+			return fmt.Errorf("the keyspaces are not evenly distributed over the groups: %v", in)
 		}
 	}
 	return nil
@@ -132,12 +133,12 @@ func awaitLeaders(ctx context.Context, service metastorepb.GroupsClient, groups 
 		select {
 		case <-poll.C:
 		case <-ctx.Done():
-			return fmt.Errorf("the groups have not spread over the members: %v", r.Groups)
+			return fmt.Errorf("timed out waiting for each group to have a different leader: %v", r.Groups)
 		}
 	}
 }
 
-// cpuOf returns the CPU seconds of each member since it began.
+// memberCPUSeconds returns the CPU time that each member has used since it started.
 func cpuOf(members []*member) (seconds []float64, err error) {
 	for _, m := range members {
 		_, cpu, usageErr := m.usage()
@@ -146,7 +147,7 @@ func cpuOf(members []*member) (seconds []float64, err error) {
 	return seconds, err
 }
 
-// putToAll runs a loader for each keyspace, all at once.
+// putToAll runs one load generator per keyspace, all concurrently.
 func (c *cluster) putToAll(ctx context.Context, members []*member, dir string) (l groupLoad, err error) {
 	var endpoints []string
 	for _, m := range members {

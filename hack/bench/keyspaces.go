@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc"
 )
 
-// keyspaceDomain is the domain of members whose keyspaces are measured.
+// keyspaceDomain is the --keyspace-domain of the members in the keyspace workloads.
 const keyspaceDomain = "stores.test"
 
 const (
@@ -22,7 +22,8 @@ const (
 	idleTime  = 20 * time.Second
 )
 
-// inStore sends a call to a keyspace. With etcd, all tenants share the one store.
+// inKeyspace returns a call option that routes a request to the named keyspace. With etcd, all tenants share
+// a single store.
 func (c *cluster) inStore(name string) grpc.CallOption {
 	if c.server.keyspaces {
 		return grpc.CallAuthority(name + "." + keyspaceDomain)
@@ -30,7 +31,7 @@ func (c *cluster) inStore(name string) grpc.CallOption {
 	return grpc.EmptyCallOption{}
 }
 
-// create makes a keyspace, unless the server is etcd.
+// createKeyspace creates a keyspace. It does nothing for etcd.
 func (c *cluster) create(ctx context.Context, conn *grpc.ClientConn, name string) error {
 	if !c.server.keyspaces {
 		return nil
@@ -39,8 +40,8 @@ func (c *cluster) create(ctx context.Context, conn *grpc.ClientConn, name string
 	return err
 }
 
-// idleStores measures the cost of an independent store with a few keys and nothing to do. For
-// MetaStore it is one of many keyspaces in a member, for etcd a process.
+// measureIdleStores measures the cost of an idle, isolated store with a few keys. For MetaStore that is one
+// of many keyspaces in a member; for etcd it is a separate process.
 func idleStores(ctx context.Context, c *cluster) ([]figure, error) {
 	m, count := c.members[0], idleCount
 	var before rest
@@ -90,10 +91,10 @@ func idleStores(ctx context.Context, c *cluster) ([]figure, error) {
 	}, nil
 }
 
-// rest describes the resources of an idle process.
+// idleUsage is the resource usage of an idle process.
 type rest struct{ bytes, load, cpu float64 }
 
-// atRest watches a member for a while, after its garbage was collected.
+// measureIdleUsage forces a garbage collection, and then measures the member's resource usage over idleTime.
 func (m *member) atRest(ctx context.Context) (r rest, err error) {
 	if _, err := m.holds(ctx); err != nil {
 		return r, err
@@ -105,7 +106,7 @@ func (m *member) atRest(ctx context.Context) (r rest, err error) {
 	return rest{bytes, (after - before) / idleTime.Seconds(), after}, errors.Join(err1, err2)
 }
 
-// fillStore puts a few keys of the usual size.
+// fillStore puts idleKeys keys with 32-byte names and 256-byte values.
 func fillStore(ctx context.Context, conn *grpc.ClientConn, in grpc.CallOption) error {
 	txn := &pb.TxnRequest{}
 	for i := range idleKeys {

@@ -1,6 +1,6 @@
-// Command bench compares MetaStore with real etcd: servers with equal flags, one after
-// the other in rounds, each run on a new data dir, loaded by metastore bench. It prints
-// medians and their ratios, and writes all runs as JSON.
+// Command bench compares MetaStore with upstream etcd. It starts each server with the same flags on a new
+// data directory, and generates load with "metastore bench". The servers run sequentially, in interleaved
+// rounds. It prints the medians and their ratios to etcd, and writes all runs as JSON.
 package main
 
 import (
@@ -18,7 +18,7 @@ import (
 	"time"
 )
 
-// settings describe the measurements.
+// settings holds the command-line options. The exported fields are recorded in the results file.
 type settings struct {
 	Etcd       string   `json:"etcd"`
 	MetaStore  string   `json:"metastore"`
@@ -26,7 +26,7 @@ type settings struct {
 	Engines    []string `json:"engines"`
 	Workloads  []string `json:"workloads"`
 	Rounds     int      `json:"rounds"`
-	Seconds    float64  `json:"seconds"` // the length of a run
+	Seconds    float64  `json:"seconds"` // the duration of one run
 	Members    []int    `json:"members"`
 	Disks      []string `json:"disks"`
 	Client     string   `json:"client"`
@@ -35,7 +35,7 @@ type settings struct {
 	out        string
 }
 
-// Kinds of disks.
+// Values of the -disk flag.
 const (
 	diskTmpfs = "tmpfs"
 	diskReal  = "disk"
@@ -59,25 +59,25 @@ func main() {
 
 func parse(args []string) (s settings, err error) {
 	fs := flag.NewFlagSet("bench", flag.ContinueOnError)
-	fs.StringVar(&s.Etcd, "etcd", "", "etcd's binary")
-	fs.StringVar(&s.MetaStore, "metastore", "bin/metastore", "MetaStore's binary, which is also the loader")
-	fs.StringVar(&s.Bare, "bare", "", "binary of hack/bench/bare, for workloads of puts")
-	engines := fs.String("engine", "rocksdb,memory", "engines of MetaStore")
-	names := fs.String("workload", "short", "short, all, or names: "+strings.Join(workloadNames(false), ","))
-	fs.IntVar(&s.Rounds, "rounds", 5, "runs of each server and workload")
-	fs.Float64Var(&s.Seconds, "seconds", 2, "seconds of one run")
+	fs.StringVar(&s.Etcd, "etcd", "", "path to the etcd binary")
+	fs.StringVar(&s.MetaStore, "metastore", "bin/metastore", "path to the MetaStore binary, which is also the load generator")
+	fs.StringVar(&s.Bare, "bare", "", "path to the hack/bench/bare binary, a baseline for the put workloads")
+	engines := fs.String("engine", "rocksdb,memory", "comma-separated MetaStore storage engines")
+	names := fs.String("workload", "short", "short, all, or a comma-separated list of: "+strings.Join(workloadNames(false), ","))
+	fs.IntVar(&s.Rounds, "rounds", 5, "number of runs per server and workload")
+	fs.Float64Var(&s.Seconds, "seconds", 2, "duration of one run, in seconds")
 	members := fs.String("members", "1", "1, 3 or 1,3")
 	disks := fs.String("disk", diskTmpfs, diskTmpfs+", "+diskReal+" or both")
 	fs.StringVar(&s.Client, "client", "lean", "lean or grpc")
-	fs.BoolVar(&s.Pin, "pin", false, "servers on core 0, the loader on core 1")
-	fs.StringVar(&s.diskFolder, "disk-folder", "dist/bench", "where data goes for -disk="+diskReal)
-	fs.StringVar(&s.out, "out", "dist/bench", "folder for the results")
+	fs.BoolVar(&s.Pin, "pin", false, "pin the servers to core 0 and the load generator to core 1")
+	fs.StringVar(&s.diskFolder, "disk-folder", "dist/bench", "parent of the data directories with -disk="+diskReal)
+	fs.StringVar(&s.out, "out", "dist/bench", "directory for the results")
 	if err := fs.Parse(args); err != nil {
 		return s, err
 	}
 	s.Engines, s.Disks, s.Workloads = strings.Split(*engines, ","), strings.Split(*disks, ","), chosen(*names)
 	for m := range strings.SplitSeq(*members, ",") {
-		n, _ := strconv.Atoi(m) // check refuses a 0
+		n, _ := strconv.Atoi(m) // a parse error yields 0, which validate rejects
 		s.Members = append(s.Members, n)
 	}
 	return s, s.check()
@@ -85,7 +85,7 @@ func parse(args []string) (s settings, err error) {
 
 func (s *settings) check() error {
 	refuse := func(flag string, value any, allowed string) error {
-		return fmt.Errorf("-%s=%v is not valid: %s is allowed", flag, value, allowed)
+		return fmt.Errorf("-%s=%v is not valid: must be %s", flag, value, allowed)
 	}
 	for _, m := range s.Members {
 		if m != 1 && m != 3 {
@@ -94,17 +94,17 @@ func (s *settings) check() error {
 	}
 	for _, d := range s.Disks {
 		if d != diskTmpfs && d != diskReal {
-			return refuse("disk", d, diskTmpfs+", "+diskReal+" or both with a comma between")
+			return refuse("disk", d, diskTmpfs+", "+diskReal+" or both, separated by a comma")
 		}
 	}
 	for _, e := range s.Engines {
 		if e != "rocksdb" && e != "memory" {
-			return refuse("engine", e, "rocksdb, memory or both with a comma between")
+			return refuse("engine", e, "rocksdb, memory or both, separated by a comma")
 		}
 	}
 	for _, w := range s.Workloads {
 		if !slices.Contains(workloadNames(false), w) {
-			return refuse("workload", w, "short, all, or names with commas between: "+strings.Join(workloadNames(false), ","))
+			return refuse("workload", w, "short, all, or a comma-separated list of: "+strings.Join(workloadNames(false), ","))
 		}
 	}
 	switch {
@@ -117,7 +117,7 @@ func (s *settings) check() error {
 	}
 	for _, binary := range []string{s.Etcd, s.MetaStore} {
 		if _, err := exec.LookPath(binary); err != nil {
-			return fmt.Errorf("%w; make bench builds what is needed", err)
+			return fmt.Errorf("%w; run `make bench` to build the binaries", err)
 		}
 	}
 	return nil
@@ -139,7 +139,7 @@ func (s *settings) servers(workload string) []server {
 	return list
 }
 
-// run measures everything. After a failure, it still measures the rest.
+// run runs every combination of disk, cluster size and workload. A failure does not stop the remaining runs.
 func run(ctx context.Context, s settings) error {
 	results := &results{Began: time.Now().UTC(), Settings: s}
 	if err := os.MkdirAll(s.out, 0o755); err != nil {
@@ -161,7 +161,8 @@ func run(ctx context.Context, s settings) error {
 	return errors.Join(append(failures, results.print(os.Stdout), results.write(s.out))...)
 }
 
-// compare runs one workload on all servers, in rounds. Each round has another order.
+// compare runs one workload on all servers for s.Rounds rounds, rotating the order of the servers in each
+// round.
 func (s *settings) compare(ctx context.Context, c *comparison) error {
 	servers := s.servers(c.Workload)
 	for _, one := range servers {
@@ -182,7 +183,7 @@ func (s *settings) compare(ctx context.Context, c *comparison) error {
 				continue
 			}
 			c.Servers[at].Runs = append(c.Servers[at].Runs, *r)
-			fmt.Fprintf(os.Stderr, "%s, %s, members %d, round %d of %d: %-18s %9.0f/s  p99 %s  CPU %s an operation\n",
+			fmt.Fprintf(os.Stderr, "%s, %s, members %d, round %d of %d: %-18s %9.0f/s p99 %s CPU %s per operation\n",
 				c.Workload, c.Disk, c.Members, round+1, s.Rounds, servers[at].name, r.Total.PerSecond, micros(r.Total.P99), micros(r.Server.CPU))
 		}
 	}

@@ -11,7 +11,8 @@ import (
 	"strings"
 )
 
-// report is the part of metastore bench's JSON that is compared.
+// report is the result of one run: the compared fields of the JSON output of "metastore bench", and the
+// measurements that this command adds.
 type report struct {
 	Total struct {
 		Operations int64   `json:"operations"`
@@ -25,14 +26,14 @@ type report struct {
 		RSSPeakBytes float64 `json:"rssPeakBytes"`
 	} `json:"server"`
 	Figures []figure `json:"figures,omitempty"`
-	// These are measured here. WrittenBytes counts all data written to the device during the
-	// run and its preparation, also by other processes. DataBytes is the size of the data dirs
-	// at the end.
+	// WrittenBytes and DataBytes are measured by this command. WrittenBytes is all data written to the device
+	// during the run and its setup, including by other processes. DataBytes is the final size of the data
+	// directories.
 	WrittenBytes float64 `json:"writtenBytes"`
 	DataBytes    float64 `json:"dataBytes"`
 }
 
-// cluster holds the data for measurements after the load.
+// cluster is a running cluster, on which a workload takes additional measurements after the load phase.
 type cluster struct {
 	*settings
 	server  server
@@ -40,7 +41,7 @@ type cluster struct {
 	dir     string
 }
 
-// measure makes one run on a new cluster.
+// measure runs a workload once on a new cluster.
 func (s *settings) measure(ctx context.Context, one server, c comparison) (r *report, err error) {
 	parent := s.diskFolder
 	if c.Disk == diskTmpfs {
@@ -52,7 +53,7 @@ func (s *settings) measure(ctx context.Context, one server, c comparison) (r *re
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	members, err := one.start(ctx, c.Members, dir, s.Pin)
-	defer func() { stop(members) }() // before the folder is removed
+	defer func() { stop(members) }() // runs before the directory is removed
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +72,7 @@ func (s *settings) measure(ctx context.Context, one server, c comparison) (r *re
 	if then := behind(c.Workload); then != nil {
 		figures, err := then(ctx, &cluster{settings: s, server: one, members: members, dir: dir})
 		if err != nil {
-			return nil, fmt.Errorf("behind the load: %w", err)
+			return nil, fmt.Errorf("measure after the load phase: %w", err)
 		}
 		r.Figures = append(r.Figures, figures...)
 	}
@@ -81,7 +82,7 @@ func (s *settings) measure(ctx context.Context, one server, c comparison) (r *re
 	return r, nil
 }
 
-// load runs the loader. args are "bench", a scenario and its flags.
+// load runs the load generator against members. args is "bench", followed by a scenario and its flags.
 func (s *settings) load(ctx context.Context, members []*member, args []string, dir string) (*report, error) {
 	var endpoints, pids []string
 	for _, m := range members {
@@ -89,7 +90,7 @@ func (s *settings) load(ctx context.Context, members []*member, args []string, d
 		pids = append(pids, fmt.Sprint(m.cmd.Process.Pid))
 	}
 	file := filepath.Join(dir, "report.json")
-	argv := slices.Concat([]string{s.MetaStore}, args[:2], []string{ // the flags of args come last, and so they count
+	argv := slices.Concat([]string{s.MetaStore}, args[:2], []string{ // the flags in args come last, so they override these
 		"--quiet", "--json=" + file, "--client=" + s.Client, fmt.Sprintf("--duration=%gs", s.Seconds),
 		"--endpoints=" + strings.Join(endpoints, ","), "--server-pid=" + strings.Join(pids, ","),
 	}, args[2:])

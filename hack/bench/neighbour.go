@@ -19,19 +19,19 @@ import (
 )
 
 const (
-	// probeEvery is the time between two puts of a quiet tenant.
+	// probeInterval is the interval between the puts that measure a quiet tenant's latency.
 	probeEvery = 2 * time.Millisecond
 	probeTime  = 15 * time.Second
-	// floodHead is how long a flood lasts before the quiet tenant is measured.
+	// floodWarmup is how long the noisy tenant runs before the quiet tenant is measured.
 	floodHead = time.Second
 )
 
-// waits are how long puts took, the longest last.
+// latencies holds put latencies in ascending order.
 type waits []time.Duration
 
 func (w waits) p99() time.Duration { return w[len(w)*99/100] }
 
-// probe puts at a steady rate until ctx ends.
+// probe sends puts at a fixed rate until ctx is done, and returns their latencies.
 func probe(ctx context.Context, conn *grpc.ClientConn, in grpc.CallOption) (took waits, err error) {
 	var (
 		mu       sync.Mutex
@@ -47,7 +47,8 @@ func probe(ctx context.Context, conn *grpc.ClientConn, in grpc.CallOption) (took
 			_, putErr := pb.NewKVClient(conn).Put(context.WithoutCancel(ctx), put, in)
 			mu.Lock()
 			defer mu.Unlock()
-			// After a timeout, the time says enough. etcd refuses further puts if it stands still for long.
+			// Ignore errors after a timeout: the latency already shows the stall, and etcd rejects further
+			// puts when it stalls for long.
 			if timedOut = timedOut || isTimeout(putErr); !timedOut {
 				err = cmp.Or(err, putErr)
 			}
@@ -57,13 +58,13 @@ func probe(ctx context.Context, conn *grpc.ClientConn, in grpc.CallOption) (took
 	}
 	calls.Wait()
 	if err != nil || len(took) < 100 {
-		return nil, errors.Join(fmt.Errorf("%d puts of a quiet tenant", len(took)), err)
+		return nil, errors.Join(fmt.Errorf("the latency probe failed after %d puts", len(took)), err)
 	}
 	slices.Sort(took)
 	return took, nil
 }
 
-// probeDuring probes while do runs.
+// probeDuring measures put latencies while do runs.
 func probeDuring(ctx context.Context, conn *grpc.ClientConn, in grpc.CallOption, do func() error) (took waits, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var done error
@@ -79,7 +80,7 @@ func probeDuring(ctx context.Context, conn *grpc.ClientConn, in grpc.CallOption,
 
 func isTimeout(err error) bool { return strings.Contains(fmt.Sprint(err), "request timed out") }
 
-// quietTenant makes a store for a tenant with little to do, and measures it alone.
+// quietTenant creates a keyspace for a lightly loaded tenant, and measures its baseline put latency.
 func (c *cluster) quietTenant(ctx context.Context) (conn *grpc.ClientConn, alone waits, err error) {
 	if conn, err = c.members[0].dial(); err != nil {
 		return nil, nil, err
@@ -93,7 +94,7 @@ func (c *cluster) quietTenant(ctx context.Context) (conn *grpc.ClientConn, alone
 	return conn, alone, nil
 }
 
-// beside returns the quiet tenant's figures.
+// p99Figures returns the quiet tenant's p99 latency during an operation, and its ratio to the baseline.
 func beside(what string, alone, with waits) []figure {
 	return []figure{
 		{"p99 of a quiet tenant beside " + what, float64(with.p99().Microseconds()) / 1000, "ms"},
@@ -101,8 +102,8 @@ func beside(what string, alone, with waits) []figure {
 	}
 }
 
-// floodedNeighbour measures how much a tenant is slowed down while another one sends as much
-// as it can.
+// measureNoisyNeighbor measures how much a quiet tenant slows down while another tenant sends puts as fast as
+// it can.
 func floodedNeighbour(ctx context.Context, c *cluster) ([]figure, error) {
 	conn, alone, err := c.quietTenant(ctx)
 	if err != nil {
@@ -135,8 +136,8 @@ func floodedNeighbour(ctx context.Context, c *cluster) ([]figure, error) {
 	return append(beside("a flood", alone, with), figure{"puts of the flood a second", loud.Total.PerSecond, ""}), nil
 }
 
-// busyImport brings a large snapshot of etcd into a new keyspace, and out again, while a quiet
-// tenant puts. etcd has nothing like it.
+// measureImportExport measures a quiet tenant's put latency while a large etcd snapshot is imported into a
+// new keyspace and then exported. etcd has no equivalent.
 func busyImport(ctx context.Context, c *cluster) ([]figure, error) {
 	if !c.server.keyspaces {
 		return nil, nil
@@ -171,7 +172,7 @@ func busyImport(ctx context.Context, c *cluster) ([]figure, error) {
 	return figures, nil
 }
 
-// etcdSnapshot writes a snapshot of an etcd with about 1 GB of keys.
+// etcdSnapshot fills an etcd member with about 1 GB of data, and writes its snapshot to path.
 func (c *cluster) etcdSnapshot(ctx context.Context, path string) (size int64, err error) {
 	etcd := server{binary: c.Etcd}
 	members, err := etcd.start(ctx, 1, filepath.Join(c.dir, "source"), c.Pin)
@@ -192,7 +193,7 @@ func (c *cluster) etcdSnapshot(ctx context.Context, path string) (size int64, er
 	return size, errors.Join(err, f.Close())
 }
 
-// snapshot makes a member take a snapshot, and writes it to w.
+// snapshot streams a snapshot from the member to w.
 func (m *member) snapshot(ctx context.Context, w io.Writer) (size int64, err error) {
 	conn, err := m.dial()
 	if err != nil {

@@ -11,27 +11,27 @@ import (
 	"time"
 )
 
-// figure is a number with its name, as the loader's report has it.
+// figure is a named measurement, in the same format as in the load generator's report.
 type figure struct {
 	Name  string  `json:"name"`
 	Value float64 `json:"value"`
 	Unit  string  `json:"unit"`
 }
 
-// returnTime is how long servers are left alone before their memory is read: the memory that
-// they keep counts, not what their last requests left behind.
+// memoryReleaseTime is how long servers stay idle before their memory is read, so that the measurement shows
+// retained memory rather than garbage from recent requests.
 const returnTime = 10 * time.Second
 
-// idle measures the memory of a member that has nothing to do.
+// measureIdleMemory measures the resident memory of an idle member.
 func idle(_ context.Context, c *cluster) ([]figure, error) {
 	time.Sleep(returnTime)
 	rss, _, err := c.members[0].usage()
 	return []figure{{"memory, idle", rss / 1e6, "MB"}}, err
 }
 
-// restart measures the members' memory at rest, and how long one needs for a snapshot. Then it
-// kills them, and later stops them cleanly. Each time it starts them again on their data, and
-// measures the CPU time until they are healthy.
+// measureRestart measures the members' idle memory and the duration of a snapshot. It then restarts the
+// members twice, after SIGKILL and after a graceful shutdown, and measures the CPU time they use until they
+// are healthy.
 func restart(ctx context.Context, c *cluster) ([]figure, error) {
 	members := c.members
 	var before float64
@@ -67,8 +67,8 @@ func restart(ctx context.Context, c *cluster) ([]figure, error) {
 	}, err
 }
 
-// startAgain starts stopped members, and returns the memory and CPU time that they used until
-// they were healthy.
+// restartMembers restarts stopped members, and returns their total resident memory and CPU time once they are
+// healthy.
 func startAgain(ctx context.Context, members []*member) (rssBytes, cpuSeconds float64, err error) {
 	for _, m := range members {
 		if err := m.again(); err != nil {
@@ -89,7 +89,7 @@ func startAgain(ctx context.Context, members []*member) (rssBytes, cpuSeconds fl
 	return rssBytes, cpuSeconds, nil
 }
 
-// again starts a member that has ended, on the same data.
+// restart starts a member that has exited, with the same data directory.
 func (m *member) again() error {
 	cmd := exec.Command(m.cmd.Path, m.cmd.Args[1:]...)
 	cmd.Env = m.cmd.Env
@@ -101,11 +101,11 @@ func (m *member) again() error {
 	return err
 }
 
-// ticksPerSecond is the unit of times in /proc. It is the same on all architectures of Linux
-// that Go supports.
+// ticksPerSecond is USER_HZ, the unit of CPU times in /proc. It is the same on all Linux architectures that
+// Go supports.
 const ticksPerSecond = 100
 
-// usage returns the resident memory of the process and its CPU time since it began.
+// usage returns the process's resident memory and total CPU time.
 func (m *member) usage() (rssBytes, cpuSeconds float64, err error) {
 	dir := fmt.Sprintf("/proc/%d/", m.cmd.Process.Pid)
 	stat, err1 := os.ReadFile(dir + "stat")
@@ -113,8 +113,8 @@ func (m *member) usage() (rssBytes, cpuSeconds float64, err error) {
 	if err := errors.Join(err1, err2); err != nil {
 		return 0, 0, err
 	}
-	// The name, in brackets, may hold anything. utime and stime are the 14th and
-	// 15th field, state behind the name is the 3rd.
+	// The command name, in parentheses, may contain any character, so parse from its end. The state that
+	// follows it is field 3; utime and stime are fields 14 and 15.
 	fields := strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:]))
 	var user, system, pages float64
 	if len(fields) > 12 {

@@ -11,14 +11,14 @@ import (
 	"time"
 )
 
-// results is everything that was measured, as the JSON has it.
+// results is the content of bench.json.
 type results struct {
 	Began       time.Time    `json:"began"`
 	Settings    settings     `json:"settings"`
 	Comparisons []comparison `json:"comparisons"`
 }
 
-// comparison is one workload on all servers.
+// comparison holds the results of one workload on all servers.
 type comparison struct {
 	Disk     string     `json:"disk"`
 	Members  int        `json:"members"`
@@ -26,14 +26,14 @@ type comparison struct {
 	Servers  []measured `json:"servers"` // etcd first
 }
 
-// measured holds the runs of a server.
+// serverResults holds the runs of one server.
 type measured struct {
 	Name   string   `json:"name"`
 	Runs   []report `json:"runs"`
 	Median *medians `json:"median,omitempty"` // nil when all runs failed
 }
 
-// medians are of all runs.
+// medians holds the median of each measurement over all runs of a server.
 type medians struct {
 	PerSecond    float64   `json:"perSecond"`
 	P50          float64   `json:"p50Micros"`
@@ -73,7 +73,7 @@ func (m *measured) median() *medians {
 	return all
 }
 
-// middle is the median.
+// median sorts list in place and returns its median.
 func middle(list []float64) float64 {
 	slices.Sort(list)
 	n := len(list)
@@ -89,13 +89,13 @@ func (r *results) fillMedians() {
 	}
 }
 
-// print writes a table. After each number of MetaStore comes its ratio to the number of etcd.
+// print writes a table per comparison. Each MetaStore value is followed by its ratio to etcd's.
 func (r *results) print(out io.Writer) error {
 	r.fillMedians()
 	for _, c := range r.Comparisons {
-		fmt.Fprintf(out, "\n%s on %s, members %d; medians of %d runs of %g s, (times etcd)\n", c.Workload, c.Disk, c.Members, r.Settings.Rounds, r.Settings.Seconds)
+		fmt.Fprintf(out, "\n%s on %s, members %d; medians of %d runs of %g s (ratio to etcd in parentheses)\n", c.Workload, c.Disk, c.Members, r.Settings.Rounds, r.Settings.Seconds)
 		w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
-		fmt.Fprintln(w, "\tper second\tp50\tp99\tserver CPU/op\tpeak RSS\twritten\tdata\tclient CPU/op\t")
+		fmt.Fprintln(w, "\tops/s\tp50\tp99\tserver CPU/op\tpeak RSS\twritten\tdata\tclient CPU/op\t")
 		etcd := c.Servers[0].Median
 		for _, s := range c.Servers {
 			m, base := s.Median, etcd
@@ -115,7 +115,7 @@ func (r *results) print(out io.Writer) error {
 				times(megabytes(m.WrittenBytes), m, base, func(m *medians) float64 { return m.WrittenBytes }),
 				times(megabytes(m.DataBytes), m, base, func(m *medians) float64 { return m.DataBytes }), micros(m.ClientCPU))
 		}
-		if err := w.Flush(); err != nil { // it returns all earlier errors too
+		if err := w.Flush(); err != nil { // Flush also reports earlier write errors
 			return err
 		}
 		c.printFigures(out)
@@ -135,7 +135,7 @@ func (c *comparison) printFigures(out io.Writer) {
 	}
 }
 
-// times puts the ratio after the text, if there is one.
+// withRatio appends the ratio of m to base to text, unless there is no baseline value.
 func times(text string, m, base *medians, value func(*medians) float64) string {
 	if base == nil || value(base) == 0 {
 		return text
@@ -154,7 +154,7 @@ func micros(n float64) string {
 	}
 }
 
-// rate keeps three digits of small rates.
+// formatRate formats a rate as an integer, or with three significant digits if it is below 100.
 func rate(n float64) string {
 	if n < 100 {
 		return fmt.Sprintf("%.3g", n)
@@ -164,7 +164,7 @@ func rate(n float64) string {
 
 func megabytes(n float64) string { return fmt.Sprintf("%.1f MB", n/1e6) }
 
-// write writes bench.json.
+// write writes the results to bench.json in dir.
 func (r *results) write(folder string) error {
 	r.fillMedians()
 	text, err := json.MarshalIndent(r, "", "  ")

@@ -20,32 +20,32 @@ import (
 const (
 	startLimit = 30 * time.Second
 	stopLimit  = 10 * time.Second
-	// pollInterval is the time between two checks whether a server is healthy.
+	// pollInterval is the interval between health checks.
 	pollInterval = 20 * time.Millisecond
 )
 
-// server is one of the compared servers.
+// server is an implementation under comparison, such as etcd or MetaStore with one engine.
 type server struct {
 	name, binary string
 	flags        []string
-	keyspaces    bool // it has keyspaces
+	keyspaces    bool // true for MetaStore
 }
 
-// equalFlags are the same for all servers.
+// commonFlags are passed to every server.
 var equalFlags = []string{
 	"--log-level=error", "--quota-backend-bytes=8589934592", "--heartbeat-interval=100", "--election-timeout=1000",
 	"--initial-cluster-state=new", "--initial-cluster-token=bench", "--enable-pprof",
 }
 
-// member is one process of a server.
+// member is a running server process.
 type member struct {
 	client, dir string
 	cmd         *exec.Cmd
-	ended       chan struct{} // closed when it has ended
+	ended       chan struct{} // closed when the process has exited
 }
 
-// start starts a cluster with its data below dir and waits until all members are
-// healthy. The caller has to stop the members that it returns, also with an error.
+// start starts a cluster of n members with data directories under dir, and waits until all are healthy. The
+// caller must stop the returned members, even if start returns an error.
 func (s *server) start(ctx context.Context, n int, dir string, pin bool) ([]*member, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
@@ -80,13 +80,13 @@ func (s *server) start(ctx context.Context, n int, dir string, pin bool) ([]*mem
 	return list, nil
 }
 
-// Cores of a pinned run.
+// The CPU cores that are used with -pin.
 const (
 	serverCore = "0"
 	loaderCore = "1"
 )
 
-// command runs argv, pinned to a core with one thread of Go's scheduler, or not.
+// command returns a command for argv. If pin is set, the process is pinned to core with GOMAXPROCS=1.
 func command(ctx context.Context, pin bool, core string, argv []string) *exec.Cmd {
 	if pin {
 		argv = append([]string{"taskset", "-c", core}, argv...)
@@ -103,19 +103,19 @@ func (m *member) run(logName string) error {
 	if err != nil {
 		return err
 	}
-	defer log.Close() // the process has its own
+	defer log.Close() // the child process has its own descriptor
 	m.cmd.Stdout, m.cmd.Stderr = log, log
 	if err := m.cmd.Start(); err != nil {
 		return err
 	}
 	go func() {
-		_ = m.cmd.Wait() // that it ended is enough to know
+		_ = m.cmd.Wait() // the exit status is not needed
 		close(m.ended)
 	}()
 	return nil
 }
 
-// waitHealthy waits until the member knows a leader.
+// waitHealthy waits until the member's /health endpoint reports success, which requires a leader.
 func (m *member) waitHealthy(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startLimit)
 	defer cancel()
@@ -126,9 +126,9 @@ func (m *member) waitHealthy(ctx context.Context) error {
 		case <-poll.C:
 		case <-m.ended:
 			text, err := os.ReadFile(m.dir + ".log")
-			return errors.Join(fmt.Errorf("the server ended: %s", text), err)
+			return errors.Join(fmt.Errorf("the server exited: %s", text), err)
 		case <-ctx.Done():
-			return fmt.Errorf("the server is not healthy: %w", ctx.Err())
+			return fmt.Errorf("wait for the server to become healthy: %w", ctx.Err())
 		}
 	}
 	return nil
@@ -148,10 +148,10 @@ func (m *member) healthy(ctx context.Context) bool {
 	return json.NewDecoder(reply.Body).Decode(&answer) == nil && answer.Health == "true"
 }
 
-// stop ends the members, and kills those that do not end in time.
+// stop sends SIGTERM to the members, and kills those that do not exit within stopTimeout.
 func stop(list []*member) {
 	for _, m := range list {
-		_ = m.cmd.Process.Signal(syscall.SIGTERM) // it may have ended
+		_ = m.cmd.Process.Signal(syscall.SIGTERM) // the process may already have exited
 	}
 	limit := time.After(stopLimit)
 	for _, m := range list {
@@ -164,11 +164,11 @@ func stop(list []*member) {
 	}
 }
 
-// folderBytes returns how much space the files below dir occupy.
+// diskUsageBytes returns the disk space that the files under dir occupy.
 func folderBytes(dir string) (sum int64) {
 	_ = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 		if err != nil {
-			return nil // a file that is gone occupies nothing
+			return nil // the file was removed during the walk
 		}
 		info, err := d.Info()
 		if err != nil {

@@ -15,25 +15,26 @@ import (
 
 const (
 	watchedKeys = 50_000
-	// watchedTimeout bounds one case, so that a server whose watchers never catch up fails the run.
+	// watchedTimeout limits the duration of one case, so that a server whose watchers never catch up fails
+	// the run.
 	watchedTimeout = 3 * time.Minute
 )
 
-// watchedDelete is one case of deleteWatched. Each watcher has a stream of its own, and watches
-// keysEach of the deleted keys.
+// watchedDelete is one case of measureWatchedDeletes. Each watcher has its own stream, and watches
+// keysPerWatcher of the deleted keys.
 type watchedDelete struct {
 	watchers, keysEach int
 	prevKV, byLease    bool
 }
 
-// deleteWatched deletes watchedKeys keys that have watchers, while another client writes.
+// measureWatchedDeletes measures the deletion of watchedKeys watched keys while another client writes.
 func deleteWatched(ctx context.Context, c *cluster) (figures []figure, err error) {
 	conn, err := c.members[0].dial()
 	if err != nil {
 		return nil, err
 	}
 	defer conn.Close()
-	if c.server.keyspaces { // older binaries write large deletes in steps only after this
+	if c.server.keyspaces { // older binaries apply large deletes incrementally only after the upgrade is finished
 		if _, err := metastorepb.NewUpgradesClient(conn).Finish(ctx, &metastorepb.UpgradeFinishRequest{}); err != nil {
 			return nil, err
 		}
@@ -67,8 +68,9 @@ func (d watchedDelete) String() string {
 	return s
 }
 
-// measure returns the time until all watchers have their events, the server's CPU time until
-// apartTime later, and the longest put. id is the lease of the keys, and a part of their prefix.
+// measure returns the time until all watchers have received their events, the server's CPU time until
+// phaseGap after that, and the maximum put latency. id is the keys' lease ID, and is also part of their
+// prefix.
 func (d watchedDelete) measure(ctx context.Context, m *member, conn *grpc.ClientConn, id int64) ([]figure, error) {
 	ctx, cancel := context.WithTimeout(ctx, watchedTimeout)
 	defer cancel()
@@ -76,7 +78,7 @@ func (d watchedDelete) measure(ctx context.Context, m *member, conn *grpc.Client
 	if err := putLeased(ctx, conn, id, watchedKeys, key); err != nil {
 		return nil, err
 	}
-	watchConn, err := m.dial() // the puts must not queue behind events
+	watchConn, err := m.dial() // a separate connection, so that puts do not queue behind events
 	if err != nil {
 		return nil, err
 	}
@@ -109,7 +111,7 @@ func (d watchedDelete) measure(ctx context.Context, m *member, conn *grpc.Client
 		} else {
 			_, err = pb.NewKVClient(conn).DeleteRange(ctx, &pb.DeleteRangeRequest{Key: key(0), RangeEnd: key(watchedKeys)})
 		}
-		if isTimeout(err) { // the server is still at work
+		if isTimeout(err) { // the server is still applying the delete
 			err = nil
 		} else if err != nil {
 			cancel()
@@ -129,7 +131,7 @@ func (d watchedDelete) measure(ctx context.Context, m *member, conn *grpc.Client
 	}, nil
 }
 
-// receive checks that a watcher gets all its events in one response, since they are one revision.
+// receive checks that a watcher gets all its events in one response, because they belong to one revision.
 func (d watchedDelete) receive(s pb.Watch_WatchClient) error {
 	r, err := s.Recv()
 	if err == nil && (len(r.Events) != d.keysEach || (r.Events[0].PrevKv != nil) != d.prevKV) {

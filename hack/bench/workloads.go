@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// workload is a scenario of metastore bench with flags.
+// workload is a named "metastore bench" scenario with its flags.
 type workload struct {
 	name  string
 	short bool // part of the short profile
@@ -52,7 +52,8 @@ var workloads = []workload{
 	{"changes", false, "put --in-flight=1 --count=100"},
 }
 
-// behind returns the function for measurements after the load, or nil.
+// extraMeasurement returns the function that takes a workload's additional measurements after the load phase,
+// or nil if there are none.
 func behind(workload string) func(context.Context, *cluster) ([]figure, error) {
 	switch {
 	case strings.HasPrefix(workload, "restart-"):
@@ -93,7 +94,7 @@ func workloadNames(short bool) (names []string) {
 	return names
 }
 
-// chosen returns the workloads that the flag names.
+// parseWorkloads returns the workload names that the -workload flag selects.
 func chosen(list string) []string {
 	switch list {
 	case "short", "":
@@ -104,7 +105,7 @@ func chosen(list string) []string {
 	return strings.Split(list, ",")
 }
 
-// arguments returns the arguments of metastore for a workload.
+// workloadArgs returns the metastore command-line arguments for a workload.
 func arguments(name string) []string {
 	for _, w := range workloads {
 		if w.name == name {

@@ -1,6 +1,6 @@
-// Command bare is the smallest possible durable store on grpc-go. It writes puts to a file,
-// syncs them together, and answers with a revision. It serves no reads, and has no Raft and no
-// peers. No server on grpc-go can be faster on this machine.
+// Command bare is a minimal durable store on grpc-go, used as a benchmark baseline. It appends puts to a
+// file, syncs them in batches, and responds with a revision. It has no reads, no Raft and no peers, so it is
+// an upper bound for any grpc-go server on the same machine.
 package main
 
 import (
@@ -22,20 +22,19 @@ import (
 )
 
 const (
-	// logBytes is the size of the log, which is written beforehand and then used again and
-	// again.
+	// logBytes is the size of the log file, which is preallocated and then overwritten in a circle.
 	logBytes = 64 << 20
-	// maxWaiting is how many puts may wait to be written.
+	// maxPending is the maximum number of puts that are queued for writing.
 	maxWaiting = 10_000
-	// These are the same as in MetaStore (server/rpc/grpcserver).
+	// These settings match MetaStore's (see server/rpc/grpcserver).
 	readBufferBytes = 4 << 10
 	streamWorkers   = 1024
 )
 
-// waiter is a put that is not durable yet.
+// pendingPut is a put that is not durable yet.
 type waiter struct {
 	request *pb.PutRequest
-	done    chan int64 // gets the revision
+	done    chan int64 // receives the revision once the put is durable
 }
 
 type store struct {
@@ -49,12 +48,12 @@ func (s *store) Put(_ context.Context, r *pb.PutRequest) (*pb.PutResponse, error
 	return &pb.PutResponse{Header: &pb.ResponseHeader{ClusterId: 1, MemberId: 1, RaftTerm: 1, Revision: <-w.done}}, nil
 }
 
-// write makes all waiting puts durable with one write and one sync.
+// writeLoop commits the queued puts in batches, with one write and one fsync per batch.
 func (s *store) write(log *os.File) error {
 	var buf []byte
 	var at, revision int64
 	for first := range s.waiting {
-		runtime.Gosched() // as MetaStore does: more puts share a sync
+		runtime.Gosched() // as in MetaStore, yield so that more puts share an fsync
 		batch := []waiter{first}
 		for range len(s.waiting) {
 			batch = append(batch, <-s.waiting)
@@ -81,7 +80,7 @@ func (s *store) write(log *os.File) error {
 	return nil
 }
 
-// run serves puts, and /health on the same address.
+// run serves the Put RPC and /health on the same address.
 func run(dir, address string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -112,10 +111,10 @@ func run(dir, address string) error {
 
 func main() {
 	flags := pflag.NewFlagSet("bare", pflag.ExitOnError)
-	flags.ParseErrorsAllowlist.UnknownFlags = true // it gets the same flags as etcd
-	dir := flags.String("data-dir", "", "folder of the log")
-	client := flags.String("listen-client-urls", "", "where puts are taken")
-	_ = flags.Parse(os.Args[1:]) // an error ends the process
+	flags.ParseErrorsAllowlist.UnknownFlags = true // the benchmark passes etcd's flags
+	dir := flags.String("data-dir", "", "directory of the log file")
+	client := flags.String("listen-client-urls", "", "URL to listen on for client requests")
+	_ = flags.Parse(os.Args[1:]) // ExitOnError exits the process on an error
 	u, err := url.Parse(*client)
 	if err == nil {
 		err = run(*dir, u.Host)

@@ -18,7 +18,7 @@ import (
 	"time"
 )
 
-// imageSpec describes the files of an image and how it starts.
+// imageSpec describes an image's files and runtime configuration.
 type imageSpec struct {
 	Tag, User            string
 	Entrypoint, Cmd, Env []string
@@ -28,9 +28,9 @@ type imageSpec struct {
 
 var epoch = time.Unix(0, 0).UTC()
 
-// writeArchive writes the image: its configuration, its layer and the manifest
-// that names both. Configuration and layer are named by their SHA-256, as the
-// image specification asks (github.com/moby/docker-image-spec).
+// writeArchive writes the image's configuration, its layer, and the manifest that references both. The
+// configuration and the layer are named by their SHA-256 digests, as the image specification requires
+// (github.com/moby/docker-image-spec).
 func writeArchive(w io.Writer, spec imageSpec) error {
 	layer, err := buildLayer(spec)
 	if err != nil {
@@ -68,7 +68,7 @@ func writeArchive(w io.Writer, spec imageSpec) error {
 	return archive.Close()
 }
 
-// buildLayer packs the files and links, and makes the folders above them.
+// buildLayer returns a tar archive of the files and links, including their parent directories.
 func buildLayer(spec imageSpec) ([]byte, error) {
 	var buf bytes.Buffer
 	l := layerWriter{tar: tar.NewWriter(&buf), made: map[string]bool{}}
@@ -99,13 +99,13 @@ func buildLayer(spec imageSpec) ([]byte, error) {
 	return buf.Bytes(), nil
 }
 
-// layerWriter adds files to a layer. made holds the folders that the layer already has.
+// layerWriter adds files to a layer. addedDirs holds the directories that the layer already contains.
 type layerWriter struct {
 	tar  *tar.Writer
 	made map[string]bool
 }
 
-// tree adds a file, or every regular file below a folder.
+// addTree adds a file, or every file under a directory.
 func (l *layerWriter) tree(source, target string) error {
 	return filepath.WalkDir(source, func(p string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
@@ -115,7 +115,7 @@ func (l *layerWriter) tree(source, target string) error {
 		if err != nil {
 			return err
 		}
-		info, err := os.Stat(p) // follows links: an image wants the file itself
+		info, err := os.Stat(p) // follow symlinks, because the image needs the target's content
 		if err != nil {
 			return err
 		}
@@ -139,7 +139,7 @@ func (l *layerWriter) link(name, target string) error {
 	return l.tar.WriteHeader(&tar.Header{Typeflag: tar.TypeSymlink, Name: name, Linkname: target, Mode: 0o777, ModTime: epoch})
 }
 
-// folder adds a folder and those above it, once each, outermost first.
+// addDir adds a directory and its parents, outermost first, skipping those already added.
 func (l *layerWriter) folder(name string) error {
 	if name == "." || name == "/" || l.made[name] {
 		return nil
@@ -164,17 +164,17 @@ func addFile(w *tar.Writer, name string, mode int64, body []byte) error {
 	return err
 }
 
-// architectureOf returns the architecture of the first program among the files. Without a
-// program, it returns the architecture of this machine.
+// detectArchitecture returns the architecture of the first ELF binary among the files, or the host's
+// architecture if there is none.
 func architectureOf(files []string) string {
 	for _, f := range files {
 		name, _, _ := strings.Cut(f, ":")
 		program, err := elf.Open(name)
 		if err != nil {
-			continue // it is no program
+			continue // not an ELF binary
 		}
 		machine := program.Machine
-		_ = program.Close() // it was only read
+		_ = program.Close() // opened read-only
 		if a, known := map[elf.Machine]string{elf.EM_X86_64: "amd64", elf.EM_AARCH64: "arm64"}[machine]; known {
 			return a
 		}

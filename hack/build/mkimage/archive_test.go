@@ -101,7 +101,7 @@ func TestArchiveNamesItsPartsByTheirHashes(t *testing.T) {
 	}
 }
 
-// A node refuses an image that names another architecture than its own.
+// A node rejects an image that declares a different architecture than its own.
 func TestImageNamesItsProgramsArchitecture(t *testing.T) {
 	for machine, want := range map[elf.Machine]string{elf.EM_AARCH64: "arm64", elf.EM_X86_64: "amd64"} {
 		header := elf.Header64{

@@ -1,9 +1,8 @@
-// Command mkimage writes a container image of one layer as a docker-archive,
-// the form that `docker load`, `ctr images import` and `kind load
-// image-archive` read. It needs no container engine.
+// Command mkimage writes a single-layer container image as a docker-archive, the format that `docker load`,
+// `ctr images import` and `kind load image-archive` read. It needs no container engine.
 //
-// The same files give the same bytes: times are zero, owners are root, and
-// entries keep the order of the arguments.
+// The output is reproducible: timestamps are zero, files are owned by root, and entries are written in
+// argument order.
 package main
 
 import (
@@ -17,18 +16,18 @@ import (
 
 const usage = `usage: mkimage -o FILE -t NAME:TAG [flags] SOURCE:DESTINATION...
 
-Each SOURCE is a file or a folder; file modes are kept.
+Each SOURCE is a file or a directory; file modes are preserved.
 `
 
 func main() {
 	var spec imageSpec
-	out := flag.String("o", "", "the archive to write")
+	out := flag.String("o", "", "path of the archive to write")
 	flag.StringVar(&spec.Tag, "t", "", "the image's NAME:TAG")
 	flag.StringVar(&spec.User, "user", "", "the user that the image runs as")
-	flag.Var((*list)(&spec.Entrypoint), "entrypoint", "one word of the entry point (repeat)")
-	flag.Var((*list)(&spec.Cmd), "cmd", "one word of the default arguments (repeat)")
-	flag.Var((*list)(&spec.Env), "env", "NAME=VALUE (repeat)")
-	flag.Var((*list)(&spec.Links), "link", "LINK=TARGET, a symbolic link (repeat)")
+	flag.Var((*list)(&spec.Entrypoint), "entrypoint", "an element of the entrypoint (repeatable)")
+	flag.Var((*list)(&spec.Cmd), "cmd", "an element of the default command (repeatable)")
+	flag.Var((*list)(&spec.Env), "env", "an environment variable, as NAME=VALUE (repeatable)")
+	flag.Var((*list)(&spec.Links), "link", "a symbolic link, as LINK=TARGET (repeatable)")
 	flag.Usage = func() { fmt.Fprint(os.Stderr, usage); flag.PrintDefaults() }
 	flag.Parse()
 	spec.Files = flag.Args()
@@ -42,14 +41,14 @@ func main() {
 	}
 }
 
-// writeFile writes the archive under another name first, so that a reader never sees
-// half of it.
+// writeFile writes the archive to a temporary file and renames it, so that readers never see a partial
+// archive.
 func writeFile(name string, spec imageSpec) error {
 	f, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".*")
 	if err != nil {
 		return err
 	}
-	defer func() { _ = os.Remove(f.Name()) }() // after the rename, this file is gone
+	defer func() { _ = os.Remove(f.Name()) }() // fails harmlessly after a successful rename
 	err = errors.Join(writeArchive(f, spec), f.Chmod(0o644), f.Close())
 	if err != nil {
 		return fmt.Errorf("write %s: %w", name, err)
@@ -57,7 +56,7 @@ func writeFile(name string, spec imageSpec) error {
 	return os.Rename(f.Name(), name)
 }
 
-// list is a flag that may be given several times.
+// stringsFlag is a repeatable string flag.
 type list []string
 
 func (l *list) String() string { return strings.Join(*l, " ") }

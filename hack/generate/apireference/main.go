@@ -1,6 +1,5 @@
-// Command apireference writes the page that lists every field of our kinds, from their
-// custom resource definitions, which controller-gen makes from the Go types and their
-// comments.
+// Command apireference generates the reference page that lists every field of the custom resources. Its input
+// is the CRDs that controller-gen generates from the Go types and their comments.
 package main
 
 import (
@@ -22,7 +21,7 @@ Generated from the Go types by ` + "`make generate`" + `. Sizes are quantities s
 
 func main() {
 	if len(os.Args) < 3 {
-		fmt.Fprintln(os.Stderr, "usage: apireference PAGE DEFINITION...")
+		fmt.Fprintln(os.Stderr, "usage: apireference OUTPUT CRD_FILE...")
 		os.Exit(2)
 	}
 	if err := write(os.Args[1], os.Args[2:]); err != nil {
@@ -64,8 +63,8 @@ func kind(out *bytes.Buffer, name, version string, schema *apiextensionsv1.JSONS
 	}
 }
 
-// fields writes a row for each field below a schema, depth first. Types of Kubernetes
-// get one row: its documentation has their fields.
+// writeFields writes a table row for each field of a schema, depth first. A field with a built-in Kubernetes
+// type gets a single row, because Kubernetes documents its subfields.
 func fields(out *bytes.Buffer, path string, schema *apiextensionsv1.JSONSchemaProps) {
 	for _, name := range sorted(schema.Properties) {
 		p := schema.Properties[name]
@@ -86,7 +85,7 @@ func fields(out *bytes.Buffer, path string, schema *apiextensionsv1.JSONSchemaPr
 	}
 }
 
-// foreign reports whether a field has a type of Kubernetes.
+// isKubernetesType reports whether the field at path has a built-in Kubernetes type.
 func foreign(path string) bool {
 	for _, end := range []string{"conditions", "affinity", "tolerations", "topologySpreadConstraints", "imagePullSecrets", "seLinuxOptions", "clientsFrom"} {
 		if path == end || strings.HasSuffix(path, "."+end) {
@@ -110,7 +109,7 @@ func typeOf(p *apiextensionsv1.JSONSchemaProps) string {
 	return p.Type
 }
 
-// cell returns the field's description, allowed values and default.
+// describeField returns the field's description, allowed values and default.
 func cell(p *apiextensionsv1.JSONSchemaProps) string {
 	parts := []string{sentence(p.Description)}
 	if len(p.Enum) > 0 {
@@ -126,8 +125,8 @@ func cell(p *apiextensionsv1.JSONSchemaProps) string {
 	return strings.TrimSpace(strings.Join(parts, " "))
 }
 
-// rules lists the fixed messages of rules about several fields; the messages of other
-// rules contain the values that break them.
+// writeRules lists the static messages of the CEL rules that span several fields. Other rules build their
+// messages from the offending values, and are omitted.
 func rules(out *bytes.Buffer, all apiextensionsv1.ValidationRules) {
 	for _, r := range all {
 		if r.Message != "" {
@@ -136,12 +135,12 @@ func rules(out *bytes.Buffer, all apiextensionsv1.ValidationRules) {
 	}
 }
 
-// sentence puts a description into one line of a table.
+// tableText collapses a description into one line and escapes it for a Markdown table.
 func sentence(s string) string {
 	return strings.ReplaceAll(strings.Join(strings.Fields(s), " "), "|", `\|`)
 }
 
-// sorted returns the names in order, but fields that contain other fields come last.
+// sortedFieldNames returns the field names in alphabetical order, with objects and lists last.
 func sorted(properties map[string]apiextensionsv1.JSONSchemaProps) []string {
 	var names []string
 	for name := range properties {

@@ -1,6 +1,5 @@
-// Command cabundle writes the public certificate authorities of Mozilla's list as
-// PEM, for the container images. It leaves out authorities that are only trusted under
-// conditions, which a PEM file cannot express.
+// Command cabundle writes Mozilla's root CAs as a PEM bundle for the container images. It omits CAs that are
+// trusted only with constraints, which PEM cannot express.
 package main
 
 import (

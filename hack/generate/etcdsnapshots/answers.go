@@ -8,7 +8,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// filler writes data of every kind; after an error it does nothing.
+// filler populates etcd with keys, leases, users and roles, and records the first error.
 type filler struct {
 	ctx    context.Context
 	c      *clientv3.Client
@@ -23,7 +23,7 @@ func (f *filler) try(_ any, err error) {
 	}
 }
 
-// put writes keys and remembers the revision.
+// put writes the keys numbered from from up to to, and records the resulting revision.
 func (f *filler) put(from, to int, value string, o ...clientv3.OpOption) {
 	for i := from; i < to && f.err == nil; i++ {
 		f.try(f.c.Put(f.ctx, fmt.Sprintf("key/%03d", i), fmt.Sprintf("%s/%d", value, i), o...))
@@ -63,14 +63,14 @@ func (f *filler) fill() {
 	f.put(20, 40, "leased", clientv3.WithLease(f.leases[0]))
 	f.try(c.Delete(ctx, "key/03", clientv3.WithPrefix()))
 	f.try(c.Compact(ctx, f.revs[1]-5, clientv3.WithCompactPhysical()))
-	f.revs = f.revs[1:] // the first one is compacted
+	f.revs = f.revs[1:] // the first recorded revision has been compacted
 	f.note()
 	f.put(30, 35, "again", clientv3.WithLease(f.leases[1]))
 	f.try(c.Txn(ctx).Then(clientv3.OpPut("bin\x00\xff", "\x00\xfe"), clientv3.OpPut("empty", ""), clientv3.OpDelete("key/11", clientv3.WithPrefix())).Commit())
 	f.note()
 }
 
-// answers holds the answers that the test compares.
+// responses holds the etcd responses that the restore test compares with MetaStore's.
 type answers struct {
 	Version   string
 	Revisions []revision
@@ -126,7 +126,7 @@ func ask(ctx context.Context, c *clientv3.Client, endpoint string, f filler) (a 
 		}
 		a.Users[name] = u.Roles
 	}
-	// The rights of the role root are not stored, and versions answer them differently.
+	// Skip the root role: its permissions are not stored, and etcd versions report them differently.
 	r, err := c.RoleGet(ctx, "reader")
 	if err != nil {
 		return a, err

@@ -1,6 +1,6 @@
-// Command etcdsnapshots records a snapshot of a given etcd, and the etcd's answers, for
-// the test that restores snapshots of older versions. make etcd-snapshots builds those
-// versions and runs this command.
+// Command etcdsnapshots records a snapshot of a given etcd binary, together with its responses to a set of
+// reads. The test that restores snapshots of older etcd versions uses both. `make etcd-snapshots` builds
+// those versions and runs this command.
 package main
 
 import (
@@ -22,8 +22,8 @@ import (
 )
 
 func main() {
-	binary := flag.String("etcd", "", "etcd's binary")
-	out := flag.String("out", "", "the files to write, without .db.gz and .json")
+	binary := flag.String("etcd", "", "path to the etcd binary")
+	out := flag.String("out", "", "output path, to which .db.gz and .json are appended")
 	flag.Parse()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
@@ -47,7 +47,7 @@ func run(ctx context.Context, binary, out string) (err error) {
 	if err := etcd.Start(); err != nil {
 		return err
 	}
-	defer func() { _ = etcd.Process.Kill(); _ = etcd.Wait() }() // its exit state does not matter
+	defer func() { _ = etcd.Process.Kill(); _ = etcd.Wait() }() // the exit status does not matter
 	c, err := clientv3.New(clientv3.Config{Endpoints: []string{client}, DialTimeout: time.Minute, Logger: zap.NewNop()})
 	if err != nil {
 		return err
@@ -56,11 +56,11 @@ func run(ctx context.Context, binary, out string) (err error) {
 	f := filler{ctx: ctx, c: c}
 	f.fill()
 	if f.err != nil {
-		return fmt.Errorf("fill: %w", f.err)
+		return fmt.Errorf("write the test data: %w", f.err)
 	}
 	a, err := ask(ctx, c, client, f)
 	if err != nil {
-		return fmt.Errorf("ask: %w", err)
+		return fmt.Errorf("read the expected responses: %w", err)
 	}
 	if err := writeJSON(out+".json", a); err != nil {
 		return err

@@ -15,8 +15,8 @@ import (
 
 var kubeadm = source{"k8s.io/kubernetes", "v1.37.2", []string{"cmd/kubeadm/app/apis/kubeadm/v1beta4/types.go"}}
 
-// writeKubeadmFields lists the fields of a ClusterConfiguration. It reads the source of the types, because
-// importing them would make all of Kubernetes a dependency.
+// writeKubeadmFields lists the fields of kubeadm's ClusterConfiguration. It parses the Go source of the
+// types, because importing them would make all of Kubernetes a dependency.
 func writeKubeadmFields(folder string) error {
 	module, err := kubeadm.download()
 	if err != nil {
@@ -34,17 +34,17 @@ func writeKubeadmFields(folder string) error {
 	}
 	root := all["ClusterConfiguration"]
 	if root == nil {
-		return errors.New("there is no ClusterConfiguration")
+		return errors.New("type ClusterConfiguration not found")
 	}
 	head := fmt.Sprintf("# The fields of ClusterConfiguration in %s of %s@%s (Apache-2.0).\n# Written by `make foreign-kinds`.\n",
 		kubeadm.files[0], kubeadm.module, kubeadm.version)
 	return os.WriteFile(filepath.Join(folder, "kubeadm-fields.txt"), []byte(head+all.fields("", root)), 0o644)
 }
 
-// structs are the types of a file by their names; nil for those that are no structs.
+// structTypes maps the type names in a file to their definitions. Types that are not structs map to nil.
 type structs map[string]*ast.StructType
 
-// fields returns a line for each field, with its path in YAML and its type in Go.
+// fields returns one line per field, with its YAML path and its Go type.
 func (all structs) fields(prefix string, s *ast.StructType) string {
 	var out strings.Builder
 	for _, f := range s.Fields.List {

@@ -1,12 +1,11 @@
-// Command foreigncrds writes the definitions of other projects' kinds that the charts,
-// config and the examples use. In tests, an API server checks these objects against
-// them. It also lists the fields of kubeadm's configuration, which has no such definition.
+// Command foreigncrds writes the third-party CRDs that the charts, config and samples depend on, so that
+// tests can validate those manifests with an API server. It also lists the fields of kubeadm's configuration,
+// which has no CRD.
 //
-//	foreigncrds FOLDER
+//	foreigncrds DIRECTORY
 //
-// The sources are Go modules, all under the Apache License 2.0. The command leaves out
-// everything that does not check our objects: descriptions, and fields that only the
-// owner's programs write (status, operation).
+// The sources are Go modules, all under the Apache License 2.0. The command strips everything that validation
+// does not need: descriptions, and the fields that only controllers write (status, operation).
 package main
 
 import (
@@ -21,7 +20,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// source is a module and its definitions.
+// source identifies the files to read from a Go module.
 type source struct {
 	module, version string
 	files           []string
@@ -40,7 +39,7 @@ var sources = []source{
 
 func main() {
 	if len(os.Args) != 2 {
-		fmt.Fprintln(os.Stderr, "usage: foreigncrds FOLDER")
+		fmt.Fprintln(os.Stderr, "usage: foreigncrds DIRECTORY")
 		os.Exit(2)
 	}
 	for _, s := range sources {
@@ -77,11 +76,11 @@ func (s source) write(folder string) error {
 	return nil
 }
 
-// download returns the folder of the module, whose content Go has verified.
+// download fetches the module with the go command, which verifies its checksum, and returns its directory.
 func (s source) download() (string, error) {
 	var errs bytes.Buffer
 	cmd := exec.Command("go", "mod", "download", "-json", s.module+"@"+s.version)
-	cmd.Dir = os.TempDir() // outside of this module, so that its requirements stay as they are
+	cmd.Dir = os.TempDir() // run outside this module, so that its go.mod is not modified
 	cmd.Stderr = &errs
 	out, err := cmd.Output()
 	var answer struct{ Dir, Error string }
@@ -91,7 +90,7 @@ func (s source) download() (string, error) {
 	return answer.Dir, nil
 }
 
-// reduce leaves only the parts of a definition that check manifests.
+// trimCRD keeps only the parts of a CRD that are needed to validate manifests.
 func reduce(data []byte) ([]byte, error) {
 	var definition map[string]any
 	if err := yaml.Unmarshal(data, &definition); err != nil {
@@ -100,7 +99,7 @@ func reduce(data []byte) ([]byte, error) {
 	spec, _ := definition["spec"].(map[string]any)
 	versions, _ := spec["versions"].([]any)
 	if len(versions) == 0 {
-		return nil, fmt.Errorf("is no definition of a kind")
+		return nil, fmt.Errorf("not a CRD: spec.versions is missing")
 	}
 	for _, v := range versions {
 		version, _ := v.(map[string]any)
@@ -108,7 +107,7 @@ func reduce(data []byte) ([]byte, error) {
 		whole, _ := schema["openAPIV3Schema"].(map[string]any)
 		properties, _ := whole["properties"].(map[string]any)
 		if properties["spec"] == nil {
-			return nil, fmt.Errorf("version %v has no schema of spec", version["name"])
+			return nil, fmt.Errorf("version %v has no schema for spec", version["name"])
 		}
 		delete(properties, "status")
 		delete(properties, "operation")
@@ -116,8 +115,8 @@ func reduce(data []byte) ([]byte, error) {
 	return yaml.Marshal(withoutDescriptions(definition))
 }
 
-// withoutDescriptions removes descriptions, but keeps a property that is called
-// description: its value is a schema.
+// withoutDescriptions removes descriptions recursively. It keeps a property that is named "description",
+// whose value is a schema rather than a string.
 func withoutDescriptions(v any) any {
 	switch v := v.(type) {
 	case map[string]any:

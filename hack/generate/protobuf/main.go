@@ -1,9 +1,9 @@
-// Command protobuf writes the Go code of .proto files beside them:
+// Command protobuf generates Go code next to the given .proto files:
 //
 //	protobuf ROOT FILE...
 //
-// FILEs are relative to ROOT. It needs no protoc: it compiles the files itself, and runs
-// the two plugins that go.mod names.
+// Each FILE is relative to ROOT. The command does not need protoc: it compiles the files itself, and runs the
+// two plugins that go.mod lists as tools.
 package main
 
 import (
@@ -35,7 +35,7 @@ func main() {
 func generate(root string, files []string) error {
 	c := protocompile.Compiler{
 		Resolver:       protocompile.WithStandardImports(&protocompile.SourceResolver{ImportPaths: []string{root}}),
-		SourceInfoMode: protocompile.SourceInfoStandard, // this keeps comments
+		SourceInfoMode: protocompile.SourceInfoStandard, // preserves comments
 	}
 	compiled, err := c.Compile(context.Background(), files...)
 	if err != nil {
@@ -53,7 +53,7 @@ func generate(root string, files []string) error {
 	return nil
 }
 
-// run sends the request to a plugin, and writes the files that it returns.
+// run sends the request to a protoc plugin, and writes the files that the plugin returns.
 func run(plugin string, r *pluginpb.CodeGeneratorRequest, root string) error {
 	in, err := proto.Marshal(r)
 	if err != nil {

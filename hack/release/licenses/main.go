@@ -1,6 +1,6 @@
-// Command licenses writes the license texts of everything that is linked into some binaries: the Go
-// modules that their build information names, Go's standard library, and the C and C++ libraries
-// of the given Debian packages. It fails if one of them has no license file.
+// Command licenses collects the license texts of everything that is linked into the given binaries: the Go
+// modules in their build information, Go's standard library, and the C and C++ libraries of the given Debian
+// packages. It fails if a component has no license file.
 //
 // The output depends only on the versions of these components, so releases stay reproducible.
 package main
@@ -51,7 +51,7 @@ func run(out string, packages, binaries []string) error {
 	return os.WriteFile(out, c.render(), 0o644)
 }
 
-// collection maps a heading, which names a component and one of its files, to the file's text.
+// collection maps a heading, which identifies a component and one of its license files, to the file's text.
 type collection map[string]string
 
 func (c collection) addBinary(binary string) error {
@@ -64,7 +64,7 @@ func (c collection) addBinary(binary string) error {
 		return fmt.Errorf("go env: %w", err)
 	}
 	goroot, modcache, _ := strings.Cut(strings.TrimSpace(string(env)), "\n")
-	// Distributions move GOROOT/LICENSE elsewhere, but the vendored packages have the same text.
+	// Linux distributions relocate GOROOT/LICENSE, but the vendored packages carry the same text.
 	if err := c.addTree("Go standard library "+info.GoVersion, filepath.Join(goroot, "src", "vendor")); err != nil {
 		return err
 	}
@@ -92,7 +92,7 @@ var (
 	sourceFile  = regexp.MustCompile(`\.(go|sh|py|ya?ml|json)$`)
 )
 
-// addTree adds every license file below root, since code that a module has copied from elsewhere
+// addTree adds every license file under root, because code that a module has copied from another project
 // keeps its own license in a subdirectory.
 func (c collection) addTree(component, root string) error {
 	found := false
@@ -119,7 +119,7 @@ func (c collection) addTree(component, root string) error {
 	return nil
 }
 
-// commonLicense matches a reference to a text that Debian keeps outside of its copyright files.
+// commonLicense matches the references in Debian copyright files to shared license texts.
 var commonLicense = regexp.MustCompile(`/usr/share/common-licenses/[\w.-]*\w`)
 
 func (c collection) addDebianPackage(name string) error {
@@ -131,7 +131,7 @@ func (c collection) addDebianPackage(name string) error {
 	if err != nil {
 		return err
 	}
-	first, _, _ := strings.Cut(string(source), "\n") // one line for each installed architecture
+	first, _, _ := strings.Cut(string(source), "\n") // dpkg-query prints one line per installed architecture
 	c[fmt.Sprintf("%s (Debian source package %s): copyright", name, first)] = string(text)
 	for _, file := range commonLicense.FindAllString(string(text), -1) {
 		common, err := os.ReadFile(file)

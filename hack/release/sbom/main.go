@@ -1,9 +1,7 @@
-// Command sbom writes what programs consist of, as a CycloneDX bill of materials: the
-// Go modules that are linked into them, as the programs themselves say, and the Debian
-// packages whose libraries are linked into them.
+// Command sbom writes a CycloneDX software bill of materials (SBOM) for the given binaries. It lists the Go
+// modules in their build information, and the Debian packages whose libraries they link.
 //
-// The same programs give the same bytes: it has no serial number, and its time
-// is SOURCE_DATE_EPOCH.
+// The output is reproducible: it has no serial number, and its timestamp is SOURCE_DATE_EPOCH.
 package main
 
 import (
@@ -26,11 +24,11 @@ import (
 
 func main() {
 	out := flag.String("o", "", "the file to write")
-	version := flag.String("version", "", "the version of the programs")
-	packages := flag.String("debian", "", "Debian packages whose libraries are linked, with commas between: names of installed ones, or files")
+	version := flag.String("version", "", "the release version of the binaries")
+	packages := flag.String("debian", "", "comma-separated Debian packages whose libraries are linked, as installed package names or .deb files")
 	flag.Parse()
 	if *out == "" || flag.NArg() == 0 {
-		fmt.Fprintln(os.Stderr, "usage: sbom -o FILE -version V [-debian PACKAGE,...] PROGRAM...")
+		fmt.Fprintln(os.Stderr, "usage: sbom -o FILE -version V [-debian PACKAGE,...] BINARY...")
 		os.Exit(2)
 	}
 	if err := run(*out, *version, *packages, flag.Args()); err != nil {
@@ -57,7 +55,7 @@ func run(out, version, packages string, programs []string) error {
 	}
 	var names []cdx.Component
 	for _, p := range programs {
-		// The plugin has one name for several systems.
+		// The kubectl plugin has the same file name on several platforms, so list each name once.
 		if name := filepath.Base(p); !slices.ContainsFunc(names, func(c cdx.Component) bool { return c.Name == name }) {
 			names = append(names, cdx.Component{Type: cdx.ComponentTypeApplication, Name: name, Version: version})
 		}
@@ -70,13 +68,13 @@ func run(out, version, packages string, programs []string) error {
 	bom.Components = &components
 	var text bytes.Buffer
 	if err := cdx.NewBOMEncoder(&text, cdx.BOMFileFormatJSON).SetPretty(true).Encode(bom); err != nil {
-		return fmt.Errorf("encode: %w", err)
+		return fmt.Errorf("encode the SBOM: %w", err)
 	}
 	return os.WriteFile(out, text.Bytes(), 0o644)
 }
 
-// modules returns the modules in any of the programs, once each, and the Go version
-// that built them.
+// goComponents returns the deduplicated Go modules of the binaries, and the standard library of the Go
+// version that built them.
 func modules(programs []string) ([]cdx.Component, error) {
 	found := map[string]cdx.Component{}
 	add := func(kind, path, version string) {
@@ -104,7 +102,7 @@ func replacement(m *debug.Module) *debug.Module {
 	return m
 }
 
-// debian asks dpkg for the packages' names and versions.
+// debianComponents queries dpkg for the name and version of each package.
 func debian(packages []string) ([]cdx.Component, error) {
 	found := map[string]cdx.Component{}
 	for _, p := range packages {
@@ -114,11 +112,11 @@ func debian(packages []string) ([]cdx.Component, error) {
 		}
 		out, err := exec.Command(ask, "-W", "--showformat=${Package} ${Version} ${Architecture} ${source:Package}", p).Output()
 		if err != nil {
-			return nil, fmt.Errorf("version of the package %s: %w", p, err)
+			return nil, fmt.Errorf("query the version of package %s: %w", p, err)
 		}
 		var name, version, arch, source string
 		if _, err := fmt.Sscan(string(out), &name, &version, &arch, &source); err != nil {
-			return nil, fmt.Errorf("version of the package %s: %q: %w", p, out, err)
+			return nil, fmt.Errorf("parse the version of package %s from %q: %w", p, out, err)
 		}
 		ref := fmt.Sprintf("pkg:deb/debian/%s@%s?arch=%s", name, version, arch)
 		found[ref] = cdx.Component{

@@ -10,7 +10,7 @@ import (
 	cdx "github.com/CycloneDX/cyclonedx-go"
 )
 
-// TestBillOfThisTest checks the bill of the program that runs this test.
+// TestSBOMOfTestBinary checks the SBOM of the running test binary.
 func TestBillOfThisTest(t *testing.T) {
 	t.Setenv("SOURCE_DATE_EPOCH", "1000000000")
 	self, err := os.Executable()

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// builder makes test binaries in the scratch folder. It keeps each until one of its
-// sources changes.
+// builder compiles test binaries into the scratch directory, and reuses each binary until one of its inputs
+// changes.
 type builder struct {
 	scratch string
 	say     func(format string, args ...any)
@@ -19,7 +19,7 @@ type builder struct {
 
 func (b builder) binary(s suite) string { return filepath.Join(b.scratch, "bin", s.name+".test") }
 
-// build makes the binaries of the suites.
+// build compiles the test binaries of the suites that are out of date.
 func (b builder) build(ctx context.Context, wanted []suite) error {
 	for _, s := range wanted {
 		if b.isFresh(s) {
@@ -39,7 +39,7 @@ func (b builder) build(ctx context.Context, wanted []suite) error {
 	return nil
 }
 
-// stamp returns a hash of everything that goes into a module's copy.
+// stamp returns a hash of all inputs of the module's patched copy.
 func (m module) stamp() string {
 	h := sha256.New()
 	for _, part := range [][]byte{[]byte(m.path + m.version + m.sum), editor, serverProcess, clientHost, exampleConfig} {
@@ -58,7 +58,7 @@ func (b builder) isFresh(s suite) bool {
 	return err == nil && isStamped(b.binary(s)+".stamp", s.from.stamp()) && isStamped(s.from.copyOf(b.scratch)+".stamp", s.from.stamp())
 }
 
-// copy returns the folder of the module's edited copy.
+// prepareCopy creates the module's patched copy if it is out of date, and returns its directory.
 func (b builder) copy(ctx context.Context, m module) (string, error) {
 	dir := m.copyOf(b.scratch)
 	if isStamped(dir+".stamp", m.stamp()) {

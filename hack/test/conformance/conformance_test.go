@@ -9,7 +9,7 @@ import (
 	"go.uber.org/goleak"
 )
 
-// TestMain also looks for goroutines that nobody ends.
+// TestMain also checks for leaked goroutines.
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func parse(t *testing.T, text string) []exception {
@@ -21,7 +21,7 @@ func parse(t *testing.T, text string) []exception {
 	return list
 }
 
-// The list in the repository is well formed, and only names suites that exist.
+// The checked-in exception lists are well formed, and name only suites that exist.
 func TestLeftOutIsReadable(t *testing.T) {
 	list := parse(t, leftOutText)
 	if len(list) == 0 {
@@ -85,7 +85,7 @@ func TestOutcomeOf(t *testing.T) {
 		"=== RUN   TestA\nno end of line--- PASS: TestA (0.10s)\nPASS\n":   passed,
 		"--- SKIP: TestA (0.10s)\n":                                        skipped,
 		"--- FAIL: TestA (0.10s)\n    --- PASS: TestA/sub (0.10s)\nFAIL\n": failed,
-		"    --- PASS: TestA (0.10s)\n":                                    failed, // a subtest of another
+		"    --- PASS: TestA (0.10s)\n":                                    failed, // a subtest of another test
 		"--- PASS: TestAB (0.10s)\n":                                       failed,
 		"panic: test timed out after 5m0s\n":                               failed,
 		"--- PASS: TestA (0.10s)\nleaked goroutines\nexit status 1\n":      passed,
@@ -96,8 +96,8 @@ func TestOutcomeOf(t *testing.T) {
 	}
 }
 
-// A test is bad if it must pass and fails, or if it skips itself and is not listed.
-// Tests that may fail are only counted.
+// An outcome is unexpected if a required test fails, or if an unlisted test skips itself. Failures of tests
+// that are allowed to fail are only counted.
 func TestTally(t *testing.T) {
 	a := tally{suite: "e2e"}
 	a.leftOut()
@@ -109,7 +109,7 @@ func TestTally(t *testing.T) {
 	if got, want := a.String(), "e2e: 1 passed, 2 failed, 3 skipped of 6"; got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
-	if got := strings.Join(a.bad, ","); got != "B,D (skips itself, and is not listed)" {
+	if got := strings.Join(a.bad, ","); got != "B,D (skipped itself, but is not listed in left-out.txt)" {
 		t.Errorf("bad are %s", got)
 	}
 	if len(a.retried) != 1 || a.retried[0] != "A" {
@@ -117,7 +117,7 @@ func TestTally(t *testing.T) {
 	}
 }
 
-// The server gets flags that it accepts, and serves the suite's host name with them.
+// The rewritten flags are valid for the server, and make it serve the suite's host name.
 func TestMemberArgs(t *testing.T) {
 	got := strings.Join(memberArgs([]string{
 		"--listen-client-urls=https://suite.etcd.local:1", "--advertise-client-urls=https://suite.etcd.local:1",
@@ -133,7 +133,7 @@ func TestMemberArgs(t *testing.T) {
 	}
 }
 
-// An edit fails if it does not find the text that it was made for.
+// A patch fails if its pattern does not match exactly once.
 func TestReplaceIn(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "f")
 	write := func(text string) {

@@ -9,8 +9,8 @@ import (
 	"regexp"
 )
 
-// These files go into the copies, or make them: when any of them changes, the copies
-// are made anew.
+// These files are inserted into the module copies, or define how the copies are patched. A change to any of
+// them invalidates the copies.
 var (
 	//go:embed insert/server_process.go.txt
 	serverProcess []byte
@@ -22,7 +22,7 @@ var (
 	editor []byte
 )
 
-// edit prepares the copy of a module for building.
+// edit patches the module's copy in dir so that it can be built.
 func (m module) edit(ctx context.Context, dir string) error {
 	if m == etcdTests {
 		return editEtcdTests(ctx, dir)
@@ -30,9 +30,8 @@ func (m module) edit(ctx context.Context, dir string) error {
 	return editAPIServer(dir)
 }
 
-// editEtcdTests makes the module require its sibling modules by version instead of by
-// path. One of them, a cache for clients, is not published, and only one test needs it,
-// which is removed.
+// editEtcdTests changes the module to require its sibling modules by version instead of by relative path. One
+// of them, the client cache, is not published, so the only test that needs it is removed.
 func editEtcdTests(ctx context.Context, dir string) error {
 	if err := os.Remove(filepath.Join(dir, "integration/cache_test.go")); err != nil {
 		return err
@@ -53,14 +52,14 @@ func editEtcdTests(ctx context.Context, dir string) error {
 	}); err != nil {
 		return err
 	}
-	// A test starts a member with the file of this name two folders up. In etcd's
-	// repository, that is outside of the module.
+	// One test starts a member with this configuration file, which it expects two directories up. In etcd's
+	// repository, that is outside the module.
 	return os.WriteFile(filepath.Join(filepath.Dir(dir), exampleConfigName), exampleConfig, 0o644)
 }
 
 const exampleConfigName = "etcd.conf.yml.sample"
 
-// editAPIServer makes the storage tests start a process instead of embedding etcd.
+// editAPIServer patches the storage tests to start a server process instead of an embedded etcd.
 func editAPIServer(dir string) error {
 	pkg := filepath.Join(dir, "pkg/storage/etcd3/testserver")
 	if err := os.WriteFile(filepath.Join(pkg, "server_process.go"), serverProcess, 0o644); err != nil {
@@ -73,8 +72,8 @@ func editAPIServer(dir string) error {
 	})
 }
 
-// replacement has to match exactly once, so that another version of the module fails
-// here instead of building something else.
+// replacement is a regular expression and its substitute. The pattern must match exactly once, so that an
+// incompatible module version fails instead of being patched incorrectly.
 type replacement struct{ pattern, with string }
 
 func replaceIn(file string, replacements []replacement) error {
@@ -85,7 +84,7 @@ func replaceIn(file string, replacements []replacement) error {
 	for _, r := range replacements {
 		re := regexp.MustCompile(r.pattern)
 		if n := len(re.FindAllIndex(text, -1)); n != 1 {
-			return fmt.Errorf("edit %s: %q is there %d times, want once", file, r.pattern, n)
+			return fmt.Errorf("patch %s: pattern %q matches %d times, want exactly once", file, r.pattern, n)
 		}
 		text = re.ReplaceAllLiteral(text, []byte(r.with))
 	}

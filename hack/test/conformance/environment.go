@@ -10,14 +10,14 @@ import (
 	"syscall"
 )
 
-// environment is shared by all suites of a run.
+// environment holds the directories and settings that all suites of a run share.
 type environment struct {
 	settings settings
 	builder  builder
-	// what names the server and its engine.
+	// label identifies the server and its engine in output and in directory names.
 	what string
-	// out is for the tests' output, and temp for their files. bins has the binaries that
-	// etcd's tests start: the server under etcd's name, etcdctl and etcdutl.
+	// logDir holds the tests' output, and tempDir their temporary files. binDir holds the binaries that
+	// etcd's tests start: the server under the name etcd, etcdctl and etcdutl.
 	out, temp, bins string
 	shown           string
 	lock            *os.File
@@ -54,7 +54,7 @@ func newEnvironment(s settings) (e *environment, err error) {
 	return e, errors.Join(os.RemoveAll(e.temp), os.MkdirAll(e.temp, 0o755), os.MkdirAll(e.out, 0o755), e.linkBins())
 }
 
-// takeLock makes a second run in the same scratch folder wait until this process ends.
+// acquireLock locks the scratch directory, so that a concurrent run waits until this one has finished.
 func (e *environment) takeLock() (err error) {
 	if e.lock, err = os.OpenFile(filepath.Join(e.settings.scratch, "lock"), os.O_CREATE|os.O_RDWR, 0o644); err != nil {
 		return err
@@ -67,7 +67,7 @@ func (e *environment) takeLock() (err error) {
 }
 
 func (e *environment) close() {
-	_ = os.RemoveAll(e.temp) // the next run removes it
+	_ = os.RemoveAll(e.temp) // best effort; the next run also removes it
 	e.lock.Close()
 }
 
@@ -85,7 +85,7 @@ func (e *environment) linkBins() error {
 	}
 	for name, target := range links {
 		if info, err := os.Stat(target); err != nil || info.Mode()&0o111 == 0 {
-			return fmt.Errorf("%s is no program: %w", target, err)
+			return fmt.Errorf("%s is not an executable: %w", target, err)
 		}
 		if err := os.Symlink(target, filepath.Join(e.bins, name)); err != nil {
 			return err
@@ -119,8 +119,8 @@ func (e *environment) runner(s suite, skip string) (*runner, error) {
 	return r, errors.Join(os.RemoveAll(r.out), os.MkdirAll(r.out, 0o755))
 }
 
-// runTests runs tests side by side and reports each when it has ended. An error that it
-// returns does not come from a test, and ends the run.
+// runTests runs tests in parallel, and calls report as each one finishes. A returned error is an
+// infrastructure error, not a test failure, and aborts the run.
 func (e *environment) runTests(ctx context.Context, s suite, names []string, skip string, report func(result)) error {
 	r, err := e.runner(s, skip)
 	if err != nil {
@@ -159,16 +159,16 @@ func (e *environment) runTests(ctx context.Context, s suite, names []string, ski
 	return context.Cause(ctx)
 }
 
-// failureLines is how much of a failed test's output is shown.
+// failureLines is the number of trailing log lines that are printed for a failed test.
 const failureLines = 25
 
 func (e *environment) show(r result, count string, as standing) {
 	note := ""
 	if r.tries > 1 {
-		note = fmt.Sprintf("  (try %d)", r.tries)
+		note = fmt.Sprintf(" (attempt %d)", r.tries)
 	}
 	if r.outcome == failed && as == mayFail {
-		note += "  (may fail)"
+		note += " (allowed to fail)"
 	}
 	fmt.Printf("%7s  %s %6.1f s  %s%s\n", count, r.outcome, r.seconds, r.name, note)
 	if r.outcome != failed || as == mayFail {

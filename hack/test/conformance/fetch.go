@@ -13,9 +13,8 @@ import (
 	"strings"
 )
 
-// goCommand runs the Go client in a folder, for modules outside of this repository. It
-// uses the installed Go, as everything else here does, and may complete the copies'
-// go.mod files.
+// goCommand runs the go command in dir, for modules outside this repository. It uses the installed toolchain,
+// and allows updates to the go.mod files of the copies.
 func goCommand(ctx context.Context, dir string, args ...string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, "go", args...)
 	cmd.Dir = dir
@@ -29,7 +28,7 @@ func goCommand(ctx context.Context, dir string, args ...string) ([]byte, error) 
 	return out, nil
 }
 
-// download returns the module's folder in Go's module cache. Its files must stay unchanged.
+// download returns the module's directory in the Go module cache. The caller must not modify it.
 func (m module) download(ctx context.Context, scratch string) (string, error) {
 	dir := filepath.Join(scratch, "fetch")
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -47,17 +46,17 @@ func (m module) download(ctx context.Context, scratch string) (string, error) {
 		return "", err
 	}
 	if answer.Sum != m.sum {
-		return "", fmt.Errorf("%s@%s has the hash %s, want %s", m.path, m.version, answer.Sum, m.sum)
+		return "", fmt.Errorf("%s@%s has checksum %s, want %s", m.path, m.version, answer.Sum, m.sum)
 	}
 	return answer.Dir, nil
 }
 
-// copyOf returns the folder for the edited copy of the module.
+// copyDir returns the directory of the module's patched copy.
 func (m module) copyOf(scratch string) string {
 	return filepath.Join(scratch, "src", strings.ReplaceAll(strings.TrimSuffix(m.path, "/v3"), "/", "-"))
 }
 
-// copyTree copies a folder of read-only files, and makes the copies writable.
+// copyTree copies a directory of read-only files, and makes the copies writable.
 func copyTree(from, to string) error {
 	return filepath.WalkDir(from, func(p string, d fs.DirEntry, err error) error {
 		if err != nil {
@@ -71,7 +70,7 @@ func copyTree(from, to string) error {
 			return os.MkdirAll(filepath.Join(to, rel), 0o755)
 		}
 		if !d.Type().IsRegular() {
-			return errors.New("not a file: " + p)
+			return errors.New("not a regular file: " + p)
 		}
 		b, err := os.ReadFile(p)
 		if err != nil {

@@ -13,13 +13,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// insideWord, as the first argument, makes this program process 1 in a test's
+// initSubcommand is the first argument that makes this binary act as the init process (PID 1) of a test's
 // namespaces.
 const insideWord = "inside-namespaces"
 
-// isolated returns a command that runs this program in its own namespaces. There it
-// becomes process 1, mounts private on shownAs, a folder that every system has, and
-// runs argv in dir. All of it ends with the context, and with this process.
+// isolatedCommand returns a command that re-executes this binary as PID 1 of new namespaces. The child
+// bind-mounts privateDir on mountPoint and runs argv in dir. All processes in the namespaces are killed when
+// ctx is done or this process exits.
 func isolated(ctx context.Context, private, shownAs, dir string, argv []string) *exec.Cmd {
 	self, err := os.Executable()
 	if err != nil {
@@ -38,8 +38,7 @@ func isolated(ctx context.Context, private, shownAs, dir string, argv []string) 
 	return cmd
 }
 
-// runInside is the main function of process 1 in the namespaces. It returns the
-// command's exit code.
+// runInit is the main function of PID 1 in the namespaces. It returns the command's exit code.
 func runInside(args []string) int {
 	if len(args) < 4 {
 		fmt.Fprintln(os.Stderr, "conformance: too few arguments for "+insideWord)
@@ -58,7 +57,7 @@ func runInside(args []string) int {
 	return reap(p.Pid)
 }
 
-// enter mounts what the namespaces need and brings up the loopback device.
+// setUpNamespaces creates the mounts that a test needs, and brings up the loopback device.
 func enter(private, shownAs string) error {
 	if err := unix.Mount("none", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		return fmt.Errorf("make mounts private: %w", err)
@@ -78,7 +77,7 @@ func enter(private, shownAs string) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = unix.Close(fd) }() // nothing was written to it
+	defer func() { _ = unix.Close(fd) }() // the socket is only used for an ioctl
 	lo, err := unix.NewIfreq("lo")
 	if err != nil {
 		return err
@@ -90,7 +89,7 @@ func enter(private, shownAs string) error {
 	return nil
 }
 
-// hostsName is the file in a test's folder that the test sees as /etc/hosts.
+// hostsName is the file in a test's private directory that is mounted as /etc/hosts.
 const hostsName = "hosts"
 
 func isFile(name string) bool {
@@ -98,7 +97,7 @@ func isFile(name string) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
-// reap waits for a child, and also for the orphans that process 1 gets.
+// reap waits for the child pid and returns its exit code. Meanwhile it reaps the orphans that PID 1 inherits.
 func reap(pid int) int {
 	for {
 		var status syscall.WaitStatus
@@ -116,8 +115,8 @@ func reap(pid int) int {
 	}
 }
 
-// shownFolder returns a folder that every system has. Its name is short, because it is part of
-// the paths of sockets. The folder may be covered, because the tests do not need its content.
+// findMountPoint returns a standard directory on which a test's private directory can be mounted without
+// hiding any of the needed paths. The name is short because it becomes part of Unix socket paths.
 func shownFolder(needed ...string) (string, error) {
 	for _, dir := range []string{"/mnt", "/srv", "/media", "/opt"} {
 		if info, err := os.Stat(dir); err != nil || !info.IsDir() {
@@ -131,5 +130,5 @@ func shownFolder(needed ...string) (string, error) {
 			return dir, nil
 		}
 	}
-	return "", errors.New("no folder to show a test's files in: each of /mnt, /srv, /media and /opt is in use or missing")
+	return "", errors.New("no mount point for the test directory: /mnt, /srv, /media and /opt are all in use or missing")
 }

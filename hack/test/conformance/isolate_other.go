@@ -15,7 +15,7 @@ const (
 	hostsName  = "hosts"
 )
 
-var errNeedsLinux = errors.New("the suites run in namespaces, which only Linux has")
+var errNeedsLinux = errors.New("the conformance suites require Linux namespaces")
 
 func isolated(ctx context.Context, _, _, _ string, argv []string) *exec.Cmd {
 	return exec.CommandContext(ctx, argv[0], argv[1:]...)

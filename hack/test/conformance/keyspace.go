@@ -4,34 +4,34 @@ import (
 	"strings"
 )
 
-// With -keyspace, the suites' clients use a host name that leads to a keyspace, while other
-// keyspaces of the same cluster are busy:
+// With -keyspace, the suites' clients use a host name that routes to a keyspace, while other keyspaces of the
+// same cluster are under load:
 //
-//   - The suites' copies take the host name of client URLs from the environment, and every
-//     test has an /etc/hosts of its own with that name.
-//   - The suites start this program under the name etcd. It becomes the server, with a
-//     keyspace domain, and starts the clients of neighbors.go beside it.
+//   - The patched suites read the host name for client URLs from the environment, and each test has its own
+//     /etc/hosts that resolves the name.
+//   - The suites start this binary under the name etcd. It starts the background clients of neighbors.go, and
+//     then execs the server with a keyspace domain.
 //
-// etcd's tests have a server certificate for this domain.
+// etcd's test fixtures include a wildcard server certificate for this domain.
 const (
 	keyspaceDomain = "etcd.local"
 	suiteKeyspace  = "suite"
 	suiteHost      = suiteKeyspace + "." + keyspaceDomain
 	hostsFile      = "127.0.0.1 localhost " + suiteHost + "\n::1 localhost " + suiteHost + "\n"
-	// hostVariable tells the tests the host name.
+	// hostVariable is the environment variable that passes the host name to the tests.
 	hostVariable = "CONFORMANCE_HOST"
 )
 
-// serverName is the server's name for the suites. If this program takes that name, the
-// server beside it is called memberName.
+// serverName is the name under which the suites start the server. With -keyspace, this binary takes that
+// name, and the real server is linked as memberName in the same directory.
 const (
 	serverName = "etcd"
 	memberName = "member"
 )
 
-// memberArgs returns the arguments of a member that serves the suite's host name, and the
-// busy neighbors on a socket. A server only listens on addresses, not on names, and its
-// certificate has to contain the host name.
+// memberArgs rewrites a member's arguments so that it serves the suite's keyspace, and also listens on a Unix
+// socket for the background clients. The host name is replaced because a server listens on addresses rather
+// than names, and the certificate is replaced with one that is valid for the host name.
 func memberArgs(args []string, socket string) []string {
 	names := strings.NewReplacer(suiteHost, "localhost", "fixtures/server.", "fixtures/server-wildcard.")
 	var out []string
@@ -44,7 +44,7 @@ func memberArgs(args []string, socket string) []string {
 	return append(out, "--keyspace-domain="+keyspaceDomain)
 }
 
-// flagOf returns the value of a flag; empty if it is not given.
+// flagValue returns the value of the flag --name in args, or "" if it is not set.
 func flagOf(args []string, name string) string {
 	for _, a := range args {
 		if value, ok := strings.CutPrefix(a, "--"+name+"="); ok {

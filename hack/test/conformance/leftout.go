@@ -14,24 +14,24 @@ var (
 	leftOutOfKeyspacesText string
 )
 
-// standing is how a test counts.
+// expectation says whether a test is run, and which outcomes are acceptable.
 type standing int
 
 const (
 	mustPass  standing = iota
-	isOut              // it is not run
-	skipsSelf          // it skips itself
-	mayFail            // it is run, and its failure does not count
+	isOut              // the test is not run
+	skipsSelf          // the test is expected to skip itself
+	mayFail            // the test is run, but is allowed to fail
 )
 
 var standings = map[string]standing{"out": isOut, "skips": skipsSelf, "may": mayFail}
 
-// exception is a line of the list: tests that do not have to pass, and why.
+// exception is one line of left-out.txt: tests that are not required to pass, and the reason.
 type exception struct {
 	suite string
 	as    standing
 	name  *regexp.Regexp
-	// sub is the one subtest that is left out; empty for the whole test.
+	// subtest is the name of the excluded subtest, or empty if the exception covers the whole test.
 	sub    string
 	reason string
 }
@@ -49,11 +49,11 @@ func parseLeftOut(text string) ([]exception, error) {
 		}
 		as, ok := standings[f[1]]
 		if !ok {
-			return nil, fmt.Errorf("line %d: %q is none of out, skips, may", i+1, f[1])
+			return nil, fmt.Errorf("line %d: %q is not one of out, skips, may", i+1, f[1])
 		}
 		test, sub, _ := strings.Cut(f[2], "/")
 		if sub != "" && as != isOut {
-			return nil, fmt.Errorf("line %d: a subtest can only be out", i+1)
+			return nil, fmt.Errorf("line %d: only \"out\" is supported for a subtest", i+1)
 		}
 		name, err := whole(test)
 		if err != nil {
@@ -64,17 +64,16 @@ func parseLeftOut(text string) ([]exception, error) {
 	return list, nil
 }
 
-// verdict is how each test of a suite counts.
+// testPlan holds the expectation for each test of a suite.
 type verdict struct {
 	standings map[string]standing
-	// skip is the pattern of the subtests that are left out, as Go's -test.skip
-	// takes it; empty for none.
+	// skip is the -test.skip pattern of the excluded subtests, or empty if there are none.
 	skip string
 }
 
-// judge returns how each test of a suite counts. It is an error if a line matches no
-// test, or if two lines match the same test. hasSubtest reports whether the suite has a
-// subtest of that name.
+// planTests applies the exceptions to a suite's tests. It returns an error if an exception matches no test,
+// or if two exceptions match the same test. hasSubtest reports whether the suite has a subtest with the given
+// name.
 func judge(suite string, tests []string, list []exception, hasSubtest func(name string) bool) (verdict, error) {
 	v := verdict{standings: map[string]standing{}}
 	var skips []string
@@ -98,7 +97,7 @@ func judge(suite string, tests []string, list []exception, hasSubtest func(name 
 			v.standings[t] = e.as
 		}
 		if matches == 0 || e.sub != "" && !hasSubtest(e.sub) {
-			return v, fmt.Errorf("left-out.txt: no test of %s has the name %s %s", suite, e.name, e.sub)
+			return v, fmt.Errorf("left-out.txt: no test in suite %s matches %s %s", suite, e.name, e.sub)
 		}
 	}
 	v.skip = strings.Join(skips, "|")

@@ -17,7 +17,7 @@ import (
 	"time"
 )
 
-// settings describe the suites to run.
+// settings holds the command-line options.
 type settings struct {
 	server, engine      string
 	etcdctl, etcdutl    string
@@ -27,7 +27,8 @@ type settings struct {
 	parallel            int
 }
 
-// testsPerCore: most of the time, tests wait for processes and timers.
+// testsPerCore is the default parallelism per CPU. Tests spend most of their time waiting for processes and
+// timers.
 const testsPerCore = 2
 
 func main() {
@@ -41,21 +42,21 @@ func main() {
 		exit(neighbors{program: os.Args[2], socket: os.Args[3], quota: os.Args[4]}.run(os.Stdin))
 	}
 	var s settings
-	flag.StringVar(&s.server, "server", "", "the server's binary")
-	flag.StringVar(&s.engine, "engine", "", "the server's storage engine, or several with commas; empty for a server that has no choice")
-	flag.StringVar(&s.etcdctl, "etcdctl", "", "etcd's etcdctl")
-	flag.StringVar(&s.etcdutl, "etcdutl", "", "etcd's etcdutl")
-	flag.StringVar(&s.scratch, "scratch", "", "the folder for copies, binaries and logs")
-	flag.StringVar(&s.suite, "suite", "", "one suite: common, e2e, etcd3 or factory")
-	flag.StringVar(&s.group, "group", "", "one group of tests, see suites.go")
-	flag.StringVar(&s.match, "run", "", "tests whose names match this expression")
-	flag.BoolVar(&s.fast, "fast", false, "the subset for every change")
-	flag.BoolVar(&s.keyspace, "keyspace", false, "the suites use a keyspace by its host name, beside busy ones")
-	flag.IntVar(&s.parallel, "parallel", 0, "how many tests run at a time; 0 is as many as the machine can do")
+	flag.StringVar(&s.server, "server", "", "path to the server binary")
+	flag.StringVar(&s.engine, "engine", "", "comma-separated storage engines to test; empty for a server without that option")
+	flag.StringVar(&s.etcdctl, "etcdctl", "", "path to the upstream etcdctl binary")
+	flag.StringVar(&s.etcdutl, "etcdutl", "", "path to the upstream etcdutl binary")
+	flag.StringVar(&s.scratch, "scratch", "", "directory for module copies, test binaries and logs")
+	flag.StringVar(&s.suite, "suite", "", "run only this suite: common, e2e, etcd3 or factory")
+	flag.StringVar(&s.group, "group", "", "run only this group of tests (see suites.go)")
+	flag.StringVar(&s.match, "run", "", "run only the tests that match this regular expression")
+	flag.BoolVar(&s.fast, "fast", false, "run only the fast subset that CI runs for every change")
+	flag.BoolVar(&s.keyspace, "keyspace", false, "run the suites in a keyspace, selected by host name, while other keyspaces are under load")
+	flag.IntVar(&s.parallel, "parallel", 0, "number of tests to run in parallel; 0 derives it from the number of CPUs")
 	flag.Parse()
 	if s.parallel == 0 {
 		s.parallel = runtime.NumCPU()
-		if !s.keyspace { // busy neighbors need a part of each core
+		if !s.keyspace { // with -keyspace, the background clients also need CPU time
 			s.parallel *= testsPerCore
 		}
 	}
@@ -73,11 +74,11 @@ func exit(err error) {
 	os.Exit(0)
 }
 
-var errTests = errors.New("tests failed that must pass")
+var errTests = errors.New("required tests failed")
 
 func run(ctx context.Context, s settings) error {
 	if s.server == "" || s.etcdctl == "" || s.etcdutl == "" || s.scratch == "" || s.parallel < 1 {
-		return errors.New("-server, -etcdctl, -etcdutl and -scratch have to be given; make conformance does")
+		return errors.New("-server, -etcdctl, -etcdutl and -scratch are required; `make conformance` sets them")
 	}
 	text := leftOutText
 	if s.keyspace {
@@ -97,8 +98,7 @@ func run(ctx context.Context, s settings) error {
 	return runAll(ctx, s, wanted, exceptions)
 }
 
-// runAll runs the suites on each engine. At the very end it prints what ran and how it
-// ended, for readers who only see the end.
+// runAll runs the suites on each engine, and prints a summary last, so that it is visible in truncated logs.
 func runAll(ctx context.Context, s settings, wanted []suite, exceptions []exception) error {
 	begin, ok := time.Now(), true
 	var ran []string
@@ -115,13 +115,13 @@ func runAll(ctx context.Context, s settings, wanted []suite, exceptions []except
 		}
 	}
 	if len(ran) == 0 {
-		return errors.New("no test has such a name")
+		return errors.New("no tests match the selection")
 	}
 	reasons := "hack/test/conformance/left-out.txt"
 	if s.keyspace {
 		reasons += " and left-out-keyspace.txt"
 	}
-	fmt.Printf("\nran in %d s; left out for the reasons in %s:\n", int(time.Since(begin).Seconds()), reasons)
+	fmt.Printf("\nfinished in %d s; the reasons for skipped tests are in %s:\n", int(time.Since(begin).Seconds()), reasons)
 	for _, line := range ran {
 		fmt.Println("  " + line)
 	}
@@ -131,7 +131,7 @@ func runAll(ctx context.Context, s settings, wanted []suite, exceptions []except
 	return nil
 }
 
-// runOn runs the suites on one engine.
+// runOnEngine runs the suites on one storage engine.
 func runOn(ctx context.Context, s settings, wanted []suite, exceptions []exception) (what string, tallies []*tally, err error) {
 	e, err := newEnvironment(s)
 	if err != nil {
@@ -148,13 +148,13 @@ func runOn(ctx context.Context, s settings, wanted []suite, exceptions []excepti
 func knownSuites(exceptions []exception) error {
 	for _, x := range exceptions {
 		if !slices.ContainsFunc(suites, func(s suite) bool { return s.name == x.suite }) {
-			return fmt.Errorf("left-out.txt: there is no suite %s", x.suite)
+			return fmt.Errorf("left-out.txt: unknown suite %s", x.suite)
 		}
 	}
 	return nil
 }
 
-// judge runs the suites and prints which tests did not pass at the first try.
+// runSuites runs the suites, and lists the tests that failed or needed a retry.
 func (e *environment) judge(ctx context.Context, wanted []suite, exceptions []exception) (tallies []*tally, err error) {
 	for _, s := range wanted {
 		t, err := e.runSuite(ctx, s, exceptions)
@@ -168,24 +168,24 @@ func (e *environment) judge(ctx context.Context, wanted []suite, exceptions []ex
 	fmt.Println()
 	for _, t := range tallies {
 		for _, name := range t.retried {
-			fmt.Printf("%s needed a second try: %s\n", t.suite, name)
+			fmt.Printf("%s: test passed only on retry: %s\n", t.suite, name)
 		}
 		for _, name := range t.bad {
-			fmt.Printf("%s must pass and does not: %s\n", t.suite, name)
+			fmt.Printf("%s: required test did not pass: %s\n", t.suite, name)
 		}
 	}
 	fmt.Printf("%s: logs in %s\n", e.what, e.out)
 	return tallies, nil
 }
 
-// runSuite returns nil when none of the suite's tests is wanted.
+// runSuite runs the selected tests of a suite. It returns nil if none are selected.
 func (e *environment) runSuite(ctx context.Context, s suite, exceptions []exception) (*tally, error) {
 	all, err := e.list(ctx, s)
 	if err != nil {
 		return nil, err
 	}
 	if len(all) != s.tests {
-		return nil, fmt.Errorf("it has %d tests, want %d: did some vanish?", len(all), s.tests)
+		return nil, fmt.Errorf("found %d tests, but suites.go expects %d", len(all), s.tests)
 	}
 	v, err := judge(s.name, all, exceptions, e.subtests(s))
 	if err != nil {
@@ -220,7 +220,7 @@ func (e *environment) runSuite(ctx context.Context, s suite, exceptions []except
 	return t, err
 }
 
-// wanted returns a function that reports whether a test of the suite is to be run.
+// testFilter returns a function that reports whether a test of the suite is selected.
 func (e *environment) wanted(s suite) (func(name string) bool, error) {
 	if e.settings.fast {
 		return s.isFast(e.settings.keyspace)
@@ -228,9 +228,8 @@ func (e *environment) wanted(s suite) (func(name string) bool, error) {
 	return selection(e.settings.group, e.settings.match)
 }
 
-// subtests returns a function that reports whether a suite has a subtest. It looks at
-// the source: tests that are left out do not run, and a binary lists top-level tests
-// only.
+// subtestFinder returns a function that reports whether the suite has a subtest. The function searches the
+// source code, because excluded subtests never run and -test.list shows only top-level tests.
 func (e *environment) subtests(s suite) func(name string) bool {
 	return func(name string) bool {
 		files, err := filepath.Glob(filepath.Join(s.from.copyOf(e.settings.scratch), s.dir, "*_test.go"))
@@ -245,7 +244,7 @@ func (e *environment) subtests(s suite) func(name string) bool {
 	}
 }
 
-// list returns the names of the binary's tests.
+// listTests returns the sorted names of the suite's top-level tests.
 func (e *environment) list(ctx context.Context, s suite) ([]string, error) {
 	cmd := exec.CommandContext(ctx, e.builder.binary(s), "-test.list=.")
 	cmd.Dir = filepath.Join(s.from.copyOf(e.settings.scratch), s.dir)

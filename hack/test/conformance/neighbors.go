@@ -15,35 +15,35 @@ import (
 	"google.golang.org/grpc"
 )
 
-// neighborsWord, as the first argument, makes this program create keyspaces on a member and
-// keep some of them busy.
+// neighborsSubcommand is the first argument that makes this binary create keyspaces on a member and generate
+// background load in some of them.
 const neighborsWord = "busy-neighbors"
 
-// busyKeyspaces have clients while the suite runs.
+// busyKeyspaces receive background load while the suite runs.
 var busyKeyspaces = []string{"busy-1", "busy-2"}
 
 const (
-	// A member prints readyLine when it serves clients, which tests wait for, and stopLine when it
-	// is told to stop.
+	// A member logs readyLine when it starts serving clients, which the tests wait for, and stopLine when it
+	// begins a graceful shutdown.
 	readyLine      = "ready to serve client requests"
 	stopLine       = "received signal; shutting down"
 	createTimeout  = 10 * time.Second
 	createInterval = 20 * time.Millisecond
-	// putInterval keeps the neighbors busy, but leaves enough of a small machine to the tests.
+	// putInterval limits the background load, so that a small machine has enough CPU time for the tests.
 	putInterval = 100 * time.Millisecond
 )
 
-// neighbors are the clients that run beside the suite.
+// neighbors runs the background clients that load other keyspaces while the suite runs.
 type neighbors struct {
-	// program is the server's binary, which also has the commands for keyspaces. The member
-	// listens for them on socket.
+	// binary is the server binary, whose keyspace subcommand creates the keyspaces. socket is the Unix socket
+	// on which the member listens for these clients.
 	program, socket string
-	// quota is the member's quota for its data; empty for the default.
+	// quota is the member's --quota-backend-bytes, or empty for the default.
 	quota string
 }
 
-// run prints what the member prints, and ends with the member. It prints the ready line only
-// when the keyspaces exist.
+// run copies the member's output to stdout until the member exits. It delays the ready line until the
+// keyspaces exist.
 func (n neighbors) run(printed io.Reader) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -59,7 +59,7 @@ func (n neighbors) run(printed io.Reader) error {
 				go n.keepBusy(ctx, name)
 			}
 		case strings.Contains(line, stopLine):
-			cancel() // the member waits until its clients are gone
+			cancel() // graceful shutdown waits for clients to disconnect
 		}
 		fmt.Print(line)
 		if errors.Is(err, io.EOF) {
@@ -75,7 +75,7 @@ func (n neighbors) run(printed io.Reader) error {
 // or an earlier start has created it.
 func (n neighbors) createKeyspaces(ctx context.Context) error {
 	var settings []string
-	if n.quota != "" { // the suite expects this quota for its keyspace
+	if n.quota != "" { // the suite expects the member's quota to apply to its keyspace
 		settings = []string{"--quota-bytes=" + n.quota}
 	}
 	if there, err := n.create(ctx, suiteKeyspace, settings...); there || err != nil {
@@ -89,8 +89,8 @@ func (n neighbors) createKeyspaces(ctx context.Context) error {
 	return nil
 }
 
-// create tries again for a while: a member prints that it is ready a moment before it listens,
-// and there may be no leader.
+// create creates a keyspace, and reports whether it already existed. It retries until createTimeout, because
+// a member logs that it is ready shortly before it listens, and there may be no leader yet.
 func (n neighbors) create(ctx context.Context, name string, settings ...string) (there bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, createTimeout)
 	defer cancel()
@@ -103,13 +103,13 @@ func (n neighbors) create(ctx context.Context, name string, settings ...string) 
 		select {
 		case <-time.After(createInterval):
 		case <-ctx.Done():
-			return false, fmt.Errorf("create the keyspace %s: %w: %s", name, err, out)
+			return false, fmt.Errorf("create keyspace %s: %w: %s", name, err, out)
 		}
 	}
 }
 
-// keepBusy puts, watches and leases keys of a keyspace until the context ends. Errors do not
-// matter: tests stop members.
+// generateLoad runs puts, leases and a watch in a keyspace until ctx is done. It ignores errors, because
+// tests stop members on purpose.
 func (n neighbors) keepBusy(ctx context.Context, name string) {
 	c, err := clientv3.New(clientv3.Config{
 		Endpoints: []string{"unix:" + n.socket}, Logger: zap.NewNop(),
@@ -131,7 +131,7 @@ func (n neighbors) keepBusy(ctx context.Context, name string) {
 			select {
 			case _, ok := <-events:
 				if !ok {
-					events = nil // the context has ended, or the watch has failed
+					events = nil // the context is done, or the watch has failed
 				}
 			case <-pause:
 				pause = nil

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// outcome is how a test ended.
+// outcome says whether a test passed, failed or was skipped.
 type outcome int
 
 const (
@@ -25,8 +25,8 @@ func (o outcome) String() string {
 	return "FAIL"
 }
 
-// outcomeOf finds a test's outcome in the binary's output. Before it, on the same line,
-// there may be a log line that did not end.
+// parseOutcome finds a test's outcome in the test binary's output. The result may follow an unterminated log
+// message on the same line.
 func outcomeOf(name, log string) outcome {
 	end := regexp.MustCompile(`(?m)^(?:.*[^ ])?--- (PASS|SKIP|FAIL): ` + regexp.QuoteMeta(name) + ` \(`)
 	o := failed
@@ -47,9 +47,9 @@ func outcomeOf(name, log string) outcome {
 type tally struct {
 	suite                   string
 	passed, failed, skipped int
-	// bad are tests that had to pass and did not.
+	// unexpected lists the tests that were required to pass and did not.
 	bad []string
-	// retried are tests that passed at the second try.
+	// retried lists the tests that passed on the second attempt.
 	retried []string
 }
 
@@ -63,7 +63,7 @@ func (t *tally) add(r result, as standing) {
 	case skipped:
 		t.skipped++
 		if as != skipsSelf {
-			t.bad = append(t.bad, r.name+" (skips itself, and is not listed)")
+			t.bad = append(t.bad, r.name+" (skipped itself, but is not listed in left-out.txt)")
 		}
 	default:
 		t.failed++
@@ -73,14 +73,15 @@ func (t *tally) add(r result, as standing) {
 	}
 }
 
-// leftOut counts a test that is not run.
+// addExcluded counts a test that is not run.
 func (t *tally) leftOut() { t.skipped++ }
 
 func (t *tally) String() string {
 	return fmt.Sprintf("%s: %d passed, %d failed, %d skipped of %d", t.suite, t.passed, t.failed, t.skipped, t.passed+t.failed+t.skipped)
 }
 
-// lastLines returns the end of a log, for readers who cannot see the file.
+// lastLines returns the last n lines of a log, with long lines truncated, for CI output where the log file is
+// not available.
 func lastLines(log string, n int) string {
 	const width = 300
 	lines := strings.Split(strings.TrimRight(log, "\n"), "\n")

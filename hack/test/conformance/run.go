@@ -10,30 +10,30 @@ import (
 	"time"
 )
 
-// tries is how often a test that fails is run.
+// maxAttempts is the number of times that a failing test is run.
 const tries = 2
 
-// graceOverTimeout lets Go's own time limit of tests end them first, since it shows
-// where they hang.
+// timeoutGrace lets the test binary's own -test.timeout fire first, because it prints stack traces that show
+// where the test hangs.
 const graceOverTimeout = 20 * time.Second
 
-// runner runs single tests of a suite.
+// runner runs individual tests of a suite.
 type runner struct {
 	suite  suite
 	binary string
-	// root is the copy of the suite's module.
+	// root is the directory of the patched copy of the suite's module.
 	root string
-	// temp is for the tests' folders, and out for their output.
+	// tempDir holds the tests' private directories, and logDir their output.
 	temp, out string
-	// shown is the path under which a test sees its folder.
+	// mountPoint is the path at which a test sees its private directory.
 	shown string
-	// hosts replaces /etc/hosts for the tests; empty: they use the file of the system.
+	// hosts is the content of the tests' /etc/hosts. If it is empty, they use the host's file.
 	hosts string
 	env   []string
 	flags []string
 }
 
-// result is how a test ended.
+// result describes a finished test.
 type result struct {
 	name    string
 	outcome outcome
@@ -42,7 +42,7 @@ type result struct {
 	log     string
 }
 
-// run runs one test, and once more if it fails.
+// run runs one test, and retries it if it fails.
 func (r *runner) run(ctx context.Context, name string) (result, error) {
 	res := result{name: name, outcome: failed}
 	begin := time.Now()
@@ -65,9 +65,9 @@ func (r *runner) run(ctx context.Context, name string) (result, error) {
 	return res, ctx.Err()
 }
 
-// try runs the test in a folder of its own. Its outcome is read from the log. The exit
-// code does not tell it: at its end a binary also looks for leaks, and some suites find
-// their own when a single test runs.
+// runOnce runs the test in a private directory. The caller reads the outcome from the log. The exit code is
+// unreliable, because the test binary also checks for leaks on exit, and some suites report their own leaks
+// when a single test runs.
 func (r *runner) try(ctx context.Context, name, logName string) (err error) {
 	private, err := os.MkdirTemp(r.temp, "")
 	if err != nil {
@@ -97,18 +97,17 @@ func (r *runner) try(ctx context.Context, name, logName string) (err error) {
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	_ = cmd.Wait() // the log tells the outcome
+	_ = cmd.Wait() // the outcome is read from the log
 	return nil
 }
 
-// workFolder makes the folders and links that a test expects around itself. It returns
-// the folder to run the test in, relative to private. Folders on the way from the
-// module's root to the package are new, since tests leave files in them. Everything
-// else is links.
+// createWorkDir creates the directory layout that a test expects, and returns the test's working directory
+// relative to privateDir. The directories from the module root down to the package are real, because tests
+// write files to them. Everything else is a symlink.
 //
-//	hosts                 its /etc/hosts, if it has one of its own
-//	t/                    for temporary files
-//	w/                    where the module would be; beside it, a config file
+//	hosts                 the test's /etc/hosts, if it has its own
+//	t/                    temporary files
+//	w/                    the module's parent, with the sample config file
 //	w/m/DIR               the package
 func (r *runner) workFolder(private string) (string, error) {
 	if err := os.Mkdir(filepath.Join(private, "t"), 0o755); err != nil {
@@ -134,7 +133,7 @@ func (r *runner) workFolder(private string) (string, error) {
 	return at, linkAll(from, filepath.Join(private, at), "")
 }
 
-// linkAll links everything in a folder except Go code and one name.
+// linkAll symlinks every entry of the directory from into to, except Go files and the name except.
 func linkAll(from, to, except string) error {
 	entries, err := os.ReadDir(from)
 	if err != nil {

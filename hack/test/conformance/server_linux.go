@@ -12,26 +12,26 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// runServer replaces this process with the server. It returns only if that fails.
+// runServer replaces this process with the server. It returns only on failure.
 func runServer(args []string) error {
 	member := filepath.Join(filepath.Dir(args[0]), memberName)
 	if strings.Contains(flagOf(args, "listen-client-urls"), suiteHost) { // a proxy does not have this flag
-		// Other tests run at the same time with the same process IDs. Only the working folder
-		// belongs to this test alone.
+		// Concurrent tests have the same PIDs in their namespaces, so put the socket in the working
+		// directory, which is private to this test.
 		dir, err := os.Getwd()
 		if err != nil {
 			return err
 		}
 		socket := filepath.Join(dir, fmt.Sprintf("neighbors-%d", os.Getpid()))
 		if err := startNeighbors(member, socket, flagOf(args, "quota-backend-bytes")); err != nil {
-			return fmt.Errorf("start the busy neighbors: %w", err)
+			return fmt.Errorf("start the background clients: %w", err)
 		}
 		args = append(args[:1:1], memberArgs(args[1:], socket)...)
 	}
 	return fmt.Errorf("start %s: %w", member, syscall.Exec(member, args, os.Environ()))
 }
 
-// startNeighbors starts a process that reads this process's output from now on, and prints
+// startNeighbors starts the background client process, and redirects this process's stdout and stderr through
 // it.
 func startNeighbors(args ...string) error {
 	self, err := os.Executable()
@@ -44,8 +44,7 @@ func startNeighbors(args ...string) error {
 	}
 	cmd := exec.Command(self, append([]string{neighborsWord}, args...)...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = r, os.Stdout, os.Stderr
-	// When the server's session ends, this process has to go on until it has printed
-	// everything.
+	// Use a new session, so that the child outlives the server's session and can print the remaining output.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := cmd.Start(); err != nil {
 		return err

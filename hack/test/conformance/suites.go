@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// module is a Go module whose tests are run, with its version and the hash of its archive.
+// module identifies an upstream Go module by its path, version and go.sum checksum.
 type module struct {
 	path, version, sum string
 }
@@ -16,31 +16,31 @@ var (
 	apiserver = module{"k8s.io/apiserver", "v0.37.2", "h1:9Jq73PeHAA0RThpW7ou6lBcO2+SxLcPrAgleONSMUNQ="}
 )
 
-// suite is one package of tests.
+// suite is one upstream test package.
 type suite struct {
 	name string
 	from module
-	// dir is the package's folder in the module, and tags are its build tags.
+	// dir is the package's directory in the module, and tags are its build tags.
 	dir, tags string
-	// tests is the number of its top-level tests, so that a missing one is noticed.
+	// testCount is the expected number of top-level tests, which detects tests that go missing.
 	tests int
-	// timeout bounds one test.
+	// timeout is the time limit for one test.
 	timeout time.Duration
-	// etcdBins: the tests start binaries from a folder that a flag names.
+	// needsBinDir is set if the tests start binaries from the directory in their -bin-dir flag.
 	etcdBins bool
-	// fastEnv shortens the tests that run for every change.
+	// fastEnv holds environment variables that shorten the tests in -fast mode.
 	fastEnv []string
-	// fast are the tests that run for every change, except slow ones: those take long, or
-	// have limits of a few seconds that a busy machine breaks.
+	// fast matches the tests that run in -fast mode, unless slow also matches them. Slow tests take long, or
+	// have timeouts of a few seconds that expire on a busy machine.
 	fast, slow string
-	// fastInKeyspace are the tests that also run for every change against a keyspace.
+	// fastInKeyspace matches the tests that run with both -fast and -keyspace.
 	fastInKeyspace string
 }
 
 var suites = []suite{
 	{
 		name: "common", from: etcdTests, dir: "common", tags: "e2e", tests: 95, timeout: 10 * time.Minute, etcdBins: true,
-		// Two kinds of cluster for each test, not three: none with automatic TLS.
+		// Run each test with two cluster configurations instead of three, omitting auto-TLS.
 		fastEnv: []string{"E2E_TEST_MINIMAL=true"},
 		fast:    `Test.*`,
 		slow:    `TestAuthority|TestMember(Add|Remove)|TestVerifyHashKV.*|TestUserAdd_Simple|TestAuthJWTExpire|TestLeaseGrantTimeToLiveExpired|TestLeaseGrantAndList|TestAuthMemberAdd|Test.*With(Root|User|No|Invalid)Auth`,
@@ -64,8 +64,8 @@ var suites = []suite{
 	{name: "factory", from: apiserver, dir: "pkg/storage/storagebackend/factory", tests: 6, timeout: 10 * time.Minute},
 }
 
-// groups are named parts of the suites. Tests that are in no group only run without
-// one.
+// groups maps the values of -group to test name patterns. Tests that are in no group run only if -group is
+// not set.
 var groups = map[string]string{
 	"kv":        `TestCtlV3(Put|Get(Timeout|Format|Rev|MinMax|KeysOnly|CountOnly)|DelTimeout|Serializable|Linearizable|Version|DialWith|RoleAdd|Completion).*|TestUtlV3CompletionBash|TestTxnRangeConsistency|TestClusterVersion`,
 	"watch":     `Test.*Watch.*`,
@@ -82,10 +82,10 @@ var groups = map[string]string{
 	"crl":       `TestCtlV3GetRevoked.*`,
 }
 
-// whole returns an expression that matches whole names only.
+// compileAnchored compiles a regular expression that must match the entire name.
 func whole(pattern string) (*regexp.Regexp, error) { return regexp.Compile(`^(` + pattern + `)$`) }
 
-// isFast returns a function that reports whether a test runs for every change.
+// fastFilter returns a function that reports whether a test runs in -fast mode.
 func (s suite) isFast(inKeyspace bool) (func(name string) bool, error) {
 	if inKeyspace {
 		re, err := whole(s.fastInKeyspace)
@@ -105,8 +105,8 @@ func (s suite) isFast(inKeyspace bool) (func(name string) bool, error) {
 	return func(name string) bool { return fast.MatchString(name) && !slow.MatchString(name) }, nil
 }
 
-// selection returns a function that selects the tests of a group, the tests that match
-// a pattern, or all.
+// selectionFilter returns a function that selects the tests in a group, the tests that match a pattern, or
+// all tests if both are empty.
 func selection(group, pattern string) (func(name string) bool, error) {
 	var (
 		re  *regexp.Regexp
@@ -114,7 +114,7 @@ func selection(group, pattern string) (func(name string) bool, error) {
 	)
 	switch {
 	case group != "" && pattern != "":
-		return nil, fmt.Errorf("a group and a pattern at once")
+		return nil, fmt.Errorf("-group and -run cannot be used together")
 	case group != "":
 		p, ok := groups[group]
 		if !ok {

@@ -1,5 +1,5 @@
-// Package freeport finds ports for servers that tests and tools start, if the server
-// cannot choose its own.
+// Package freeport reserves TCP ports for servers that tests and tools start, for cases where the server
+// cannot listen on port 0.
 package freeport
 
 import (
@@ -9,8 +9,8 @@ import (
 	"sync"
 )
 
-// The ports are below those that systems use for outgoing connections (32768 and up on
-// Linux), so that no connection of another process can take one.
+// The range is below the ephemeral port range (32768 and up on Linux), so that another process's outgoing
+// connection cannot take a port.
 const (
 	first = 11_000
 	last  = 29_999
@@ -18,14 +18,13 @@ const (
 
 var (
 	mu sync.Mutex
-	// reserved keeps the UDP port with the same number open for each returned port, until
-	// this process ends. Other processes see the reservation by it.
+	// reserved holds a UDP socket with the same port number as each returned TCP port, until this process
+	// exits. The socket marks the port as reserved for other processes that use this package.
 	reserved []net.PacketConn
 )
 
-// On returns an address of host, such as "127.0.0.1:12345", on which nobody listens. No
-// other call, in any process, returns the same one while this process runs: a server
-// may stop and start again there.
+// On returns an unused TCP address on host, such as "127.0.0.1:12345". No other call, in any process, returns
+// the same address while this process runs, so a server can stop and restart on it.
 func On(host string) string {
 	for range 1000 {
 		address := net.JoinHostPort(host, fmt.Sprint(first+rand.IntN(last-first+1)))
@@ -35,14 +34,14 @@ func On(host string) string {
 		}
 		l, err := net.Listen("tcp", address)
 		if err != nil {
-			_ = r.Close() // it was never used
+			_ = r.Close() // the socket was never used
 			continue
 		}
-		_ = l.Close() // only its address was needed
+		_ = l.Close() // the listener only checked that the port is free
 		mu.Lock()
 		defer mu.Unlock()
 		reserved = append(reserved, r)
 		return address
 	}
-	panic("no port of " + host + " is free")
+	panic("no port on " + host + " is free")
 }

@@ -8,10 +8,10 @@ import (
 	"testing"
 )
 
-// If two processes ask many times, they never get the same address.
+// Two processes that reserve many ports never get the same address.
 func TestNobodyElseGetsIt(t *testing.T) {
 	const asks = 2000
-	// Give the ports back. Otherwise ten runs in one process would use up all ports.
+	// Release the ports. Otherwise ten runs in one process would exhaust the range.
 	t.Cleanup(func() {
 		for _, r := range reserved {
 			_ = r.Close() // nothing was sent

@@ -9,7 +9,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// Prometheus itself runs these tests of when an alert fires.
+// TestAlertsFire runs the alerting rule unit tests with promtool.
 const alertTests = `
 rule_files: [rules.yaml]
 evaluation_interval: 1m

@@ -15,16 +15,17 @@ import (
 	"time"
 )
 
-// bareSystem is a Debian without a compiler and without a network, with a running systemd. Its commands run in
-// /release, which has the files of a release.
+// bareSystem is a minimal Debian container that runs systemd, and has no compiler and no network. Commands
+// run in /release, which contains the release files.
 type bareSystem struct {
 	t    *testing.T
 	root string
-	// init is the process ID of its systemd, as this machine sees it.
+	// init is the host PID of the container's systemd.
 	init string
 }
 
-// startBareSystem starts a new system. It sees these programs of this machine under their names.
+// startBareSystem boots a new container, and makes the given host binaries available in it under the given
+// names.
 func startBareSystem(t *testing.T, release string, programs map[string]string) *bareSystem {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -36,7 +37,7 @@ func startBareSystem(t *testing.T, release string, programs map[string]string) *
 	}
 	args := []string{"--quiet", "--boot", "--private-network", "--register=no", "--console=passive", "--directory=" + s.root,
 		fmt.Sprint("--machine=bare-", os.Getpid()), "--bind-ro=" + release + ":/release"}
-	if _, err := os.Stat("/run/systemd/system"); err != nil { // there is no systemd to ask for a unit
+	if _, err := os.Stat("/run/systemd/system"); err != nil { // the host does not run systemd, so no unit can be requested
 		args = append(args, "--keep-unit")
 	}
 	for name, file := range programs {
@@ -51,7 +52,7 @@ func startBareSystem(t *testing.T, release string, programs map[string]string) *
 	booted := false
 	t.Cleanup(func() {
 		if t.Failed() && booted {
-			journal, _ := s.try("journalctl --no-pager --lines=20 --unit=metastore") // it is only a hint
+			journal, _ := s.try("journalctl --no-pager --lines=20 --unit=metastore") // best effort, for diagnostics only
 			t.Log(journal)
 		}
 		if stop(cmd); !booted {
@@ -73,7 +74,7 @@ func (s *bareSystem) awaitBoot(parent int) {
 		if process, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", parent)); bytes.Contains(process, []byte(") Z ")) {
 			s.t.Fatal("systemd-nspawn has ended")
 		}
-		child, _ := exec.Command("pgrep", "--exact", "--parent", fmt.Sprint(parent), "systemd").Output() // it fails until there is one
+		child, _ := exec.Command("pgrep", "--exact", "--parent", fmt.Sprint(parent), "systemd").Output() // pgrep fails until the process exists
 		if s.init = strings.TrimSpace(string(child)); s.init == "" {
 			continue
 		}
@@ -84,7 +85,7 @@ func (s *bareSystem) awaitBoot(parent int) {
 	s.t.Fatalf("the system does not start: %s", state)
 }
 
-// try runs a line in the system, and returns all that it prints.
+// try runs a shell command in the container, and returns its combined output.
 func (s *bareSystem) try(line string) (string, error) { return s.enter(line, "--net") }
 
 func (s *bareSystem) enter(line string, more ...string) (string, error) {
@@ -98,7 +99,7 @@ func (s *bareSystem) enter(line string, more ...string) (string, error) {
 	return string(out), err
 }
 
-// run is try for lines that have to succeed. It returns what the last one prints.
+// run runs commands that must succeed, and returns the output of the last one.
 func (s *bareSystem) run(lines ...string) (out string) {
 	s.t.Helper()
 	for _, line := range lines {
@@ -110,7 +111,7 @@ func (s *bareSystem) run(lines ...string) (out string) {
 	return out
 }
 
-// want runs a line, which may fail, and checks its output.
+// want runs a command, which may fail, and checks its output.
 func (s *bareSystem) want(line, text string) {
 	s.t.Helper()
 	if out, _ := s.try(line); !strings.Contains(out, text) {
@@ -118,8 +119,8 @@ func (s *bareSystem) want(line, text string) {
 	}
 }
 
-// wantPlugin has kubectl find its plugin, which shows a cluster of the tests' API server. That server is on this
-// machine's network.
+// wantPlugin checks that kubectl finds the plugin, and that the plugin shows a cluster from the test API
+// server, which is on the host's network.
 func (s *bareSystem) wantPlugin(kubeconfig string) {
 	s.t.Helper()
 	config, err := os.ReadFile(kubeconfig)

@@ -18,10 +18,10 @@ import (
 	"metastore.io/metastore/hack/test/freeport"
 )
 
-// hostileName is the name of a member that would run a script if a page took it for HTML.
+// hostileName is a member name that would execute a script if the page did not escape it.
 const hostileName = `<img><script>document.body.remove()</script>`
 
-// browser is Chromium with one tab.
+// browser is a Chromium instance with one tab.
 type browser struct {
 	t   *testing.T
 	tab context.Context
@@ -46,7 +46,7 @@ func openBrowser(t *testing.T, url string) *browser {
 	return &browser{t, ctx}
 }
 
-// until waits until a script of the tab gives a text that matches a pattern. It never loads the page again.
+// waitForScript waits until a script's result matches a pattern. It never reloads the page.
 func (b *browser) until(script, pattern string) {
 	b.t.Helper()
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) {
@@ -60,7 +60,7 @@ func (b *browser) until(script, pattern string) {
 	}
 }
 
-// untilShown waits until the visible text of an element matches a pattern.
+// waitForText waits until the visible text of an element matches a pattern.
 func (b *browser) untilShown(selector, pattern string) {
 	b.t.Helper()
 	b.until(fmt.Sprintf("document.querySelector(%q)?.innerText", selector), pattern)
@@ -105,7 +105,7 @@ func TestDashboardInABrowser(t *testing.T) {
 	b.untilShown("#members", `(?s)`+regexp.QuoteMeta(hostileName)+`.*first.*second`)
 	b.untilShown("#members", `(?s)\bleader\b.* of 2.0 GiB`)
 	b.until(`document.querySelectorAll("main img, main script").length`, `^0$`)
-	b.until(`getComputedStyle(document.querySelector("table")).borderCollapse`, "^collapse$") // the policy allows the style sheet
+	b.until(`getComputedStyle(document.querySelector("table")).borderCollapse`, "^collapse$") // the Content Security Policy allows the style sheet
 
 	client, err := clientv3.New(clientv3.Config{Endpoints: clients[1:2], DialTimeout: time.Minute})
 	if err != nil {
@@ -138,7 +138,7 @@ func TestDashboardInABrowser(t *testing.T) {
 	b.untilShown("#alarms", "NOSPACE in member second")
 	r.runUntilDone("metastore ctl alarm disarm")
 
-	stop(members[0]) // the only one that the dashboard was given
+	stop(members[0]) // the only endpoint that the dashboard was configured with
 	b.untilShown("h1", "2 of 3 members are responding")
 	b.untilShown("#members", `(?s)first.*not responding`)
 	stop(members[2])
@@ -150,7 +150,7 @@ func TestDashboardInABrowser(t *testing.T) {
 	}
 }
 
-// savePicture is for people who change the page's looks.
+// saveScreenshot saves a screenshot, for developers who change the page's appearance.
 func (b *browser) savePicture(file string) {
 	b.t.Helper()
 	picture, err := chromedp.Run(b.tab, chromedp.FullScreenshot(100))

@@ -11,10 +11,10 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
 
-// block is the text between two fences of a page.
+// codeBlock is a fenced code block of a documentation page.
 type block struct{ page, text string }
 
-// documents returns the pages, by name.
+// documents returns the documentation pages, keyed by name.
 func documents(t *testing.T) map[string]string {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(root, "docs", "*.md"))
@@ -33,8 +33,8 @@ func documents(t *testing.T) map[string]string {
 
 var fence = regexp.MustCompile("(?ms)^```([a-z ]*)\n(.*?)^```$")
 
-// blocks returns the blocks that are marked with a word: yaml (manifests), yaml values
-// (of the chart metastore) or sh.
+// codeBlocks returns the code blocks with the given info string: "yaml" (manifests), "yaml values" (values of
+// the metastore chart) or "sh".
 func blocks(t *testing.T, mark string) []block {
 	t.Helper()
 	var out []block
@@ -51,7 +51,7 @@ func blocks(t *testing.T, mark string) []block {
 	return out
 }
 
-// TestManifestsOfThePagesApply lets an API server check every manifest.
+// TestDocumentedManifestsAreValid validates every manifest in the documentation with an API server.
 func TestManifestsOfThePagesApply(t *testing.T) {
 	c := startAPI(t)
 	all := blocks(t, "yaml")
@@ -80,8 +80,8 @@ func TestValuesOfThePagesRender(t *testing.T) {
 	}
 }
 
-// TestCommandsOfThePagesExist checks that make's targets and the repository's files
-// exist. Other tests run the commands that need no registry and no root rights.
+// TestDocumentedCommandsExist checks that the make targets and repository files in documented commands exist.
+// Other tests run the commands that need neither a registry nor root.
 func TestCommandsOfThePagesExist(t *testing.T) {
 	makefile := readFile(t, "Makefile")
 	for _, b := range blocks(t, "sh") {
@@ -103,7 +103,7 @@ func TestCommandsOfThePagesExist(t *testing.T) {
 	}
 }
 
-// filesExist checks that the folders in a command exist in the repository.
+// wantPathsExist checks that the paths in a command exist in the repository.
 func filesExist(t *testing.T, page string, words []string) {
 	t.Helper()
 	for _, w := range words {
@@ -127,8 +127,8 @@ var (
 	headingLine = regexp.MustCompile(`(?m)^#+ (.+)$`)
 )
 
-// TestNamesOfThePagesExist checks the names in code spans: fields, flags, targets of
-// make, files and folders. It also checks the variables of settings.
+// TestDocumentedNamesExist checks that the names in code spans exist: fields, flags, make targets, files and
+// directories. It also checks the environment variables.
 func TestNamesOfThePagesExist(t *testing.T) {
 	makefile := readFile(t, "Makefile")
 	metastore := program(t, "./server/cmd/metastore")
@@ -173,7 +173,7 @@ func schemasOfKinds(t *testing.T) []map[string]any {
 	return out
 }
 
-// has reports whether a schema has the field at a path.
+// hasField reports whether a schema has a field at the given path.
 func has(schema map[string]any, path []string) bool {
 	for _, name := range path {
 		if items, ok := schema["items"].(map[string]any); ok {
@@ -209,7 +209,7 @@ func TestLinksOfThePagesLead(t *testing.T) {
 	}
 }
 
-// anchors returns the anchors that GitHub makes from a page's headings.
+// anchors returns the anchors that GitHub generates from a page's headings.
 func anchors(content string) []string {
 	var out []string
 	for _, m := range headingLine.FindAllStringSubmatch(content, -1) {

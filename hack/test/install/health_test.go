@@ -13,9 +13,9 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// health is an object's health by Argo CD, with our Lua in the same interpreter, and
-// its status by kstatus, which Flux and others use. The clusters were recorded by the
-// operator's specs. The other objects have the conditions that the operator writes.
+// TestHealth checks each object's health according to Argo CD, by running our Lua script in the same
+// interpreter, and its status according to kstatus, which Flux and others use. The cluster fixtures were
+// recorded by the operator's specs. The other fixtures have the conditions that the operator writes.
 var health = map[string]struct {
 	argo    string
 	kstatus status.Status
@@ -74,7 +74,7 @@ func TestHealth(t *testing.T) {
 	}
 }
 
-// TestWhatNobodyHasSeenIsInProgress makes an object of every kind, without an operator.
+// TestUnreconciledObjectsAreProgressing creates one custom resource of each kind, without an operator.
 func TestWhatNobodyHasSeenIsInProgress(t *testing.T) {
 	c := startAPI(t)
 	script := readFile(t, "config", "gitops", "argocd", "health.lua")
@@ -154,7 +154,7 @@ func luaValue(l *lua.LState, v any) lua.LValue {
 	return lua.LNil
 }
 
-// TestArgoKnowsEveryKind adds the component to an argocd-cm, as a user would.
+// TestArgoHasHealthCheckForEveryCRD adds the Kustomize component to an argocd-cm ConfigMap, as a user would.
 func TestArgoKnowsEveryKind(t *testing.T) {
 	folder := t.TempDir()
 	component, err := filepath.Abs(filepath.Join(root, "config", "gitops", "argocd"))

@@ -23,10 +23,10 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// These types have the fields of other products that config/samples/hosts uses, and no others. They
-// follow the sources that they name, all under the Apache License 2.0.
+// These types model only those configuration fields of other products that config/samples/hosts uses. They
+// are derived from the sources named below, all under the Apache License 2.0.
 type (
-	// kubeadmConfig is a ClusterConfiguration, after cmd/kubeadm/app/apis/kubeadm/v1beta4/types.go of
+	// kubeadmConfig is a ClusterConfiguration, based on cmd/kubeadm/app/apis/kubeadm/v1beta4/types.go of
 	// k8s.io/kubernetes v1.37.2.
 	kubeadmConfig struct {
 		metav1.TypeMeta `json:",inline"`
@@ -38,7 +38,7 @@ type (
 		} `json:"etcd"`
 	}
 
-	// k3sConfig has flags of the server, after pkg/cli/cmds/server.go of github.com/k3s-io/k3s, commit
+	// k3sConfig holds k3s server flags, based on pkg/cli/cmds/server.go of github.com/k3s-io/k3s, commit
 	// 005499a940eafe99977bcabd6991a888a4cb6642.
 	k3sConfig struct {
 		Endpoint string `json:"datastore-endpoint"`
@@ -47,8 +47,8 @@ type (
 		KeyFile  string `json:"datastore-keyfile"`
 	}
 
-	// vclusterValues are values of its chart, after config/config.go of github.com/loft-sh/vcluster, commit
-	// 000779f0d780a79bcd6df83609add39d70e1dcc9.
+	// vclusterValues holds vcluster chart values, based on config/config.go of github.com/loft-sh/vcluster,
+	// commit 000779f0d780a79bcd6df83609add39d70e1dcc9.
 	vclusterValues struct {
 		ControlPlane struct {
 			BackingStore struct {
@@ -69,7 +69,7 @@ type (
 		} `json:"controlPlane"`
 	}
 
-	// tlsFiles have the same names in kubeadm and vcluster.
+	// tlsFiles holds the TLS file fields, which have the same names in kubeadm and vcluster.
 	tlsFiles struct {
 		CAFile   string `json:"caFile"`
 		CertFile string `json:"certFile"`
@@ -77,7 +77,7 @@ type (
 	}
 )
 
-// access is how a product reaches its store.
+// datastoreAccess describes how a product connects to its datastore.
 type access struct {
 	endpoint string
 	files    tlsFiles
@@ -98,7 +98,7 @@ func (c *vclusterValues) access() access {
 	return access{external.Endpoint, external.TLS}
 }
 
-// decode refuses fields that the type does not have, also if only the case of a letter is wrong.
+// decodeStrict decodes YAML and rejects unknown fields, including those that differ only in case.
 func decode(text string, into any) error {
 	var values map[string]any
 	if err := yaml.Unmarshal([]byte(text), &values); err != nil {
@@ -107,13 +107,13 @@ func decode(text string, into any) error {
 	return runtime.DefaultUnstructuredConverter.FromUnstructuredWithValidation(values, into, true)
 }
 
-// hostSample returns the text of a file of config/samples/hosts.
+// hostSample returns the content of a file in config/samples/hosts.
 func hostSample(t *testing.T, name string) string {
 	t.Helper()
 	return readFile(t, "config", "samples", "hosts", name)
 }
 
-// addresses returns where the sample of a product finds its keyspace: for pods, and for nodes.
+// addresses returns the keyspace addresses in a product's sample, for pods and for nodes.
 func addresses(t *testing.T, product string) (pods, nodes string) {
 	t.Helper()
 	namespace := "default"
@@ -143,7 +143,7 @@ func TestConfigurationsOfOtherProducts(t *testing.T) {
 		product, file, folder string
 		endpoint              func(pods, nodes string) string
 		into                  configuration
-		// field and wrong are a field, and how somebody may misspell it.
+		// field is a field name, and wrong is a plausible misspelling of it.
 		field, wrong string
 	}{
 		{"kubeadm", "kubeadm_config.yaml", "/etc/kubernetes/store", forNodes, &kubeadmConfig{}, "caFile", "cafile"},
@@ -164,7 +164,7 @@ func TestConfigurationsOfOtherProducts(t *testing.T) {
 	}
 }
 
-// The sample for kubeadm has only fields of kubeadm's own types.
+// The kubeadm sample uses only fields that exist in kubeadm's own types.
 func TestKubeadmHasTheFieldsOfItsSample(t *testing.T) {
 	known := strings.Split(readFile(t, "hack", "test", "install", "testdata", "kinds", "kubeadm-fields.txt"), "\n")
 	var sample map[string]any
@@ -181,7 +181,7 @@ func TestKubeadmHasTheFieldsOfItsSample(t *testing.T) {
 	}
 }
 
-// fieldsOf returns the path and the type of each value, as hack/generate/foreigncrds lists them.
+// fieldsOf returns the path and type of each value, in the format of hack/generate/foreigncrds.
 func fieldsOf(prefix string, values map[string]any) (out []string) {
 	for name, value := range values {
 		switch value := value.(type) {
@@ -198,7 +198,7 @@ func fieldsOf(prefix string, values map[string]any) (out []string) {
 	return out
 }
 
-// The chart of vcluster mounts what its values name.
+// The vcluster chart mounts the certificate files that its values refer to.
 func TestTheVirtualClusterHasItsCertificates(t *testing.T) {
 	var v vclusterValues
 	if err := decode(hostSample(t, "vcluster_values.yaml"), &v); err != nil {
@@ -231,7 +231,7 @@ func TestKamajiFindsItsStore(t *testing.T) {
 	}
 }
 
-// Nodes reach the members through a Service of their own.
+// Nodes reach the members through a dedicated Service.
 func TestTheServiceForNodesLeadsToMembers(t *testing.T) {
 	service := parse(t, hostSample(t, "nodes.yaml"))["Service default/tenants-nodes"]
 	if service == nil {
@@ -249,7 +249,7 @@ func TestTheServiceForNodesLeadsToMembers(t *testing.T) {
 	}
 }
 
-// commandOfHosts returns the command of docs/hosts.md that has a text in it.
+// hostsDocCommand returns the command in docs/hosts.md that contains text.
 func commandOfHosts(t *testing.T, text string) string {
 	t.Helper()
 	commands := commandsOf(readFile(t, "docs", "hosts.md"))
@@ -260,7 +260,7 @@ func commandOfHosts(t *testing.T, text string) string {
 	return commands[i]
 }
 
-// Whoever knows the token of a control plane administers it.
+// A control plane's token grants administrator access, so tokens must not be shared.
 func TestEachControlPlaneHasATokenOfItsOwn(t *testing.T) {
 	manifest, _, _ := strings.Cut(commandOfHosts(t, "keyspace_apiserver.yaml"), "|")
 	seen := map[string]bool{}
@@ -280,7 +280,7 @@ func TestEachControlPlaneHasATokenOfItsOwn(t *testing.T) {
 	}
 }
 
-// The key of a keyspace's CA issues client certificates. A control plane needs only its own one.
+// A keyspace's CA key can issue client certificates, and a control plane needs only its own certificate.
 func TestControlPlanesDoNotMountTheCAKey(t *testing.T) {
 	var apiServer appsv1.Deployment
 	sample := parse(t, readFile(t, "config", "samples", "keyspace_apiserver.yaml"))["Deployment /blue"]
@@ -303,7 +303,7 @@ func TestControlPlanesDoNotMountTheCAKey(t *testing.T) {
 	}
 }
 
-// The cluster for tenants goes on serving its own namespace when it also allows a vcluster's namespace.
+// The multi-tenant cluster still accepts its own namespace after it also allows a vcluster's namespace.
 func TestTheClusterAllowsBothNamespaces(t *testing.T) {
 	_, patch, _ := strings.Cut(commandOfHosts(t, "allowedNamespaces"), " -p ")
 	cluster := v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "tenants"}}
@@ -318,7 +318,7 @@ func TestTheClusterAllowsBothNamespaces(t *testing.T) {
 	}
 }
 
-// TestKubeadmTakesItsConfiguration asks kubeadm itself, on machines that have it.
+// TestKubeadmAcceptsSample validates the sample with kubeadm, if that is installed.
 func TestKubeadmTakesItsConfiguration(t *testing.T) {
 	kubeadm, err := exec.LookPath("kubeadm")
 	if err != nil {
@@ -328,7 +328,7 @@ func TestKubeadmTakesItsConfiguration(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Without a version, kubeadm would ask the internet for the newest one.
+	// Without a version, kubeadm would look up the latest one on the internet.
 	text := hostSample(t, "kubeadm_config.yaml") + "kubernetesVersion: " + string(version)
 	for _, c := range []struct{ text, want string }{{text, "ok"}, {strings.Replace(text, "caFile", "cafile", 1), `unknown field "etcd.external.cafile"`}} {
 		file := filepath.Join(t.TempDir(), "config.yaml")

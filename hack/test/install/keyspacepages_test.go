@@ -13,8 +13,8 @@ import (
 // hostsLine matches the page's command that adds host names to /etc/hosts.
 var hostsLine = regexp.MustCompile(`^echo "(.*)" \| sudo tee -a /etc/hosts$`)
 
-// TestTheKeyspacePageWorksAsWritten runs every command of docs/keyspaces.md, with host names
-// that only these commands know.
+// TestKeyspaceDocsWorkAsWritten runs every command in docs/keyspaces.md, with host names that resolve only
+// for these commands.
 func TestTheKeyspacePageWorksAsWritten(t *testing.T) {
 	one := openTerminal(t)
 	address, settings := one.loneMember()
@@ -48,7 +48,7 @@ func TestTheKeyspacePageWorksAsWritten(t *testing.T) {
 	}
 }
 
-// resolve makes the following commands know the names in a line for /etc/hosts.
+// resolve makes the host names in an /etc/hosts line resolvable for later commands.
 func (r *terminal) resolve(line string) {
 	r.t.Helper()
 	file := filepath.Join(r.t.TempDir(), "hosts")

@@ -14,17 +14,16 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// needPods matches commands of kubectl that need more than an API server.
+// needPods matches the kubectl commands that need more than an API server.
 var needPods = regexp.MustCompile(`^kubectl (-n \S+ )?(wait|logs|patch pv) `)
 
-// TestThePagesAboutKubernetesWorkAsWritten applies the manifests of each page and runs
-// its commands in order, on an API server that has no operator. Commands that the page
-// runs in a pod run here, with their own member.
+// TestKubernetesDocsWorkAsWritten applies each page's manifests and runs its commands in order, against an
+// API server without an operator. Commands that the page runs in a pod run locally, against a local member.
 func TestThePagesAboutKubernetesWorkAsWritten(t *testing.T) {
 	startAPI(t)
 	for page := range documents(t) {
 		name, isPage := strings.CutPrefix(page, "docs/")
-		// These have their own tests, or only name targets of make.
+		// These pages have their own tests, or only mention make targets.
 		if !isPage || slices.Contains([]string{"install.md", "server.md", "keyspaces.md", "packages.md", "on-call.md", "development.md", "building.md"}, name) {
 			continue
 		}
@@ -40,7 +39,7 @@ func TestThePagesAboutKubernetesWorkAsWritten(t *testing.T) {
 	}
 }
 
-// namespaceOf is where the commands of a page run. The samples for hosts name their namespace.
+// namespaceOf returns the namespace in which a page's commands run. The host samples set their own namespace.
 func namespaceOf(page string) string {
 	if page == "hosts.md" {
 		return "default"
@@ -48,12 +47,12 @@ func namespaceOf(page string) string {
 	return "page-" + strings.TrimSuffix(page, ".md")
 }
 
-// cluster is a terminal with kubectl, in a namespace that has the cluster "store".
+// cluster is a terminal with kubectl, in a namespace that contains the MetaStoreCluster "store".
 type cluster struct {
 	*terminal
 	kubeconfig string
-	inPods     bool // a member runs in place of the pods' members
-	rooted     bool // the member has the user root
+	inPods     bool // a local member stands in for the members in pods
+	rooted     bool // the root user has been created on the member
 }
 
 func openCluster(t *testing.T, namespace string) *cluster {
@@ -81,14 +80,14 @@ func openCluster(t *testing.T, namespace string) *cluster {
 		c.run("kubectl create namespace " + namespace)
 	}
 	c.apply(fenced(readFile(t, "docs", "first-cluster.md"), "yaml")[0])
-	// The operator would make these Secrets, but it does not run here.
+	// The operator would create these Secrets, but it does not run in this test.
 	for _, name := range []string{"store-client-tls", "blue-keyspace", "kubeadm-keyspace"} {
 		c.run("kubectl create secret generic " + name + " --from-literal=ca.crt=a --from-literal=ca.key=b --from-literal=tls.crt=c --from-literal=tls.key=d")
 	}
 	return c
 }
 
-// apply applies a manifest, and keeps it for commands that name its file.
+// apply applies a manifest, and saves it for later commands that refer to its file.
 func (c *cluster) apply(manifest string) {
 	c.t.Helper()
 	if err := os.WriteFile(filepath.Join(c.folder, "manifest"), []byte(manifest), 0o600); err != nil {
@@ -99,8 +98,8 @@ func (c *cluster) apply(manifest string) {
 
 var manifestFile = regexp.MustCompile(` -f (\S+\.yaml)`)
 
-// manifestOf is the manifest that a command names: a file of the repository, or else the one that the
-// page has shown last.
+// manifestOf returns the manifest that a command refers to: a file in the repository, or else the page's most
+// recent manifest.
 func manifestOf(option string) string {
 	if strings.HasPrefix(option, " -f config/") {
 		return option
@@ -126,7 +125,7 @@ func (c *cluster) enter(line string) {
 	c.t.Helper()
 	_, inPod, isExec := strings.Cut(line, " -- ")
 	switch {
-	case needPods.MatchString(line), strings.Contains(line, ".svc:"): // a name in the cluster's own DNS
+	case needPods.MatchString(line), strings.Contains(line, ".svc:"): // a cluster-internal DNS name
 	case isExec && strings.HasPrefix(line, "kubectl exec "):
 		c.enterPod(inPod)
 	default:

@@ -24,9 +24,9 @@ import (
 	"metastore.io/metastore/operator/resources"
 )
 
-// TestTheInstallPageWorksAsWritten runs the commands of docs/install.md on an API
-// server that has a cluster: once with helm, and once with kubectl and then helm. The
-// cluster has to survive all but the last section.
+// TestInstallDocsWorkAsWritten runs the commands in docs/install.md against an API server that has a
+// MetaStoreCluster: once with helm, and once with kubectl followed by helm. The cluster must survive all
+// sections except the last.
 func TestTheInstallPageWorksAsWritten(t *testing.T) {
 	for name, sections := range map[string][]string{
 		"helm":    {"By helm", "Upgrade", "Remove/helm", "Install again", "Remove everything"},
@@ -54,7 +54,7 @@ func TestTheInstallPageWorksAsWritten(t *testing.T) {
 	}
 }
 
-// page runs the commands of a page against its own API server.
+// page runs the commands of a documentation page against a dedicated API server.
 type page struct {
 	t          *testing.T
 	sections   map[string]string
@@ -67,8 +67,8 @@ func startPage(t *testing.T, name string) *page {
 	ctrl.SetLogger(logr.Discard())
 	t.Setenv("KUBEBUILDER_ASSETS", filepath.Dir(cache(t, "kubernetes", "assets", "kube-apiserver")))
 	env := &envtest.Environment{
-		CRDInstallOptions:        envtest.CRDInstallOptions{MaxTime: 2 * time.Minute}, // a busy machine takes long
-		CRDDirectoryPaths:        []string{filepath.Join("testdata", "kinds")},        // of other projects
+		CRDInstallOptions:        envtest.CRDInstallOptions{MaxTime: 2 * time.Minute}, // allow for a busy machine
+		CRDDirectoryPaths:        []string{filepath.Join("testdata", "kinds")},        // third-party CRDs
 		ControlPlaneStartTimeout: 2 * time.Minute,
 	}
 	config, err := env.Start()
@@ -86,8 +86,7 @@ func startPage(t *testing.T, name string) *page {
 	return p
 }
 
-// run runs the commands of a section. After a slash, the section's name has the only
-// program whose commands run.
+// run runs the commands of a section. The form "section/binary" runs only the commands of that binary.
 func (p *page) run(section string) {
 	p.t.Helper()
 	heading, only, _ := strings.Cut(section, "/")
@@ -132,8 +131,8 @@ func (p *page) makeCluster() {
 		p.t.Fatal(err)
 	}
 	p.untilServed(func() error { return p.client.Create(p.t.Context(), clusterOfPage()) })
-	// The operator reads all kinds. The API server prepares the storage of a kind when
-	// somebody reads it for the first time, and fails to delete the kind before that.
+	// List every custom resource, as the operator would. The API server initializes a CRD's storage on the
+	// first read, and fails to delete the CRD before that.
 	for _, kind := range []string{"MetaStoreBackup", "MetaStoreBackupSchedule", "MetaStoreRestore", "MetaStoreKeyspace"} {
 		list := &unstructured.UnstructuredList{}
 		list.SetGroupVersionKind(schema.GroupVersionKind{Group: "metastore.io", Version: "v1alpha1", Kind: kind + "List"})
@@ -141,7 +140,7 @@ func (p *page) makeCluster() {
 	}
 }
 
-// makeBackups creates backups with the operator's finalizer in two namespaces, and returns the PVC of one.
+// createBackups creates backups with the operator's finalizer in two namespaces, and returns the PVC of one.
 func (p *page) makeBackups() *corev1.PersistentVolumeClaim {
 	p.t.Helper()
 	claim := resources.DestinationClaim("apps", &v1alpha1.PVCDestination{ClaimName: "backups", Create: &v1alpha1.CreatedClaim{Size: resource.MustParse("1Gi")}})
@@ -160,7 +159,7 @@ func (p *page) makeBackups() *corev1.PersistentVolumeClaim {
 	return claim
 }
 
-// untilServed repeats a request: the API server takes a moment to serve a new kind.
+// retryUntilServed retries a request, because the API server takes a moment to serve a new CRD.
 func (p *page) untilServed(request func() error) {
 	p.t.Helper()
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {

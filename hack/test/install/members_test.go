@@ -36,7 +36,7 @@ func scrapeMembers(t *testing.T, engine string) []string {
 	if _, err := client.Get(ctx, "a"); err != nil {
 		t.Fatal(err)
 	}
-	// Some metrics are about keyspaces.
+	// Some metrics exist only if there is a keyspace.
 	keyspaces := metastorepb.NewKeyspacesClient(client.ActiveConnection())
 	if _, err := keyspaces.Create(ctx, &metastorepb.KeyspaceCreateRequest{Name: "a"}); err != nil {
 		t.Fatal(err)
@@ -74,8 +74,7 @@ func scrape(ctx context.Context, t *testing.T, endpoint string) []string {
 	return out
 }
 
-// startMembers runs members as processes until the test ends. If it fails, it shows
-// their logs.
+// startMembers runs member processes until the test ends, and prints their logs if the test fails.
 func startMembers(t *testing.T, engine string, n int) (endpoints []string) {
 	t.Helper()
 	server := program(t, "./server/cmd/metastore")
@@ -96,7 +95,7 @@ func startMembers(t *testing.T, engine string, n int) (endpoints []string) {
 		}
 		t.Cleanup(func() {
 			_ = cmd.Process.Kill()
-			_ = cmd.Wait() // its error says that it was killed
+			_ = cmd.Wait() // the error only reports the kill signal
 			if t.Failed() {
 				t.Logf("m%d ends with: %s", i, log.Bytes()[max(0, log.Len()-1000):])
 			}

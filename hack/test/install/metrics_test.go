@@ -16,7 +16,7 @@ import (
 	_ "metastore.io/metastore/operator/controller" // registers the operator's metrics
 )
 
-// rule is an alert.
+// rule is a Prometheus alerting rule.
 type rule struct {
 	Alert, Expr string
 	Annotations map[string]string
@@ -40,7 +40,7 @@ func alerts(t *testing.T) []rule {
 	return out
 }
 
-// expressions returns the expressions of the alerts and of the dashboard, by their place.
+// expressions returns the PromQL expressions of the alerts and the dashboard, keyed by location.
 func expressions(t *testing.T) map[string]string {
 	t.Helper()
 	out := map[string]string{}
@@ -64,8 +64,9 @@ func expressions(t *testing.T) map[string]string {
 	return out
 }
 
-// TestMetricsOfAlertsAndDashboardExist scrapes real members of each engine and asks the
-// operator's registry. It fails for names that are neither a metric nor PromQL.
+// TestAlertAndDashboardMetricsExist collects the metrics of real members with each engine, and of the
+// operator's registry. It fails if an expression uses a name that is neither one of those metrics nor part of
+// PromQL.
 func TestMetricsOfAlertsAndDashboardExist(t *testing.T) {
 	operator := operatorMetrics()
 	for _, engine := range engines {
@@ -83,7 +84,7 @@ func TestMetricsOfAlertsAndDashboardExist(t *testing.T) {
 	}
 }
 
-// TestMetricsOfThePagesExist checks the operator's metrics that the pages name.
+// TestDocumentedMetricsExist checks that the operator metrics mentioned in the documentation exist.
 func TestMetricsOfThePagesExist(t *testing.T) {
 	operator := operatorMetrics()
 	for page, content := range documents(t) {
@@ -95,8 +96,8 @@ func TestMetricsOfThePagesExist(t *testing.T) {
 	}
 }
 
-// TestConditionsOfAlertsExist checks that the values of the label condition are types of
-// conditions.
+// TestAlertConditionTypesExist checks that each value of the "condition" label in an alert is a known
+// condition type.
 func TestConditionsOfAlertsExist(t *testing.T) {
 	types, err := filepath.Glob(filepath.Join(root, "api", "v1alpha1", "*_types.go"))
 	if err != nil {
@@ -146,8 +147,8 @@ func TestMetricsInAnExpression(t *testing.T) {
 	}
 }
 
-// operatorMetrics returns the names of all metrics that the operator has registered, also
-// without a sample yet.
+// operatorMetrics returns the names of all metrics that the operator registers, including those without
+// samples.
 func operatorMetrics() []string {
 	descriptions := make(chan *prometheus.Desc)
 	go func() {

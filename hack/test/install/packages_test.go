@@ -19,7 +19,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/registry"
 )
 
-// onThisMachine returns the commands of a section of docs/packages.md, for this machine's architecture.
+// hostArchCommands returns the commands in a section of docs/packages.md, adapted to the host's architecture.
 func onThisMachine(t *testing.T, heading string) []string {
 	t.Helper()
 	commands := commandsOf(strings.ReplaceAll(sectionsOf(t, "packages.md")[heading], "amd64", runtime.GOARCH))
@@ -29,7 +29,8 @@ func onThisMachine(t *testing.T, heading string) []string {
 	return commands
 }
 
-// signedRelease returns a copy of what `make release-here` has made, signed with a new key. publisher.gpg is that key.
+// signedRelease returns a copy of the output of `make release-here`, signed with a new key. The public key is
+// in publisher.gpg.
 func signedRelease(t *testing.T) (folder string) {
 	t.Helper()
 	repository, err := filepath.Abs(root)
@@ -39,7 +40,7 @@ func signedRelease(t *testing.T) (folder string) {
 	if _, err := os.Stat(filepath.Join(repository, "dist", "release-here", "SHA256SUMS")); err != nil {
 		t.Fatalf("%v: `make release-here` makes it", err)
 	}
-	keys, err := os.MkdirTemp("", "gpg") // the name of its socket has to be short
+	keys, err := os.MkdirTemp("", "gpg") // the path of the agent's socket must be short
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,8 +54,8 @@ func signedRelease(t *testing.T) (folder string) {
 	return r.folder
 }
 
-// TestPackages follows docs/packages.md on systems without a compiler. The e2e suite runs the manifest and the chart
-// with real pods.
+// TestPackages follows docs/packages.md on systems without a compiler. The e2e suite covers the manifest and
+// the chart with real pods.
 func TestPackages(t *testing.T) {
 	release := signedRelease(t)
 	startAPI(t)
@@ -76,7 +77,7 @@ func TestPackages(t *testing.T) {
 	t.Run("plugin", func(t *testing.T) {
 		s := startBareSystem(t, release, map[string]string{"kubectl": kubectl, "kubectl-krew": cache(t, "tools", "krew")})
 		ways := onThisMachine(t, "The plugin")
-		s.run("git init --quiet /root/.krew/index/default", ways[0]) // krew wants an index, which it would fetch
+		s.run("git init --quiet /root/.krew/index/default", ways[0]) // krew requires an index, and would otherwise download it
 		s.wantPlugin(kubeconfig)
 		s.run("kubectl krew uninstall metastore", ways[1])
 		s.wantPlugin(kubeconfig)
@@ -95,7 +96,7 @@ func TestPackages(t *testing.T) {
 	})
 }
 
-// checkFiles compares the release with the table of the page, and with its checksums and its bill of materials.
+// checkFiles compares the release files with the table in the documentation, the checksums and the SBOM.
 func checkFiles(t *testing.T, release string) {
 	table, _, _ := strings.Cut(strings.ReplaceAll(readFile(t, "docs", "packages.md"), "amd64", runtime.GOARCH), "\n## ")
 	sums, _ := os.ReadFile(filepath.Join(release, "SHA256SUMS"))
@@ -138,14 +139,14 @@ func checkDebian(s *bareSystem) {
 	s.want("stat --format='%U %a' /var/lib/metastore", "metastore 700")
 	s.want("journalctl --sync && journalctl --unit=metastore", `"storage-engine":"rocksdb"`)
 
-	// An upgrade keeps the member and the settings.
+	// An upgrade preserves the member and its configuration.
 	const process = "systemctl show --property=MainPID metastore"
 	before := s.run("echo ETCD_LOG_LEVEL=warn >>/etc/metastore.env", process)
 	s.run(install)
 	s.want(process, before)
 	s.want("cat /etc/metastore.env", "ETCD_LOG_LEVEL=warn")
 
-	// Wrong settings are not tried again and again.
+	// An invalid configuration does not cause a restart loop.
 	s.run("echo ETCD_LOG_LEVEL=loud >>/etc/metastore.env")
 	s.want("systemctl restart metastore; systemctl show --property=ExecMainStatus,ActiveState metastore", "ExecMainStatus=2\nActiveState=failed")
 	s.run("sed -i /loud/d /etc/metastore.env", "systemctl start metastore")
@@ -205,7 +206,7 @@ func installFromClone(t *testing.T) (bin string) {
 		t.Skipf("these sources are in no git repository: %v", err)
 	}
 	bin = t.TempDir()
-	// With the flags of make, the libraries are compiled already.
+	// Use the same flags as make, so that the dependencies are already in the build cache.
 	r := &terminal{t: t, folder: t.TempDir(), environment: append(os.Environ(), "GOBIN="+bin, "CGO_ENABLED=0",
 		"GOFLAGS="+os.Getenv("GOFLAGS")+" -tags=netgo,osusergo -ldflags=-w", "URL=file://"+strings.TrimSpace(string(repository)))}
 	r.run(`git clone --quiet --depth=1 "$URL" clone && cd clone && ` + onThisMachine(t, "From the sources")[0])

@@ -9,10 +9,10 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
 
-// The tests of this file check what users install against the rules of platforms. The tests of
-// operator/resources do the same for what the operator makes.
+// The tests in this file check the installation manifests against the admission rules of Kubernetes
+// platforms. The tests in operator/resources do the same for the objects that the operator creates.
 
-// OpenShift assigns users from a range of the namespace, and refuses pods that name others.
+// OpenShift assigns UIDs from a per-namespace range, and rejects pods that request other UIDs.
 func TestTheOperatorHasNoUserOfItsOwn(t *testing.T) {
 	d := template(t, "metastore").ofKind("Deployment")[0]
 	security, _, _ := unstructured.NestedMap(d.Object, "spec", "template", "spec", "securityContext")
@@ -26,7 +26,7 @@ func TestTheOperatorHasNoUserOfItsOwn(t *testing.T) {
 	}
 }
 
-// AKS Automatic refuses containers without probes, and Services with the same selector and port.
+// AKS Automatic rejects containers without probes, and Services that share a selector and port.
 func TestAKSAutomaticAdmitsTheOperator(t *testing.T) {
 	rendered := kustomize(t, "config/default")
 	containers, _, _ := unstructured.NestedSlice(rendered.ofKind("Deployment")[0].Object, "spec", "template", "spec", "containers")
@@ -40,8 +40,7 @@ func TestAKSAutomaticAdmitsTheOperator(t *testing.T) {
 	}
 }
 
-// A policy applies to the port of a pod, not to the port of its Service. OpenShift's DNS pods
-// listen on 5353.
+// A NetworkPolicy applies to the pod's port, not the Service's. OpenShift's DNS pods listen on 5353.
 func TestTheOperatorMayResolveNames(t *testing.T) {
 	policy := template(t, "metastore", everything...).ofKind("NetworkPolicy")[0]
 	rules, _, _ := unstructured.NestedSlice(policy.Object, "spec", "egress")
@@ -56,8 +55,8 @@ func TestTheOperatorMayResolveNames(t *testing.T) {
 	}
 }
 
-// OpenShift's Prometheus for users ignores namespaceSelector, and an alert sees only the metrics
-// of its own namespace.
+// OpenShift's user workload Prometheus ignores namespaceSelector, and an alert sees only the metrics of its
+// own namespace.
 func TestEachNamespaceCanHaveItsMonitors(t *testing.T) {
 	rendered := template(t, "metastore", append(everything, "--set", "monitoring.namespaces={team-a,team-b}")...)
 	for _, space := range []string{"team-a", "team-b"} {

@@ -16,8 +16,8 @@ import (
 
 const plugin = "./operator/cmd/kubectl-metastore"
 
-// openPlugin returns a terminal whose kubectl has the plugin. The API server has no operator, so a test writes the
-// status that it needs. The e2e suite has the plugin with a real operator.
+// openPlugin returns a terminal in which kubectl has the plugin. No operator runs, so each test writes the
+// status that it needs. The e2e suite tests the plugin with a real operator.
 func openPlugin(t *testing.T, namespace string) *cluster {
 	t.Helper()
 	startAPI(t)
@@ -34,17 +34,17 @@ func (c *cluster) report(object, status string) {
 	c.run("kubectl patch " + object + ` --subresource=status --type=merge -p '{"status":` + status + `}'`)
 }
 
-// condition returns a condition of the first generation.
+// condition returns a status condition for generation 1.
 func condition(name, status, reason string) string {
 	return `{"type":"` + name + `","status":"` + status + `","reason":"` + reason + `","message":"because of ` + reason +
 		`","observedGeneration":1,"lastTransitionTime":"2026-03-01T00:00:00Z"}`
 }
 
-// want checks the exit code of a line, and that its output has some texts.
+// want runs a command, and checks its exit code and that its output contains the given texts.
 func (c *cluster) want(code int, line string, texts ...string) {
 	c.t.Helper()
 	cmd := c.command(line)
-	out, _ := cmd.CombinedOutput() // the code tells
+	out, _ := cmd.CombinedOutput() // the exit code is checked below
 	for _, text := range texts {
 		if cmd.ProcessState.ExitCode() != code || !bytes.Contains(out, []byte(text)) {
 			c.t.Errorf("%s ends with %d and prints\n%s\nwant %d and %q", line, cmd.ProcessState.ExitCode(), out, code, text)
@@ -94,7 +94,8 @@ func TestPluginSaysWhatToDoAboutMistakes(t *testing.T) {
 		c.want(1, "kubectl metastore "+line, want)
 	}
 
-	// A restore neither waits for another day, nor gives up data that members may still have.
+	// The plugin rejects a restore that could not start now, or that would discard data that members
+	// may still have.
 	const restore = "kubectl metastore restore --yes --allow-foreign-cluster --backup=whole"
 	c.report("metastorecluster/store", `{"lostQuorum":{"members":3,"lost":0,"silent":3},"conditions":[`+condition("Available", "False", "QuorumLost")+`]}`)
 	c.want(1, restore, "--backup-first=false")
@@ -122,7 +123,7 @@ func TestPluginWritesWhatTheOperatorNeeds(t *testing.T) {
 	c.want(1, "kubectl metastore backup --timeout=1s", "the operation continues in the background, see: kubectl describe metastorebackup store-")
 	c.want(0, "kubectl get metastorebackups --output=jsonpath='{..encryption.secretRef.name}'", "age age")
 
-	// After earlier restores, the default bump would take revisions back.
+	// After earlier restores, the default revision bump would move revisions backwards.
 	c.want(0, "kubectl metastore restore --backup=whole --wait=false <<<store", "backed up first", "namespace requests in context ", "was requested")
 	c.want(0, "kubectl get metastorerestores --output=jsonpath='{..mode} {..revisionBump} {..preRestoreBackup.pvc.claimName}'", "InPlace 4000000000 safe")
 	c.want(1, "kubectl metastore restore --backup=whole --yes", "is still in progress")
@@ -133,7 +134,8 @@ func TestPluginWritesWhatTheOperatorNeeds(t *testing.T) {
 	c.want(0, "kubectl get metastorecluster store --output=jsonpath='{.spec.server.quotaBackendBytes} {.spec.storage.size} {.spec.resources.limits.memory}|{.spec.paused}{.spec.hibernated}|'", "4Gi 20Gi 2Gi||")
 }
 
-// A named step goes to the same Kubernetes as the status, also for a person who may only view one namespace.
+// A suggested command targets the same Kubernetes cluster as the status command, even for a user who can view
+// only one namespace.
 func TestPluginNamesStepsForTheSameKubernetes(t *testing.T) {
 	c := openPlugin(t, "viewed")
 	c.run("kubectl create role viewer --verb=get,list --resource=metastoreclusters.metastore.io && kubectl create rolebinding viewer --role=viewer --user='a viewer'")
@@ -144,7 +146,7 @@ func TestPluginNamesStepsForTheSameKubernetes(t *testing.T) {
 		"Warning: list pods", "kubectl metastore resume store -n viewed '--as=a viewer' --kubeconfig="+c.kubeconfig)
 }
 
-// The commands of the page have to get as far as to look for their objects.
+// Each documented plugin command must parse, and get as far as looking up its objects.
 func TestPluginKnowsTheCommandsOfItsPage(t *testing.T) {
 	c := openPlugin(t, "on-call")
 	page := readFile(t, "docs", "on-call.md")
@@ -163,7 +165,7 @@ func TestPluginKnowsTheCommandsOfItsPage(t *testing.T) {
 	}
 }
 
-// Releases build the plugin for other systems. Whatever has cgo or only suits Linux would end that.
+// Releases cross-compile the plugin, so it must not depend on cgo or on Linux-only packages.
 func TestPluginSuitsAllSystems(t *testing.T) {
 	for _, system := range []string{"darwin", "windows"} {
 		cmd := exec.Command("go", "list", "-deps", "-f", "{{if and .CgoFiles (not .Standard)}}{{.ImportPath}}{{end}}", plugin)
@@ -174,7 +176,7 @@ func TestPluginSuitsAllSystems(t *testing.T) {
 	}
 }
 
-// A member logs every request at the level debug, as it logs slow ones otherwise.
+// At debug level, a member logs every request in the format that it otherwise uses for slow requests.
 func TestBundleHasNoKeysOfARealLog(t *testing.T) {
 	r := openTerminal(t)
 	address, settings := r.loneMember()

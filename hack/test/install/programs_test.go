@@ -11,7 +11,7 @@ import (
 	ctrl "sigs.k8s.io/controller-runtime"
 )
 
-// programs is the folder for built programs. Each is built once in a run.
+// binaryDir holds the built binaries. Each is built once per test run.
 var programs string
 
 func TestMain(m *testing.M) {
@@ -22,14 +22,14 @@ func TestMain(m *testing.M) {
 		os.Exit(1)
 	}
 	code := m.Run()
-	_ = os.RemoveAll(programs) // a system removes old temporary files
+	_ = os.RemoveAll(programs) // best effort; the system cleans up old temporary files
 	os.Exit(code)
 }
 
-// binary is one of our programs.
+// binary is the path of a built MetaStore binary.
 type binary string
 
-// program builds one of our programs, with the engines of this test run.
+// buildBinary builds a command, with the storage engines of this test run.
 func program(t *testing.T, name string) binary {
 	t.Helper()
 	file := filepath.Join(programs, filepath.Base(name))
@@ -44,7 +44,7 @@ func program(t *testing.T, name string) binary {
 	return binary(file)
 }
 
-// help returns a command's help, which lists its commands and flags.
+// help returns a command's help text, which lists its subcommands and flags.
 func (b binary) help(t *testing.T, command ...string) string {
 	t.Helper()
 	out, err := exec.Command(string(b), append(command, "--help")...).CombinedOutput()

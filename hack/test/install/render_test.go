@@ -16,7 +16,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// everything makes the chart render all optional objects.
+// allOptionalObjectsArgs holds the helm arguments that enable all optional objects.
 var everything = []string{"--set", "monitoring.monitors=true,monitoring.rules=true,monitoring.dashboard=true,networkPolicy.enabled=true"}
 
 func TestHelmAndKustomizeGiveTheSame(t *testing.T) {
@@ -30,8 +30,8 @@ func TestHelmAndKustomizeGiveTheSame(t *testing.T) {
 	compare(t, template(t, "metastore", everything...), byKustomize)
 }
 
-// compare ignores helm's own labels and annotations, and the namespace, which helm
-// makes with --create-namespace.
+// compare checks that helm and kustomize render the same objects. It ignores helm's own labels and
+// annotations, and the Namespace, which helm creates with --create-namespace.
 func compare(t *testing.T, byHelm, byKustomize objects) {
 	t.Helper()
 	for _, o := range byHelm {
@@ -127,7 +127,7 @@ func TestImagesOfTheChart(t *testing.T) {
 	}
 }
 
-// right allows a verb on a resource.
+// permission is an RBAC grant of one verb on one resource.
 type right struct{ group, resource, verb string }
 
 func rights(t *testing.T, o *unstructured.Unstructured) []right {
@@ -203,7 +203,7 @@ func TestDefinitionsOutliveTheChart(t *testing.T) {
 	}
 }
 
-// TestManifestHasTheImagesOfTheVersion checks the file that `make manifest` writes.
+// TestManifestUsesVersionedImages checks the file that `make manifest` writes.
 func TestManifestHasTheImagesOfTheVersion(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "metastore.yaml")
 	cache(t, "kubernetes", "assets", "kubectl")

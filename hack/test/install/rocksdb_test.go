@@ -2,7 +2,7 @@
 
 package install
 
-// These are the tags that the server is built with here.
+// The build tags of the server under test.
 const buildTags = "rocksdb,grocksdb_no_link,netgo,osusergo"
 
 // engines lists the engines of this build.

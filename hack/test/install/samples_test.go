@@ -2,8 +2,8 @@ package install
 
 import "testing"
 
-// Applying all samples at once replaces no cluster's data. The sample that replaces data has
-// to be applied by itself.
+// Applying all samples at once must not replace any cluster's data. The sample that does so has to be applied
+// explicitly.
 func TestSamplesReplaceNoData(t *testing.T) {
 	for _, o := range kustomize(t, "config/samples").ofKind("MetaStoreRestore") {
 		if mode := o.Object["spec"].(map[string]any)["mode"]; mode != "NewCluster" {

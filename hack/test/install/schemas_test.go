@@ -19,9 +19,8 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// TestKubeconformPasses lets kubeconform check what helm renders, with the schemas of
-// the API server and of our definitions. So it needs no network, and no schema is
-// outdated.
+// TestKubeconformPasses validates the rendered charts with kubeconform, using the schemas of the API server
+// and of our CRDs. It therefore needs no network, and the schemas are never out of date.
 func TestKubeconformPasses(t *testing.T) {
 	schemas := writeSchemas(t, startServer(t))
 	for name, arguments := range map[string][]string{
@@ -55,8 +54,8 @@ func kubeconform(t *testing.T, schemas, manifests string) (string, error) {
 	return string(out), err
 }
 
-// writeSchemas writes a JSON schema for each kind of the API server. The server publishes the
-// schemas of new definitions a moment later, one after the other.
+// writeSchemas writes a JSON schema for each kind that the API server serves. The server publishes the
+// schemas of new CRDs one by one, after a short delay.
 func writeSchemas(t *testing.T, config *rest.Config) string {
 	t.Helper()
 	client, err := discovery.NewDiscoveryClientForConfig(config)
@@ -101,8 +100,7 @@ func writeGroups(folder string, client discovery.DiscoveryInterface) error {
 	return nil
 }
 
-// schemasOfDefinitions returns the names of the schema files for our kinds and for
-// other projects' kinds.
+// crdSchemaFiles returns the names of the schema files for our CRDs and the third-party CRDs.
 func schemasOfDefinitions(t *testing.T) []string {
 	t.Helper()
 	var out []string
@@ -132,7 +130,7 @@ func schemaFile(group, version, kind string) string {
 	return fmt.Sprintf("%s_%s_%s.json", group, version, strings.ToLower(kind))
 }
 
-// writeKinds writes a file for each kind in a group's document.
+// writeKinds writes a schema file for each kind in an API group's OpenAPI document.
 func writeKinds(folder string, document []byte) error {
 	var doc struct {
 		Components struct {
@@ -148,7 +146,7 @@ func writeKinds(folder string, document []byte) error {
 	for name, schema := range doc.Components.Schemas {
 		kinds, _ := schema["x-kubernetes-group-version-kind"].([]any)
 		if len(kinds) != 1 {
-			continue // types that every group has
+			continue // types that are common to all API groups
 		}
 		kind := kinds[0].(map[string]any)
 		group := kind["group"]
@@ -167,8 +165,7 @@ func writeKinds(folder string, document []byte) error {
 	return nil
 }
 
-// closeSchema makes a schema refuse all fields that it does not name, at any depth. The
-// schema of a definition is in one piece.
+// disallowUnknownFields makes a schema reject unknown fields at any depth. A CRD's schema is fully inlined.
 func closeSchema(schema map[string]any) {
 	properties, _ := schema["properties"].(map[string]any)
 	for _, p := range properties {

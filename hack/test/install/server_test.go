@@ -28,13 +28,11 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// definitions are the folders with the definitions of our kinds and of other projects'
-// kinds.
+// crdDirs lists the directories that contain our CRDs and the third-party CRDs.
 var definitions = []string{filepath.Join(root, "config", "crd", "bases"), filepath.Join("testdata", "kinds")}
 
-// startServer returns an API server with our kinds and the other kinds that the charts,
-// config and the examples use. All tests of the package share it. It runs until they
-// end, and keeps what they make.
+// startServer returns the config of an API server with our CRDs and the third-party CRDs that the charts,
+// config and samples use. All tests in the package share the server, so objects persist between tests.
 func startServer(t *testing.T) *rest.Config {
 	t.Helper()
 	assets := filepath.Dir(cache(t, "kubernetes", "assets", "kube-apiserver"))
@@ -50,18 +48,19 @@ var server struct {
 	config     *rest.Config
 	kubeconfig []byte
 	err        error
-	// pipe ends the server when it is closed, also by the garbage collector.
+	// Closing pipe stops the server. The garbage collector would also close it, so keep the reference.
 	pipe io.Closer
 }
 
-// serving marks the process that runs the API server. It is not the tests' process, so
-// that the server stops however the tests end: then their end of a pipe closes.
+// apiServerChildEnv marks the child process that runs the API server. A separate process ensures that the server stops
+// however the tests exit, because their end of the pipe is then closed.
 const serving = "INSTALL_TEST_SERVES"
 
 func startServing(assets string) (*rest.Config, error) {
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), serving+"=true", "KUBEBUILDER_ASSETS="+assets)
-	// A signal to the tests' process group must not end it halfway: etcd has a group of its own, and would stay.
+	// A signal to the tests' process group must not interrupt the cleanup: etcd has its own process group,
+	// and would be left running.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	var err error
 	if server.pipe, err = cmd.StdinPipe(); err != nil {
@@ -81,7 +80,7 @@ func startServing(assets string) (*rest.Config, error) {
 	server.kubeconfig = answer
 	config, err := clientcmd.RESTConfigFromKubeConfig(answer)
 	if err != nil {
-		return nil, errors.New(string(answer)) // it says why there is no server
+		return nil, errors.New(string(answer)) // the output explains why the server did not start
 	}
 	config.QPS = -1 // no limit
 	return config, nil
@@ -94,15 +93,14 @@ func init() {
 	}
 }
 
-// serve prints the kubeconfig of an API server, or why there is none, and keeps the
-// server until the tests have ended.
+// serve starts an API server, prints its kubeconfig or the error, and keeps it running until the tests exit.
 func serve() {
 	ctrl.SetLogger(logr.Discard())
 	env := &envtest.Environment{
-		CRDInstallOptions:        envtest.CRDInstallOptions{MaxTime: 2 * time.Minute}, // a busy machine takes long
+		CRDInstallOptions:        envtest.CRDInstallOptions{MaxTime: 2 * time.Minute}, // allow for a busy machine
 		CRDDirectoryPaths:        definitions,
 		ErrorIfCRDPathMissing:    true,
-		ControlPlaneStartTimeout: 2 * time.Minute, // on a busy machine
+		ControlPlaneStartTimeout: 2 * time.Minute, // allow for a busy machine
 	}
 	if _, err := env.Start(); err != nil {
 		fmt.Println(err)
@@ -111,10 +109,10 @@ func serve() {
 	}
 	_ = os.Stdout.Close()
 	_, _ = io.Copy(io.Discard, os.Stdin)
-	_ = env.Stop() // nobody is left to read an error
+	_ = env.Stop() // the tests have exited, so an error cannot be reported
 }
 
-// startAPI returns a client whose API server is strict: an unknown field is an error.
+// startAPI returns a client with strict field validation, so that an unknown field is an error.
 func startAPI(t *testing.T) client.Client {
 	t.Helper()
 	c, err := client.New(startServer(t), client.Options{})
@@ -129,24 +127,23 @@ func startAPI(t *testing.T) client.Client {
 	return client.WithFieldValidation(c, metav1.FieldValidationStrict)
 }
 
-// try lets the API server check an object without keeping it.
+// dryRun validates an object with the API server, without persisting it.
 func try(ctx context.Context, c client.Client, o *unstructured.Unstructured) error {
 	o = o.DeepCopy()
 	if o.GetNamespace() == "" {
-		o.SetNamespace("team") // the API server ignores it for kinds without namespaces
+		o.SetNamespace("team") // ignored for cluster-scoped kinds
 		if namespaced, err := c.IsObjectNamespaced(o); err != nil || !namespaced {
 			o.SetNamespace("")
 		}
 	}
 	err := c.Create(ctx, o, client.DryRunAll)
 	if apierrors.IsAlreadyExists(err) {
-		return nil // it was checked when it was made
+		return nil // it was validated when it was created
 	}
 	return err
 }
 
-// TestAPIServerTakes checks that the API server accepts the charts, config and the
-// samples.
+// TestAPIServerAcceptsManifests checks that the API server accepts the charts, config and samples.
 func TestAPIServerTakes(t *testing.T) {
 	c := startAPI(t)
 	given := map[string]objects{
@@ -178,8 +175,7 @@ func TestAPIServerTakes(t *testing.T) {
 	}
 }
 
-// TestAPIServerKnowsTheKindsOfOthers checks that a mistake in an object of any other
-// project's kind is found.
+// TestAPIServerValidatesThirdPartyResources checks that an invalid third-party custom resource is rejected.
 func TestAPIServerKnowsTheKindsOfOthers(t *testing.T) {
 	c := startAPI(t)
 	kinds := map[string]bool{}
@@ -189,7 +185,7 @@ func TestAPIServerKnowsTheKindsOfOthers(t *testing.T) {
 	} {
 		for key, o := range all {
 			if group := o.GroupVersionKind().Group; group == "" || group == v1alpha1.GroupVersion.Group {
-				continue // the dashboard, and our own kinds
+				continue // the dashboard, and our own custom resources
 			}
 			kinds[o.GetKind()] = true
 			if err := unstructured.SetNestedField(o.Object, "x", "spec", "intervall"); err != nil {

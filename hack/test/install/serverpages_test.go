@@ -12,12 +12,11 @@ import (
 	"metastore.io/metastore/hack/test/freeport"
 )
 
-// byHand names the sections of other pages that need no Kubernetes.
+// standaloneSections lists the sections of other pages that do not need Kubernetes.
 var byHand = map[string]string{"backup.md": "By hand", "operate.md": "Move from etcd"}
 
-// TestThePagesWithoutKubernetesWorkAsWritten runs every command of docs/server.md and of the
-// sections in byHand, except those that change the system. The section about three members is
-// followed as well.
+// TestStandaloneDocsWorkAsWritten runs every command in docs/server.md and in standaloneSections, except
+// those that modify the system. It also follows the section about a three-member cluster.
 func TestThePagesWithoutKubernetesWorkAsWritten(t *testing.T) {
 	left := sectionsOf(t, "server.md")
 	take := func(heading string) string {
@@ -36,7 +35,7 @@ func TestThePagesWithoutKubernetesWorkAsWritten(t *testing.T) {
 	var server *exec.Cmd
 	for _, line := range commandsOf(take("One member")) {
 		switch {
-		case strings.HasPrefix(line, "make "): // TestRun runs it
+		case strings.HasPrefix(line, "make "): // covered by TestRun
 		case strings.HasPrefix(line, "metastore --"):
 			server = one.serve(line, address, settings...)
 		default:
@@ -73,17 +72,17 @@ func (r *terminal) runAll(section string) {
 		r.t.Fatal("a section has no commands")
 	}
 	for _, line := range commands {
-		if !strings.HasPrefix(line, "sudo ") { // it changes the system
+		if !strings.HasPrefix(line, "sudo ") { // sudo commands would modify the system
 			r.run(line)
 		}
 	}
 }
 
-// threeMembers are the machines of the page: each is a process with its own folder.
+// threeMembers simulates the three machines in the documentation, each as a process with its own directory.
 type threeMembers struct {
 	*terminal
 	settings string // the settings of the first machine
-	start    string // the command that the unit runs
+	start    string // the command that the systemd unit runs
 	clients  [3]string
 	servers  [3]*exec.Cmd
 }
@@ -113,8 +112,7 @@ func startThree(t *testing.T, section string) *threeMembers {
 	return m
 }
 
-// boot starts a machine's member with the settings that the page gives it, and with
-// others.
+// boot starts a machine's member with the documented settings, and any additional ones.
 func (m *threeMembers) boot(i int, others ...string) {
 	m.t.Helper()
 	var environment []string
@@ -135,7 +133,7 @@ func (m *threeMembers) boot(i int, others ...string) {
 	m.servers[i] = m.serve(m.start, "", append(environment, others...)...)
 }
 
-// replace removes the third member with its data, and then follows the section to replace it.
+// replace removes the third member and its data, and then follows the documented steps to replace it.
 func (m *threeMembers) replace(section string) {
 	m.t.Helper()
 	stop(m.servers[2])
@@ -160,7 +158,7 @@ func memberID(t *testing.T, members, name string) string {
 	return ""
 }
 
-// recover keeps only the first member, and follows the section to recover from this.
+// recover stops all members but the first, and follows the documented steps to recover from quorum loss.
 func (m *threeMembers) recover(section string) {
 	m.t.Helper()
 	for _, server := range m.servers {

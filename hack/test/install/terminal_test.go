@@ -14,20 +14,20 @@ import (
 	"metastore.io/metastore/hack/test/freeport"
 )
 
-// terminal runs the commands that a page tells its readers to type, in its own folder.
+// terminal runs the commands of a documentation page in its own directory.
 type terminal struct {
 	t      *testing.T
 	folder string
-	bin    string // a folder of programs for this terminal
-	// instead has pairs: a text of the page, such as an address, and what the test uses in
-	// its place.
+	bin    string // this terminal's directory of binaries
+	// replacements holds pairs of a string in the documentation, such as an address, and the value that the
+	// test uses instead.
 	instead     []string
 	environment []string
-	// around is put before every command.
+	// commandPrefix is prepended to every command.
 	around []string
 }
 
-// openTerminal returns a terminal with the programs metastore and etcdctl on PATH.
+// openTerminal returns a terminal with metastore and etcdctl on PATH.
 func openTerminal(t *testing.T) *terminal {
 	t.Helper()
 	server, err := filepath.Abs(string(program(t, "./server/cmd/metastore")))
@@ -42,9 +42,9 @@ func openTerminal(t *testing.T) *terminal {
 	return &terminal{
 		t: t, folder: t.TempDir(), bin: bin,
 		instead: []string{"rocksdb", engines[len(engines)-1]},
-		// On a busy machine it can take seconds to check a password.
+		// On a busy machine, checking a password can take seconds.
 		environment: append(os.Environ(), "PATH="+filepath.Dir(server)+":"+bin+":"+os.Getenv("PATH"),
-			"ETCDCTL_DIAL_TIMEOUT=1m", "ETCDCTL_COMMAND_TIMEOUT=1m", "KUBERNETES_SERVICE_HOST="), // never the Kubernetes that runs the tests
+			"ETCDCTL_DIAL_TIMEOUT=1m", "ETCDCTL_COMMAND_TIMEOUT=1m", "KUBERNETES_SERVICE_HOST="), // never use the Kubernetes cluster that the tests may be running in
 	}
 }
 
@@ -55,7 +55,7 @@ func (r *terminal) command(line string) *exec.Cmd {
 	return cmd
 }
 
-// run runs one line, which has to succeed, and returns its output.
+// run runs a command that must succeed, and returns its output.
 func (r *terminal) run(line string) string {
 	r.t.Helper()
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(200 * time.Millisecond) {
@@ -63,14 +63,14 @@ func (r *terminal) run(line string) string {
 		if err == nil {
 			return string(out)
 		}
-		// Members refuse a new one until they have been connected for a while.
+		// A cluster rejects a new member until the existing members have been connected for a while.
 		if !bytes.Contains(out, []byte("unhealthy cluster")) || time.Now().After(deadline) {
 			r.t.Fatalf("%s: %v\n%s", line, err, out)
 		}
 	}
 }
 
-// runUntilDone is for a line that sets something up, and may have to wait for a leader or a cache.
+// runUntilDone retries a setup command that may have to wait for a leader or a cache.
 func (r *terminal) runUntilDone(line string) {
 	r.t.Helper()
 	for deadline := time.Now().Add(time.Minute); r.command(line).Run() != nil; time.Sleep(200 * time.Millisecond) {
@@ -80,7 +80,7 @@ func (r *terminal) runUntilDone(line string) {
 	}
 }
 
-// serve runs a line that starts a server, and waits until it answers at the address.
+// serve runs a command that starts a server, and waits until the server responds at address.
 func (r *terminal) serve(line, address string, environment ...string) *exec.Cmd {
 	r.t.Helper()
 	cmd := r.command("exec " + line)
@@ -102,13 +102,13 @@ func (r *terminal) serve(line, address string, environment ...string) *exec.Cmd 
 	return cmd
 }
 
-// waitFor waits until a member serves.
+// waitFor waits until the member at address is ready.
 func (r *terminal) waitFor(address string) {
 	r.t.Helper()
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
 		response, err := http.Get("http://" + address + "/health")
 		if err == nil {
-			_ = response.Body.Close() // only the status counts
+			_ = response.Body.Close() // only the status code is needed
 			if response.StatusCode == http.StatusOK {
 				return
 			}
@@ -119,16 +119,16 @@ func (r *terminal) waitFor(address string) {
 	}
 }
 
-// stop ends a server cleanly. It may have ended before.
+// stop shuts a server down gracefully. The server may already have exited.
 func stop(cmd *exec.Cmd) {
 	if cmd.ProcessState == nil {
-		_ = cmd.Process.Signal(syscall.SIGTERM) // fails when it has just ended
-		_ = cmd.Wait()                          // only its end counts
+		_ = cmd.Process.Signal(syscall.SIGTERM) // fails if the process has just exited
+		_ = cmd.Wait()                          // the exit status does not matter
 	}
 }
 
-// ask makes the terminal's commands use a server at another address. Readers of the
-// page have it at the default address.
+// useEndpoint points the terminal's commands at address, instead of the default address that the
+// documentation assumes.
 func (r *terminal) ask(address string) {
 	r.instead = append(r.instead, "127.0.0.1:2379", address,
 		"metastore upgrade ", "metastore upgrade --endpoints=http://"+address+" ", "metastore keyspace ", "metastore keyspace --endpoints=http://"+address+" ",
@@ -136,8 +136,8 @@ func (r *terminal) ask(address string) {
 	r.environment = append(r.environment, "ETCDCTL_ENDPOINTS="+address)
 }
 
-// loneMember returns the address and the settings of a server that the page starts
-// without any. The terminal's commands use that server.
+// singleMember returns the address and environment for a server that the documentation starts with default
+// settings, and points the terminal's commands at it.
 func (r *terminal) loneMember() (address string, environment []string) {
 	address, peer := freeport.On("127.0.0.1"), freeport.On("127.0.0.1")
 	r.ask(address)
@@ -147,7 +147,7 @@ func (r *terminal) loneMember() (address string, environment []string) {
 	}
 }
 
-// sectionsOf splits a page at its headings of the second level.
+// sectionsOf splits a page at its second-level headings.
 func sectionsOf(t *testing.T, name string) map[string]string {
 	t.Helper()
 	out := map[string]string{}
@@ -158,7 +158,7 @@ func sectionsOf(t *testing.T, name string) map[string]string {
 	return out
 }
 
-// fenced returns the blocks of a text that are marked with a word.
+// fencedBlocks returns the fenced code blocks in text that have the given info string.
 func fenced(text, mark string) []string {
 	var out []string
 	for _, m := range fence.FindAllStringSubmatch(text, -1) {
@@ -169,7 +169,7 @@ func fenced(text, mark string) []string {
 	return out
 }
 
-// commandsOf returns the lines that a text tells its readers to type.
+// commandsOf returns the shell commands in a documentation section.
 func commandsOf(text string) []string {
 	return strings.FieldsFunc(strings.Join(fenced(text, "sh"), ""), func(c rune) bool { return c == '\n' })
 }

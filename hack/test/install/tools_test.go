@@ -1,6 +1,6 @@
-// Package install tests what users install: the charts, the folder config, and the
-// documents. The tests run helm and kubectl as users do, and an API server checks what
-// these render.
+// Package install tests what users install: the charts, the config directory, the release packages and the
+// documentation. The tests run helm and kubectl as users do, and validate the rendered manifests with an API
+// server.
 package install
 
 import (
@@ -22,7 +22,7 @@ const (
 	namespace = "metastore-system"
 )
 
-// cache returns a file that make builds once and keeps.
+// cachePath returns the path of a file that make builds into the cache.
 func cache(t *testing.T, path ...string) string {
 	t.Helper()
 	folder := os.Getenv("METASTORE_CACHE")
@@ -43,7 +43,7 @@ func cache(t *testing.T, path ...string) string {
 func helm(t *testing.T, arguments ...string) (string, error) {
 	t.Helper()
 	cmd := exec.Command(cache(t, "kubernetes", "bin", "helm"), arguments...)
-	// The repositories, plugins and settings of whoever runs the test are not used.
+	// Ignore the helm repositories, plugins and settings of the user who runs the test.
 	home := t.TempDir()
 	cmd.Env = append(os.Environ(), "HELM_CACHE_HOME="+home, "HELM_CONFIG_HOME="+home, "HELM_DATA_HOME="+home, "KUBECONFIG=/dev/null")
 	var out, errs bytes.Buffer
@@ -55,7 +55,7 @@ func helm(t *testing.T, arguments ...string) (string, error) {
 	return out.String(), nil
 }
 
-// template renders a chart as the release metastore.
+// template renders a chart with the release name "metastore".
 func template(t *testing.T, chart string, arguments ...string) objects {
 	t.Helper()
 	out, err := helm(t, append([]string{"template", "metastore", filepath.Join(root, "charts", chart), "--namespace", namespace}, arguments...)...)
@@ -79,7 +79,7 @@ func kustomizeAt(t *testing.T, folder string) objects {
 	return parse(t, string(out))
 }
 
-// objects have keys of the form "Kind namespace/name".
+// objects holds Kubernetes objects, keyed by "Kind namespace/name".
 type objects map[string]*unstructured.Unstructured
 
 func parse(t *testing.T, text string) objects {
@@ -127,7 +127,7 @@ func text(t *testing.T, o *unstructured.Unstructured) string {
 	return string(out)
 }
 
-// command runs a script with further variables in its environment.
+// command returns a command that runs a script with additional environment variables.
 func command(script, argument string, environment ...string) *exec.Cmd {
 	cmd := exec.Command(script, argument)
 	cmd.Env = append(os.Environ(), environment...)

@@ -1,4 +1,4 @@
-"""A little of everything that Python's etcd3 can, against HOST:PORT."""
+"""Smoke test of the Python etcd3 client against HOST:PORT."""
 import sys
 import threading
 

@@ -1,4 +1,4 @@
-"""A little of everything that Python's etcd3gw can, against HOST:PORT."""
+"""Smoke test of the Python etcd3gw client against HOST:PORT."""
 import sys
 import threading
 
@@ -6,7 +6,7 @@ import etcd3gw
 from etcd3gw.exceptions import Etcd3Exception
 
 host, port = sys.argv[1].split(":")
-# By itself this version asks below /v3alpha/, which etcd no longer has either.
+# This version defaults to the /v3alpha/ prefix, which etcd no longer serves either.
 c = etcd3gw.Etcd3Client(host=host, port=int(port), timeout=20, api_path="/v3/")
 
 assert c.status()["version"] and len(c.members()) == 1
@@ -18,7 +18,7 @@ assert c.replace("gw/a", "2", "3") and not c.replace("gw/a", "2", "4")
 assert len(c.get_prefix("gw/")) == 2 and c.get("gw/none") == []
 assert c.delete("gw/new") and not c.delete("gw/new")
 
-# A watch through the gateway is one answer that does not end.
+# A watch through the gateway is a single streaming HTTP response.
 threading.Timer(0.5, lambda: c.put("gw/w", "seen")).start()
 event = c.watch_once("gw/w", timeout=20)
 assert event["kv"]["value"] == b"seen", event

@@ -1,5 +1,6 @@
-// Command oldclients runs clients of older versions and of other languages against a
-// member of each engine, and prints a line for each.
+// Command oldclients starts a member with the given storage engine, runs client smoke tests against it, and
+// prints one line per client. The clients are older versions of etcd's Go client, and clients in other
+// languages.
 //
 //	oldclients -server bin/metastore -engine rocksdb NAME=COMMAND ...
 package main
@@ -19,8 +20,8 @@ import (
 )
 
 func main() {
-	server := flag.String("server", "bin/metastore", "the server's program")
-	engine := flag.String("engine", "rocksdb", "its storage engine")
+	server := flag.String("server", "bin/metastore", "path to the server binary")
+	engine := flag.String("engine", "rocksdb", "the server's storage engine")
 	flag.Parse()
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
@@ -44,7 +45,7 @@ func run(ctx context.Context, server, engine string, clients []string) (err erro
 	if err := member.Start(); err != nil {
 		return err
 	}
-	defer func() { _ = member.Process.Kill(); _ = member.Wait() }() // its data is not needed
+	defer func() { _ = member.Process.Kill(); _ = member.Wait() }() // no graceful shutdown, because the data is discarded
 	if err := awaitReady(ctx, client); err != nil {
 		return err
 	}
@@ -61,7 +62,7 @@ func run(ctx context.Context, server, engine string, clients []string) (err erro
 	return nil
 }
 
-// awaitReady asks until the member serves.
+// awaitReady polls /readyz until the member is ready.
 func awaitReady(ctx context.Context, addr string) error {
 	for {
 		r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+"/readyz", nil)
@@ -70,14 +71,14 @@ func awaitReady(ctx context.Context, addr string) error {
 		}
 		resp, err := http.DefaultClient.Do(r)
 		if err == nil {
-			_ = resp.Body.Close() // only the status counts
+			_ = resp.Body.Close() // only the status code is needed
 			if resp.StatusCode == http.StatusOK {
 				return nil
 			}
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("the member is not ready: %w", ctx.Err())
+			return fmt.Errorf("wait for the member to become ready: %w", ctx.Err())
 		case <-time.After(100 * time.Millisecond):
 		}
 	}

@@ -1,5 +1,5 @@
-// Command pause is the first process of every pod on the local Kubernetes: it holds the
-// pod's namespaces open and waits for its orphaned processes.
+// Command pause is the sandbox process of every pod in the local Kubernetes cluster. It keeps the pod's
+// namespaces open and reaps orphaned processes.
 package main
 
 import (
@@ -20,7 +20,7 @@ func main() {
 	}
 }
 
-// reap waits for every child that has ended. One signal may stand for several children.
+// reap collects every child that has exited. It loops because SIGCHLD signals are coalesced.
 func reap() {
 	for {
 		pid, err := syscall.Wait4(-1, nil, syscall.WNOHANG, nil)

@@ -1,6 +1,6 @@
-// Command walk tries most features of etcd's client on the given endpoint, and names the first
-// step that fails. The runner in the parent folder also builds it with the clients of older
-// versions. So it only uses functions that all of them have.
+// Command walk is a smoke test that exercises most features of etcd's Go client against an endpoint, and
+// reports the first step that fails. hack/test/old-clients.sh also builds it with older client versions, so
+// it must use only functions that all of them have.
 package main
 
 import (
@@ -62,7 +62,7 @@ func (w *walk) all() (err error) {
 	return nil
 }
 
-// check returns an error with the message, unless ok.
+// check returns a formatted error if ok is false.
 func check(ok bool, format string, a ...any) error {
 	if ok {
 		return nil
@@ -90,14 +90,14 @@ func (w *walk) keys() error {
 	if err != nil {
 		return err
 	}
-	if err := check(len(old.Kvs) == 1 && string(old.Kvs[0].Value) == "1", "the revision before: %v", old); err != nil {
+	if err := check(len(old.Kvs) == 1 && string(old.Kvs[0].Value) == "1", "get at the previous revision returned %v", old); err != nil {
 		return err
 	}
 	d, err := w.c.Delete(w.ctx, "walk/\xff", clientv3.WithPrevKV())
 	if err != nil {
 		return err
 	}
-	return check(d.Deleted == 1 && string(d.PrevKvs[0].Value) == "odd", "deleted %v", d)
+	return check(d.Deleted == 1 && string(d.PrevKvs[0].Value) == "odd", "delete returned %v", d)
 }
 
 func (w *walk) txn() error {
@@ -123,7 +123,7 @@ func (w *walk) watch() error {
 	}
 	ctx, cancel := context.WithCancel(w.ctx)
 	defer cancel()
-	// This watch starts in the past and goes on.
+	// The watch starts at a past revision, and continues with new events.
 	events := w.c.Watch(ctx, "walk/w", clientv3.WithRev(p.Header.Revision), clientv3.WithPrevKV())
 	if _, err := w.c.Delete(w.ctx, "walk/w"); err != nil {
 		return err
@@ -131,7 +131,7 @@ func (w *walk) watch() error {
 	var seen []*clientv3.Event
 	for len(seen) < 2 {
 		r, ok := <-events
-		if err := check(ok && r.Err() == nil, "ended: %v", r.Err()); err != nil {
+		if err := check(ok && r.Err() == nil, "the watch was closed: %v", r.Err()); err != nil {
 			return err
 		}
 		seen = append(seen, r.Events...)
@@ -154,7 +154,7 @@ func (w *walk) lease() error {
 		return err
 	}
 	if r := <-alive; r == nil || r.TTL != 60 {
-		return fmt.Errorf("renewed: %v", r)
+		return fmt.Errorf("keep-alive returned %v", r)
 	}
 	ttl, err := w.c.TimeToLive(w.ctx, l.ID, clientv3.WithAttachedKeys())
 	if err != nil {
@@ -170,7 +170,7 @@ func (w *walk) lease() error {
 	if err != nil {
 		return err
 	}
-	return check(g.Count == 0, "the key outlives its lease: %v", g)
+	return check(g.Count == 0, "the key still exists after its lease was revoked: %v", g)
 }
 
 func (w *walk) lock() error {
@@ -180,7 +180,7 @@ func (w *walk) lock() error {
 		if err != nil {
 			return err
 		}
-		defer func() { _ = s.Close() }() // the lease ends by itself
+		defer func() { _ = s.Close() }() // on an error, the lease expires anyway
 		mutexes[i] = concurrency.NewMutex(s, "walk/lock")
 	}
 	if err := mutexes[0].Lock(w.ctx); err != nil {
@@ -202,7 +202,7 @@ func (w *walk) election() error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = s.Close() }() // the lease ends by itself
+	defer func() { _ = s.Close() }() // on an error, the lease expires anyway
 	e := concurrency.NewElection(s, "walk/election")
 	if err := e.Campaign(w.ctx, "me"); err != nil {
 		return err
@@ -211,7 +211,7 @@ func (w *walk) election() error {
 	if err != nil {
 		return err
 	}
-	if err := check(string(leader.Kvs[0].Value) == "me", "leader: %v", leader); err != nil {
+	if err := check(string(leader.Kvs[0].Value) == "me", "unexpected election leader: %v", leader); err != nil {
 		return err
 	}
 	return e.Resign(w.ctx)
@@ -226,7 +226,7 @@ func (w *walk) compact() error {
 		return err
 	}
 	_, err = w.c.Get(w.ctx, "walk/a", clientv3.WithRev(p.Header.Revision-1))
-	return check(err != nil && err.Error() == "etcdserver: mvcc: required revision has been compacted", "a compacted revision: %v", err)
+	return check(err != nil && err.Error() == "etcdserver: mvcc: required revision has been compacted", "get at a compacted revision returned %v", err)
 }
 
 func (w *walk) members() error {
@@ -244,7 +244,7 @@ func (w *walk) members() error {
 	return check(len(m.Members) == 1 && st.Leader == m.Members[0].ID, "members %v, status %v", m, st)
 }
 
-// snapshot reads a snapshot to its end, which is its checksum.
+// snapshot reads a snapshot and verifies its trailing SHA-256 checksum.
 func (w *walk) snapshot() (err error) {
 	r, err := w.c.Snapshot(w.ctx)
 	if err != nil {
@@ -256,11 +256,11 @@ func (w *walk) snapshot() (err error) {
 		return err
 	}
 	size := len(b) - sha256.Size
-	if err := check(size > 0, "%d bytes", len(b)); err != nil {
+	if err := check(size > 0, "the snapshot is too short: %d bytes", len(b)); err != nil {
 		return err
 	}
 	sum := sha256.Sum256(b[:size])
-	return check(bytes.Equal(sum[:], b[size:]), "of %d bytes the checksum is wrong", len(b))
+	return check(bytes.Equal(sum[:], b[size:]), "checksum mismatch in a snapshot of %d bytes", len(b))
 }
 
 func (w *walk) users() (err error) {
@@ -288,7 +288,7 @@ func (w *walk) users() (err error) {
 	return errors.Join(w.asUser(user), w.tidyUsers(root, user))
 }
 
-// asUser makes calls that a user is allowed to make, and checks that others are refused.
+// checkPermissions checks that the user can write within the permitted range, but not outside it.
 func (w *walk) asUser(user string) (err error) {
 	c, err := w.dial(user, user)
 	if err != nil {
@@ -299,10 +299,10 @@ func (w *walk) asUser(user string) (err error) {
 		return err
 	}
 	_, err = c.Put(w.ctx, "other", "")
-	return check(err != nil && err.Error() == "etcdserver: permission denied", "a key of others: %v", err)
+	return check(err != nil && err.Error() == "etcdserver: permission denied", "put outside the permitted range returned %v", err)
 }
 
-// tidyUsers removes the users, for the next walk.
+// resetAuth disables authentication and deletes the users and roles, for the next client.
 func (w *walk) tidyUsers(root, user string) (err error) {
 	c, err := w.dial(root, root)
 	if err != nil {
