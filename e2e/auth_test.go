@@ -15,11 +15,11 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// expectUsers has a running cluster check users, changes root's password, and
-// shrinks the cluster meanwhile: the operator's own calls are made as root.
+// expectAuthLifecycle enables authentication on a running cluster, changes the root password, scales down,
+// and disables authentication. Scaling down shows that the operator authenticates as root.
 func (c *cluster) expectUsers(ctx context.Context) {
 	GinkgoHelper()
-	By("users are checked")
+	By("enabling authentication")
 	c.writePassword(ctx, "first")
 	c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) {
 		object.Spec.Auth = &v1alpha1.AuthSpec{RootCredentialsSecretRef: v1alpha1.SecretRef{Name: "root"}}
@@ -30,19 +30,19 @@ func (c *cluster) expectUsers(ctx context.Context) {
 	first := startWriter(c.rootClient("first"), "root/")
 	first.expectProgress(ctx, 10)
 
-	By("root gets another password")
+	By("changing the root password")
 	c.writePassword(ctx, "second")
 	Eventually(func(ctx context.Context) error { return c.enters(ctx, "second") }).WithContext(ctx).WithTimeout(progressTimeout).Should(Succeed())
 	Expect(c.enters(ctx, "first")).NotTo(Succeed())
 	first.checkAll(ctx, c.rootClient("second"))
 	c.untilAuth(ctx)
 
-	By("the cluster shrinks")
+	By("scaling down")
 	c.scale(ctx, 1)
 	c.untilReady(ctx)
 	Expect(c.enters(ctx, "second")).To(Succeed())
 
-	By("users are left alone")
+	By("disabling authentication")
 	c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) { object.Spec.Auth = nil })
 	Eventually(func(ctx context.Context) error {
 		_, err := c.insecureClient(ctx, 0).Get(ctx, "root/")
@@ -51,7 +51,7 @@ func (c *cluster) expectUsers(ctx context.Context) {
 	c.untilReady(ctx)
 }
 
-// writePassword writes the Secret "root".
+// writePassword creates or updates the Secret "root".
 func (c *cluster) writePassword(ctx context.Context, password string) {
 	GinkgoHelper()
 	secret := &corev1.Secret{
@@ -65,7 +65,7 @@ func (c *cluster) writePassword(ctx context.Context, password string) {
 	Expect(err).NotTo(HaveOccurred())
 }
 
-// untilAuth waits until the members check users, or no longer check them, as in the spec.
+// awaitAuthReady waits until the AuthReady condition is true.
 func (c *cluster) untilAuth(ctx context.Context) {
 	GinkgoHelper()
 	Eventually(func(g Gomega, ctx context.Context) {
@@ -86,7 +86,7 @@ func (c *cluster) rootClient(password string) *clientv3.Client {
 	return clientOf(c.rootConfig(password))
 }
 
-// enters tries a password.
+// tryPassword reads a key as root with the given password.
 func (c *cluster) enters(ctx context.Context, password string) error {
 	config := c.rootConfig(password)
 	config.DialTimeout = 5 * time.Second

@@ -23,7 +23,7 @@ import (
 	"metastore.io/metastore/operator/pki"
 )
 
-// These specs back up a cluster that accepts only TLS and checks users, while a client writes.
+// These specs back up a cluster that requires TLS and authentication, while a client writes.
 var _ = Describe("backups", Ordered, func() {
 	const replicas = 3
 	var (
@@ -59,7 +59,7 @@ var _ = Describe("backups", Ordered, func() {
 	}, NodeTimeout(2*readyTimeout))
 	JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })
 
-	It("are complete with what they hold, and have been restored for a test", func(ctx context.Context) {
+	It("are complete with a manifest, and pass a restore test", func(ctx context.Context) {
 		before, err := etcd.Get(ctx, "written/", clientv3.WithPrefix(), clientv3.WithCountOnly())
 		Expect(err).NotTo(HaveOccurred())
 		b := c.backup(ctx, "tested", func(s *v1alpha1.MetaStoreBackupSpec) { s.Verify = v1alpha1.VerifyRestoreTest })
@@ -82,10 +82,10 @@ var _ = Describe("backups", Ordered, func() {
 		w.expectProgress(ctx, 20)
 	}, NodeTimeout(readyTimeout))
 
-	It("survive the loss of a member in their midst", func(ctx context.Context) {
+	It("survive the loss of a member while they run", func(ctx context.Context) {
 		value := make([]byte, 1<<20)
 		for i := range 48 {
-			_, _ = rand.Read(value) // random values cannot be compressed
+			_, _ = rand.Read(value) // random values are incompressible
 			_, err := etcd.Put(ctx, fmt.Sprintf("large/%d", i), string(value))
 			Expect(err).NotTo(HaveOccurred())
 		}
@@ -99,7 +99,7 @@ var _ = Describe("backups", Ordered, func() {
 		c.untilReady(ctx)
 	}, NodeTimeout(2*readyTimeout))
 
-	It("are made and deleted by a schedule, each with its artifact", func(ctx context.Context) {
+	It("are created and deleted by a schedule, along with their artifacts", func(ctx context.Context) {
 		s := &v1alpha1.MetaStoreBackupSchedule{
 			ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "yearly"},
 			Spec: v1alpha1.MetaStoreBackupScheduleSpec{
@@ -127,11 +127,11 @@ var _ = Describe("backups", Ordered, func() {
 		}
 		Eventually(func(ctx context.Context) bool {
 			return apierrors.IsNotFound(env.client.Get(ctx, client.ObjectKey{Namespace: namespace, Name: first}, &v1alpha1.MetaStoreBackup{}))
-		}).WithContext(ctx).WithTimeout(readyTimeout).Should(BeTrue(), "backup %s is kept", first)
+		}).WithContext(ctx).WithTimeout(readyTimeout).Should(BeTrue(), "backup %s was not deleted", first)
 		Eventually(backupEvents).WithContext(ctx).WithArguments(namespace, first).WithTimeout(progressTimeout).Should(ContainElement("ArtifactDeleted"))
 	}, NodeTimeout(2*readyTimeout))
 
-	It("fail with the reason where something is missing or nobody answers", func(ctx context.Context) {
+	It("fail with a reason if the destination is missing or unreachable", func(ctx context.Context) {
 		soon := func(s *v1alpha1.MetaStoreBackupSpec) {
 			s.ActiveDeadlineSeconds, s.BackoffLimit = ptr.To(int64(150)), ptr.To(int32(0))
 		}
@@ -151,11 +151,11 @@ var _ = Describe("backups", Ordered, func() {
 		c.untilFailed(ctx, "no-store", "Unreachable")
 	}, NodeTimeout(readyTimeout))
 
-	It("fail with the reason where there is no room or nothing may be written, and harm nothing", func(ctx context.Context) {
+	It("fail with a reason if the destination is full or read-only, and leave existing files intact", func(ctx context.Context) {
 		c.expectBadDestinations(ctx)
 	}, NodeTimeout(readyTimeout))
 
-	It("come before the end of a cluster, whose volumes go with it", func(ctx context.Context) {
+	It("are taken before a cluster is deleted with its volumes", func(ctx context.Context) {
 		w.checkAll(ctx, etcd)
 		c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) {
 			object.Spec.DeletionPolicy, object.Spec.DeletionBackup = v1alpha1.DeletionBackup, &v1alpha1.BackupSettings{Destination: toBackups("last")}
@@ -178,21 +178,21 @@ var _ = Describe("backups", Ordered, func() {
 		Expect(list.Items).To(HaveLen(1))
 		Expect(meta.IsStatusConditionTrue(list.Items[0].Status.Conditions, v1alpha1.ConditionComplete)).To(BeTrue())
 
-		By("deleting the volume with the backups, which nothing holds any more")
+		By("deleting the backup PVC, which no pod uses any more")
 		claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "backups"}}
 		Expect(env.client.Delete(ctx, claim)).To(Succeed())
 		env.untilGone(ctx, claim)
 	}, NodeTimeout(2*readyTimeout))
 })
 
-// toBackups is a folder of a volume that is made when it is first asked for.
+// backupPVCDestination returns a subdirectory of the PVC "backups", which is created on first use.
 func toBackups(folder string) v1alpha1.BackupDestination {
 	return v1alpha1.BackupDestination{PVC: &v1alpha1.PVCDestination{
 		ClaimName: "backups", SubPath: folder, Create: &v1alpha1.CreatedClaim{Size: resource.MustParse("1Gi")},
 	}}
 }
 
-// backup asks for a backup of the cluster.
+// createBackup creates a MetaStoreBackup of the cluster.
 func (c *cluster) backup(ctx context.Context, name string, edits ...func(*v1alpha1.MetaStoreBackupSpec)) *v1alpha1.MetaStoreBackup {
 	GinkgoHelper()
 	b := &v1alpha1.MetaStoreBackup{
@@ -208,13 +208,13 @@ func (c *cluster) backup(ctx context.Context, name string, edits ...func(*v1alph
 	return b
 }
 
-// untilComplete waits until a backup is complete.
+// awaitBackupComplete waits until a backup is complete.
 func (c *cluster) untilComplete(ctx context.Context, name string) *v1alpha1.MetaStoreBackup {
 	GinkgoHelper()
 	return c.untilEnded(ctx, name, v1alpha1.ConditionComplete)
 }
 
-// untilFailed waits until a backup has failed for a reason.
+// awaitBackupFailed waits until a backup fails with the given reason.
 func (c *cluster) untilFailed(ctx context.Context, name, reason string) {
 	GinkgoHelper()
 	b := c.untilEnded(ctx, name, v1alpha1.ConditionFailed)
@@ -239,7 +239,7 @@ func (c *cluster) jobPods(ctx context.Context, job string) ([]corev1.Pod, error)
 	return list.Items, err
 }
 
-// backupEvents are the reasons of a backup's events.
+// backupEvents returns the reasons of a backup's events.
 func backupEvents(ctx context.Context, namespace, name string) ([]string, error) {
 	list := &eventsv1.EventList{}
 	if err := env.client.List(ctx, list, client.InNamespace(namespace)); err != nil {

@@ -32,14 +32,14 @@ const (
 	bucketRegion = "us-east-1"
 )
 
-// bucket is a bucket of a real S3 server that runs beside the specs, with TLS.
+// bucket is a bucket on a real S3 server with TLS, which runs on the same host as the suite.
 type bucket struct {
 	address string
 	ca      []byte
 	client  *minio.Client
 }
 
-// startBucket runs the server until the spec ends, where pods reach it.
+// startBucket runs the S3 server until the spec ends, on an address that pods can reach.
 func startBucket(ctx context.Context) *bucket {
 	GinkgoHelper()
 	env.needsNodes()
@@ -64,7 +64,7 @@ func startBucket(ctx context.Context) *bucket {
 	Expect(server.Start()).To(Succeed())
 	DeferCleanup(func() {
 		Expect(server.Process.Kill()).To(Succeed())
-		_ = server.Wait() // its error says that it was killed
+		_ = server.Wait() // reports only that the process was killed
 	})
 	b.connect(ctx)
 	return b
@@ -85,7 +85,7 @@ func (b *bucket) connect(ctx context.Context) {
 	}).WithContext(ctx).WithTimeout(progressTimeout).Should(Succeed())
 }
 
-// addressForPods is the address at which nodes, and so pods, see this process.
+// addressForPods returns the IP address at which nodes and pods can reach this process.
 func (e *environment) addressForPods(ctx context.Context) string {
 	GinkgoHelper()
 	var nodes corev1.NodeList
@@ -95,7 +95,7 @@ func (e *environment) addressForPods(ctx context.Context) string {
 		if a.Type != corev1.NodeInternalIP {
 			continue
 		}
-		route, err := net.Dial("udp", net.JoinHostPort(a.Address, "9")) // this sends nothing
+		route, err := net.Dial("udp", net.JoinHostPort(a.Address, "9")) // sends no packet
 		Expect(err).NotTo(HaveOccurred())
 		defer route.Close()
 		return route.LocalAddr().(*net.UDPAddr).IP.String()
@@ -104,7 +104,7 @@ func (e *environment) addressForPods(ctx context.Context) string {
 	return ""
 }
 
-// names are the objects of the bucket.
+// objectKeys lists the objects in the bucket.
 func (b *bucket) names(ctx context.Context) []string {
 	GinkgoHelper()
 	var out []string
@@ -115,7 +115,7 @@ func (b *bucket) names(ctx context.Context) []string {
 	return out
 }
 
-// head is how an object begins, as it is stored.
+// head returns the first 64 bytes of a stored object.
 func (b *bucket) head(ctx context.Context, name string) []byte {
 	GinkgoHelper()
 	o, err := b.client.GetObject(ctx, bucketName, name, minio.GetObjectOptions{})
@@ -127,7 +127,7 @@ func (b *bucket) head(ctx context.Context, name string) []byte {
 	return head
 }
 
-// destination is the bucket for backups, with credentials of a Secret.
+// destination returns the bucket as a backup destination that uses the credentials in the given Secret.
 func (b *bucket) destination(secret string) v1alpha1.BackupDestination {
 	return v1alpha1.BackupDestination{ObjectStore: &v1alpha1.ObjectStoreDestination{
 		Endpoint: "https://" + b.address, Bucket: bucketName, Prefix: "metastore", Region: bucketRegion,
@@ -135,8 +135,8 @@ func (b *bucket) destination(secret string) v1alpha1.BackupDestination {
 	}}
 }
 
-// writeSecrets writes the Secrets for backups in the bucket: its certificate authority, valid
-// and invalid credentials, and a pair of keys for encryption.
+// writeSecrets creates the Secrets for backups to the bucket: the server's CA, valid and invalid credentials,
+// and an encryption key pair.
 func (b *bucket) writeSecrets(ctx context.Context, namespace string) {
 	GinkgoHelper()
 	key, err := age.GenerateX25519Identity()
@@ -151,16 +151,15 @@ func (b *bucket) writeSecrets(ctx context.Context, namespace string) {
 	}
 }
 
-// expectBucket backs a cluster up into a bucket, encrypted, begins another one
-// from there, and deletes the backup with what it stored. Credentials that are
-// wrong are told as such.
+// expectBucketBackupAndRestore takes an encrypted backup to a bucket, bootstraps another cluster from it, and
+// deletes the backup with its artifact. It also checks that invalid credentials are reported.
 func (c *cluster) expectBucket(ctx context.Context) {
 	GinkgoHelper()
 	b := startBucket(ctx)
 	b.writeSecrets(ctx, c.key.Namespace)
 	want, _ := keysOf(ctx, c.serviceClient(ctx), "")
 
-	By("backing up, with credentials that are right and some that are not")
+	By("backing up with valid and with invalid credentials")
 	c.backup(ctx, "in-a-bucket", func(s *v1alpha1.MetaStoreBackupSpec) {
 		s.Destination, s.DeletionPolicy = b.destination("right"), v1alpha1.ArtifactDelete
 		s.Encryption = &v1alpha1.BackupEncryption{SecretRef: v1alpha1.SecretRef{Name: "keys"}}
@@ -177,7 +176,7 @@ func (c *cluster) expectBucket(ctx context.Context) {
 	Expect(b.names(ctx)).To(HaveEach(HavePrefix(folder)))
 	Expect(string(b.head(ctx, folder+"snapshot.db.zst.age"))).To(HavePrefix("age-encryption.org/v1"))
 
-	By("beginning another cluster from it")
+	By("bootstrapping another cluster from the backup")
 	other := createCluster(ctx, c.key.Namespace, "from-a-bucket", v1alpha1.EngineMemory, 1, func(object *v1alpha1.MetaStoreCluster) {
 		object.Spec.Bootstrap = &v1alpha1.BootstrapSpec{Restore: "from-a-bucket"}
 	})
@@ -190,7 +189,7 @@ func (c *cluster) expectBucket(ctx context.Context) {
 	got, _ := keysOf(ctx, other.serviceClient(ctx), "")
 	Expect(got).To(Equal(want))
 
-	By("deleting it, while another one stays")
+	By("deleting the backup while another one remains")
 	c.backup(ctx, "stays", func(s *v1alpha1.MetaStoreBackupSpec) { s.Destination = b.destination("right") })
 	stays := c.untilComplete(ctx, "stays")
 	Expect(env.client.Delete(ctx, made)).To(Succeed())

@@ -22,7 +22,7 @@ type cluster struct {
 	key client.ObjectKey
 }
 
-// createCluster applies what a user would write for a small cluster.
+// createCluster creates a small cluster with a typical spec.
 func createCluster(ctx context.Context, namespace, name string, engine v1alpha1.Engine, replicas int32, edits ...func(*v1alpha1.MetaStoreCluster)) *cluster {
 	GinkgoHelper()
 	object := &v1alpha1.MetaStoreCluster{
@@ -55,8 +55,8 @@ func (c *cluster) scale(ctx context.Context, replicas int32) {
 	Expect(err).NotTo(HaveOccurred())
 }
 
-// untilReady waits until the operator has seen the newest spec and reports Ready. The
-// pods have to agree: as many as the spec asks for, each ready.
+// awaitReady waits until the operator has observed the latest spec and reports Ready, and the desired number
+// of pods are ready.
 func (c *cluster) untilReady(ctx context.Context) *v1alpha1.MetaStoreCluster {
 	GinkgoHelper()
 	var object *v1alpha1.MetaStoreCluster
@@ -64,7 +64,7 @@ func (c *cluster) untilReady(ctx context.Context) *v1alpha1.MetaStoreCluster {
 		var err error
 		object, err = c.get(ctx)
 		g.Expect(err).NotTo(HaveOccurred())
-		g.Expect(object.Status.ObservedGeneration).To(Equal(object.Generation), "the operator has not seen the newest spec")
+		g.Expect(object.Status.ObservedGeneration).To(Equal(object.Generation), "the operator has not observed the latest spec")
 		g.Expect(meta.IsStatusConditionTrue(object.Status.Conditions, v1alpha1.ConditionReady)).To(BeTrue(),
 			"conditions %+v, operation %+v", object.Status.Conditions, object.Status.Operation)
 		g.Expect(object.Status.ReadyReplicas).To(Equal(object.Spec.Replicas))
@@ -102,7 +102,7 @@ func (c *cluster) pods(ctx context.Context) ([]corev1.Pod, error) {
 
 func (c *cluster) podName(ordinal int) string { return fmt.Sprintf("%s-%d", c.key.Name, ordinal) }
 
-// pod returns the pod of one ordinal; it fails the spec when there is none.
+// pod returns the pod with the given ordinal, and fails the spec if it does not exist.
 func (c *cluster) pod(ctx context.Context, ordinal int) corev1.Pod {
 	GinkgoHelper()
 	var pod corev1.Pod
@@ -110,7 +110,7 @@ func (c *cluster) pod(ctx context.Context, ordinal int) corev1.Pod {
 	return pod
 }
 
-// replacePod deletes a pod and waits until another one, of the same name, is ready.
+// replacePod deletes a pod and waits until its replacement is ready.
 func (c *cluster) replacePod(ctx context.Context, ordinal int) {
 	GinkgoHelper()
 	old := c.pod(ctx, ordinal)
@@ -123,7 +123,7 @@ func (c *cluster) replacePod(ctx context.Context, ordinal int) {
 	}).WithContext(ctx).WithTimeout(readyTimeout).Should(Succeed())
 }
 
-// kill ends a member as a crash does, so that it hands nothing over, and waits until it is ready again.
+// kill crashes a member, so that it cannot transfer leadership, and waits until it is ready again.
 func (c *cluster) kill(ctx context.Context, ordinal int) {
 	GinkgoHelper()
 	old := c.pod(ctx, ordinal)
@@ -136,7 +136,7 @@ func (c *cluster) kill(ctx context.Context, ordinal int) {
 	}).WithContext(ctx).WithTimeout(readyTimeout).Should(Succeed())
 }
 
-// crash kills the container of a pod. On nodes that are not ours, it deletes the pod without grace.
+// crash kills a pod's container. Without node access, it deletes the pod with no grace period instead.
 func (e *environment) crash(ctx context.Context, pod corev1.Pod) {
 	GinkgoHelper()
 	if e.nodeScript == "" {

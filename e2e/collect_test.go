@@ -13,8 +13,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// collectOnFailure keeps, for a failed spec, what a person would ask for
-// first: objects, events and logs of the namespace, and the operator's log.
+// collectOnFailure saves diagnostics if the spec has failed: the namespace's objects, events and logs, and
+// the operator's log.
 func (e *environment) collectOnFailure(ctx context.Context, namespace string) {
 	if !CurrentSpecReport().Failed() {
 		return
@@ -24,7 +24,7 @@ func (e *environment) collectOnFailure(ctx context.Context, namespace string) {
 	name := regexp.MustCompile(`[^a-zA-Z0-9]+`).ReplaceAllString(CurrentSpecReport().FullText(), "-")
 	dir := filepath.Join(e.logs, strings.Trim(name, "-"))
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		GinkgoWriter.Printf("logs are not kept: %v\n", err)
+		GinkgoWriter.Printf("cannot save logs: %v\n", err)
 		return
 	}
 	e.keep(ctx, dir, "objects.txt", "-n", namespace, "get", "metastoreclusters,metastorebackups,metastorebackupschedules,metastorekeyspaces,all,pvc,configmaps,pdb,endpointslices", "-o", "wide")
@@ -35,22 +35,22 @@ func (e *environment) collectOnFailure(ctx context.Context, namespace string) {
 	e.keep(ctx, dir, "operator.log", "-n", e.operator.Namespace, "logs", "deployment/"+e.operator.Name, "--timestamps")
 	var pods corev1.PodList
 	if err := e.client.List(ctx, &pods, client.InNamespace(namespace)); err != nil {
-		GinkgoWriter.Printf("pods' logs are not kept: %v\n", err)
+		GinkgoWriter.Printf("cannot save pod logs: %v\n", err)
 	}
 	for _, pod := range pods.Items {
 		e.keep(ctx, dir, pod.Name+".log", "-n", namespace, "logs", pod.Name, "--all-containers", "--timestamps")
 		e.keep(ctx, dir, pod.Name+"-previous.log", "-n", namespace, "logs", pod.Name, "--all-containers", "--timestamps", "--previous")
 	}
-	GinkgoWriter.Printf("objects, events and logs are kept in %s\n", dir)
+	GinkgoWriter.Printf("saved objects, events and logs in %s\n", dir)
 }
 
-// keep writes what kubectl prints, also when that is an error.
+// saveOutput writes the output of kubectl, or its error, to a file.
 func (e *environment) keep(ctx context.Context, dir, file string, args ...string) {
 	out, err := e.kube(ctx, "", append([]string{"--request-timeout=10s"}, args...)...)
 	if err != nil {
 		out = err.Error()
 	}
 	if err := os.WriteFile(filepath.Join(dir, file), []byte(out), 0o644); err != nil {
-		GinkgoWriter.Printf("%s is not kept: %v\n", file, err)
+		GinkgoWriter.Printf("cannot save %s: %v\n", file, err)
 	}
 }

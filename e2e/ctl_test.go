@@ -8,7 +8,8 @@ import (
 	. "github.com/onsi/gomega"
 )
 
-// expectCtl lists the members with the program of a member's own container.
+// expectCtlMemberList runs `metastore ctl member list` in a member's container and checks the number of
+// started members.
 func (c *cluster) expectCtl(ctx context.Context, members int, flags ...string) {
 	GinkgoHelper()
 	out, err := env.kube(ctx, "", append([]string{"exec", "-n", c.key.Namespace, c.podName(0), "--", "metastore", "ctl", "member", "list",

@@ -14,12 +14,11 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// smallVolume is a file system of a few kilobytes on one node, and a claim for it.
+// smallVolume is a file system of a few kilobytes on one node, with a PVC.
 type smallVolume struct{ node, folder string }
 
-// expectBadDestinations backs a cluster up to a volume that is too small, and to a read-only
-// one. The files that were already there must stay unchanged. Once the failed backups are
-// deleted, nothing may use the claims any more.
+// expectBadDestinations backs up a cluster to a volume that is too small, and to a read-only volume. Existing
+// files must stay unchanged, and nothing may use the PVCs once the failed backups are deleted.
 func (c *cluster) expectBadDestinations(ctx context.Context) {
 	GinkgoHelper()
 	env.needsNodes()
@@ -32,15 +31,15 @@ func (c *cluster) expectBadDestinations(ctx context.Context) {
 		}
 	}
 	c.backup(ctx, "full", on("full", 0))
-	c.backup(ctx, "read-only", on("read-only", 3)) // a second try does not help
+	c.backup(ctx, "read-only", on("read-only", 3)) // not retryable, despite the backoff limit
 	c.untilFailed(ctx, "full", "DestinationFull")
 	c.untilFailed(ctx, "read-only", "DestinationReadOnly")
-	Eventually(c.jobPods).WithContext(ctx).WithArguments("read-only-take").WithTimeout(progressTimeout).Should(BeEmpty(), "it is tried again")
+	Eventually(c.jobPods).WithContext(ctx).WithArguments("read-only-take").WithTimeout(progressTimeout).Should(BeEmpty(), "the backup was retried")
 	for _, v := range []smallVolume{full, readOnly} {
-		Expect(v.sh(ctx, "cd "+v.folder+"; find . -type f -exec cat {} +")).To(Equal("kept"), "what is on %s", v.folder)
+		Expect(v.sh(ctx, "cd "+v.folder+"; find . -type f -exec cat {} +")).To(Equal("kept"), "contents of %s", v.folder)
 	}
 
-	By("deleting claims and backups")
+	By("deleting the PVCs and the backups")
 	for _, name := range []string{"full", "read-only"} {
 		claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: c.key.Namespace, Name: name}}
 		Expect(env.client.Delete(ctx, claim)).To(Succeed())
@@ -50,7 +49,7 @@ func (c *cluster) expectBadDestinations(ctx context.Context) {
 	}
 }
 
-// smallVolume makes a file system that holds the file "kept".
+// createSmallVolume creates a smallVolume that contains the file "kept".
 func (e *environment) smallVolume(ctx context.Context, namespace, name string) smallVolume {
 	GinkgoHelper()
 	v := smallVolume{node: e.someNode(ctx), folder: "/run/" + namespace + "-" + name}

@@ -17,29 +17,29 @@ import (
 	"google.golang.org/grpc"
 )
 
-// requestTimeout is the timeout of a patient application.
+// requestTimeout is the generous timeout of a typical application.
 const requestTimeout = 10 * time.Second
 
-// checker finds out whether clients see a change. Its clients have the default settings, with
-// their own retries: some on the Service, some on the names of all members. Each client puts,
-// reads, runs transactions and deletes without a pause, and counts the failures. In addition,
-// a watcher must see every put once and in order, and another client holds a lease.
+// availabilityChecker detects whether a disruption is visible to clients. Its clients use the default
+// settings, including retries; some connect through the Service, and some to all members by name. Each client
+// continuously runs puts, gets, transactions and deletes, and counts the failures. In addition, a watcher
+// must see every put once and in order, and another client keeps a lease alive.
 type checker struct {
 	prefix     string
-	ttlSeconds int64 // of the lease; a client gives it up after as long without an answer
+	ttlSeconds int64 // lease TTL; a client abandons the lease after that long without a response
 	stop       context.CancelFunc
 	running    sync.WaitGroup
 
 	mu       sync.Mutex
 	requests int
-	failures map[string]int // by what the client was told
+	failures map[string]int // by operation and error message
 	slowest  time.Duration
 	puts     map[string]int // acknowledged puts by client
-	watched  map[string]int // the number of the last put seen, by client
-	broken   []string       // events that must never happen
+	watched  map[string]int // number of the last put that the watcher saw, by client
+	broken   []string       // violated guarantees
 }
 
-// startChecker runs until end, or until the spec's container is left.
+// startChecker starts a checker that runs until shutdown is called or the Ginkgo container ends.
 func (c *cluster) startChecker(ctx context.Context, prefix string, replicas int, edits ...func(*checker)) *checker {
 	GinkgoHelper()
 	run, cancel := context.WithCancel(context.Background())
@@ -56,17 +56,17 @@ func (c *cluster) startChecker(ctx context.Context, prefix string, replicas int,
 	Expect(err).NotTo(HaveOccurred())
 	k.goes(func() { k.hold(run, holding, lease.ID) })
 	for i := range 4 {
-		etcd := c.defaultClient(ctx, replicas*(i%2)) // the Service, or the members
+		etcd := c.defaultClient(ctx, replicas*(i%2)) // alternates between the Service and the members
 		k.goes(func() { k.work(run, etcd, fmt.Sprintf("%sclient%d/", prefix, i)) })
 	}
 	return k
 }
 
-// patient is for clients of a cluster that loses its quorum for a while.
+// withLongLease lets the lease survive a temporary loss of quorum.
 func patient(k *checker) { k.ttlSeconds = 120 }
 
-// defaultClient is a client with nothing but its addresses: the Service, or the
-// names of as many members.
+// defaultClient returns a client with default settings. It connects to the Service if members is 0, and
+// otherwise to that many members by name.
 func (c *cluster) defaultClient(ctx context.Context, members int) *clientv3.Client {
 	GinkgoHelper()
 	if members == 0 {
@@ -89,7 +89,7 @@ func dialWith(dial func(context.Context, string) (net.Conn, error)) []grpc.DialO
 
 func clientOf(config clientv3.Config) *clientv3.Client {
 	GinkgoHelper()
-	config.Logger = zap.NewNop() // the specs provoke its retries on purpose
+	config.Logger = zap.NewNop() // the specs cause retries on purpose
 	etcd, err := clientv3.New(config)
 	Expect(err).NotTo(HaveOccurred())
 	DeferCleanup(etcd.Close)
@@ -98,7 +98,7 @@ func clientOf(config clientv3.Config) *clientv3.Client {
 
 func (k *checker) goes(fn func()) { k.running.Go(fn) }
 
-// work is one application.
+// runWorkload simulates one application.
 func (k *checker) work(ctx context.Context, etcd *clientv3.Client, prefix string) {
 	for i := 1; ctx.Err() == nil; i++ {
 		key, value := prefix+fmt.Sprint(i), fmt.Sprint(i)
@@ -123,7 +123,8 @@ func (k *checker) work(ctx context.Context, etcd *clientv3.Client, prefix string
 	}
 }
 
-// ask makes one request; its outcome counts unless the end cut it off.
+// request makes one request and reports whether it succeeded. The outcome is counted unless the checker was
+// stopped meanwhile.
 func (k *checker) ask(ctx context.Context, what string, fn func(context.Context) error) bool {
 	asked, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -148,9 +149,9 @@ func (k *checker) acknowledged(prefix string, i int) {
 	k.puts[prefix] = i
 }
 
-// watch sees the counters of all clients go up by one at a time. A put that
-// failed may have happened or not, so only going back or seeing twice is wrong
-// then; checkNothingSeen compares the ends.
+// watch checks that each client's counter increases by one at a time. A failed put may or may not have been
+// applied, so after a failure only a repeated or decreasing value is a violation. expectAllWatched checks the
+// final values.
 func (k *checker) watch(ctx context.Context, etcd *clientv3.Client, from int64) {
 	for response := range etcd.Watch(ctx, k.prefix, clientv3.WithPrefix(), clientv3.WithRev(from)) {
 		if err := response.Err(); err != nil && ctx.Err() == nil {
@@ -179,7 +180,7 @@ func (k *checker) saw(prefix, value string) {
 	k.watched[prefix] = i
 }
 
-// hold keeps a lease alive for as long as the checker runs.
+// keepLeaseAlive keeps a lease alive while the checker runs.
 func (k *checker) hold(ctx context.Context, etcd *clientv3.Client, lease clientv3.LeaseID) {
 	answers, err := etcd.KeepAlive(ctx, lease)
 	if err != nil {
@@ -204,15 +205,15 @@ func (k *checker) end() {
 	k.running.Wait()
 }
 
-// expectNoFailure prints what was counted since the last call, and forgets it.
+// expectNoFailure reports and resets the request statistics, and expects no failed request and no violation.
 func (k *checker) expectNoFailure(scenario string) {
 	GinkgoHelper()
 	failures := k.expectNothingBroken(scenario)
-	Expect(failures).To(BeEmpty(), "clients saw the change")
+	Expect(failures).To(BeEmpty(), "the disruption was visible to clients")
 }
 
-// expectNothingBroken does the same if requests may fail for a while. It returns how
-// many did, by what the client was told.
+// expectNoViolations is like expectNoFailure, but tolerates failed requests. It returns their counts by
+// operation and error message.
 func (k *checker) expectNothingBroken(scenario string) map[string]int {
 	GinkgoHelper()
 	k.mu.Lock()
@@ -224,13 +225,13 @@ func (k *checker) expectNothingBroken(scenario string) map[string]int {
 	}
 	AddReportEntry("downtime", fmt.Sprintf("%s: %d requests, %d failed, the slowest took %s",
 		scenario, k.requests, failed, k.slowest.Round(time.Millisecond)))
-	Expect(k.requests).To(BeNumerically(">", 100), "the clients hardly asked anything")
+	Expect(k.requests).To(BeNumerically(">", 100), "the clients made too few requests")
 	Expect(k.broken).To(BeEmpty())
 	k.requests, k.slowest = 0, 0
 	return k.failures
 }
 
-// expectRequests waits until n more requests were answered.
+// expectRequests waits until n more requests have completed.
 func (k *checker) expectRequests(ctx context.Context, n int) {
 	GinkgoHelper()
 	answered := func() int {

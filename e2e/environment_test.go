@@ -24,14 +24,19 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// environment is the Kubernetes that the suite runs against. It is read from KUBECONFIG,
-// KUBECTL, SERVER_IMAGE, OPERATOR_IMAGE, REACH (direct: addresses of pods and services
-// can be dialled; forward: only through the API server), NODE_SH (takes start|stop NODE
-// and exec NODE COMMAND; empty where nodes are not ours) and E2E_LOGS (a folder for what
-// failed specs leave). RELEASE is the folder of `make release-here`.
-// HELM, ETCDCTL and S3_SERVER are programs that some specs run.
-// RELEASED_CHART, RELEASED_OPERATOR_IMAGE and RELEASED_SERVER_IMAGE belong to the
-// released version, if the suite is to upgrade from it.
+// environment is the Kubernetes cluster that the suite runs against. These environment variables configure
+// it:
+//
+//   - KUBECONFIG, KUBECTL, SERVER_IMAGE and OPERATOR_IMAGE.
+//   - REACH: "direct" if pod and Service addresses can be dialed, or "forward" if they are reachable only
+//     through the API server.
+//   - NODE_SH: a script that accepts "start|stop NODE" and "exec NODE COMMAND". It is empty if the suite does
+//     not control the nodes.
+//   - E2E_LOGS: the directory for the diagnostics of failed specs.
+//   - RELEASE: the output directory of `make release-here`.
+//   - HELM, ETCDCTL and S3_SERVER: binaries that some specs run.
+//   - RELEASED_CHART, RELEASED_OPERATOR_IMAGE and RELEASED_SERVER_IMAGE: the released version, for the
+//     upgrade specs.
 type environment struct {
 	config    *rest.Config
 	client    client.Client
@@ -44,7 +49,7 @@ type environment struct {
 
 	manifest string // what installOperator applied
 	operator client.ObjectKey
-	// operatorReplicas are as many as config/default asks for.
+	// operatorReplicas is the replica count in config/default.
 	operatorReplicas int32
 }
 
@@ -75,7 +80,7 @@ func mustGetenv(name string) string {
 	return value
 }
 
-// kube runs kubectl with input on its standard input and returns what it prints.
+// runKubectl runs kubectl with the given standard input and returns its output.
 func (e *environment) kube(ctx context.Context, input string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, e.kubectl, args...)
 	cmd.Stdin = strings.NewReader(input)
@@ -86,8 +91,8 @@ func (e *environment) kube(ctx context.Context, input string, args ...string) (s
 	return string(out), err
 }
 
-// installOperator applies the manifest of the release, which is config/default with the
-// images under test, and waits for the operator. It runs as the shipped ServiceAccount.
+// installOperator applies the release manifest, which is config/default with the images under test, and waits
+// for the operator. The operator runs with the manifest's ServiceAccount.
 func (e *environment) installOperator(ctx context.Context) {
 	GinkgoHelper()
 	manifest, err := os.ReadFile(packaged("metastore-*.yaml"))
@@ -101,7 +106,7 @@ func (e *environment) installOperator(ctx context.Context) {
 	e.untilOperator(ctx)
 }
 
-// findOperator looks for what installOperator applied.
+// findOperator locates the Deployment that installOperator applied.
 func (e *environment) findOperator(ctx context.Context) {
 	GinkgoHelper()
 	var deployments appsv1.DeploymentList
@@ -125,8 +130,7 @@ func (e *environment) removeOperator(ctx context.Context) {
 	Expect(err).NotTo(HaveOccurred())
 }
 
-// namespace makes a namespace for one container of specs; it goes with them.
-// When a spec failed, what can be known of the namespace is kept first.
+// createNamespace creates a namespace that is deleted when the Ginkgo container ends, unless KEEP=1.
 func (e *environment) namespace(ctx context.Context) string {
 	GinkgoHelper()
 	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "e2e-"}}
@@ -154,7 +158,7 @@ func (e *environment) power(ctx context.Context, action, node string) {
 	Expect(err).NotTo(HaveOccurred(), "%s %s %s: %s", e.nodeScript, action, node, out)
 }
 
-// nodeReady reports whether Kubernetes counts a node as ready.
+// nodeReady reports whether a node's Ready condition is true.
 func (e *environment) nodeReady(ctx context.Context, name string) (bool, error) {
 	var node corev1.Node
 	if err := e.client.Get(ctx, client.ObjectKey{Name: name}, &node); err != nil {
@@ -168,7 +172,7 @@ func (e *environment) nodeReady(ctx context.Context, name string) (bool, error) 
 	return false, nil
 }
 
-// onNode runs a shell command on a node and returns what it prints.
+// runOnNode runs a shell command on a node and returns its output.
 func (e *environment) onNode(ctx context.Context, node, command string) string {
 	GinkgoHelper()
 	out, err := exec.CommandContext(ctx, e.nodeScript, "exec", node, "sh", "-euc", command).CombinedOutput()
@@ -176,10 +180,10 @@ func (e *environment) onNode(ctx context.Context, node, command string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// untilGone waits until an object does not exist any more.
+// awaitDeleted waits until an object no longer exists.
 func (e *environment) untilGone(ctx context.Context, object client.Object) {
 	GinkgoHelper()
 	Eventually(func(ctx context.Context) bool {
 		return apierrors.IsNotFound(e.client.Get(ctx, client.ObjectKeyFromObject(object), object))
-	}).WithContext(ctx).WithTimeout(readyTimeout).Should(BeTrue(), "%T %s is still there", object, object.GetName())
+	}).WithContext(ctx).WithTimeout(readyTimeout).Should(BeTrue(), "%T %s still exists", object, object.GetName())
 }

@@ -23,9 +23,8 @@ import (
 
 const clientPort = 2379
 
-// serviceClient returns an unchanged etcd client on the client Service. If Service addresses
-// cannot be dialled from here, each connection goes through the API server to a ready pod of
-// the Service.
+// serviceClient returns a standard etcd client for the client Service. If Service addresses are not reachable
+// from here, each connection is forwarded through the API server to a ready pod of the Service.
 func (c *cluster) serviceClient(ctx context.Context) *clientv3.Client {
 	GinkgoHelper()
 	return newClient(c.serviceAddress(ctx))
@@ -49,8 +48,8 @@ func (c *cluster) serviceAddress(ctx context.Context) (address string, dial func
 	}
 }
 
-// dialPod dials the pod in an address NAME:PORT at its present IP address. Clients inside the
-// cluster use the cluster's DNS for this.
+// dialPod dials an address of the form POD:PORT at the pod's current IP address. Clients inside the cluster
+// would use cluster DNS for this.
 func (c *cluster) dialPod(ctx context.Context, address string) (net.Conn, error) {
 	name, port, err := net.SplitHostPort(address)
 	if err != nil {
@@ -64,12 +63,12 @@ func (c *cluster) dialPod(ctx context.Context, address string) (net.Conn, error)
 		return nil, err
 	}
 	if pod.Status.PodIP == "" {
-		return nil, fmt.Errorf("pod %s has no address yet", name) // the empty one would be ours
+		return nil, fmt.Errorf("pod %s has no address yet", name) // an empty host would dial localhost
 	}
 	return (&net.Dialer{}).DialContext(ctx, "tcp", net.JoinHostPort(pod.Status.PodIP, port))
 }
 
-// memberClient returns an etcd client on the member of one pod and nothing else.
+// memberClient returns an etcd client that connects only to the given member.
 func (c *cluster) memberClient(ctx context.Context, ordinal int) *clientv3.Client {
 	GinkgoHelper()
 	if c.env.direct {
@@ -81,8 +80,8 @@ func (c *cluster) memberClient(ctx context.Context, ordinal int) *clientv3.Clien
 	})
 }
 
-// newClient closes itself after the spec. It notices a dead peer within
-// seconds, since the specs kill peers.
+// newClient returns a client that is closed after the spec. It detects a dead server within seconds, because
+// the specs kill members.
 func newClient(address string, dial func(context.Context, string) (net.Conn, error)) *clientv3.Client {
 	GinkgoHelper()
 	quick := backoff.DefaultConfig
@@ -116,7 +115,7 @@ func (e *environment) forward(ctx context.Context, namespace, pod string) (net.C
 	return e.forwardTo(ctx, namespace, pod, clientPort)
 }
 
-// forwardTo is the same for another port.
+// forwardTo is like forward, for any port.
 func (e *environment) forwardTo(ctx context.Context, namespace, pod string, port int) (net.Conn, error) {
 	transport, upgrader, err := spdy.RoundTripperFor(e.config)
 	if err != nil {
@@ -160,7 +159,7 @@ func (e *environment) forwardTo(ctx context.Context, namespace, pod string, port
 	return &forwardedConn{Conn: conn, stop: stop}, nil
 }
 
-// forwardedConn ends its forwarding when it is closed, once.
+// forwardedConn stops its port forwarding when it is first closed.
 type forwardedConn struct {
 	net.Conn
 	stop chan struct{}
@@ -176,8 +175,8 @@ func (f *forwardedConn) Close() error {
 	return err
 }
 
-// expectSameData waits until every member holds the same revision of the same
-// bytes, by the hash that etcd's own checks use.
+// expectSameData waits until all members report the same revision and HashKV hash, as etcd's own consistency
+// checks do.
 func (c *cluster) expectSameData(ctx context.Context, replicas int) {
 	GinkgoHelper()
 	var members []*clientv3.Client

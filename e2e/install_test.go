@@ -18,11 +18,10 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// Several operators manage the same cluster one after the other. The first is the operator of
-// config/default. The second is installed by helm and may access only its namespace. Then
-// there is none, and at last again one installed by helm. The members do not notice these
-// changes.
-var _ = Describe("the chart", Ordered, Serial, func() {
+// Several operators manage the same cluster in sequence: the one from config/default, a namespace-scoped one
+// that Helm installs, none, and finally another one that Helm installs. The members must not be affected by
+// these changes.
+var _ = Describe("the Helm chart", Ordered, Serial, func() {
 	const replicas = 3
 	var (
 		namespace string
@@ -36,7 +35,7 @@ var _ = Describe("the chart", Ordered, Serial, func() {
 		r = newRelease(ctx, "store", namespace)
 		c = createCluster(ctx, namespace, "handed", v1alpha1.EngineRocksDB, replicas)
 		c.untilReady(ctx)
-		By("taking away the operator of config/default")
+		By("stopping the operator of config/default")
 		env.scaleOperator(ctx, 0)
 		DeferCleanup(func(ctx context.Context) { env.scaleOperator(ctx, env.operatorReplicas) })
 		DeferCleanup(r.remove)
@@ -50,14 +49,14 @@ var _ = Describe("the chart", Ordered, Serial, func() {
 		env.collectOnFailure(ctx, namespace)
 	})
 
-	It("takes over a cluster and leaves its pods alone", func(ctx context.Context) {
+	It("takes over a cluster without restarting its pods", func(ctx context.Context) {
 		pods := c.uids(ctx)
 		r.apply(ctx)
 		c.untilSeen(ctx, 1)
 		Expect(c.uids(ctx)).To(Equal(pods))
 	}, NodeTimeout(readyTimeout))
 
-	It("is upgraded without a restart of a member", func(ctx context.Context) {
+	It("is upgraded without restarting a member", func(ctx context.Context) {
 		pods := c.uids(ctx)
 		before := r.operator(ctx)
 		r.apply(ctx, "--set", "extraArgs[0]=--log-level=debug,replicas=2,clusterReads=false")
@@ -65,14 +64,14 @@ var _ = Describe("the chart", Ordered, Serial, func() {
 		c.untilSeen(ctx, 2)
 		Expect(c.uids(ctx)).To(Equal(pods))
 		var out string
-		Eventually(func(ctx context.Context) (err error) { // an earlier pod may still be ending
+		Eventually(func(ctx context.Context) (err error) { // an old pod may still be terminating
 			out, err = env.kube(ctx, "", "-n", namespace, "logs", "deployment/"+r.deployment(), "--all-pods")
 			return err
 		}).WithContext(ctx).WithTimeout(progressTimeout).Should(Succeed())
-		Expect(out).NotTo(ContainSubstring("forbidden"), "the operator lacks a right")
+		Expect(out).NotTo(ContainSubstring("forbidden"), "the operator lacks an RBAC permission")
 	}, NodeTimeout(readyTimeout))
 
-	It("is uninstalled, and the cluster goes on", func(ctx context.Context) {
+	It("is uninstalled, and the cluster keeps running", func(ctx context.Context) {
 		pods := c.uids(ctx)
 		r.remove(ctx)
 		Eventually(func(ctx context.Context) bool {
@@ -90,13 +89,13 @@ var _ = Describe("the chart", Ordered, Serial, func() {
 		c.replacePod(ctx, 1)
 	}, NodeTimeout(readyTimeout))
 
-	It("is installed again, takes over, and carries out what was asked for meanwhile", func(ctx context.Context) {
+	It("is reinstalled, and applies the changes that were made meanwhile", func(ctx context.Context) {
 		pods := c.uids(ctx)
 		c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) {
 			object.Spec.Server = &v1alpha1.ServerSpec{SnapshotCount: ptr.To(int64(20000))}
 		})
 		r.apply(ctx, "--set-string", imageValues("serverImage", env.serverImage))
-		By("making the cluster of the first page meanwhile")
+		By("following docs/first-cluster.md meanwhile")
 		openTerminal(ctx, namespace).followFirstPage(ctx)
 		c.untilReady(ctx)
 		for name, uid := range c.uids(ctx) {
@@ -107,8 +106,8 @@ var _ = Describe("the chart", Ordered, Serial, func() {
 	}, NodeTimeout(2*readyTimeout))
 })
 
-// untilSeen makes a change that needs no restart and waits until an operator has
-// seen it. n makes the change differ from the one before.
+// awaitReconciled makes a change that needs no restart, and waits until an operator has observed it. n must
+// differ from the previous call.
 func (c *cluster) untilSeen(ctx context.Context, n int32) {
 	GinkgoHelper()
 	c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) {
@@ -117,8 +116,7 @@ func (c *cluster) untilSeen(ctx context.Context, n int32) {
 	c.untilReady(ctx)
 }
 
-// scaleOperator changes how many operators of config/default there are, and
-// waits for it.
+// scaleOperator scales the operator Deployment of config/default and waits for the result.
 func (e *environment) scaleOperator(ctx context.Context, replicas int32) {
 	GinkgoHelper()
 	_, err := e.kube(ctx, "", "-n", e.operator.Namespace, "scale", "deployment/"+e.operator.Name, fmt.Sprintf("--replicas=%d", replicas))
@@ -132,14 +130,14 @@ func (e *environment) scaleOperator(ctx context.Context, replicas int32) {
 	}).WithContext(ctx).WithTimeout(nodeTimeout).Should(Succeed())
 }
 
-// release is a release of the chart metastore, for its own namespace.
+// helmRelease is a release of the metastore chart that watches only its own namespace.
 type release struct {
 	name, namespace string
-	// chart is the chart's address or folder, and image the operator's image.
+	// chart is the chart's URL or directory, and image is the operator image.
 	chart, image string
 }
 
-// newRelease returns a release of the operator under test, whose chart comes from an OCI registry.
+// newHelmRelease returns a release of the operator under test, whose chart comes from an OCI registry.
 func newRelease(ctx context.Context, name, namespace string) release {
 	GinkgoHelper()
 	r := release{name: name, namespace: namespace, image: env.operatorImage}
@@ -156,8 +154,8 @@ func (r release) operator(ctx context.Context) *appsv1.Deployment {
 	return d
 }
 
-// apply installs or upgrades, and waits for the operator. The definitions belong
-// to config/default before, which a user would not mix; hence the two flags.
+// apply installs or upgrades the release and waits for the operator. It needs --take-ownership and
+// --force-conflicts because config/default installed the CRDs; users would not mix the two methods.
 func (r release) apply(ctx context.Context, arguments ...string) {
 	GinkgoHelper()
 	r.helm(ctx, append([]string{
@@ -167,7 +165,7 @@ func (r release) apply(ctx context.Context, arguments ...string) {
 	}, arguments...)...)
 }
 
-// imageValues returns the values of the chart that name an image.
+// imageValues returns the chart values that select an image.
 func imageValues(value, image string) string {
 	GinkgoHelper()
 	repository, tag, ok := strings.Cut(image[strings.LastIndex(image, "/")+1:], ":")
@@ -186,7 +184,7 @@ func (r release) helm(ctx context.Context, arguments ...string) {
 	ctx, cancel := context.WithTimeout(ctx, 4*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, mustGetenv("HELM"), append(arguments, "--namespace", r.namespace)...)
-	home, err := os.MkdirTemp("", "helm") // no settings of whoever runs the suite
+	home, err := os.MkdirTemp("", "helm") // ignores the user's own Helm settings
 	Expect(err).NotTo(HaveOccurred())
 	defer os.RemoveAll(home)
 	cmd.Env = append(os.Environ(), "HELM_CACHE_HOME="+home, "HELM_CONFIG_HOME="+home, "HELM_DATA_HOME="+home)

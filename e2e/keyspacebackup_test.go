@@ -19,13 +19,13 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// The Jobs of this spec find their keyspace by its name in the DNS, and open it with its Secret.
+// The Jobs in this spec resolve their keyspace through DNS and authenticate with its Secret.
 var _ = Describe("a keyspace", func() {
 	var namespace string
 	BeforeEach(func(ctx context.Context) { namespace = env.namespace(ctx) })
 	JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })
 
-	It("is backed up, restored in place and into another cluster, saved before its deletion, and survives the recreation of all objects", func(ctx context.Context) {
+	It("is backed up, restored in place and into another cluster, gets a final backup, and survives the recreation of all objects", func(ctx context.Context) {
 		here := createCluster(ctx, namespace, "here", v1alpha1.EngineRocksDB, 1, forTenants, func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.DeletionPolicy = v1alpha1.DeletionDelete
 		})
@@ -43,7 +43,7 @@ var _ = Describe("a keyspace", func() {
 		here.restoreKeyspace(ctx, "blue", backup)
 		keys, after := keysOf(ctx, etcd, "")
 		Expect(keys).To(Equal(saved))
-		Expect(after).To(BeNumerically(">", before), "its revision went back")
+		Expect(after).To(BeNumerically(">", before), "the keyspace's revision decreased")
 
 		By("backing up its cluster and all objects")
 		putKeys(ctx, etcd, "last/")
@@ -71,7 +71,7 @@ var _ = Describe("a keyspace", func() {
 		}
 		here.restore(ctx, "recovery", v1alpha1.MetaStoreRestoreSpec{Mode: v1alpha1.RestoreNewCluster, ClusterName: "here", Source: fromBackup("last-night")})
 
-		By("meanwhile, beginning a keyspace of another cluster with the final backup")
+		By("meanwhile, bootstrapping a keyspace in another cluster from the final backup")
 		green := there.createKeyspace(ctx, "green", v1alpha1.MetaStoreKeyspaceSpec{Bootstrap: &v1alpha1.KeyspaceBootstrap{Restore: "move"}})
 		there.untilReady(ctx)
 		there.restore(ctx, "move", v1alpha1.MetaStoreRestoreSpec{
@@ -89,7 +89,7 @@ var _ = Describe("a keyspace", func() {
 		env.untilGone(ctx, &pod)
 		Expect(env.client.Create(ctx, &v1alpha1.MetaStoreCluster{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "there"}, Spec: object.Spec})).To(Succeed())
 
-		By("using the clients of before, with their certificates")
+		By("using the existing clients with their old certificates")
 		repeated := here.untilRestored(ctx, "blue-back", v1alpha1.ConditionFailed)
 		Expect(meta.FindStatusCondition(repeated.Status.Conditions, v1alpha1.ConditionFailed).Reason).To(Equal("CarriedOut"))
 		expectAllKeys(ctx, here.openKeyspace(ctx, blue), all)
@@ -134,7 +134,7 @@ func expectAllKeys(ctx context.Context, etcd *clientv3.Client, want map[string]s
 	Expect(keys).To(Equal(want))
 }
 
-// forTenants gives a cluster keyspaces, and the TLS of config/samples/keyspace.yaml.
+// withKeyspacesAndTLS enables keyspaces, and TLS as in config/samples/keyspace.yaml.
 func forTenants(c *v1alpha1.MetaStoreCluster) {
 	source := &v1alpha1.TLSSource{SelfSigned: &v1alpha1.SelfSigned{}}
 	c.Spec.Keyspaces = &v1alpha1.KeyspacesSpec{}
@@ -152,8 +152,8 @@ func (c *cluster) createKeyspace(ctx context.Context, name string, spec v1alpha1
 	return k
 }
 
-// openKeyspace waits until a keyspace is ready, and returns a client that has only its Secret. The suite does not
-// use the cluster's DNS, so the client dials the first member.
+// openKeyspace waits until a keyspace is ready, and returns a client configured only from its Secret. The
+// suite does not use cluster DNS, so the client dials the first member.
 func (c *cluster) openKeyspace(ctx context.Context, k *v1alpha1.MetaStoreKeyspace) *clientv3.Client {
 	GinkgoHelper()
 	Eventually(func(g Gomega, ctx context.Context) {
@@ -197,7 +197,7 @@ func (c *cluster) backUpKeyspace(ctx context.Context, name string) string {
 	return s.Status.LastSuccessfulBackup
 }
 
-// restoreKeyspace replaces the data of a keyspace by those of a backup, and waits for the end.
+// restoreKeyspace restores a keyspace from a backup and waits for completion.
 func (c *cluster) restoreKeyspace(ctx context.Context, name, backup string) {
 	GinkgoHelper()
 	c.restore(ctx, name+"-back", v1alpha1.MetaStoreRestoreSpec{

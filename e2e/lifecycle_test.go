@@ -17,7 +17,7 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// These specs follow a cluster through its life, in order, with each engine.
+// These ordered specs cover the lifecycle of a cluster with each storage engine.
 var _ = Describe("a cluster of three members", func() {
 	for _, engine := range []v1alpha1.Engine{v1alpha1.EngineRocksDB, v1alpha1.EngineMemory} {
 		Context("on engine "+string(engine), Ordered, func() {
@@ -54,7 +54,7 @@ var _ = Describe("a cluster of three members", func() {
 				expectLease(ctx, etcd)
 			}, NodeTimeout(time.Minute))
 
-			It("loses nothing when each pod in turn is deleted", func(ctx context.Context) {
+			It("loses no writes when its pods are deleted one at a time", func(ctx context.Context) {
 				w := startWriter(c.serviceClient(ctx), "deleted/")
 				for ordinal := range replicas {
 					w.expectProgress(ctx, 20)
@@ -68,27 +68,27 @@ var _ = Describe("a cluster of three members", func() {
 			}, NodeTimeout(10*time.Minute))
 
 			if engine == v1alpha1.EngineRocksDB {
-				It("has a member whose data are corrupt replaced, and clients do not see it", func(ctx context.Context) {
+				It("replaces a corrupt member without affecting clients", func(ctx context.Context) {
 					env.needsNodes()
 					c.expectCorruptReplaced(ctx, 1, replicas)
 				}, NodeTimeout(readyTimeout))
 
-				It("takes writes again after history has filled its quota", func(ctx context.Context) {
+				It("accepts writes again after history has exhausted its quota", func(ctx context.Context) {
 					c.expectSpaceFreed(ctx, replicas)
 				}, NodeTimeout(readyTimeout))
 
-				It("leaves its volumes, and only them, when it is deleted", func(ctx context.Context) {
+				It("leaves only its volumes when it is deleted", func(ctx context.Context) {
 					c.remove(ctx)
 					Expect(c.claims(ctx)).To(HaveLen(replicas))
 				}, NodeTimeout(readyTimeout))
 				return
 			}
 
-			It("stands still while it is paused, sleeps, and wakes with its data", func(ctx context.Context) {
+			It("can be paused, hibernated and resumed with its data", func(ctx context.Context) {
 				c.expectSleepAndWake(ctx, replicas)
 			}, NodeTimeout(readyTimeout))
 
-			It("takes its volumes along when it is deleted, as its policy says", func(ctx context.Context) {
+			It("deletes its volumes when it is deleted, according to its deletion policy", func(ctx context.Context) {
 				c.remove(ctx)
 				Eventually(c.claims).WithContext(ctx).WithTimeout(readyTimeout).Should(BeEmpty())
 			}, NodeTimeout(readyTimeout))
@@ -96,7 +96,8 @@ var _ = Describe("a cluster of three members", func() {
 	}
 })
 
-// expectKeys writes through one client and reads through another, on another member.
+// expectPutGetTxn writes through one client, reads through a client of another member, and runs a
+// transaction.
 func expectKeys(ctx context.Context, etcd, other *clientv3.Client) {
 	GinkgoHelper()
 	By("putting and getting")
@@ -120,7 +121,7 @@ func expectKeys(ctx context.Context, etcd, other *clientv3.Client) {
 	Expect(txn.Succeeded).To(BeTrue())
 }
 
-// expectWatch sees a put and a delete in order, with the previous value.
+// expectWatch checks that a watcher sees puts and a delete in order, with their previous values.
 func expectWatch(ctx context.Context, etcd *clientv3.Client) {
 	GinkgoHelper()
 	By("watching")
@@ -147,8 +148,8 @@ func expectWatch(ctx context.Context, etcd *clientv3.Client) {
 	Expect(seen).To(Equal([]string{"PUT first", "PUT second after first", "DELETE  after second"}))
 }
 
-// expectLease holds a key by keep-alives for longer than its time to live, and
-// sees it go without.
+// expectLease checks that keep-alives hold a key beyond its lease's TTL, and that the key expires without
+// them.
 func expectLease(ctx context.Context, etcd *clientv3.Client) {
 	GinkgoHelper()
 	By("leasing")
@@ -170,7 +171,7 @@ func expectLease(ctx context.Context, etcd *clientv3.Client) {
 	answers, err := etcd.KeepAlive(aliveCtx, lease.ID)
 	Expect(err).NotTo(HaveOccurred())
 	go func() {
-		for range answers { // the client wants its answers read
+		for range answers { // the client requires the channel to be drained
 		}
 	}()
 	Consistently(held).WithContext(ctx).WithTimeout(2 * ttlSeconds * time.Second).Should(BeEquivalentTo(1))
@@ -178,8 +179,8 @@ func expectLease(ctx context.Context, etcd *clientv3.Client) {
 	Eventually(held).WithContext(ctx).WithTimeout(progressTimeout).Should(BeEquivalentTo(0))
 }
 
-// leftovers names what is in a namespace besides volume claims and what
-// Kubernetes itself puts there.
+// leftovers returns the names of the objects in a namespace, except for PVCs and the objects that Kubernetes
+// creates itself.
 func leftovers(ctx context.Context, namespace string) ([]string, error) {
 	var names []string
 	for _, list := range []client.ObjectList{

@@ -13,24 +13,25 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// keyLife is how long the clients of a history use one key: a check takes
-// exponential time in the length of a key's history.
+// keyLifetime is how long the clients of a history use one key. The linearizability check is exponential in
+// the length of a key's history.
 const keyLife = 500 * time.Millisecond
 
-// operation is a call for a single key. swap puts value if the key holds expect.
+// operation is a request for a single key. If swap is set, it is a compare-and-swap that puts value if the
+// key holds expect.
 type operation struct {
 	key, value, expect string
 	write, swap        bool
 }
 
-// outcome is the result of an operation: the value read, or whether the swap took place.
-// unknown is for a write that failed.
+// outcome is the result of an operation: the value read, or whether the swap succeeded. unknown is set for a
+// failed write.
 type outcome struct {
 	value         string
 	done, unknown bool
 }
 
-// register is one key: its state is its value, empty for none.
+// registerModel models each key as a register. The state is the value, or "" if the key does not exist.
 var register = porcupine.Model{
 	Partition: func(history []porcupine.Operation) [][]porcupine.Operation {
 		byKey := map[string][]porcupine.Operation{}
@@ -68,7 +69,7 @@ type history struct {
 	calls   []porcupine.Operation
 }
 
-// startHistory has each client work on the same keys until the end.
+// startHistory runs a workload on each client, all on the same keys, until shutdown is called.
 func startHistory(clients ...*clientv3.Client) *history {
 	ctx, cancel := context.WithCancel(context.Background())
 	h := &history{began: time.Now(), stop: cancel}
@@ -109,14 +110,14 @@ func (h *history) work(ctx context.Context, client int, etcd *clientv3.Client) {
 			if !in.write && !in.swap {
 				continue
 			}
-			out.unknown, end = true, math.MaxInt64 // it may happen at any time from now on
+			out.unknown, end = true, math.MaxInt64 // the write may take effect at any later time
 		}
 		last = out.value
 		h.mu.Lock()
 		h.calls = append(h.calls, porcupine.Operation{ClientId: client, Input: in, Call: call, Output: out, Return: end})
 		h.mu.Unlock()
 		if err != nil {
-			client += 100 // a client with a call that never ends asks nothing else
+			client += 100 // a client ID with a pending operation cannot be reused
 		}
 	}
 }
@@ -146,8 +147,7 @@ func ask(ctx context.Context, etcd *clientv3.Client, in operation) (outcome, err
 	return outcome{value: string(r.Kvs[0].Value)}, nil
 }
 
-// expectLinearizable ends the history and wants one order of all calls that
-// explains what every client saw.
+// expectLinearizable stops the clients and checks that the history is linearizable.
 func (h *history) expectLinearizable(scenario string) {
 	GinkgoHelper()
 	h.end()
@@ -158,6 +158,6 @@ func (h *history) expectLinearizable(scenario string) {
 		}
 	}
 	AddReportEntry("linearizability", fmt.Sprintf("%s: %d calls, %d with an unknown outcome", scenario, len(h.calls), unknown))
-	Expect(len(h.calls)-unknown).To(BeNumerically(">", 1000), "the clients hardly asked anything")
+	Expect(len(h.calls)-unknown).To(BeNumerically(">", 1000), "the clients made too few requests")
 	Expect(porcupine.CheckOperationsTimeout(register, h.calls, time.Minute)).To(Equal(porcupine.Ok))
 }

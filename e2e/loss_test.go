@@ -16,17 +16,17 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// smallQuota is soon reached by what the loss specs write.
+// smallQuota is a quota that the specs can exhaust quickly.
 const smallQuota = 32 << 20
 
-// lossy is for clusters that lose what can be lost: quick repairs, a small quota.
+// withFaultTestSettings configures a cluster for fault tests: fast repairs and a small quota.
 func lossy(object *v1alpha1.MetaStoreCluster) {
 	object.Spec.Repair = &v1alpha1.RepairSpec{GracePeriod: &metav1.Duration{Duration: 3 * time.Second}}
 	object.Spec.Server = &v1alpha1.ServerSpec{QuotaBackendBytes: resource.NewQuantity(smallQuota, resource.BinarySI)}
 }
 
-// expectCorruptReplaced damages the data of a member and wants a new one at its
-// ordinal, and clients that saw nothing.
+// expectCorruptReplaced corrupts a member's data, and expects the member to be replaced without a failed
+// client request.
 func (c *cluster) expectCorruptReplaced(ctx context.Context, ordinal, replicas int) {
 	GinkgoHelper()
 	k := c.startChecker(ctx, "corrupt/", replicas)
@@ -41,16 +41,16 @@ func (c *cluster) expectCorruptReplaced(ctx context.Context, ordinal, replicas i
 	c.expectSameData(ctx, replicas)
 }
 
-// expectSpaceFreed fills the quota with the history of a single key. The cluster must accept
-// writes again by itself, and keep its keys.
+// expectSpaceReclaimed exhausts the quota with the history of a single key. The cluster must accept writes
+// again without intervention, and keep its keys.
 func (c *cluster) expectSpaceFreed(ctx context.Context, replicas int) {
 	GinkgoHelper()
 	etcd, value := c.serviceClient(ctx), make([]byte, 1<<20)
 	_, err := etcd.Put(ctx, "space/kept", "yes")
 	Expect(err).NotTo(HaveOccurred())
 	for n := 0; err == nil; n++ {
-		Expect(n).To(BeNumerically("<", 4*smallQuota>>20), "the quota is not kept")
-		_, _ = rand.Read(value) // random values cannot be compressed
+		Expect(n).To(BeNumerically("<", 4*smallQuota>>20), "the quota is not enforced")
+		_, _ = rand.Read(value) // random values are incompressible
 		_, err = etcd.Put(ctx, "space/history", string(value))
 	}
 	Expect(errors.Is(err, rpctypes.ErrNoSpace)).To(BeTrue(), "%v", err)
@@ -67,7 +67,7 @@ func (c *cluster) expectSpaceFreed(ctx context.Context, replicas int) {
 	c.expectSameData(ctx, replicas)
 }
 
-// memberIDs are the members' identities by pod.
+// memberIDs returns the member IDs by pod name.
 func (c *cluster) memberIDs(ctx context.Context) map[string]string {
 	GinkgoHelper()
 	object, err := c.get(ctx)
@@ -79,20 +79,20 @@ func (c *cluster) memberIDs(ctx context.Context) map[string]string {
 	return out
 }
 
-// needsNodes skips specs that stop nodes or damage data on them, unless the nodes are
-// ours. They are not ours on kind, or on a Kubernetes that KUBECONFIG names.
+// requireNodeAccess skips the spec unless the suite can stop nodes and run commands on them. It cannot on
+// kind, or on an existing cluster from KUBECONFIG.
 func (e *environment) needsNodes() {
 	GinkgoHelper()
 	if e.nodeScript == "" {
-		Skip("the nodes of this Kubernetes are not ours to stop or to harm")
+		Skip("needs access to the nodes (NODE_SH)")
 	}
 }
 
-// damage writes over the records of the log, below its newest ones.
+// corruptWAL is a shell command that overwrites WAL records before the newest ones.
 const damage = `for f in log/*.log; do dd if=/dev/zero of="$f" bs=512 seek=1 count=8 conv=notrunc status=none; done`
 
-// harm runs a shell command in the data dir of a member, on its node: as a bad
-// disk, or a wrong person, would.
+// runInDataDir runs a shell command in a member's data directory on its node, to simulate a disk fault or
+// human error.
 func (c *cluster) harm(ctx context.Context, ordinal int, command string) {
 	GinkgoHelper()
 	folder := c.env.folderOf(ctx, c.key.Namespace, "data-"+c.podName(ordinal))

@@ -20,19 +20,19 @@ import (
 )
 
 const (
-	// diaryLength is how long keys are written, at least.
+	// timelineDuration is the minimum time for which keys are written.
 	diaryLength = 2 * time.Minute
 	diaryPrefix = "diary/"
-	// momentSlack is how long before a moment a put has to be acknowledged to be part of it for certain.
+	// targetTimeSlack is how long before the target time a put must be acknowledged to be certainly included.
 	momentSlack = 2 * time.Second
 )
 
-var _ = Describe("Restores to a moment", longest, func() {
+var _ = Describe("Point-in-time recovery", longest, func() {
 	var namespace string
 	BeforeEach(func(ctx context.Context) { namespace = env.namespace(ctx) })
 	JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })
 
-	It("have exactly the keys of their moment, after kills and changes of leader", func(ctx context.Context) {
+	It("restores exactly the keys at the target, after crashes and leader changes", func(ctx context.Context) {
 		c := createCluster(ctx, namespace, "past", v1alpha1.EngineRocksDB, 3, func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.Keyspaces = &v1alpha1.KeyspacesSpec{}
 			c.Spec.TLS = &v1alpha1.TLSSpec{Client: &v1alpha1.ClientTLS{
@@ -53,7 +53,7 @@ var _ = Describe("Restores to a moment", longest, func() {
 		_, config := c.clientSecret(ctx, c.key.Name+"-client-tls")
 		d := startDiary(c.withTLS(3, config))
 
-		By("killing the leader, having the next one hand over, and killing the archiver")
+		By("killing the leader, restarting the next one gracefully, and killing the archiver")
 		d.untilOld(ctx, diaryLength/6)
 		c.kill(ctx, c.leader(ctx))
 		d.untilOld(ctx, diaryLength*2/5)
@@ -87,7 +87,7 @@ var _ = Describe("Restores to a moment", longest, func() {
 		for name, asked := range times {
 			moment := c.untilRestored(ctx, name, v1alpha1.ConditionComplete).Status.RestoredUntil
 			Expect(moment).NotTo(BeNil())
-			Expect(asked.Sub(moment.Time.Time)).To(And(BeNumerically(">=", 0), BeNumerically("<=", 30*time.Second)), "%s is of %s", name, moment.Time)
+			Expect(asked.Sub(moment.Time.Time)).To(And(BeNumerically(">=", 0), BeNumerically("<=", 30*time.Second)), "%s was restored to %s", name, moment.Time)
 			keys, _ := keysOf(ctx, c.keyspaceClient(ctx, name), diaryPrefix)
 			d.expectRevision(keys, moment.Revision)
 			d.expectTime(keys, moment.Time.Time)
@@ -105,7 +105,7 @@ var _ = Describe("Restores to a moment", longest, func() {
 	}, NodeTimeout(3*readyTimeout))
 })
 
-// untilChangesCurrent waits until the schedule "always" has stored recent changes.
+// awaitChangesCurrent waits until the change archive of the schedule "always" is current.
 func (c *cluster) untilChangesCurrent(ctx context.Context) *v1alpha1.ChangesStatus {
 	GinkgoHelper()
 	s := &v1alpha1.MetaStoreBackupSchedule{}
@@ -116,7 +116,7 @@ func (c *cluster) untilChangesCurrent(ctx context.Context) *v1alpha1.ChangesStat
 	return s.Status.Changes
 }
 
-// killArchiver ends the archiver as a crash does, and waits until it is ready again.
+// killArchiver crashes the archiver and waits until it is ready again.
 func (c *cluster) killArchiver(ctx context.Context) {
 	GinkgoHelper()
 	ready := func(g Gomega, ctx context.Context) corev1.Pod {
@@ -132,7 +132,7 @@ func (c *cluster) killArchiver(ctx context.Context) {
 	}).WithContext(ctx).WithTimeout(readyTimeout).Should(Succeed())
 }
 
-// restoreNewKeyspace makes a keyspace that begins with the contents that default had at a time.
+// restoreNewKeyspace creates a keyspace that is bootstrapped from the default keyspace at the given time.
 func (c *cluster) restoreNewKeyspace(ctx context.Context, name string, source *v1alpha1.RestoreSource, at time.Time) {
 	GinkgoHelper()
 	Expect(env.client.Create(ctx, &v1alpha1.MetaStoreKeyspace{
@@ -147,7 +147,8 @@ func (c *cluster) restoreNewKeyspace(ctx context.Context, name string, source *v
 	})
 }
 
-// keyspaceClient opens a keyspace with its Secret, at the first member, once it is ready.
+// keyspaceClient waits until a keyspace is ready, and returns a client that uses its Secret and dials the
+// first member.
 func (c *cluster) keyspaceClient(ctx context.Context, name string) *clientv3.Client {
 	GinkgoHelper()
 	k := &v1alpha1.MetaStoreKeyspace{}
@@ -164,16 +165,16 @@ func (c *cluster) keyspaceClient(ctx context.Context, name string) *clientv3.Cli
 	})
 }
 
-// diary puts one key each second, and remembers when.
+// timeline puts one key per second and records the time of each put.
 type diary struct {
 	began, ended time.Time
 	stop         context.CancelFunc
 	done         chan struct{}
-	// entries belong to the goroutine that writes, until done is closed.
+	// entries is owned by the writing goroutine until done is closed.
 	entries []diaryEntry
 }
 
-// diaryEntry is one put. If it has failed, revision is 0, and it may or may not have happened.
+// timelineEntry is one put. If the put failed, revision is 0, and it may or may not have been applied.
 type diaryEntry struct {
 	key          string
 	began, ended time.Time
@@ -207,7 +208,7 @@ func (d *diary) run(ctx context.Context, etcd *clientv3.Client) {
 	}
 }
 
-// untilOld waits until keys have been written for this long.
+// awaitElapsed waits until the timeline has run for the given duration.
 func (d *diary) untilOld(ctx context.Context, age time.Duration) {
 	select {
 	case <-ctx.Done():
@@ -232,8 +233,8 @@ func (d *diary) acknowledged() (out []diaryEntry) {
 	return out
 }
 
-// expectRevision expects every acknowledged key up to a revision, and no later one. Each put adds one key
-// and one revision to the empty store, so the number of keys also covers the puts that have failed.
+// expectRevision expects every acknowledged key up to a revision, and no later one. Each put adds one key and
+// one revision to the initially empty store, so the key count also covers failed puts.
 func (d *diary) expectRevision(keys map[string]string, revision int64) {
 	GinkgoHelper()
 	for _, e := range d.acknowledged() {
@@ -242,15 +243,16 @@ func (d *diary) expectRevision(keys map[string]string, revision int64) {
 	Expect(keys).To(HaveLen(int(revision - 1)))
 }
 
-// expectTime expects the keys that were acknowledged well before a moment, and none that was begun after it.
+// expectTime expects the keys that were acknowledged well before the target time, and none whose put started
+// after it.
 func (d *diary) expectTime(keys map[string]string, moment time.Time) {
 	GinkgoHelper()
 	for _, e := range d.entries {
 		switch {
 		case e.began.After(moment):
-			Expect(keys).NotTo(HaveKey(e.key), "it was begun %s after the moment", e.began.Sub(moment))
+			Expect(keys).NotTo(HaveKey(e.key), "the put started %s after the target time", e.began.Sub(moment))
 		case e.revision > 0 && moment.Sub(e.ended) > momentSlack:
-			Expect(keys).To(HaveKey(e.key), "it was acknowledged %s before the moment", moment.Sub(e.ended))
+			Expect(keys).To(HaveKey(e.key), "the put was acknowledged %s before the target time", moment.Sub(e.ended))
 		}
 	}
 }

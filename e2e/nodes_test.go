@@ -13,13 +13,13 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// outages is the label of the three nodes for the members of these specs. It is also the taint
-// of the node that is stopped, drained and lost.
+// outageKey is the label on the three nodes that run the members of these specs. It is also the taint on the
+// node that is stopped, drained and deleted.
 const outages = "e2e.metastore.io/outages"
 
-// Clusters lose one of their three nodes. The pods of other specs keep off that
-// node, so these specs run beside others.
-var _ = Describe("clusters that lose", Ordered, func() {
+// These clusters lose one of their three nodes. The taint keeps the pods of other specs off that node, so
+// these specs can run in parallel with them.
+var _ = Describe("clusters with a node outage", Ordered, func() {
 	const replicas = 3
 	var (
 		namespace, node string
@@ -42,17 +42,17 @@ var _ = Describe("clusters that lose", Ordered, func() {
 	}, NodeTimeout(readyTimeout))
 	JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })
 
-	It("the power of a node go on, on both engines, and take their members back", func(ctx context.Context) {
+	It("survive a power failure on both engines, and their members rejoin", func(ctx context.Context) {
 		both := []*cluster{c, inMemory}
 		var writers []*writer
 		for _, one := range both {
-			one.memberOn(ctx, node) // fails where there is none
+			one.memberOn(ctx, node) // fails if the node has no member
 			w := startWriter(one.serviceClient(ctx), "power/")
 			w.expectProgress(ctx, 20)
 			writers = append(writers, w)
 		}
 
-		By("pulling the plug of " + node)
+		By("powering off " + node)
 		env.power(ctx, "stop", node)
 		DeferCleanup(func(ctx context.Context) { env.power(ctx, "start", node) })
 		Eventually(env.nodeReady).WithContext(ctx).WithArguments(node).WithTimeout(nodeTimeout).Should(BeFalse())
@@ -73,11 +73,11 @@ var _ = Describe("clusters that lose", Ordered, func() {
 		Expect(env.client.Delete(ctx, object)).To(Succeed())
 	}, NodeTimeout(10*time.Minute))
 
-	It("a node for maintenance goes on without a failed request", func(ctx context.Context) {
+	It("survive a node drain without a failed request", func(ctx context.Context) {
 		k := c.startChecker(ctx, "drain/", replicas)
 		k.expectRequests(ctx, 200)
 		ids := c.memberIDs(ctx)
-		c.memberOn(ctx, node) // fails where there is none
+		c.memberOn(ctx, node) // fails if the node has no member
 		DeferCleanup(func(ctx context.Context) {
 			_, err := env.kube(ctx, "", "uncordon", node)
 			Expect(err).NotTo(HaveOccurred())
@@ -88,13 +88,13 @@ var _ = Describe("clusters that lose", Ordered, func() {
 		_, err = env.kube(ctx, "", "uncordon", node)
 		Expect(err).NotTo(HaveOccurred())
 		c.untilReady(ctx)
-		Expect(c.memberIDs(ctx)).To(Equal(ids), "a drain is no loss")
+		Expect(c.memberIDs(ctx)).To(Equal(ids), "a drain must not replace a member")
 		k.expectNoFailure("a node drained")
 		k.expectAllWatched(ctx)
 		k.end()
 	}, NodeTimeout(2*readyTimeout))
 
-	It("a node for good gets a member on another one", func(ctx context.Context) {
+	It("replace the member of a permanently lost node", func(ctx context.Context) {
 		w := startWriter(c.serviceClient(ctx), "node/")
 		w.expectProgress(ctx, 20)
 		before, ordinal := c.memberIDs(ctx), c.memberOn(ctx, node)
@@ -103,7 +103,7 @@ var _ = Describe("clusters that lose", Ordered, func() {
 			env.power(ctx, "start", node)
 			Eventually(env.nodeReady).WithContext(ctx).WithArguments(node).WithTimeout(nodeTimeout).Should(BeTrue())
 		})
-		By("deleting the Node object, which says that it does not come back")
+		By("deleting the Node object to declare the loss permanent")
 		Expect(env.client.Delete(ctx, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node}})).To(Succeed())
 		c.untilReplaced(ctx, before, ordinal)
 		Expect(c.pod(ctx, ordinal).Spec.NodeName).NotTo(Equal(node))
@@ -113,8 +113,8 @@ var _ = Describe("clusters that lose", Ordered, func() {
 	}, NodeTimeout(2*readyTimeout))
 })
 
-// setAside taints a node before anything else runs. With fewer than four nodes it
-// does nothing: other specs need three.
+// reserveOutageNode taints a node before any spec runs. It does nothing with fewer than four nodes, because
+// the other specs need three.
 func (e *environment) setAside(ctx context.Context) {
 	GinkgoHelper()
 	var nodes corev1.NodeList
@@ -136,7 +136,7 @@ func (e *environment) setAside(ctx context.Context) {
 	Expect(err).NotTo(HaveOccurred())
 }
 
-// nodeSetAside is the name of the tainted node.
+// outageNode returns the name of the node that reserveOutageNode tainted.
 func (e *environment) nodeSetAside(ctx context.Context) string {
 	GinkgoHelper()
 	var nodes corev1.NodeList
@@ -146,11 +146,11 @@ func (e *environment) nodeSetAside(ctx context.Context) string {
 			return n.Name
 		}
 	}
-	Fail("no node is set aside: these specs need a Kubernetes of four")
+	Fail("no node is reserved for outages: these specs need four nodes")
 	return ""
 }
 
-// memberOn is the ordinal of the member on a node.
+// memberOn returns the ordinal of the member that runs on a node.
 func (c *cluster) memberOn(ctx context.Context, node string) int {
 	GinkgoHelper()
 	pods, err := c.pods(ctx)

@@ -17,16 +17,16 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// The specs break the cluster by any means. The person on call has only `kubectl metastore`, and does what its
-// status says.
-var _ = Describe("With the plugin alone, a person on call", Ordered, longest, func() {
+// These specs break the cluster by any means. The on-call engineer has only `kubectl metastore`, and follows
+// the advice of its status command.
+var _ = Describe("With only the plugin, an on-call engineer", Ordered, longest, func() {
 	const replicas = 3
 	var (
 		namespace string
 		c         *cluster
 		t         *terminal
 	)
-	// lose damages the data of some members, and ends their pods.
+	// corrupt corrupts the WAL of the given members and deletes their pods.
 	lose := func(ctx context.Context, ordinals ...int) {
 		GinkgoHelper()
 		for _, ordinal := range ordinals {
@@ -53,18 +53,18 @@ var _ = Describe("With the plugin alone, a person on call", Ordered, longest, fu
 		})
 		t = openTerminal(ctx, namespace)
 		c.untilReady(ctx)
-		putKeys(ctx, c.serviceClient(ctx), "some/") // so that the logs have records to damage
+		putKeys(ctx, c.serviceClient(ctx), "some/") // so that the WAL has records to corrupt
 		t.run(ctx, "kubectl metastore ctl -- put kept yes")
 	}, NodeTimeout(readyTimeout))
 	JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })
 
-	It("makes the first backup", func(ctx context.Context) {
+	It("takes the first backup", func(ctx context.Context) {
 		t.cure(ctx, "backup", "the cluster has no backup")
 		expectWhole(ctx)
 	}, NodeTimeout(2*readyTimeout))
 
-	It("removes a member that somebody has added by mistake", func(ctx context.Context) {
-		Eventually(func(ctx context.Context) error { // members refuse it until they have been connected for a while
+	It("removes a member that was added by mistake", func(ctx context.Context) {
+		Eventually(func(ctx context.Context) error { // members reject this until they have been connected for a while
 			_, err := c.serviceClient(ctx).MemberAddAsLearner(ctx, []string{"http://127.0.0.1:1"})
 			return err
 		}).WithContext(ctx).WithTimeout(progressTimeout).Should(Succeed())
@@ -72,13 +72,13 @@ var _ = Describe("With the plugin alone, a person on call", Ordered, longest, fu
 		expectWhole(ctx)
 	}, NodeTimeout(2*readyTimeout))
 
-	It("replaces a member whose data are damaged", func(ctx context.Context) {
+	It("replaces a corrupt member", func(ctx context.Context) {
 		lose(ctx, 1)
 		t.cure(ctx, "ctl .* member remove", "member 1 found its data to be corrupt")
 		expectWhole(ctx)
 	}, NodeTimeout(2*readyTimeout))
 
-	It("makes room in a full cluster", func(ctx context.Context) {
+	It("raises the quota of a full cluster", func(ctx context.Context) {
 		fill(ctx, c.serviceClient(ctx), smallQuota)
 		t.cure(ctx, "grow", "no space can be reclaimed")
 		expectWhole(ctx)
@@ -102,13 +102,13 @@ var _ = Describe("With the plugin alone, a person on call", Ordered, longest, fu
 	}, NodeTimeout(2*readyTimeout))
 })
 
-// fill puts other keys until the quota is reached.
+// fillQuota puts distinct keys until the quota is exceeded.
 func fill(ctx context.Context, etcd *clientv3.Client, quotaBytes int) {
 	GinkgoHelper()
 	value := make([]byte, 256<<10)
 	for n := 0; ; n++ {
-		Expect(n*len(value)).To(BeNumerically("<", 4*quotaBytes), "the quota is not kept")
-		_, _ = rand.Read(value) // random values cannot be compressed
+		Expect(n*len(value)).To(BeNumerically("<", 4*quotaBytes), "the quota is not enforced")
+		_, _ = rand.Read(value) // random values are incompressible
 		if _, err := etcd.Put(ctx, fmt.Sprint("full/", n), string(value)); err != nil {
 			Expect(err).To(MatchError(rpctypes.ErrNoSpace))
 			return
@@ -116,7 +116,7 @@ func fill(ctx context.Context, etcd *clientv3.Client, quotaBytes int) {
 	}
 }
 
-// untilStatus waits until the status matches all patterns, and returns it.
+// awaitStatus waits until the output of the status command matches all patterns, and returns it.
 func (t *terminal) untilStatus(ctx context.Context, patterns ...string) (status string) {
 	GinkgoHelper()
 	Eventually(func(g Gomega, ctx context.Context) {
@@ -131,8 +131,9 @@ func (t *terminal) untilStatus(ctx context.Context, patterns ...string) (status 
 	return status
 }
 
-// cure waits until the status names a cause and a command of the plugin, and runs that command as it is printed.
-// command is a pattern for its beginning. If the command asks, the answer is the cluster's name.
+// followAdvice waits until the status names the given cause and recommends a plugin command that starts with
+// the pattern command. It runs that command as printed, and answers a confirmation prompt with the cluster's
+// name.
 func (t *terminal) cure(ctx context.Context, command, cause string) {
 	GinkgoHelper()
 	step := `(?m)^ +(kubectl metastore ` + command + ` .*)$`

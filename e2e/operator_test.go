@@ -16,7 +16,7 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// These specs show what happens to clusters when something happens to the operator.
+// These specs check how failures and upgrades of the operator affect clusters.
 var _ = Describe("the operator", Ordered, Serial, func() {
 	const replicas = 3
 	var (
@@ -31,7 +31,7 @@ var _ = Describe("the operator", Ordered, Serial, func() {
 	}, NodeTimeout(readyTimeout))
 	JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })
 
-	It("is not needed when the leader dies, and makes good what was lost meanwhile", func(ctx context.Context) {
+	It("is not needed for a leader failover, and repairs the loss when it returns", func(ctx context.Context) {
 		w := startWriter(c.serviceClient(ctx), "alone/")
 		w.expectProgress(ctx, 20)
 		env.scaleOperator(ctx, 0)
@@ -54,7 +54,7 @@ var _ = Describe("the operator", Ordered, Serial, func() {
 		c.expectSameData(ctx, replicas)
 	}, NodeTimeout(2*readyTimeout))
 
-	It("goes on as another one when one of two is killed", func(ctx context.Context) {
+	It("fails over when the leading one of two replicas is killed", func(ctx context.Context) {
 		env.scaleOperator(ctx, 2)
 		DeferCleanup(func(ctx context.Context) { env.scaleOperator(ctx, env.operatorReplicas) })
 		holder := env.holder(ctx)
@@ -71,8 +71,8 @@ var _ = Describe("the operator", Ordered, Serial, func() {
 		Expect(env.holder(ctx)).NotTo(Equal(holder))
 	}, NodeTimeout(2*readyTimeout))
 
-	It("is upgraded without a member being restarted", func(ctx context.Context) {
-		By("leaving the image to the operator")
+	It("is upgraded without restarting a member", func(ctx context.Context) {
+		By("using the operator's default image")
 		pods := c.uids(ctx)
 		c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) { object.Spec.Image = "" })
 		c.untilReady(ctx)
@@ -90,7 +90,7 @@ var _ = Describe("the operator", Ordered, Serial, func() {
 			env.untilOperator(ctx)
 		})
 		env.untilOperator(ctx)
-		By("having the new operator make a pass")
+		By("having the new operator reconcile")
 		c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) { object.Spec.DeletionPolicy = v1alpha1.DeletionRetain })
 		c.untilReady(ctx)
 		Expect(c.uids(ctx)).To(Equal(pods))
@@ -104,7 +104,7 @@ func (e *environment) untilOperator(ctx context.Context) {
 	Expect(err).NotTo(HaveOccurred())
 }
 
-// holder returns the pod of the operator that leads.
+// leaderPod returns the name of the operator pod that holds the leader election Lease.
 func (e *environment) holder(ctx context.Context) string {
 	GinkgoHelper()
 	var name string

@@ -17,16 +17,16 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
-// packaged returns the one file of the release that matches a pattern.
+// releaseFile returns the only release file that matches a pattern.
 func packaged(pattern string) string {
 	GinkgoHelper()
 	files, err := filepath.Glob(filepath.Join(mustGetenv("RELEASE"), pattern))
 	Expect(err).NotTo(HaveOccurred())
-	Expect(files).To(HaveLen(1), "the release has no single file %s", pattern)
+	Expect(files).To(HaveLen(1), "expected exactly one release file that matches %s", pattern)
 	return files[0]
 }
 
-// publishChart pushes the operator's chart to a registry that lives as long as the specs, and returns its address.
+// publishChart pushes the operator's chart to a temporary OCI registry and returns the chart's URL.
 func (r release) publishChart(ctx context.Context) string {
 	GinkgoHelper()
 	server := httptest.NewServer(registry.New(registry.Logger(log.New(io.Discard, "", 0))))
@@ -36,7 +36,7 @@ func (r release) publishChart(ctx context.Context) string {
 	return charts + "/metastore"
 }
 
-// terminal is a shell in an empty folder, whose kubectl has the plugin of the release.
+// terminal is a shell in a temporary directory, with kubectl and the plugin from the release.
 type terminal struct {
 	folder, namespace string
 }
@@ -51,7 +51,7 @@ func openTerminal(ctx context.Context, namespace string) *terminal {
 	return t
 }
 
-// try runs a line, and returns all that it prints.
+// try runs a command line and returns its combined output.
 func (t *terminal) try(ctx context.Context, line string) (string, error) {
 	cmd := exec.CommandContext(ctx, "bash", "-o", "pipefail", "-c", line)
 	cmd.Dir, cmd.Env = t.folder, append(os.Environ(), "PATH="+t.folder+":"+os.Getenv("PATH"))
@@ -68,7 +68,7 @@ func exists(file string) bool {
 	return err == nil
 }
 
-// run is try for a line that has to succeed.
+// run is like try, but fails the spec if the command fails.
 func (t *terminal) run(ctx context.Context, line string) string {
 	GinkgoHelper()
 	out, err := t.try(ctx, line)
@@ -77,7 +77,7 @@ func (t *terminal) run(ctx context.Context, line string) string {
 	return out
 }
 
-// followFirstPage does what docs/first-cluster.md says, and returns the cluster that this makes.
+// followTutorial runs the steps in docs/first-cluster.md and returns the resulting cluster.
 func (t *terminal) followFirstPage(ctx context.Context) *cluster {
 	GinkgoHelper()
 	page, err := os.ReadFile(filepath.Join("..", "docs", "first-cluster.md"))
@@ -85,7 +85,7 @@ func (t *terminal) followFirstPage(ctx context.Context) *cluster {
 	out := ""
 	for _, block := range regexp.MustCompile("(?ms)^```(yaml|sh)\n(.*?)^```$").FindAllStringSubmatch(string(page), -1) {
 		if block[1] == "yaml" {
-			// Other specs run on the same few processors.
+			// Other specs share the same few CPUs.
 			manifest := strings.Replace(block[2], "cpu: 500m", "cpu: 50m", 1)
 			Expect(os.WriteFile(filepath.Join(t.folder, "store.yaml"), []byte(manifest), 0o600)).To(Succeed())
 			continue

@@ -29,7 +29,7 @@ var _ = Describe("The plugin", func() {
 	})
 	JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })
 
-	It("shows the cluster of the first page, which the operator of the release's manifest makes", func(ctx context.Context) {
+	It("shows the cluster from docs/first-cluster.md, created by the operator of the release manifest", func(ctx context.Context) {
 		c := t.followFirstPage(ctx)
 		t.untilStatus(ctx, `Leader +store-\d`, `Data .* of 2.0 GiB`, `Alarms +none`, `(?m)^store-\d +Leader +0 `)
 		Expect(t.run(ctx, "kubectl metastore members")).To(MatchRegexp(`store-2 .* %s .* %s +\d+ +ready`, c.memberIDs(ctx)["store-2"], c.pod(ctx, 2).Spec.NodeName))
@@ -39,7 +39,7 @@ var _ = Describe("The plugin", func() {
 		Expect(err).To(HaveOccurred())
 		Expect(out).To(ContainSubstring("lease not found"))
 
-		By("following the log of a member across the end of its pod")
+		By("following a member's log across a pod restart")
 		t.run(ctx, "kubectl metastore logs --member=store-1 --tail=1 --follow >followed 2>&1 & echo $! >pid")
 		DeferCleanup(func(ctx context.Context) { t.run(ctx, `kill "$(cat pid)"`) })
 		followed := func(ctx context.Context) (string, error) { return t.try(ctx, "cat followed || true") }
@@ -49,7 +49,7 @@ var _ = Describe("The plugin", func() {
 		Eventually(followed).WithContext(ctx).WithTimeout(progressTimeout).Should(MatchRegexp(`(?s)received signal; shutting down.*store-1 %s`, regexp.QuoteMeta(first)))
 	}, NodeTimeout(2*readyTimeout))
 
-	It("looks after a cluster with TLS, users and keyspaces, and keeps their secrets", func(ctx context.Context) {
+	It("manages a cluster with TLS, authentication and keyspaces, and leaks no secrets", func(ctx context.Context) {
 		const password, token, key, value = "swordfish\n", "token-of-an-agent", "confidential-key", "confidential-value"
 		c := &cluster{env: env, key: client.ObjectKey{Namespace: namespace}}
 		c.writePassword(ctx, password)
@@ -68,7 +68,7 @@ var _ = Describe("The plugin", func() {
 		Expect(err).To(HaveOccurred())
 		Expect(out).To(ContainSubstring("authentication failed"))
 
-		By("backing up a keyspace, giving it room, and restoring it")
+		By("backing up a keyspace, raising its quota, and restoring it")
 		_, err = blue.Put(ctx, key, value)
 		Expect(err).NotTo(HaveOccurred())
 		Expect(t.run(ctx, "kubectl metastore keyspaces")).To(MatchRegexp(`%s/blue +\S+ +1 +1 +2 .* of 4.0 MiB .*Ready`, namespace))
@@ -81,7 +81,7 @@ var _ = Describe("The plugin", func() {
 		Expect(keys).To(Equal(map[string]string{key: value}))
 
 		By("writing a support bundle")
-		Eventually(func(ctx context.Context) (string, error) { // a pod that goes meanwhile would be missing
+		Eventually(func(ctx context.Context) (string, error) { // a pod that is deleted meanwhile would be reported as missing
 			return t.try(ctx, "kubectl get pods --selector=app.kubernetes.io/component!=member --output=name")
 		}).WithContext(ctx).WithTimeout(readyTimeout).ShouldNot(ContainSubstring("pod/"))
 		t.run(ctx, "kubectl metastore support-bundle --output=bundle.zip")
@@ -125,7 +125,7 @@ var _ = Describe("The plugin", func() {
 	}, NodeTimeout(2*readyTimeout))
 })
 
-// unzip returns the files of an archive by their names.
+// unzip returns the contents of a zip archive by file name.
 func unzip(file string) map[string]string {
 	GinkgoHelper()
 	archive, err := zip.OpenReader(file)

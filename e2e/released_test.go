@@ -11,9 +11,9 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// Operator and members are upgraded one after the other, and the operator may go back. So
-// each version of the operator has to work with the members of both. `make upgrade-test`
-// has the released version; elsewhere there is nothing to upgrade from.
+// The operator and the members are upgraded separately, and the operator may be rolled back, so each operator
+// version must work with both server versions. Only `make upgrade-test` provides the released version;
+// otherwise these specs are skipped.
 var _ = Describe("an upgrade from the released version", Ordered, Serial, func() {
 	const replicas = 3
 	var (
@@ -24,9 +24,9 @@ var _ = Describe("an upgrade from the released version", Ordered, Serial, func()
 
 	BeforeAll(func(ctx context.Context) {
 		if os.Getenv("RELEASED_CHART") == "" {
-			Skip("it needs the released version: make upgrade-test builds it")
+			Skip("needs the released version, which make upgrade-test builds")
 		}
-		By("taking away the operator of config/default, and the kinds")
+		By("removing the operator of config/default and the CRDs")
 		_, err := env.kube(ctx, env.manifest, "delete", "--ignore-not-found", "--wait", "-f", "-")
 		Expect(err).NotTo(HaveOccurred())
 		namespace := env.namespace(ctx)
@@ -46,15 +46,15 @@ var _ = Describe("an upgrade from the released version", Ordered, Serial, func()
 		}
 	})
 
-	// changesOperator has another operator look after the cluster, which leaves its pods alone.
+	// switchOperator hands the cluster to another operator, which must not restart its pods.
 	changesOperator := func(ctx context.Context, r release, n int32) {
 		GinkgoHelper()
 		pods := c.uids(ctx)
 		r.apply(ctx)
 		c.untilSeen(ctx, n)
-		Expect(c.uids(ctx)).To(Equal(pods), "a change of operators restarts pods")
+		Expect(c.uids(ctx)).To(Equal(pods), "switching operators restarted pods")
 	}
-	// rolls changes a setting that every member has to restart for.
+	// rollingRestart changes a setting that requires every member to restart.
 	rolls := func(ctx context.Context, snapshotCount int64) {
 		GinkgoHelper()
 		pods := c.uids(ctx)
@@ -86,7 +86,7 @@ var _ = Describe("an upgrade from the released version", Ordered, Serial, func()
 		c.expectSameData(ctx, replicas)
 	}, NodeTimeout(4*readyTimeout))
 
-	It("finishes the upgrade when the spec says so", func(ctx context.Context) {
+	It("finishes the upgrade when the spec approves it", func(ctx context.Context) {
 		changesOperator(ctx, this, 3)
 		version := c.untilReady(ctx).Status.Version
 		c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) {

@@ -12,10 +12,10 @@ import (
 	. "github.com/onsi/gomega"
 )
 
-// reportedSpecs is how many of the slowest specs are named.
+// slowestSpecCount is the number of specs in the report of the slowest ones.
 const reportedSpecs = 10
 
-// The slowest specs go to the file that E2E_SLOWEST names; `make e2e` prints it last.
+// The slowest specs are written to the file that E2E_SLOWEST names, which `make e2e` prints last.
 var _ = ReportAfterSuite("the slowest specs", func(report Report) {
 	Expect(os.WriteFile(mustGetenv("E2E_SLOWEST"), []byte(slowest(report.SpecReports)), 0o644)).To(Succeed())
 })

@@ -23,8 +23,8 @@ import (
 )
 
 const (
-	// backups is the volume for the specs' backups. It is a folder on a node, so all
-	// members run on that node.
+	// backupPVC is the PVC for the backups of these specs. It is a directory on one node, so all members run
+	// on that node.
 	backups      = "backups"
 	restoreBump  = v1alpha1.DefaultRevisionBump
 	restoredKeys = 100
@@ -69,7 +69,7 @@ var _ = Describe("Restores", Ordered, longest, func() {
 	}, NodeTimeout(2*readyTimeout))
 	JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })
 
-	It("begin a new cluster with the keys of a backup, ahead of its revision", func(ctx context.Context) {
+	It("bootstrap a new cluster with the keys of a backup and a bumped revision", func(ctx context.Context) {
 		fresh = createCluster(ctx, namespace, "fresh", v1alpha1.EngineMemory, 1, pinned, begins("into-fresh"))
 		old.restore(ctx, "into-fresh", v1alpha1.MetaStoreRestoreSpec{Mode: v1alpha1.RestoreNewCluster, ClusterName: "fresh", Source: backup})
 		fresh.untilReady(ctx)
@@ -79,17 +79,17 @@ var _ = Describe("Restores", Ordered, longest, func() {
 		Expect(revision).To(Equal(r.Status.Manifest.Revision + restoreBump))
 	}, NodeTimeout(readyTimeout))
 
-	It("have a backup to go back to before another image comes", func(ctx context.Context) {
+	It("can use the backup that is taken before an image update", func(ctx context.Context) {
 		fresh.expectUpdateBackup(ctx, destination)
 		got, _ := keysOf(ctx, fresh.serviceClient(ctx), "")
 		Expect(got).To(Equal(backedUp))
 	}, NodeTimeout(readyTimeout))
 
-	It("begin a new cluster from a bucket, encrypted on its way", func(ctx context.Context) {
+	It("bootstrap a new cluster from an encrypted backup in a bucket", func(ctx context.Context) {
 		old.expectBucket(ctx)
 	}, NodeTimeout(2*readyTimeout))
 
-	It("give a cluster back what it had, and nobody who watches sees time go backwards", func(ctx context.Context) {
+	It("restore a cluster in place, and watchers never see the revision decrease", func(ctx context.Context) {
 		etcd := old.serviceClient(ctx)
 		putKeys(ctx, etcd, "later/")
 		f := startFollower(old.serviceClient(ctx))
@@ -110,15 +110,15 @@ var _ = Describe("Restores", Ordered, longest, func() {
 		old.expectSameData(ctx, 3)
 	}, NodeTimeout(2*readyTimeout))
 
-	It("turn back when the restored cluster does not serve", func(ctx context.Context) {
+	It("are rolled back if the restored cluster does not serve", func(ctx context.Context) {
 		old.expectUndone(ctx, node, backup)
 	}, NodeTimeout(2*readyTimeout))
 
-	It("begin a cluster anew from the member that is left", func(ctx context.Context) {
+	It("force a new cluster from the surviving member", func(ctx context.Context) {
 		old.expectForced(ctx)
 	}, NodeTimeout(2*readyTimeout))
 
-	It("migrate a real etcd by its snapshot", func(ctx context.Context) {
+	It("migrate a real etcd from its snapshot", func(ctx context.Context) {
 		env.needsNodes()
 		file, want := snapshotOfEtcd(ctx)
 		text, err := os.Open(file)
@@ -139,7 +139,7 @@ var _ = Describe("Restores", Ordered, longest, func() {
 		Expect(revision).To(BeNumerically(">", restoreBump))
 	}, NodeTimeout(readyTimeout))
 
-	It("refuse an artifact that was tampered with, and leave the cluster alone", func(ctx context.Context) {
+	It("reject a tampered artifact and leave the cluster unchanged", func(ctx context.Context) {
 		env.needsNodes()
 		artifact := env.folderOf(ctx, namespace, backups) + "/" + old.untilComplete(ctx, "first").Status.Artifact + "/snapshot.db.zst"
 		env.onNode(ctx, node, "printf x | dd of="+artifact+" bs=1 seek=100 conv=notrunc status=none")
@@ -155,7 +155,7 @@ var _ = Describe("Restores", Ordered, longest, func() {
 	}, NodeTimeout(readyTimeout))
 })
 
-// someNode is the name of a node that takes pods.
+// schedulableNode returns the name of a schedulable node without taints.
 func (e *environment) someNode(ctx context.Context) string {
 	GinkgoHelper()
 	var nodes corev1.NodeList
@@ -165,11 +165,11 @@ func (e *environment) someNode(ctx context.Context) string {
 			return n.Labels[corev1.LabelHostname]
 		}
 	}
-	Fail("no node takes pods")
+	Fail("no node is schedulable")
 	return ""
 }
 
-// folderOf returns the folder of a claim's volume on its node.
+// volumePath returns the path of a PVC's volume on its node.
 func (e *environment) folderOf(ctx context.Context, namespace, name string) string {
 	GinkgoHelper()
 	var claim corev1.PersistentVolumeClaim
@@ -182,11 +182,11 @@ func (e *environment) folderOf(ctx context.Context, namespace, name string) stri
 	case volume.Spec.Local != nil:
 		return volume.Spec.Local.Path
 	}
-	Fail("volume " + volume.Name + " is not a folder of its node")
+	Fail("volume " + volume.Name + " is not a hostPath or local volume")
 	return ""
 }
 
-// restore makes a MetaStoreRestore in the cluster's namespace.
+// createRestore creates a MetaStoreRestore in the cluster's namespace.
 func (c *cluster) restore(ctx context.Context, name string, spec v1alpha1.MetaStoreRestoreSpec) {
 	GinkgoHelper()
 	Expect(c.env.client.Create(ctx, &v1alpha1.MetaStoreRestore{
@@ -194,7 +194,7 @@ func (c *cluster) restore(ctx context.Context, name string, spec v1alpha1.MetaSt
 	})).To(Succeed())
 }
 
-// untilRestored waits until a restore has ended with this outcome.
+// awaitRestore waits until a restore finishes with the given outcome.
 func (c *cluster) untilRestored(ctx context.Context, name, outcome string) *v1alpha1.MetaStoreRestore {
 	GinkgoHelper()
 	r := &v1alpha1.MetaStoreRestore{}
@@ -244,7 +244,7 @@ func snapshotOfEtcd(ctx context.Context) (file string, keys map[string]string) {
 	Expect(server.Start()).To(Succeed())
 	defer func() {
 		Expect(server.Process.Kill()).To(Succeed())
-		_ = server.Wait() // its error says that it was killed
+		_ = server.Wait() // reports only that the process was killed
 	}()
 	etcd := newClient(client[len("http://"):], nil)
 	Eventually(func(ctx context.Context) error { _, err := etcd.Get(ctx, "x"); return err }).WithContext(ctx).WithTimeout(progressTimeout).Should(Succeed())
@@ -255,8 +255,8 @@ func snapshotOfEtcd(ctx context.Context) (file string, keys map[string]string) {
 	return file, keys
 }
 
-// follower lists and watches all keys as informers do: it lists again when its
-// watch ends, and keeps the highest revision that it has seen.
+// informer lists and watches all keys like a Kubernetes informer: it relists when its watch closes. It tracks
+// the highest revision that it has seen.
 type follower struct {
 	mu      sync.Mutex
 	keys    map[string]bool
@@ -320,7 +320,7 @@ func (f *follower) see(what string, revision int64, apply func()) {
 	apply()
 }
 
-// expectKeys waits until it has this many keys.
+// expectKeys waits until the informer has exactly n keys.
 func (f *follower) expectKeys(ctx context.Context, n int) {
 	GinkgoHelper()
 	Eventually(func() int {

@@ -18,7 +18,7 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-var _ = Describe("a change of the spec", Ordered, func() {
+var _ = Describe("a spec change", Ordered, func() {
 	const replicas = 3
 	var (
 		namespace string
@@ -34,7 +34,7 @@ var _ = Describe("a change of the spec", Ordered, func() {
 	}, NodeTimeout(readyTimeout))
 	JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })
 
-	It("rolls resources, tuning, settings, pod template and probes without a failed request", func(ctx context.Context) {
+	It("rolls out resources, tuning, settings, pod template and probes without a failed request", func(ctx context.Context) {
 		old := c.uids(ctx)
 		c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) {
 			object.Spec.Resources.Limits[corev1.ResourceMemory] = resource.MustParse("640Mi")
@@ -45,15 +45,15 @@ var _ = Describe("a change of the spec", Ordered, func() {
 		})
 		tuning := c.untilReady(ctx).Status.EffectiveTuning
 		Expect(tuning.RocksDB.BloomBitsPerKey).To(BeEquivalentTo(12))
-		Expect(tuning.ConfirmedBy).To(BeEquivalentTo(replicas), "members that say so themselves")
+		Expect(tuning.ConfirmedBy).To(BeEquivalentTo(replicas), "members that confirm the tuning")
 		for name, uid := range c.uids(ctx) {
 			Expect(uid).NotTo(Equal(old[name]), "pod %s was not restarted", name)
 		}
-		k.expectNoFailure("a roll")
+		k.expectNoFailure("a rolling restart")
 		k.expectAllWatched(ctx)
 	}, NodeTimeout(5*time.Minute))
 
-	It("to an image that cannot be had stops at one member, says so, and is taken back at once", func(ctx context.Context) {
+	It("to an image that cannot be pulled stalls at one member, and can be reverted immediately", func(ctx context.Context) {
 		ids := c.memberIDs(ctx)
 		c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) { object.Spec.Image = "metastore.invalid/metastore:none" })
 		c.untilReason(ctx, v1alpha1.ConditionStalled, "PodRefused")
@@ -63,13 +63,13 @@ var _ = Describe("a change of the spec", Ordered, func() {
 		c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) { object.Spec.Image = env.serverImage })
 		c.untilReady(ctx)
 		Expect(c.memberIDs(ctx)).To(Equal(ids))
-		k.expectNoFailure("an image that cannot be had")
+		k.expectNoFailure("an image that cannot be pulled")
 	}, NodeTimeout(readyTimeout))
 
-	It("to another storage class moves the members one at a time, and nobody sees it", func(ctx context.Context) {
+	It("to another storage class migrates one member at a time without a failed request", func(ctx context.Context) {
 		k.end()
-		// The clients use the Service: a new member is a learner first, and does not answer
-		// clients that reach it by its own name.
+		// The clients use the Service, because a new member starts as a learner and does not serve clients
+		// that connect to it by name.
 		k := c.startChecker(ctx, "moved/", 0)
 		class := env.anotherClass(ctx)
 		before := c.memberIDs(ctx)
@@ -80,7 +80,7 @@ var _ = Describe("a change of the spec", Ordered, func() {
 		for ordinal := range replicas {
 			var claim corev1.PersistentVolumeClaim
 			Expect(env.client.Get(ctx, client.ObjectKey{Namespace: namespace, Name: "data-" + c.podName(ordinal)}, &claim)).To(Succeed())
-			Expect(claim.Spec.StorageClassName).To(HaveValue(Equal(class)), "the claim of member %d", ordinal)
+			Expect(claim.Spec.StorageClassName).To(HaveValue(Equal(class)), "the PVC of member %d", ordinal)
 		}
 		k.expectNoFailure("another storage class")
 		k.expectAllWatched(ctx)
@@ -91,7 +91,7 @@ var _ = Describe("a change of the spec", Ordered, func() {
 	}, NodeTimeout(3*readyTimeout))
 })
 
-// anotherClass is the default storage class once more, under another name.
+// cloneDefaultStorageClass creates a copy of the default storage class and returns its name.
 func (e *environment) anotherClass(ctx context.Context) string {
 	GinkgoHelper()
 	var classes storagev1.StorageClassList
@@ -110,8 +110,8 @@ func (e *environment) anotherClass(ctx context.Context) string {
 	return ""
 }
 
-// untilMoved waits until the cluster lists none but members of other identities.
-// Whenever it is asked meanwhile, at most one voter is missing.
+// awaitAllMembersReplaced waits until all members have new IDs. It fails if more than one voter is ever
+// missing.
 func (c *cluster) untilMoved(ctx context.Context, replicas int) {
 	GinkgoHelper()
 	etcd := c.serviceClient(ctx)
@@ -138,7 +138,7 @@ func (c *cluster) untilMoved(ctx context.Context, replicas int) {
 			}
 		}
 		if voters < replicas-1 || len(list.Members) > replicas {
-			StopTrying(fmt.Sprintf("%d members are moved at a time: %v", 1+replicas-voters, list.Members)).Now()
+			StopTrying(fmt.Sprintf("%d members are being replaced at once: %v", 1+replicas-voters, list.Members)).Now()
 		}
 		g.Expect(moved).To(Equal(replicas))
 	}).WithContext(ctx).WithTimeout(2 * readyTimeout).Should(Succeed())
@@ -154,7 +154,7 @@ func (c *cluster) edit(ctx context.Context, change func(*v1alpha1.MetaStoreClust
 	Expect(env.client.Patch(ctx, object, client.MergeFrom(base))).To(Succeed())
 }
 
-// uids returns the pods' UIDs, which tell a pod from its successor.
+// podUIDs returns the pods' UIDs by name, which distinguish a pod from its replacement.
 func (c *cluster) uids(ctx context.Context) map[string]types.UID {
 	GinkgoHelper()
 	pods, err := c.pods(ctx)

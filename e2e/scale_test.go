@@ -32,7 +32,7 @@ var _ = Describe("scaling", Ordered, longest, func() {
 	JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })
 
 	for _, replicas := range []int32{3, 5, 3} {
-		It(fmt.Sprintf("goes to %d members while a client writes", replicas), func(ctx context.Context) {
+		It(fmt.Sprintf("scales to %d members while a client writes", replicas), func(ctx context.Context) {
 			before, err := c.get(ctx)
 			Expect(err).NotTo(HaveOccurred())
 			k := c.startChecker(ctx, fmt.Sprintf("%d/", before.Generation), int(before.Spec.Replicas))
@@ -45,11 +45,11 @@ var _ = Describe("scaling", Ordered, longest, func() {
 			k.end()
 		}, NodeTimeout(2*readyTimeout))
 		if replicas == 5 {
-			It("loses the data of two members of five and goes on", func(ctx context.Context) {
+			It("survives data loss on two of five members", func(ctx context.Context) {
 				env.needsNodes()
 				before := c.memberIDs(ctx)
-				// The operator gives up no volume younger than two minutes; members 3 and 4 are
-				// new.
+				// The operator does not replace a volume that is younger than two minutes, as those of
+				// members 3 and 4 are.
 				for _, ordinal := range []int{0, 2} {
 					c.harm(ctx, ordinal, wipe)
 					pod := c.pod(ctx, ordinal)
@@ -61,14 +61,14 @@ var _ = Describe("scaling", Ordered, longest, func() {
 		}
 	}
 
-	It("has lost nothing, was linearizable all the while, and all members agree", func(ctx context.Context) {
-		h.expectLinearizable("members come, go and are lost")
+	It("lost no writes, stayed linearizable, and left all members consistent", func(ctx context.Context) {
+		h.expectLinearizable("members are added, removed and lost")
 		w.checkAll(ctx, c.memberClient(ctx, 1))
 		c.expectSameData(ctx, 3)
 	}, NodeTimeout(2*time.Minute))
 })
 
-// expectVoters asks the cluster itself for its members.
+// expectVoters checks that MemberList returns exactly the first n pods, all as voters.
 func expectVoters(ctx context.Context, c *cluster, n int) {
 	GinkgoHelper()
 	list, err := c.serviceClient(ctx).MemberList(ctx)

@@ -13,9 +13,8 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// expectSleepAndWake pauses the cluster, makes a change wait for the end of the pause,
-// and sends it to sleep instead; it wakes with the same members, which have what was
-// acknowledged, and with the change.
+// expectHibernateAndResume pauses the cluster with a pending change, hibernates it, and resumes it. The
+// cluster must come back with the same members, all acknowledged writes, and the change.
 func (c *cluster) expectSleepAndWake(ctx context.Context, replicas int) {
 	GinkgoHelper()
 	w := startWriter(c.serviceClient(ctx), "asleep/")
@@ -29,12 +28,12 @@ func (c *cluster) expectSleepAndWake(ctx context.Context, replicas int) {
 	c.untilReason(ctx, v1alpha1.ConditionUpToDate, "SpecChanged")
 	Expect(c.uids(ctx)).To(Equal(pods))
 	w.end()
-	By("going to sleep")
+	By("hibernating")
 	c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) { object.Spec.Paused, object.Spec.Hibernated = false, true })
 	c.untilReason(ctx, v1alpha1.ConditionReady, "Hibernated")
 	Expect(c.uids(ctx)).To(BeEmpty())
 	Expect(c.claims(ctx)).To(HaveLen(replicas))
-	By("waking")
+	By("resuming")
 	c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) { object.Spec.Hibernated = false })
 	c.untilReady(ctx)
 	Expect(c.memberIDs(ctx)).To(Equal(ids))
@@ -42,7 +41,7 @@ func (c *cluster) expectSleepAndWake(ctx context.Context, replicas int) {
 	c.expectSameData(ctx, replicas)
 }
 
-// untilReason waits until a condition of the newest spec has a reason.
+// awaitReason waits until a condition has the given reason for the latest generation.
 func (c *cluster) untilReason(ctx context.Context, condition, reason string) {
 	GinkgoHelper()
 	Eventually(func(g Gomega, ctx context.Context) {
@@ -55,7 +54,7 @@ func (c *cluster) untilReason(ctx context.Context, condition, reason string) {
 	}).WithContext(ctx).WithTimeout(readyTimeout).Should(Succeed())
 }
 
-// remove deletes the cluster and waits until nothing of it is left but volumes.
+// remove deletes the cluster and waits until only its volumes remain.
 func (c *cluster) remove(ctx context.Context) {
 	GinkgoHelper()
 	object, err := c.get(ctx)
@@ -64,7 +63,7 @@ func (c *cluster) remove(ctx context.Context) {
 	Eventually(leftovers).WithContext(ctx).WithArguments(c.key.Namespace).WithTimeout(readyTimeout).Should(BeEmpty())
 }
 
-// claims are the names of the volume claims that nobody deletes.
+// pvcNames returns the names of the namespace's PVCs that are not being deleted.
 func (c *cluster) claims(ctx context.Context) []string {
 	GinkgoHelper()
 	var list corev1.PersistentVolumeClaimList

@@ -1,6 +1,6 @@
-// Package e2e holds the specs that run against a real Kubernetes with real
-// pods. `make e2e` provides the Kubernetes, the images and the environment
-// described at environment; without that the suite skips itself.
+// Package e2e contains the specs that run against a real Kubernetes cluster with real pods. `make e2e`
+// provides the cluster, the images and the variables documented on the environment type; otherwise the suite
+// is skipped.
 package e2e
 
 import (
@@ -14,8 +14,8 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// How long things may take on a small, busy machine. They are limits, not
-// waits: a spec goes on as soon as the thing is there.
+// These timeouts are sized for a small, busy machine. They are upper bounds: a spec continues as soon as its
+// condition holds.
 const (
 	readyTimeout    = 4 * time.Minute
 	nodeTimeout     = 2 * time.Minute
@@ -23,8 +23,8 @@ const (
 	pollInterval    = 500 * time.Millisecond
 )
 
-// longest marks the containers that take longest. They start first, so that they do
-// not run on alone after all others have ended.
+// longRunning marks the slowest containers. They start first, so that they do not keep running alone after
+// all others have finished.
 const longest = SpecPriority(1)
 
 // env is set once, before the first spec.
@@ -32,15 +32,15 @@ var env *environment
 
 func TestE2E(t *testing.T) {
 	if os.Getenv("METASTORE_E2E") == "" {
-		t.Skip("needs a Kubernetes with the project's images on it: run `make e2e`")
+		t.Skip("needs a Kubernetes cluster with the project's images: run `make e2e`")
 	}
 	RegisterFailHandler(Fail)
-	klog.SetLogger(GinkgoLogr) // client-go's messages about forwarded connections go to the output of the spec
+	klog.SetLogger(GinkgoLogr) // sends client-go's port forwarding messages to the spec's output
 	SetDefaultEventuallyPollingInterval(pollInterval)
 	RunSpecs(t, "MetaStore on Kubernetes")
 }
 
-// The operator is installed once, for all of ginkgo's processes.
+// The operator is installed once for all Ginkgo processes.
 var _ = SynchronizedBeforeSuite(func(ctx context.Context) {
 	env = newEnvironment()
 	env.setAside(ctx)

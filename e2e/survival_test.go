@@ -17,10 +17,10 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// wipe is a data dir that somebody has emptied.
+// wipeDataDir is a shell command that empties a member's data directory.
 const wipe = `rm -rf -- * .[!.]*`
 
-// These specs show what a cluster may lose, from one pod to its quorum.
+// These specs cover the failures that a cluster survives, from one pod to its quorum.
 var _ = Describe("a cluster that loses", Ordered, func() {
 	const replicas = 3
 	var (
@@ -48,7 +48,7 @@ var _ = Describe("a cluster that loses", Ordered, func() {
 	}, NodeTimeout(2*readyTimeout))
 
 	for _, n := range []int{2, 3} {
-		It(fmt.Sprintf("%d of its pods, and so its quorum for a while, keeps what it acknowledged", n), func(ctx context.Context) {
+		It(fmt.Sprintf("%d of its pods, and temporarily its quorum, keeps all acknowledged writes", n), func(ctx context.Context) {
 			k := c.startChecker(ctx, fmt.Sprintf("pods%d/", n), replicas, patient)
 			k.expectRequests(ctx, 200)
 			c.deletePods(ctx, n)
@@ -61,7 +61,7 @@ var _ = Describe("a cluster that loses", Ordered, func() {
 		}, NodeTimeout(2*readyTimeout))
 	}
 
-	It("two pods and the data of the third gets them all back", func(ctx context.Context) {
+	It("two pods and the data of the third recovers all members", func(ctx context.Context) {
 		env.needsNodes()
 		k := c.startChecker(ctx, "mixed/", replicas, patient)
 		k.expectRequests(ctx, 200)
@@ -76,7 +76,7 @@ var _ = Describe("a cluster that loses", Ordered, func() {
 		c.expectSameData(ctx, replicas)
 	}, NodeTimeout(2*readyTimeout))
 
-	It("the data of its seed never serves an empty key space", func(ctx context.Context) {
+	It("the data of its seed never serves an empty keyspace", func(ctx context.Context) {
 		env.needsNodes()
 		etcd := c.serviceClient(ctx)
 		_, err := etcd.Put(ctx, "seed/kept", "yes")
@@ -91,7 +91,7 @@ var _ = Describe("a cluster that loses", Ordered, func() {
 		c.expectSameData(ctx, replicas)
 	}, NodeTimeout(readyTimeout))
 
-	It("its quorum for good begins anew from the best member, once somebody allows it", func(ctx context.Context) {
+	It("its quorum permanently forces a new cluster from the most up-to-date member, once approved", func(ctx context.Context) {
 		env.needsNodes()
 		w := startWriter(c.serviceClient(ctx), "quorum/")
 		w.expectProgress(ctx, 50)
@@ -110,12 +110,12 @@ var _ = Describe("a cluster that loses", Ordered, func() {
 			g.Expect(stalled).NotTo(BeNil())
 			g.Expect(stalled.Message).To(ContainSubstring("member 1 is the most up-to-date"))
 		}).WithContext(ctx).WithTimeout(readyTimeout).Should(Succeed())
-		w.end() // no writes while the cluster begins anew
+		w.end() // no writes while a new cluster is forced
 		_, err := env.kube(ctx, "", "-n", namespace, "annotate", "metastorecluster/"+c.key.Name, v1alpha1.AnnotationRecoverQuorum+"="+c.key.Name)
 		Expect(err).NotTo(HaveOccurred())
 		c.untilReplaced(ctx, before, 0, 2)
 		object := c.untilReady(ctx)
-		Expect(object.Annotations).NotTo(HaveKey(v1alpha1.AnnotationRecoverQuorum), "the permission is for once")
+		Expect(object.Annotations).NotTo(HaveKey(v1alpha1.AnnotationRecoverQuorum), "the approval is single-use")
 		Expect(object.Status.Recovery).To(gstruct.PointTo(gstruct.MatchFields(gstruct.IgnoreExtras, gstruct.Fields{
 			"Survivor": Equal(c.podName(1)), "AllowedBy": Equal("Annotation"), "Candidates": HaveLen(replicas),
 		})))
@@ -139,8 +139,8 @@ func (c *cluster) deletePods(ctx context.Context, n int) {
 	}
 }
 
-// untilReplaced waits until the ordinals have members of other identities than
-// before, all others the ones they had, and everything is ready.
+// awaitReplaced waits until the members at the given ordinals have new IDs and the cluster is ready. All
+// other members must keep their IDs.
 func (c *cluster) untilReplaced(ctx context.Context, before map[string]string, ordinals ...int) {
 	GinkgoHelper()
 	for _, ordinal := range ordinals {
@@ -160,8 +160,8 @@ func (c *cluster) untilReplaced(ctx context.Context, before map[string]string, o
 	}
 }
 
-// alwaysHas reads a key from one member, linearizably, until stop, which tells
-// whether it was ever missing, or never read.
+// monitorKey repeats a linearizable read of a key from one member until stop is called. stop returns an error
+// if the key was ever missing, or if no read succeeded.
 func (c *cluster) alwaysHas(ctx context.Context, key string, ordinal int) (stop func() error) {
 	GinkgoHelper()
 	run, cancel := context.WithCancel(ctx)
@@ -182,7 +182,7 @@ func (c *cluster) alwaysHas(ctx context.Context, key string, ordinal int) (stop 
 			switch {
 			case err != nil:
 			case response.Count != 1:
-				missing = fmt.Errorf("member %d answered at revision %d without %s", ordinal, response.Header.Revision, key)
+				missing = fmt.Errorf("member %d responded at revision %d without %s", ordinal, response.Header.Revision, key)
 			default:
 				reads++
 			}

@@ -27,7 +27,7 @@ type tenant struct {
 	beat                 *beat
 }
 
-// connect makes the client, which goes to the API server's pod.
+// connect creates a client for the API server's pod.
 func (t *tenant) connect(ctx context.Context) {
 	GinkgoHelper()
 	pod := &corev1.Pod{}
@@ -46,7 +46,7 @@ func (t *tenant) connect(ctx context.Context) {
 	Expect(err).NotTo(HaveOccurred())
 }
 
-// write makes a ConfigMap, or changes its value.
+// write creates or updates a ConfigMap.
 func (t *tenant) write(ctx context.Context, name, value string) error {
 	maps := t.api.CoreV1().ConfigMaps(metav1.NamespaceDefault)
 	object := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: name}, Data: map[string]string{"value": value}}
@@ -57,7 +57,7 @@ func (t *tenant) write(ctx context.Context, name, value string) error {
 	return err
 }
 
-// flood makes many objects, as fast as the API server takes them.
+// flood creates objects for the duration d, as fast as the API server accepts them.
 func (t *tenant) flood(ctx context.Context, d time.Duration) {
 	GinkgoHelper()
 	ctx, cancel := context.WithTimeout(ctx, d)
@@ -81,7 +81,7 @@ func (t *tenant) flood(ctx context.Context, d time.Duration) {
 	Expect(made).To(BeNumerically(">", 100))
 }
 
-// beat is a client that changes an object all the time, and watches it.
+// heartbeat is a client that continuously updates an object and watches it.
 type beat struct {
 	mu            sync.Mutex
 	written, seen int
@@ -117,20 +117,20 @@ func (t *tenant) startBeat() {
 	}()
 }
 
-// forgive forgets the writes that have failed until now. While a killed member is away, writes may fail;
-// expectBeats still limits the pause to 10 seconds.
+// clearFailures discards the failed writes so far. Writes may fail while a killed member is down;
+// expectHeartbeats still limits the gap to 10 seconds.
 func (b *beat) forgive() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.failures = nil
 }
 
-// watchBeat watches the object, and lists it again when the watch has ended.
+// watchHeartbeat watches the heartbeat object, and restarts the watch when it closes.
 func (t *tenant) watchBeat(ctx context.Context, b *beat) {
 	for ctx.Err() == nil {
 		w, err := t.api.CoreV1().ConfigMaps(metav1.NamespaceDefault).Watch(ctx, metav1.ListOptions{FieldSelector: "metadata.name=beat"})
 		if err != nil {
-			select { // between two tries
+			select { // back off before retrying
 			case <-time.After(100 * time.Millisecond):
 			case <-ctx.Done():
 			}
@@ -148,8 +148,8 @@ func (t *tenant) watchBeat(ctx context.Context, b *beat) {
 	}
 }
 
-// expectBeats expects that no write of these tenants has failed or taken long, and that their watches
-// see the newest ones.
+// expectHeartbeats expects that no write of these tenants failed or was slow, and that their watches see new
+// writes.
 func expectBeats(ctx context.Context, tenants []*tenant, while string) {
 	GinkgoHelper()
 	for _, t := range tenants {
@@ -166,8 +166,8 @@ func expectBeats(ctx context.Context, tenants []*tenant, while string) {
 	}
 }
 
-// expectBackInTime restores a tenant from a backup while its API server runs. The API server and its
-// clients see the old objects again.
+// expectLiveRestore restores a tenant from a backup while its API server is running. The API server and its
+// clients must see the old objects again.
 func expectBackInTime(ctx context.Context, host *cluster, t *tenant) {
 	GinkgoHelper()
 	Expect(t.write(ctx, "kept", "yesterday")).To(Succeed())
@@ -196,5 +196,5 @@ func expectBackInTime(ctx context.Context, host *cluster, t *tenant) {
 	written := b.written
 	b.mu.Unlock()
 	Eventually(func() int { b.mu.Lock(); defer b.mu.Unlock(); return b.seen }).WithContext(ctx).WithTimeout(progressTimeout).
-		Should(BeNumerically(">", written), "a watch that ran meanwhile sees no more changes")
+		Should(BeNumerically(">", written), "a watch that was open during the restore sees no more changes")
 }

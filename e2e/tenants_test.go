@@ -23,44 +23,44 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// tenantCount is how many control planes share a cluster. Things happen to the first ones, and the
-// others must not notice.
+// tenantCount is the number of control planes that share the cluster. The first ones are disrupted, and the
+// others must not be affected.
 const tenantCount = 10
 
-// Each tenant is a real kube-apiserver whose store is a keyspace of one cluster of three members.
+// Each tenant is a real kube-apiserver that stores its data in a keyspace of one three-member cluster.
 var _ = Describe("Control planes on keyspaces", longest, func() {
 	var namespace string
 	BeforeEach(func(ctx context.Context) {
 		if os.Getenv("KUBE_IMAGE") == "" {
-			Skip("make e2e-tenants runs it, with an image of kube-apiserver")
+			Skip("needs a kube-apiserver image: run make e2e-tenants")
 		}
 		namespace = env.namespace(ctx)
 	})
 	JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })
 
-	It("do not notice what happens to others", func(ctx context.Context) {
+	It("are isolated from disruptions of other tenants", func(ctx context.Context) {
 		host := createCluster(ctx, namespace, "host", v1alpha1.EngineRocksDB, 3, forTenants, func(c *v1alpha1.MetaStoreCluster) {
 			c.Spec.Resources.Limits[corev1.ResourceMemory] = resource.MustParse("1Gi")
 		})
 		host.untilReady(ctx)
 		pods := host.uids(ctx)
 		var tenants []*tenant
-		for i := range tenantCount { // one after the other, since their start takes much of a small machine
+		for i := range tenantCount { // sequentially, because each startup is expensive on a small machine
 			t := newTenant(ctx, host, fmt.Sprintf("tenant-%d", i))
 			t.untilServes(ctx)
 			tenants = append(tenants, t)
 		}
-		Expect(host.uids(ctx)).To(Equal(pods), "a keyspace has restarted members")
+		Expect(host.uids(ctx)).To(Equal(pods), "creating a keyspace restarted members")
 		quiet := tenants[4:]
 		for _, t := range quiet {
 			t.startBeat()
 		}
 
-		By("one is flooded")
+		By("flooding one tenant")
 		tenants[0].flood(ctx, 15*time.Second)
 		expectBeats(ctx, quiet, "another tenant was flooded")
 
-		By("one is full, until its quota grows")
+		By("exhausting and raising one tenant's quota")
 		tenants[1].setQuota(ctx, "1Mi")
 		n := 0
 		Eventually(func(ctx context.Context) error {
@@ -71,21 +71,21 @@ var _ = Describe("Control planes on keyspaces", longest, func() {
 		tenants[1].setQuota(ctx, "256Mi")
 		Eventually(func(ctx context.Context) error { return tenants[1].write(ctx, "x", "y") }).WithContext(ctx).WithTimeout(progressTimeout).Should(Succeed())
 
-		By("one is deleted")
+		By("deleting one tenant")
 		Expect(env.client.Delete(ctx, tenants[2].keyspace(ctx))).To(Succeed())
 		env.untilGone(ctx, tenants[2].keyspace(ctx))
 		Eventually(func(ctx context.Context) error { return tenants[2].write(ctx, "x", "y") }).WithContext(ctx).WithTimeout(progressTimeout).ShouldNot(Succeed())
 
-		By("one gets yesterday's objects back, while its API server runs")
+		By("restoring one tenant while its API server runs")
 		expectBackInTime(ctx, host, tenants[3])
 		expectBeats(ctx, quiet, "others were full, deleted and restored")
 
-		By("a member is replaced")
+		By("restarting the leader")
 		host.replacePod(ctx, host.leader(ctx))
 		expectBeats(ctx, quiet, "a member was replaced")
 
-		By("a member is killed")
-		host.untilReady(ctx) // so that the status names the present leader
+		By("killing the leader")
+		host.untilReady(ctx) // so that the status names the current leader
 		expectBeats(ctx, quiet, "the cluster became ready again")
 		host.kill(ctx, host.leader(ctx))
 		for _, t := range quiet {
@@ -95,8 +95,8 @@ var _ = Describe("Control planes on keyspaces", longest, func() {
 	}, NodeTimeout(15*time.Minute))
 })
 
-// newTenant applies a keyspace, a service account key, and config/samples/keyspace_apiserver.yaml with
-// another name and the image that is there.
+// newTenant creates a keyspace and a service account key, and applies config/samples/keyspace_apiserver.yaml
+// with the given name and the image in KUBE_IMAGE.
 func newTenant(ctx context.Context, host *cluster, name string) *tenant {
 	GinkgoHelper()
 	quota := resource.MustParse("256Mi")
@@ -137,7 +137,7 @@ func (t *tenant) setQuota(ctx context.Context, size string) {
 	Expect(err).NotTo(HaveOccurred())
 }
 
-// untilServes waits until the keyspace is ready, and then until its API server is.
+// awaitServing waits until the keyspace and then its API server are ready.
 func (t *tenant) untilServes(ctx context.Context) {
 	GinkgoHelper()
 	Eventually(func(g Gomega, ctx context.Context) {

@@ -25,38 +25,38 @@ import (
 
 const peerPort = 2380
 
-// A cluster changes from no TLS to TLS only, and back. Clients write all the time: clients
-// without TLS as long as the cluster accepts them, and clients with TLS as soon as it accepts
-// them. Between the two changes, the cluster's certificate is renewed.
+// A cluster changes from plaintext to TLS only, and back. Clients write throughout: plaintext clients as long
+// as the cluster accepts them, and TLS clients as soon as it does. Between the two changes, the cluster's
+// certificate is renewed.
 var _ = Describe("TLS on a live cluster", longest, func() {
 	const replicas = 3
 	var namespace string
 	BeforeEach(func(ctx context.Context) { namespace = env.namespace(ctx) })
 	JustAfterEach(func(ctx context.Context) { env.collectOnFailure(ctx, namespace) })
 
-	It("comes, is renewed and goes without a failed write; then users come and go", func(ctx context.Context) {
+	It("is enabled, renewed and disabled without a failed write; then authentication is enabled and disabled", func(ctx context.Context) {
 		c := createCluster(ctx, namespace, "turned", v1alpha1.EngineMemory, replicas)
 		issuer, err := pki.NewAuthority("somebody's own", time.Hour, time.Now())
 		Expect(err).NotTo(HaveOccurred())
 		c.writeCertificate(ctx, "mine", issuer)
 		c.untilReady(ctx)
 
-		By("Disabled, then Permissive")
+		By("switching from Disabled to Permissive")
 		plain := c.startWriters(ctx, "plain/", c.insecureClient)
 		c.setTLS(ctx, v1alpha1.TLSPermissive)
-		expectNoFailure(ctx, plain, "no TLS, members coming to accept both")
+		expectNoFailure(ctx, plain, "plaintext clients, Disabled to Permissive")
 
-		By("then Required")
+		By("switching to Required")
 		tight := c.startWriters(ctx, "tight/", c.secureClient)
 		finish(ctx, plain, c.secureClient(ctx, 0))
 		c.setTLS(ctx, v1alpha1.TLSRequired)
-		expectNoFailure(ctx, tight, "TLS, members coming to accept nothing else")
+		expectNoFailure(ctx, tight, "TLS clients, Permissive to Required")
 		c.expectPeerURLs(ctx, replicas, "https")
 		c.expectCtl(ctx, replicas)
 		c.expectRefused(ctx, c.insecureClient(ctx, 0))
 		c.expectRefused(ctx, c.withTLS(0, &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: c.tlsConfig(ctx).RootCAs}))
 
-		By("with another certificate, and no restart")
+		By("renewing the certificate without a restart")
 		before, restarts := c.uids(ctx), c.restarts(ctx)
 		serial := c.writeCertificate(ctx, "mine", issuer)
 		for ordinal := range replicas {
@@ -67,20 +67,20 @@ var _ = Describe("TLS on a live cluster", longest, func() {
 				}).WithContext(ctx).WithTimeout(2*time.Minute).Should(Equal(serial), "member %d, port %d", ordinal, port)
 			}
 		}
-		expectNoFailure(ctx, tight, "TLS, another certificate")
+		expectNoFailure(ctx, tight, "TLS clients, certificate renewal")
 		Expect(c.uids(ctx)).To(Equal(before))
 		Expect(c.restarts(ctx)).To(Equal(restarts))
 
-		By("Permissive again")
+		By("switching back to Permissive")
 		c.setTLS(ctx, v1alpha1.TLSPermissive)
-		expectNoFailure(ctx, tight, "TLS, members coming to accept both")
+		expectNoFailure(ctx, tight, "TLS clients, Required to Permissive")
 
-		By("and Disabled")
+		By("switching back to Disabled")
 		plain = c.startWriters(ctx, "plain-again/", c.insecureClient)
 		finish(ctx, tight, c.insecureClient(ctx, 0))
 		c.edit(ctx, func(object *v1alpha1.MetaStoreCluster) { object.Spec.TLS = nil })
 		c.untilReady(ctx)
-		expectNoFailure(ctx, plain, "no TLS, members coming to accept nothing else")
+		expectNoFailure(ctx, plain, "plaintext clients, Permissive to Disabled")
 		finish(ctx, plain, c.insecureClient(ctx, 0))
 		c.expectPeerURLs(ctx, replicas, "http")
 		c.expectSameData(ctx, replicas)
@@ -88,23 +88,24 @@ var _ = Describe("TLS on a live cluster", longest, func() {
 	}, NodeTimeout(10*time.Minute))
 })
 
-// startWriters writes through the Service and through the names of all members.
+// startWriters starts one writer that uses the Service and one that uses the members' DNS names.
 func (c *cluster) startWriters(ctx context.Context, prefix string, dial func(context.Context, int) *clientv3.Client) []*writer {
 	GinkgoHelper()
 	return []*writer{startWriter(dial(ctx, 0), prefix+"service/"), startWriter(dial(ctx, 3), prefix+"members/")}
 }
 
-// expectNoFailure first waits for a few more writes, because they reveal lost connections.
+// expectNoFailedWrites expects that no write has failed. It first waits for a few more writes, which reveal
+// lost connections.
 func expectNoFailure(ctx context.Context, writers []*writer, scenario string) {
 	GinkgoHelper()
 	for _, w := range writers {
 		w.expectProgress(ctx, 10)
 		w.mu.Lock()
-		AddReportEntry("downtime", fmt.Sprintf("%s: %s %d writes, %d failed, longest time without one %s",
+		AddReportEntry("downtime", fmt.Sprintf("%s: %s %d writes, %d failed, longest gap %s",
 			scenario, w.prefix, len(w.acked), w.failed, w.longest.Round(time.Millisecond)))
 		failed := w.failed
 		w.mu.Unlock()
-		Expect(failed).To(BeZero(), "%s: a client saw it", scenario)
+		Expect(failed).To(BeZero(), "%s: a write failed", scenario)
 	}
 }
 
@@ -115,7 +116,7 @@ func finish(ctx context.Context, writers []*writer, reader *clientv3.Client) {
 	}
 }
 
-// setTLS sets the mode of both ports, with the Secret "mine".
+// setTLS sets the TLS mode of the client and peer ports, using the Secret "mine".
 func (c *cluster) setTLS(ctx context.Context, mode v1alpha1.TLSMode) {
 	GinkgoHelper()
 	mine := &v1alpha1.SecretRef{Name: "mine"}
@@ -162,9 +163,8 @@ func (c *cluster) dialName(ctx context.Context, address string) (net.Conn, error
 	return (&net.Dialer{}).DialContext(ctx, "tcp", net.JoinHostPort(service.Spec.ClusterIP, port))
 }
 
-// insecureClient and secureClient only have addresses, and secureClient also has
-// certificates. With members 0, they use the Service's name, and otherwise the
-// names of that many members.
+// insecureClient returns a plaintext client with default settings, and secureClient one with certificates.
+// Both connect to the Service if members is 0, and otherwise to that many members by name.
 func (c *cluster) insecureClient(_ context.Context, members int) *clientv3.Client {
 	GinkgoHelper()
 	return c.withTLS(members, nil)
@@ -199,14 +199,14 @@ func (c *cluster) clientConfig(members int, config *tls.Config) clientv3.Config 
 	return clientv3.Config{Endpoints: endpoints, DialOptions: dialWith(c.dialName), TLS: config}
 }
 
-// tlsConfig uses the certificate authority and the client certificate in the Secret "mine".
+// tlsConfig returns a config with the CA and the client certificate in the Secret "mine".
 func (c *cluster) tlsConfig(ctx context.Context) *tls.Config {
 	GinkgoHelper()
 	_, config := c.clientSecret(ctx, "mine")
 	return config
 }
 
-// clientSecret reads a Secret with a certificate authority and a client certificate.
+// clientSecret returns a Secret, and a TLS config with its CA and client certificate.
 func (c *cluster) clientSecret(ctx context.Context, name string) (*corev1.Secret, *tls.Config) {
 	GinkgoHelper()
 	secret := &corev1.Secret{}
@@ -218,7 +218,7 @@ func (c *cluster) clientSecret(ctx context.Context, name string) (*corev1.Secret
 	return secret, &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots, Certificates: []tls.Certificate{pair}}
 }
 
-// expectRefused makes one request, which must not succeed.
+// expectRefused makes one request, which must fail.
 func (c *cluster) expectRefused(ctx context.Context, etcd *clientv3.Client) {
 	GinkgoHelper()
 	callCtx, cancel := context.WithTimeout(ctx, 3*time.Second)
@@ -227,7 +227,7 @@ func (c *cluster) expectRefused(ctx context.Context, etcd *clientv3.Client) {
 	Expect(err).To(HaveOccurred())
 }
 
-// expectPeerURLs looks at the members' own word of where they reach each other.
+// expectPeerURLs checks the scheme of the peer URLs that MemberList returns.
 func (c *cluster) expectPeerURLs(ctx context.Context, replicas int, scheme string) {
 	GinkgoHelper()
 	etcd := c.insecureClient(ctx, 0)
@@ -242,7 +242,7 @@ func (c *cluster) expectPeerURLs(ctx context.Context, replicas int, scheme strin
 	}
 }
 
-// shownAt is the serial number of the certificate that a member shows.
+// presentedSerial returns the serial number of the certificate that a member presents on a port.
 func (c *cluster) shownAt(ctx context.Context, ordinal, port int) (*big.Int, error) {
 	conn, err := c.dialPod(ctx, fmt.Sprintf("%s:%d", c.podName(ordinal), port))
 	if err != nil {
@@ -258,8 +258,8 @@ func (c *cluster) shownAt(ctx context.Context, ordinal, port int) (*big.Int, err
 	return secure.ConnectionState().PeerCertificates[0].SerialNumber, nil
 }
 
-// nudge makes the kubelet look at a pod now. Otherwise the pod would get a changed
-// Secret only after a minute or two.
+// triggerPodSync makes the kubelet sync a pod now. Otherwise, a changed Secret would reach the pod only after
+// a minute or two.
 func (c *cluster) nudge(ctx context.Context, ordinal int) {
 	GinkgoHelper()
 	pod := c.pod(ctx, ordinal)
@@ -281,8 +281,8 @@ func (c *cluster) restarts(ctx context.Context) map[string]int32 {
 	return out
 }
 
-// writeCertificate writes a Secret, in the shape in which cert-manager does, with
-// a new certificate of somebody's own authority, and returns its serial number.
+// writeCertificate writes a Secret in cert-manager's format with a new certificate from a user-provided CA,
+// and returns the certificate's serial number.
 func (c *cluster) writeCertificate(ctx context.Context, name string, issuer pki.Pair) *big.Int {
 	GinkgoHelper()
 	made, err := pki.Issue(issuer, pki.Request{

@@ -15,8 +15,8 @@ import (
 	"metastore.io/metastore/api/v1alpha1"
 )
 
-// expectUndone restores a cluster in place so that no restored member can start. It deletes
-// the restore before the operator gives up. The cluster must then have its old state.
+// expectRestoreRolledBack starts an in-place restore while no member pod can start, and deletes the restore
+// before the operator times out. The cluster must return to its previous state.
 func (c *cluster) expectUndone(ctx context.Context, node string, source *v1alpha1.RestoreSource) {
 	GinkgoHelper()
 	env.needsNodes()
@@ -35,7 +35,7 @@ func (c *cluster) expectUndone(ctx context.Context, node string, source *v1alpha
 		g.Expect(env.client.Get(ctx, client.ObjectKey{Namespace: c.key.Namespace, Name: "undone"}, r)).To(Succeed())
 		g.Expect(r.Status.Steps).To(ContainElement(HaveField("Name", v1alpha1.RestoreStepStart)), "%+v", r.Status)
 	}).WithContext(ctx).WithTimeout(readyTimeout).Should(Succeed())
-	Expect(env.onNode(ctx, node, "ls "+volume)).NotTo(Equal(files), "nothing lies beside what was restored")
+	Expect(env.onNode(ctx, node, "ls "+volume)).NotTo(Equal(files), "the old data was not kept next to the restored data")
 	Expect(env.client.Delete(ctx, r)).To(Succeed())
 	env.untilGone(ctx, r)
 	allow(ctx)
@@ -50,7 +50,7 @@ func (c *cluster) expectUndone(ctx context.Context, node string, source *v1alpha
 	c.expectSameData(ctx, len(ids))
 }
 
-// refuseMembers has the API server refuse new members' pods until allow.
+// denyMemberPods makes the API server reject new member pods until allow is called.
 func (e *environment) refuseMembers(ctx context.Context, namespace string) (allow func(context.Context)) {
 	GinkgoHelper()
 	const refusal = "no member starts here for now"
@@ -87,8 +87,8 @@ spec: {policyName: %[1]s, validationActions: [Deny]}
 	return allow
 }
 
-// expectForced takes the data of two members of three, and lets a MetaStoreRestore
-// begin the cluster anew from the third.
+// expectForceNewCluster wipes two of three members, and uses a MetaStoreRestore to force a new cluster from
+// the third.
 func (c *cluster) expectForced(ctx context.Context) {
 	GinkgoHelper()
 	env.needsNodes()
@@ -117,8 +117,8 @@ func (c *cluster) expectForced(ctx context.Context) {
 	c.expectSameData(ctx, len(before))
 }
 
-// expectUpdateBackup gives a cluster the same image under another name, and wants a
-// backup that was complete before any pod had it.
+// expectPreUpdateBackup switches the cluster to a new tag of the same image, and expects a backup that
+// completed before any pod ran that tag.
 func (c *cluster) expectUpdateBackup(ctx context.Context, destination v1alpha1.BackupDestination) {
 	GinkgoHelper()
 	env.needsNodes()

@@ -11,9 +11,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// writer puts one new key after the other, as fast as a patient client does,
-// and remembers which puts were acknowledged. A put that failed may or may not
-// have happened; its key is not written again.
+// writer puts a sequence of new keys and records which puts were acknowledged. A failed put may or may not
+// have been applied; its key is not written again.
 type writer struct {
 	prefix string
 	etcd   *clientv3.Client
@@ -24,10 +23,10 @@ type writer struct {
 	acked   map[string]string
 	failed  int
 	lastAck time.Time
-	longest time.Duration // the longest time between two acknowledgements
+	longest time.Duration // maximum time between two acknowledgments
 }
 
-// startWriter writes below prefix until checkAll, or until the spec ends.
+// startWriter writes keys under prefix until verifyWrites is called or the spec ends.
 func startWriter(etcd *clientv3.Client, prefix string) *writer {
 	ctx, cancel := context.WithCancel(context.Background())
 	w := &writer{prefix: prefix, etcd: etcd, stop: cancel, done: make(chan struct{}), acked: map[string]string{}, lastAck: time.Now()}
@@ -50,7 +49,7 @@ func (w *writer) run(ctx context.Context) {
 		putCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 		_, err := w.etcd.Put(putCtx, key, value)
 		cancel()
-		if ctx.Err() == nil { // else the end cut it off
+		if ctx.Err() == nil { // otherwise the put was canceled by shutdown
 			w.record(key, value, err)
 		}
 	}
@@ -87,8 +86,8 @@ func (w *writer) end() {
 	<-w.done
 }
 
-// checkAll ends the writer and compares what was acknowledged with what
-// another client, on any member, reads.
+// verifyWrites stops the writer and checks that reader, a client of any member, sees every acknowledged
+// write.
 func (w *writer) checkAll(ctx context.Context, reader *clientv3.Client) {
 	GinkgoHelper()
 	w.end()
@@ -104,7 +103,7 @@ func (w *writer) checkAll(ctx context.Context, reader *clientv3.Client) {
 			lost = append(lost, key)
 		}
 	}
-	GinkgoWriter.Printf("writer: %d puts acknowledged, %d failed, longest time without one %s\n", len(w.acked), w.failed, w.longest.Round(time.Millisecond))
+	GinkgoWriter.Printf("writer: %d puts acknowledged, %d failed, longest gap %s\n", len(w.acked), w.failed, w.longest.Round(time.Millisecond))
 	Expect(w.acked).NotTo(BeEmpty())
-	Expect(lost).To(BeEmpty(), "acknowledged writes are gone")
+	Expect(lost).To(BeEmpty(), "acknowledged writes were lost")
 }
