@@ -6,15 +6,15 @@
 #   find-rocksdb.sh --static LDFLAG...       require the libraries for a static link with these flags
 #   find-rocksdb.sh --or-dynamic LDFLAG...   like --static, for a caller that falls back to dynamic linking
 set -eo pipefail
-hack=$(dirname "$0")
+here=$(dirname "$0")
 
 mode=$1
 [ $# = 0 ] || shift
-check() { "$hack/build/rocksdb.sh" --check "$@" 2>&1; }
+check() { "$here/rocksdb.sh" --check "$@" 2>&1; }
 
 result=$(check "$@") && echo "$result" && exit
 if [ -z "$ROCKSDB_PREFIX" ] && command -v apt-get >/dev/null; then
-  if failure=$("$hack/build/apt.sh" g++ librocksdb-dev libsnappy-dev liblz4-dev libzstd-dev libbz2-dev zlib1g-dev 3>&2 2>&1 >&3); then
+  if failure=$("$here/apt.sh" g++ librocksdb-dev libsnappy-dev liblz4-dev libzstd-dev libbz2-dev zlib1g-dev 3>&2 2>&1 >&3); then
     result=$(check "$@") && echo "$result" && exit
   else
     result="$result, and ${failure##*error: }"
