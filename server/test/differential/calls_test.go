@@ -21,22 +21,22 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 )
 
-// callTimeout is long: a call that takes it is stuck.
+// callTimeout is generous: an RPC that reaches it is stuck.
 const callTimeout = 20 * time.Second
 
-// step is one thing to do on every side.
+// step is an action that is run against every server.
 type step interface {
 	play(ctx context.Context, s *side) answer
 	String() string
 }
 
-// answer is everything that came back.
+// result is everything that a server returned for a step.
 type answer struct {
 	messages []proto.Message
 	err      error
 }
 
-// String has all of it, for the report of a difference.
+// String formats the whole result, for reporting a difference.
 func (a answer) String() string {
 	var out []string
 	for _, m := range a.messages {
@@ -48,7 +48,7 @@ func (a answer) String() string {
 	return strings.Join(out, "\n     ")
 }
 
-// difference says in what two answers to the same request differ; empty if they do not.
+// difference names the part in which two results of the same step differ, or returns "" if they are equal.
 func difference(want, got answer) string {
 	w, g := status.Convert(want.err), status.Convert(got.err)
 	switch {
@@ -65,13 +65,13 @@ func difference(want, got answer) string {
 	return ""
 }
 
-// method is what the protocol says about one call.
+// method describes one RPC method.
 type method struct {
 	input, output    protoreflect.MessageType
-	toServer, toUser bool // streams
+	toServer, toUser bool
 }
 
-// methods has every call of etcd's services, by full name.
+// methods has every method of etcd's services, by full name.
 var methods = readMethods(pb.File_rpc_proto, v3lockpb.File_v3lock_proto, v3electionpb.File_v3election_proto)
 
 func readMethods(files ...protoreflect.FileDescriptor) map[string]method {
@@ -92,12 +92,12 @@ func readMethods(files ...protoreflect.FileDescriptor) map[string]method {
 func messageType(d protoreflect.MessageDescriptor) protoreflect.MessageType {
 	t, err := protoregistry.GlobalTypes.FindMessageByName(d.FullName())
 	if err != nil {
-		panic(err) // it is linked in, or this does not compile
+		panic(err) // The type is linked in, or this package would not compile.
 	}
 	return t
 }
 
-// call is a step that makes one call as one user.
+// call is a step that sends one RPC as one user.
 type call struct {
 	as      string
 	method  string
@@ -134,7 +134,7 @@ func (s *side) withToken(ctx context.Context, user string) context.Context {
 	return ctx
 }
 
-// call sends one request and reads all answers.
+// call sends one request and reads all responses.
 func (m method) call(ctx context.Context, conn *grpc.ClientConn, name string, request any, options ...grpc.CallOption) answer {
 	if !m.toServer && !m.toUser {
 		resp := m.output.New().Interface()
@@ -147,7 +147,7 @@ func (m method) call(ctx context.Context, conn *grpc.ClientConn, name string, re
 	if err != nil {
 		return answer{err: err}
 	}
-	// The answer tells why a request could not be sent.
+	// On io.EOF, RecvMsg returns the reason why the request could not be sent.
 	if err := stream.SendMsg(request); err != nil && !errors.Is(err, io.EOF) {
 		return answer{err: err}
 	}
@@ -169,7 +169,7 @@ func (m method) call(ctx context.Context, conn *grpc.ClientConn, name string, re
 	}
 }
 
-// awaitExpiry waits until a lease has ended.
+// awaitExpiry is a step that waits until a lease has expired.
 type awaitExpiry struct{ id int64 }
 
 func (e awaitExpiry) String() string { return fmt.Sprintf("lease %d ends", e.id) }
@@ -179,13 +179,13 @@ func (e awaitExpiry) play(ctx context.Context, s *side) answer {
 	defer cancel()
 	for ; ; time.Sleep(10 * time.Millisecond) {
 		r, err := pb.NewLeaseClient(s.conn).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: e.id})
-		if s.name == "etcd" && errors.Is(err, rpctypes.ErrGRPCTimeoutWaitAppliedIndex) { // it waits only for a second
+		if s.name == "etcd" && errors.Is(err, rpctypes.ErrGRPCTimeoutWaitAppliedIndex) { // etcd waits for only one second.
 			continue
 		}
 		if err != nil {
 			return answer{err: err}
 		}
-		if r.TTL < 0 && r.GrantedTTL == 0 { // and not just overdue
+		if r.TTL < 0 && r.GrantedTTL == 0 { // The lease is revoked, not just overdue.
 			cleanHeader(r.Header)
 			return answer{messages: []proto.Message{r}}
 		}

@@ -6,7 +6,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// caller is who makes the next request.
+// caller returns the user who sends the next request.
 func (w *workload) caller() string {
 	if !w.g.checked && w.g.chance(90) {
 		return ""
@@ -14,7 +14,7 @@ func (w *workload) caller() string {
 	return w.g.pick("root", "root", "root", "root", "u1", "u1", "u2", "u2", "u3", "")
 }
 
-// next is a random request that needs no preparation.
+// next returns a random request that needs no setup.
 func (w *workload) next() step {
 	g, as := w.g, w.caller()
 	switch n := g.rng.IntN(1000); {
@@ -63,9 +63,8 @@ func (w *workload) lease(as string) step {
 	return w.call(as, pb.Lease_LeaseLeases_FullMethodName, &pb.LeaseLeasesRequest{})
 }
 
-// refusedCompaction asks for a compaction to a revision that is compacted already, or
-// does not exist yet. Before the first compaction it does not ask for 0: etcd accepts
-// that, and remembers a hash for it.
+// invalidCompaction returns a request to compact to a revision that is already compacted or does not exist
+// yet. It avoids revision 0 before the first compaction, because etcd accepts that and stores a hash for it.
 func (w *workload) refusedCompaction() *pb.CompactionRequest {
 	rev := w.g.rev + 1_000_000
 	if w.g.compacted > 0 && w.g.chance(50) {
@@ -74,7 +73,8 @@ func (w *workload) refusedCompaction() *pb.CompactionRequest {
 	return &pb.CompactionRequest{Revision: rev, Physical: w.g.chance(50)}
 }
 
-// changeMembers is refused: there is no such member, or the URL is not valid, or in use.
+// invalidMemberChange returns a membership change that is rejected: the member does not exist, or the URL is
+// invalid or in use.
 func (w *workload) changeMembers(as string) step {
 	if w.g.chance(50) {
 		return w.call(as, pb.Cluster_MemberRemove_FullMethodName, &pb.MemberRemoveRequest{ID: uint64(w.g.rng.IntN(3))})
@@ -105,8 +105,8 @@ func (w *workload) upkeep(as string) step {
 	return w.call(as, pb.Maintenance_Hash_FullMethodName, &pb.HashRequest{})
 }
 
-// hashable returns a revision that was no target of a compaction. For such a target,
-// etcd answers with a hash from the time of the compaction, until it starts again.
+// hashableRevision returns a revision that was never the target of a compaction. For such a target, etcd
+// returns the hash from the time of the compaction until it restarts.
 func (w *workload) hashable() int64 {
 	for {
 		if rev := w.g.revision(); !slices.Contains(w.compactions, rev) && !w.recreates(rev) {

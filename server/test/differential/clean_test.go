@@ -8,9 +8,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// clean takes out of an answer what two servers may not have in common: who they are,
-// how large their files are, what they chose by chance, and time. For numbers, it keeps
-// whether they were set.
+// normalize removes from a response whatever may legitimately differ between servers: identities, file sizes,
+// random choices, and timing. For numbers, it preserves whether they were nonzero.
 func clean(request, answer proto.Message) {
 	if h, ok := answer.(interface{ GetHeader() *pb.ResponseHeader }); ok {
 		cleanHeader(h.GetHeader())
@@ -27,7 +26,7 @@ func clean(request, answer proto.Message) {
 			r.TTL = r.GrantedTTL
 		}
 		slices.SortFunc(r.Keys, slices.Compare)
-	case *pb.LeaseLeasesResponse: // etcd sorts them by the time that they have left
+	case *pb.LeaseLeasesResponse: // etcd sorts leases by their remaining TTL.
 		slices.SortFunc(r.Leases, func(a, b *pb.LeaseStatus) int { return cmp.Compare(a.ID, b.ID) })
 	case *pb.AuthenticateResponse:
 		if r.Token != "" {
@@ -37,7 +36,7 @@ func clean(request, answer proto.Message) {
 		r.DbSize, r.DbSizeInUse = isSet(r.DbSize), isSet(r.DbSizeInUse)
 		r.Leader, r.RaftTerm = isSet(r.Leader), isSet(r.RaftTerm)
 		r.RaftIndex, r.RaftAppliedIndex = isSet(r.RaftIndex), isSet(r.RaftAppliedIndex)
-		r.StorageVersion = "" // etcd raises it some seconds after its start
+		r.StorageVersion = "" // etcd raises it a few seconds after startup.
 	case *pb.HashResponse:
 		r.Hash = isSet(r.Hash)
 	case *pb.SnapshotResponse:
@@ -46,8 +45,7 @@ func clean(request, answer proto.Message) {
 	cleanMembers(answer)
 }
 
-// callSeconds is how much of its time to live a lease may have lost, in a run that
-// takes no longer.
+// maxElapsedSeconds is how much of its TTL a lease may have used up. No run takes longer.
 const callSeconds = 3600
 
 func cleanMembers(answer proto.Message) {

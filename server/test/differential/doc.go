@@ -1,7 +1,7 @@
-// Package differential plays the same requests to a real etcd and to a member of
-// each engine, and wants the same answers: a long random workload, requests
-// that no client should send, and what clients of all kinds put on the wire.
+// Package differential sends the same requests to a real etcd and to one member per storage engine, and
+// checks that the responses are the same. It covers a long random workload, malformed requests, and raw HTTP
+// and TLS traffic.
 //
-// It holds tests only. All servers run in the test's process, with their data
-// in memory where the system has a place for that.
+// The package contains only tests. All servers run in the test process, with their data directories on tmpfs
+// where it is available.
 package differential

@@ -18,14 +18,14 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-var oddOps = flag.Int("difftest.odd", 6_000, "requests that no client should send")
+var oddOps = flag.Int("difftest.odd", 6_000, "number of malformed requests to send")
 
-// oddSeed is the same in each run, unless one is given: few requests have to meet
-// many errors.
+// malformedSeed returns a fixed seed unless -difftest.seed is given, because a short run has to trigger many
+// different errors.
 func oddSeed() uint64 { return max(*seed, 1) }
 
-// playAll plays the steps in order on every side at once, wants the same answers, and
-// returns etcd's.
+// runAndCompare runs the steps in order on all servers concurrently, checks that the results are the same,
+// and returns etcd's.
 func playAll(t testing.TB, sides []*side, steps ...step) []answer {
 	t.Helper()
 	answers := make([][]answer, len(sides))
@@ -49,17 +49,17 @@ func playAll(t testing.TB, sides []*side, steps ...step) []answer {
 	return answers[0]
 }
 
-// odd is one run of requests that no client should send.
+// malformedRun is the state of one run of malformed requests.
 type odd struct {
 	t     testing.TB
 	sides []*side
 	o     oddities
-	names []string // of all methods
-	// checked: users are checked.
+	names []string // the names of all methods
+	// authEnabled is set once authentication is enabled.
 	checked bool
-	// compactions are the revisions that were compacted to.
+	// compactions has the target revision of each compaction.
 	compactions []int64
-	// skipped counts the requests that were not sent, by reason. met counts the errors.
+	// skipped counts the requests that were not sent, by reason. errorsSeen counts the errors by message.
 	skipped, met map[string]int
 	sent         int
 }
@@ -77,8 +77,7 @@ func startOdd(t testing.TB) *odd {
 	return o
 }
 
-// Requests that no client should send get the same answer, be it an error or
-// not, and leave the same state.
+// Malformed requests get the same response or error as in etcd, and leave the same state.
 func TestSoakSameAnswersToOddRequests(t *testing.T) {
 	t.Parallel()
 	o := startOdd(t)
@@ -100,8 +99,8 @@ func TestSoakSameAnswersToOddRequests(t *testing.T) {
 	}
 }
 
-// FuzzOddRequests does the same with fuzzed requests. A difference may depend on what
-// was sent before in the same run.
+// FuzzOddRequests compares the responses to fuzzed requests. A difference may depend on earlier requests in
+// the same run.
 func FuzzOddRequests(f *testing.F) {
 	o := startOdd(f)
 	for n := range 200 {
@@ -132,7 +131,7 @@ func (o *odd) play(n int) {
 	}
 }
 
-// oddMetadata is metadata that callers may send with a request.
+// malformedMetadata is unusual gRPC metadata to send with a request.
 var oddMetadata = [][]string{
 	{"token", "nobody's"}, {"token", ""}, {"token", "a.1"}, {"token", "a.b.c"}, {"token", "x.99999999999999999999"},
 	{"token", "1", "token", "2"}, {"authorization", "Bearer x"}, {"authorization", ""}, {"Token", "T"},
@@ -143,7 +142,7 @@ var oddMetadata = [][]string{
 func (o *odd) next() oddCall {
 	for {
 		name := pickOf(o.o.rng, o.names)
-		if o.o.chance(50) { // the methods with the largest requests
+		if o.o.chance(50) { // Favor the methods with the most complex requests.
 			name = pickOf(o.o.rng, []string{pb.KV_Range_FullMethodName, pb.KV_Put_FullMethodName, pb.KV_Txn_FullMethodName, pb.Watch_Watch_FullMethodName})
 		}
 		c := oddCall{method: name, body: o.o.body(methods[name].input.Descriptor())}
@@ -161,8 +160,8 @@ func (o *odd) next() oddCall {
 	}
 }
 
-// makeUp returns steps that undo a request at once. They are for requests that would
-// change all later answers, and for those whose effect ends by itself at some time.
+// undoSteps returns steps that immediately undo a request that would change all later responses, or whose
+// effect would expire at an unpredictable time.
 func (o *odd) makeUp(r proto.Message) []step {
 	switch r := r.(type) {
 	case *pb.AlarmRequest:
@@ -190,49 +189,49 @@ func (o *odd) learn(s step, a answer) {
 	}
 }
 
-// unfit says why a call is left out. It would end this process, in which etcd runs,
-// too, or later answers would differ.
+// skipReason returns why a call must not be sent, or "". Such a call would crash etcd, which runs in this
+// process, or make later responses differ.
 func (o *odd) unfit(c oddCall) string {
 	r := c.request()
 	if o.checked && reversed(r) {
-		return "etcd's answer depends on how its tree of permissions has grown"
+		return "etcd's response depends on the shape of its permission tree"
 	}
 	switch r := r.(type) {
 	case *pb.TxnRequest:
 		if keeps(r) && deletesToEnd(r) {
-			return "etcd does not see that the delete names the same key, and panics"
+			return "etcd misses that the delete covers the same key, and panics"
 		}
 	case *pb.AlarmRequest:
 		if _, ok := pb.AlarmRequest_AlarmAction_name[int32(r.Action)]; !ok {
-			return "etcd panics of an action that it does not know"
+			return "etcd panics on an unknown alarm action"
 		}
 	case *pb.MemberAddRequest:
 		if !r.IsLearner {
-			return "a second voter would take the quorum along"
+			return "adding a second voter would lose the quorum"
 		}
 	case *pb.DowngradeRequest:
 		if r.Action == pb.DowngradeRequest_ENABLE {
-			return "the versions follow some time later"
+			return "the versions change asynchronously"
 		}
 	case *pb.CompactionRequest:
 		if r.Revision == 0 && len(o.compactions) == 0 {
-			return "etcd takes it, and remembers a hash"
+			return "etcd accepts revision 0 and stores a hash for it"
 		}
 	case *pb.HashKVRequest:
 		if slices.Contains(o.compactions, r.Revision) {
-			return "etcd answers with a hash that it took while it compacted"
+			return "etcd returns the hash that it computed during the compaction"
 		}
 	case *pb.LeaseGrantRequest:
 		if r.TTL < 1_000_000 && r.ID == 0 {
-			return "it would end while the run goes on"
+			return "the lease would expire during the run"
 		}
 	case *pb.AuthDisableRequest:
 		if o.checked {
-			return "users are to be checked"
+			return "authentication must stay enabled"
 		}
 	case *v3electionpb.LeaderRequest:
 		if c.method == v3electionpb.Election_Observe_FullMethodName {
-			return "it would go on for ever"
+			return "the stream would never end"
 		}
 	case *v3lockpb.LockRequest:
 		return waits(r.Lease)
@@ -246,10 +245,10 @@ func (o *odd) unfit(c oddCall) string {
 	return ""
 }
 
-const serversLease = "the key would have a lease that the server chose"
+const serversLease = "the key would have a server-chosen lease ID"
 
-// waits says why a request for a lock is left out. Only lease 7 asks for locks, so that
-// nobody has to wait for another owner.
+// lockSkipReason returns why a lock request must not be sent, or "". Only lease 7 acquires locks, so that no
+// request blocks on another owner.
 func waits(lease int64) string {
 	if lease == 0 {
 		return serversLease
@@ -260,7 +259,7 @@ func waits(lease int64) string {
 	return ""
 }
 
-// reversed tells whether a range in a message ends before it begins.
+// hasReversedRange reports whether any range in a message ends at or before its start key.
 func reversed(m proto.Message) bool {
 	if m == nil {
 		return false
@@ -292,8 +291,7 @@ func reversed(m proto.Message) bool {
 	return found
 }
 
-// anyOp tells whether such is true for an operation of a transaction, or of a
-// transaction nested in it.
+// anyOp reports whether match returns true for any operation of a transaction, including nested transactions.
 func anyOp(t *pb.TxnRequest, such func(*pb.RequestOp) bool) bool {
 	return slices.ContainsFunc(slices.Concat(t.GetSuccess(), t.GetFailure()), func(op *pb.RequestOp) bool {
 		return such(op) || op.GetRequestTxn() != nil && anyOp(op.GetRequestTxn(), such)
@@ -312,7 +310,7 @@ func deletesToEnd(t *pb.TxnRequest) bool {
 	})
 }
 
-// checkUsers has users checked from now on.
+// enableAuth creates the test users and enables authentication.
 func (o *odd) checkUsers() {
 	o.t.Helper()
 	o.checked = true

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// oddBodies are valid requests for the gateway, which mutated then changes.
+// validBodies has valid requests for the gRPC gateway, as input for mutate.
 var oddBodies = []struct{ path, body string }{
 	{"/v3/kv/range", `{"key":"YQ==","range_end":"AA==","limit":"2","sort_order":"DESCEND","sort_target":"MOD","serializable":true}`},
 	{"/v3/kv/put", `{"key":"YQ==","value":"dg==","lease":"0","prev_kv":true,"ignore_value":false}`},
@@ -31,7 +31,7 @@ var oddBodies = []struct{ path, body string }{
 	{"/v3/election/resign", `{"leader":{"name":"bg==","key":"aw==","rev":"1","lease":"8"}}`},
 }
 
-// oddJSON are JSON values of all kinds, and texts that are no JSON.
+// malformedJSON has JSON values of all types, and strings that are not valid JSON.
 var oddJSON = []string{
 	`null`, `true`, `"true"`, `0`, `1`, `-1`, `1.5`, `1e3`, `"1e3"`, `1e99`, `"-1"`, `"1 "`, `""`, `"x"`, `"YQ=="`, `"YQ"`, `"_-8="`, `"***"`,
 	`[]`, `{}`, `[null]`, `[1,2]`, `["YQ=="]`, `{"key":"YQ=="}`, `99999999999999999999`, `"99999999999999999999"`, `0x1`, `NaN`, `nope`, `'x'`,
@@ -43,7 +43,7 @@ var (
 	ownNumbers = regexp.MustCompile(`"(raft_term|cluster_id|member_id|ID|token)":"[^"]*"`)
 )
 
-// mutated is a body with something wrong.
+// mutate returns body with a random defect.
 func mutated(r *rand.Rand, body string) string {
 	switch at := r.IntN(len(body)); r.IntN(10) {
 	case 0:
@@ -54,9 +54,9 @@ func mutated(r *rand.Rand, body string) string {
 		return body + pickOf(r, oddJSON)
 	case 3:
 		return strings.Replace(body, `{"`, `{"unknown":`+pickOf(r, oddJSON)+`,"`, 1)
-	case 4: // the same field again
+	case 4: // duplicate field
 		return strings.TrimSuffix(body, "}") + "," + strings.TrimPrefix(body, "{")
-	case 5: // a name in other letters
+	case 5: // field name in a different case
 		return strings.Replace(body, `_`, ``, 1)
 	case 6:
 		return pickOf(r, oddJSON)
@@ -66,7 +66,7 @@ func mutated(r *rand.Rand, body string) string {
 	return body[:v[0]+1] + pickOf(r, oddJSON) + body[v[1]:]
 }
 
-// oddHTTP is a request to the gateway.
+// gatewayRequest is an HTTP request to the gRPC gateway.
 type oddHTTP struct{ method, path, kind, body string }
 
 func (o oddHTTP) send(t *testing.T, addr string) string {
@@ -86,8 +86,8 @@ func (o oddHTTP) send(t *testing.T, addr string) string {
 	return fmt.Sprintf("%d %s %s %s %v", resp.StatusCode, resp.Header.Get("Content-Type"), resp.Header.Get("Location"), text, err)
 }
 
-// For JSON of the wrong type, invalid JSON, and unknown paths and methods, status and
-// text are the same as etcd's.
+// For JSON of the wrong type, invalid JSON, and unknown paths and methods, the status and the body match
+// etcd's.
 func TestSameAnswersToOddJSON(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(oddSeed(), 2))

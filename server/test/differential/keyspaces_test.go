@@ -13,19 +13,19 @@ import (
 	"metastore.io/metastore/server/rpc/metastorepb"
 )
 
-// keyspaceDomain is the members' domain for keyspaces.
+// keyspaceDomain is the members' --keyspace-domain.
 const keyspaceDomain = "stores.test"
 
 const (
-	// keyspacesAtOnce have a workload of their own each.
+	// concurrentKeyspaces is the number of keyspaces, each of which runs its own workload.
 	keyspacesAtOnce = 3
-	// keyspaceShare: each of them gets 1/keyspaceShare of the requests that the default
-	// keyspace gets in its test.
+	// keyspaceOpsDivisor scales down each keyspace's number of requests, relative to the test of the default
+	// keyspace.
 	keyspaceShare = 10
 )
 
-// Several keyspaces of a member, each with a random workload of its own at the same time. Each
-// answers as an etcd that has only that workload.
+// Several keyspaces of one member run separate random workloads concurrently. Each keyspace responds like an
+// etcd that runs only its workload.
 func TestSameAnswersAsEtcdInKeyspaces(t *testing.T) { testSameAnswersInKeyspaces(t, *wantedOps) }
 
 func TestSoakSameAnswersAsEtcdInKeyspaces(t *testing.T) { testSameAnswersInKeyspaces(t, soakOps) }
@@ -51,7 +51,7 @@ func testSameAnswersInKeyspaces(t *testing.T, ops int) {
 	all.Wait()
 }
 
-// keyspaceSides are a new etcd and a new keyspace of each member.
+// keyspaceServers returns a new etcd, and a new keyspace on each member.
 func keyspaceSides(t *testing.T, members []*side, name string) []*side {
 	t.Helper()
 	etcd := startEtcd(t, limits{})
@@ -70,7 +70,7 @@ func keyspaceSides(t *testing.T, members []*side, name string) []*side {
 	return sides
 }
 
-// createKeyspace makes a keyspace with the limits of an etcd.
+// createKeyspace creates a keyspace with etcd's default limits.
 func createKeyspace(t *testing.T, m *side, name string) {
 	t.Helper()
 	quota, noLimit := int64(2<<30), int64(-1)

@@ -20,7 +20,7 @@ const (
 	messageLimit = requestLimit + 512<<10
 )
 
-// putOf returns a put that has size bytes on the wire.
+// putOfSize returns a put request whose encoding has size bytes.
 func putOf(size int) *pb.PutRequest {
 	r := &pb.PutRequest{Key: []byte("large")}
 	r.Value = make([]byte, size-proto.Size(r)-5)
@@ -28,7 +28,7 @@ func putOf(size int) *pb.PutRequest {
 	return r
 }
 
-// sized is a call with options for gRPC. Its text has only its size.
+// largeCall is a call with gRPC call options. It prints the size of its request instead of the content.
 type sized struct {
 	call
 	options []grpc.CallOption
@@ -71,7 +71,7 @@ func compares(n int) *pb.TxnRequest {
 	return t
 }
 
-// Messages at each limit and just above it, as they are and compressed.
+// Messages at and just above each limit get the same responses as in etcd, with and without compression.
 func TestSameAnswersAtTheLimits(t *testing.T) {
 	t.Parallel()
 	sides := startSides(t, limits{})
@@ -79,13 +79,13 @@ func TestSameAnswersAtTheLimits(t *testing.T) {
 	add := func(method string, r proto.Message, o ...grpc.CallOption) {
 		steps = append(steps, sized{call{"", method, r}, o})
 	}
-	// Before etcd checks the size of a request, it adds about 18 bytes.
+	// etcd adds about 18 bytes to a request before it checks the size.
 	for _, size := range []int{
 		requestLimit - 30, requestLimit, requestLimit + 1, messageLimit - 1, messageLimit, messageLimit + 1, 2 * messageLimit,
 	} {
 		add(pb.KV_Put_FullMethodName, putOf(size))
 		add(pb.KV_Put_FullMethodName, putOf(size), grpc.UseCompressor(gzip.Name))
-		// The limit for proposals does not hold for reads.
+		// The proposal size limit does not apply to reads.
 		add(pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: make([]byte, size-5)})
 		add(pb.KV_Txn_FullMethodName, &pb.TxnRequest{Success: []*pb.RequestOp{
 			{Request: &pb.RequestOp_RequestPut{RequestPut: putOf(size - 10)}}}})
@@ -98,7 +98,7 @@ func TestSameAnswersAtTheLimits(t *testing.T) {
 		add(pb.KV_Txn_FullMethodName, compares(n))
 		add(pb.KV_Txn_FullMethodName, nested(28, n-28))
 	}
-	// An answer of more than the 4 MiB that a client takes unless told otherwise.
+	// Build a response that exceeds a gRPC client's default limit of 4 MiB.
 	for i := range 4 {
 		add(pb.KV_Put_FullMethodName, &pb.PutRequest{Key: fmt.Append(nil, "part", i), Value: make([]byte, requestLimit-100)})
 	}
@@ -109,7 +109,7 @@ func TestSameAnswersAtTheLimits(t *testing.T) {
 	playAll(t, sides, steps...)
 }
 
-// hold opens a watch stream that stays, and waits until it is there.
+// openWatchStream opens a long-lived watch stream, and waits until its watcher is created.
 func hold(ctx context.Context, s *side) error {
 	w, err := pb.NewWatchClient(s.conn).Watch(ctx)
 	if err != nil {
@@ -126,14 +126,14 @@ func hold(ctx context.Context, s *side) error {
 	return err
 }
 
-// A connection takes a thousand streams, or as many as the server is told to;
-// all others wait.
+// A connection accepts a thousand concurrent streams by default, or up to the configured limit. Further
+// streams wait.
 func TestSameStreams(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		limit   uint32
 		streams int
-		more    bool // one more call gets through
+		more    bool // one more RPC succeeds
 	}{{0, 1000, true}, {100, 99, true}, {100, 100, false}} {
 		for _, s := range startSides(t, limits{maxStreams: c.limit}) {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*callTimeout)

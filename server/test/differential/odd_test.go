@@ -10,15 +10,14 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// oddities makes the bytes of requests that no client should send: fields with values
-// that make no sense, fields that are missing, repeated, unknown, or of another type,
-// and bytes that are no message at all. It writes the wire format by itself, since no
-// library would.
+// malformedGenerator generates encoded requests that no client should send: fields with nonsensical values,
+// fields that are missing, repeated, unknown or of the wrong type, and bytes that are not a message at all.
+// It writes the protobuf wire format directly, because no library would produce these.
 type oddities struct{ rng *rand.Rand }
 
 func (o oddities) chance(percent int) bool { return o.rng.IntN(100) < percent }
 
-// mostNested bounds how deep messages are within each other.
+// maxNesting limits the nesting depth of messages.
 const mostNested = 4
 
 var (
@@ -38,7 +37,7 @@ var (
 
 func pickOf[T any](r *rand.Rand, of []T) T { return of[r.IntN(len(of))] }
 
-// body returns the bytes of a request with this descriptor.
+// body returns an encoded request of the message type d.
 func (o oddities) body(d protoreflect.MessageDescriptor) []byte {
 	switch o.rng.IntN(20) {
 	case 0:
@@ -46,7 +45,7 @@ func (o oddities) body(d protoreflect.MessageDescriptor) []byte {
 	case 1:
 		b := o.message(d, 0)
 		return b[:o.rng.IntN(len(b)+1)]
-	case 2: // one byte is another
+	case 2: // Corrupt one byte.
 		b := o.message(d, 0)
 		if len(b) > 0 {
 			b[o.rng.IntN(len(b))] = byte(o.rng.UintN(256))
@@ -74,12 +73,12 @@ func (o oddities) message(d protoreflect.MessageDescriptor, depth int) []byte {
 		case depth >= mostNested && f.Message() != nil:
 		case f.IsList():
 			n = o.rng.IntN(4)
-		case f.ContainingOneof() != nil: // mostly one of them
+		case f.ContainingOneof() != nil: // Usually set only one field of a oneof.
 			if o.rng.IntN(f.ContainingOneof().Fields().Len()) == 0 {
 				n = 1
 			}
 		case o.chance(3):
-			n = 2 // the last one counts; messages are merged
+			n = 2 // The last scalar wins, and messages are merged.
 		case o.chance(65):
 			n = 1
 		}
@@ -93,7 +92,7 @@ func (o oddities) message(d protoreflect.MessageDescriptor, depth int) []byte {
 	return b
 }
 
-// field appends one field, now and then with another type.
+// field appends one field, occasionally with the wrong wire type.
 func (o oddities) field(b []byte, f protoreflect.FieldDescriptor, depth int) []byte {
 	n := f.Number()
 	if o.chance(1) {
@@ -110,7 +109,7 @@ func (o oddities) field(b []byte, f protoreflect.FieldDescriptor, depth int) []b
 		return protowire.AppendVarint(protowire.AppendTag(b, n, protowire.VarintType), uint64(o.rng.IntN(3)))
 	case protoreflect.EnumKind:
 		v := uint64(pickOf(o.rng, oddEnums))
-		if f.IsList() && o.chance(50) { // filters of watchers can come packed
+		if f.IsList() && o.chance(50) { // Watch filters may be packed.
 			return appendBytes(b, n, protowire.AppendVarint(nil, v))
 		}
 		return protowire.AppendVarint(protowire.AppendTag(b, n, protowire.VarintType), v)
@@ -122,7 +121,7 @@ func appendBytes(b []byte, n protowire.Number, v []byte) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(b, n, protowire.BytesType), v)
 }
 
-// unknown appends a field that no request has.
+// unknown appends a field with a number that no request defines.
 func (o oddities) unknown(b []byte) []byte {
 	const n = 1000
 	switch o.rng.IntN(5) {
@@ -130,12 +129,12 @@ func (o oddities) unknown(b []byte) []byte {
 		return protowire.AppendVarint(protowire.AppendTag(b, n, protowire.VarintType), 1)
 	case 1:
 		return appendBytes(b, n, []byte("\xff"))
-	case 2: // a group that ends
+	case 2: // a terminated group
 		b = protowire.AppendTag(b, n, protowire.StartGroupType)
 		return protowire.AppendTag(b, n, protowire.EndGroupType)
-	case 3: // a group that does not
+	case 3: // an unterminated group
 		return protowire.AppendTag(b, n, protowire.StartGroupType)
 	}
-	// A number of more than 64 bits.
+	// A varint of more than 64 bits.
 	return append(protowire.AppendTag(b, n, protowire.VarintType), bytes.Repeat([]byte{0xff}, 11)...)
 }

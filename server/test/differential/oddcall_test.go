@@ -14,10 +14,10 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// frame is the bytes of a message as they go over the wire.
+// rawMessage is an already encoded message.
 type frame []byte
 
-// frames is the codec that sends a frame as it is.
+// rawCodec is a gRPC codec that sends a rawMessage unchanged.
 type frames struct{}
 
 func (frames) Name() string { return "proto" }
@@ -31,12 +31,12 @@ func (frames) Marshal(v any) ([]byte, error) {
 
 func (frames) Unmarshal(data []byte, v any) error { return proto.Unmarshal(data, v.(proto.Message)) }
 
-// oddCall sends bytes to a method.
+// rawCall is a step that sends arbitrary bytes to a method.
 type oddCall struct {
 	as     string
 	method string
 	body   []byte
-	md     []string // further metadata, in pairs
+	md     []string // additional metadata, as key-value pairs
 }
 
 func (c oddCall) String() string {
@@ -47,7 +47,7 @@ func (c oddCall) String() string {
 	return fmt.Sprintf("%s as %q with %q: %s\n(%s)", c.method, c.as, c.md, hex.EncodeToString(c.body), text)
 }
 
-// request decodes the bytes; nil if they are no message.
+// request decodes the body, or returns nil if it is not a valid message.
 func (c oddCall) request() proto.Message {
 	m, ok := methods[c.method]
 	if !ok {
@@ -65,7 +65,7 @@ func (c oddCall) play(ctx context.Context, s *side) answer {
 	defer cancel()
 	ctx = metadata.AppendToOutgoingContext(ctx, c.md...)
 	m, ok := methods[c.method]
-	if !ok { // any will do
+	if !ok { // Any unary method will do.
 		m = methods[pb.KV_Put_FullMethodName]
 	}
 	if c.method == pb.Watch_Watch_FullMethodName {
@@ -78,23 +78,22 @@ func (c oddCall) play(ctx context.Context, s *side) answer {
 		cleanOdd(r)
 	}
 	if c.method == pb.Maintenance_Snapshot_FullMethodName && len(a.messages) > 1 {
-		a.messages = a.messages[:1] // their number depends on the size of the file
+		a.messages = a.messages[:1] // The number of messages depends on the snapshot size.
 	}
 	return a
 }
 
-// cleanOdd removes the leases to which servers gave IDs. If they come from a Resign,
-// they end by themselves.
+// dropServerLeases removes leases with server-chosen IDs from a response. Those that a Resign creates expire
+// on their own.
 func cleanOdd(answer proto.Message) {
 	if r, ok := answer.(*pb.LeaseLeasesResponse); ok {
 		r.Leases = slices.DeleteFunc(r.Leases, func(l *pb.LeaseStatus) bool { return !slices.Contains(oddInts, l.ID) })
 	}
 }
 
-// watch sends the bytes on a stream of its own, and returns the answers about watchers.
-// It leaves out events and progress, which come at any time. Then it sends a request
-// that is always refused in the same way. Once that is refused, the bytes have been
-// answered.
+// watch sends the body on a new stream, and returns the responses that create or cancel watchers. It omits
+// events and progress notifications, whose timing varies. The body is followed by a sentinel request that is
+// always rejected in the same way; that rejection shows that the body has been processed.
 func (c oddCall) watch(ctx context.Context, s *side) (a answer) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -105,7 +104,7 @@ func (c oddCall) watch(ctx context.Context, s *side) (a answer) {
 	last := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{StartRevision: -1}}}
 	for _, m := range []any{frame(c.body), last} {
 		if stream.SendMsg(m) != nil {
-			break // the answer tells why
+			break // RecvMsg returns the reason.
 		}
 	}
 	refusals := 1
@@ -117,7 +116,7 @@ func (c oddCall) watch(ctx context.Context, s *side) (a answer) {
 		if err := stream.RecvMsg(r); err != nil {
 			return answer{a.messages, err}
 		}
-		// A watcher of what is compacted is cancelled when it gets its turn.
+		// A watcher on a compacted revision is canceled asynchronously.
 		if !r.Created && (!r.Canceled || r.CompactRevision != 0) {
 			continue
 		}

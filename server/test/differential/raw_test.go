@@ -23,23 +23,23 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// framed puts gRPC's prefix before a message.
+// grpcFrame prepends gRPC's length prefix to a message.
 func framed(flag byte, size int, body []byte) []byte {
 	b := binary.BigEndian.AppendUint32([]byte{flag}, uint32(size))
 	return append(b, body...)
 }
 
-// http2Request is a request as gRPC sends it, or not quite.
+// http2Request is a valid or almost valid gRPC request at the HTTP/2 level.
 type http2Request struct {
 	method, path string
 	header       map[string]string
 	body         []byte
 }
 
-// told are the headers that are compared.
+// comparedHeaders lists the response headers that are compared.
 var told = []string{"Content-Type", "Grpc-Encoding", "Grpc-Status", "Grpc-Message", "Allow", "Location"}
 
-// send gives what came back, as text.
+// send sends the request and returns a summary of the response.
 func (r http2Request) send(t *testing.T, addr string) string {
 	t.Helper()
 	tr := &http.Transport{DisableCompression: true, Protocols: new(http.Protocols)}
@@ -73,8 +73,8 @@ func (r http2Request) send(t *testing.T, addr string) string {
 	return text
 }
 
-// Clients of HTTP/2 may send what no gRPC library would send, or only one that
-// compresses.
+// HTTP/2 requests that no gRPC library would send, or only one with compression, get the same responses as in
+// etcd.
 func TestSameHTTP2AsEtcd(t *testing.T) {
 	t.Parallel()
 	message, err := proto.Marshal(&pb.RangeRequest{Key: []byte("a")})
@@ -142,12 +142,12 @@ func TestSameHTTP2AsEtcd(t *testing.T) {
 	}
 }
 
-// passing matches the parts that differ in every answer.
+// volatileParts matches the parts that vary between responses.
 var passing = regexp.MustCompile(`Date: [^\r]*|"raft_term":"\d+"`)
 
-// compareRawResponses sends text to every side and expects etcd's response from each. Only a timeout
-// can show that a server keeps a connection open, so the first attempt waits for just idleTimeout.
-// A slow server looks the same as a silent one, so a difference is retried with longer timeouts.
+// compareRawResponses sends text to every server and expects etcd's response from each. Only a timeout can
+// show that a server keeps a connection open, so the first attempt waits for just idleTimeout. A slow server
+// looks the same as a silent one, so a difference is retried with longer timeouts.
 func compareRawResponses(t *testing.T, sides []*side, text string, idleTimeout time.Duration) {
 	t.Helper()
 	responses := make([]string, len(sides))
@@ -169,8 +169,8 @@ func compareRawResponses(t *testing.T, sides []*side, text string, idleTimeout t
 	}
 }
 
-// talk sends bytes and returns all that comes back, until the server closes the
-// connection or says nothing for the time of patience.
+// sendRaw sends bytes and returns everything received until the server closes the connection or is silent for
+// idleTimeout.
 func talk(t *testing.T, addr, text string, patience time.Duration) string {
 	t.Helper()
 	conn, err := net.Dial("tcp", addr)
@@ -194,14 +194,14 @@ func talk(t *testing.T, addr, text string, patience time.Duration) string {
 		case err == nil:
 		case errors.Is(err, os.ErrDeadlineExceeded):
 			return said(got) + ", open"
-		default: // closed, or reset where it had not read all
+		default: // closed, or reset if the server left data unread
 			return said(got) + ", closed"
 		}
 	}
 }
 
-// said returns an answer without the parts that differ each time. For HTTP/2, it
-// returns only that name, since the settings are each server's own choice.
+// normalizeRaw returns a response without its volatile parts. For HTTP/2, it returns only the protocol name,
+// because each server chooses its own settings.
 func said(got []byte) string {
 	if len(got) > 3 && got[0] == 0 && http2.FrameType(got[3]) == http2.FrameSettings {
 		return "HTTP/2"
@@ -209,8 +209,8 @@ func said(got []byte) string {
 	return fmt.Sprintf("%q", passing.ReplaceAll(got, nil))
 }
 
-// The port for clients may get other bytes than gRPC: HTTP/1 of all kinds, TLS although
-// the port has none, and bytes without a meaning.
+// The client port handles traffic other than gRPC as etcd does: all kinds of HTTP/1, TLS on a plaintext port,
+// and garbage.
 func TestSameAnswersToOddBytes(t *testing.T) {
 	t.Parallel()
 	sides := startSides(t, limits{tcp: true})
@@ -243,14 +243,14 @@ func TestSameAnswersToOddBytes(t *testing.T) {
 		"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
 		"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\nGET / HTTP/1.1\r\n\r\n",
 		"PRI * HTTP/2.0\r\n\r\nXX\r\n\r\n",
-		"\x16\x03\x01\x00\xa5\x01\x00\x00\xa1\x03\x03" + strings.Repeat("\x00", 100), // hello of TLS
+		"\x16\x03\x01\x00\xa5\x01\x00\x00\xa1\x03\x03" + strings.Repeat("\x00", 100), // TLS ClientHello
 		"\x00\x00\x00\x00", "\xff\xff\xff\xff\xff\xff\xff\xff", "\r\n\r\n", strings.Repeat("A", 100_000),
 	} {
 		compareRawResponses(t, sides, text, 100*time.Millisecond)
 	}
 }
 
-// The gateway and all else of HTTP is there on a Unix socket, too.
+// The gRPC gateway and the other HTTP endpoints are also served on a Unix socket.
 func TestSameHTTPOnSockets(t *testing.T) {
 	t.Parallel()
 	var answers []string
@@ -279,8 +279,7 @@ func TestSameHTTPOnSockets(t *testing.T) {
 	}
 }
 
-// In this process etcd brings the decompressor along, which has to be in the
-// program as well.
+// In this process, etcd registers the gzip decompressor. The server binary must link it too.
 func TestProgramTakesCompressedRequests(t *testing.T) {
 	out, err := exec.Command("go", "list", "-deps", "metastore.io/metastore/server/cmd/metastore").Output()
 	if err != nil {

@@ -11,25 +11,24 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// generator makes random requests around a small set of keys, leases, users
-// and revisions, so that they meet.
+// generator generates random requests over a small set of keys, leases, users and revisions, so that the
+// requests interact.
 type generator struct {
 	rng *rand.Rand
-	// rev and compacted are about the newest and the compacted revision. Random revisions
-	// are chosen around them.
+	// rev and compacted approximate the newest and the compacted revision. Random revisions are chosen near
+	// them.
 	rev, compacted int64
-	// keep lets the puts of a transaction keep values and leases. Then it has
-	// no deletes up to the end of all keys: etcd does not see that such a
-	// delete names the same key, and panics.
+	// allowIgnoreFlags lets the puts of a transaction set IgnoreValue and IgnoreLease. Such a transaction has
+	// no open-ended deletes, because etcd misses that they cover the same key, and panics.
 	keep bool
-	// recreates: since all were last compared, a transaction may have deleted a key and
-	// written it anew, see workload.recreates.
+	// recreates is set if a transaction may have deleted and recreated a key since the last full comparison.
+	// See workload.recreates.
 	recreates bool
-	// checked: users are checked now. Then there are no reversed ranges: etcd's answer to
-	// those depends on how its tree of permissions has grown.
+	// authEnabled is set while authentication is enabled. No reversed ranges are generated then, because
+	// etcd's response to them depends on the shape of its permission tree.
 	checked bool
-	// ends has the only end that permissions from a key on may get. If a role has several
-	// permissions from the same key on, etcd changes the type of the first one only.
+	// permissionEnds has the only range end that permissions with a given start key may use. If a role has
+	// several permissions with the same start key, etcd changes the type of only the first one.
 	ends map[string][]byte
 }
 
@@ -41,8 +40,8 @@ func (g *generator) chance(percent int) bool { return g.rng.IntN(100) < percent 
 
 func (g *generator) pick(of ...string) string { return of[g.rng.IntN(len(of))] }
 
-// key returns an odd key, or one of a row of keys, which is long enough for many chunks
-// of a RangeStream.
+// key returns an edge-case key, or one from a sequence of keys that is long enough to span many chunks of a
+// RangeStream.
 func (g *generator) key() []byte {
 	if g.chance(30) {
 		return fmt.Appendf(nil, "k/%02d", g.rng.IntN(60))
@@ -63,10 +62,10 @@ func (g *generator) end(from []byte) []byte {
 	if g.checked && bytes.Compare(from, end) >= 0 {
 		return append(bytes.Clone(from), 0)
 	}
-	return end // maybe before from
+	return end // may sort before from
 }
 
-// prefixEnd ends the range of all keys that begin with from.
+// prefixEnd returns the range end for the prefix from.
 func prefixEnd(from []byte) []byte {
 	end := bytes.Clone(from)
 	if end[len(end)-1] == 0xff {
@@ -76,7 +75,7 @@ func prefixEnd(from []byte) []byte {
 	return end
 }
 
-// bounds is a range that is not reversed.
+// bounds returns a range that is not reversed.
 func (g *generator) bounds() (key, end []byte) {
 	before := g.checked
 	g.checked = true
@@ -94,7 +93,7 @@ func (g *generator) revision() int64 {
 	return g.oldRevision()
 }
 
-// oldRevision is around the compacted ones, around the newest, or between.
+// oldRevision returns a revision near the compacted one, near the newest one, or in between.
 func (g *generator) oldRevision() int64 {
 	return g.compacted - 3 + g.rng.Int64N(max(g.rev-g.compacted, 0)+6)
 }
@@ -106,7 +105,7 @@ func (g *generator) put() *pb.PutRequest {
 	switch g.rng.IntN(10) {
 	case 0:
 		if r.IgnoreValue = true; g.chance(10) {
-			r.Value = g.value() // refused
+			r.Value = g.value() // The request is then invalid.
 		}
 	case 1:
 	default:
@@ -153,9 +152,8 @@ func (g *generator) get() *pb.RangeRequest {
 	return r
 }
 
-// stream returns a range for RangeStream, mostly a valid one. None has a target to sort
-// by without an order: etcd accepts that, but sorts each chunk by itself, and goes on
-// after the last key of the chunk.
+// stream returns a RangeStream request, which is usually valid. It never sets a sort target without a sort
+// order: etcd accepts that, but sorts each chunk separately, and continues after the chunk's last key.
 func (g *generator) stream() *pb.RangeRequest {
 	r := g.get()
 	if r.SortOrder == pb.RangeRequest_NONE {
@@ -241,7 +239,7 @@ func (g *generator) op(depth int, readOnly bool) *pb.RequestOp {
 	return &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: d}}
 }
 
-// grant asks for a lease that outlives the run.
+// grant returns a request for a lease that outlives the run.
 func (g *generator) grant() *pb.LeaseGrantRequest {
 	r := &pb.LeaseGrantRequest{ID: g.lease(), TTL: 1_000_000 + g.rng.Int64N(1000)}
 	if g.chance(5) {
@@ -279,14 +277,14 @@ func (g *generator) watch() *pb.WatchCreateRequest {
 	return r
 }
 
-// Users have their names as passwords.
+// Each user's password is the user name.
 
 func (g *generator) user() string { return g.pick("root", "u1", "u2", "u3", "u4", "") }
 
 func (g *generator) role() string { return g.pick("root", "r1", "r2", "r3", "") }
 
-// manage changes users and roles, or asks about them. It leaves root alone,
-// which the workload needs.
+// authRequest returns a request that changes or queries users and roles. It does not change root, which the
+// workload needs.
 func (g *generator) manage() (method string, r proto.Message) {
 	user, role := g.user(), g.role()
 	if role == "root" && g.chance(80) {

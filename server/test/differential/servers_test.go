@@ -22,37 +22,35 @@ import (
 	"metastore.io/metastore/server/store/engine/rocksdb"
 )
 
-// limits are what tests change of the servers' configuration.
+// serverOptions has the server settings that tests vary.
 type limits struct {
 	maxStreams uint32
-	tcp        bool // clients come by TCP and not by a Unix socket
-	// tls is for clients, who then come by TCP.
+	tcp        bool // serve clients over TCP instead of a Unix socket
+	// tls enables TLS for clients, and implies tcp.
 	tls transport.TLSInfo
 }
 
-// side is one of the servers that are compared.
+// server is one of the servers under comparison.
 type side struct {
 	name string
-	addr string // of the client URL: host:port, or a path
+	addr string // the client address: host:port, or a socket path
 	conn *grpc.ClientConn
-	// hidesPeers: clients of a keyspace do not learn where members reach each other, so that
-	// this is not compared.
+	// hidesPeers excludes peer URLs from the comparison, because clients of a keyspace cannot see them.
 	hidesPeers bool
-	// tokens are those that this server gave to users.
+	// tokens has the auth token that this server issued to each user.
 	tokens  map[string]string
 	watches watches
 }
 
-// tickMillis and electionMillis make the first election quick. A lease lives
-// one second at least.
+// tickMillis and electionMillis make the first election quick. The minimum lease TTL is then one second.
 const (
 	tickMillis     = 10
 	electionMillis = 100
-	// tokenSeconds is longer than every run, since the expiry of tokens is not compared.
+	// tokenSeconds is longer than any run, because token expiry is not compared.
 	tokenSeconds = 1_000_000
 )
 
-// startSides starts etcd, which is the first, and a member of each engine.
+// startServers starts etcd and one member per engine. etcd is first in the result.
 func startSides(t testing.TB, l limits) []*side {
 	t.Helper()
 	sides := []*side{startEtcd(t, l)}
@@ -66,7 +64,7 @@ func startSides(t testing.TB, l limits) []*side {
 	return sides
 }
 
-// engines are the storage engines that this build has.
+// engines returns the storage engines in this build.
 func engines() []string {
 	if rocksdb.Built {
 		return []string{config.EngineRocksDB, config.EngineMemory}
@@ -74,8 +72,7 @@ func engines() []string {
 	return []string{config.EngineMemory}
 }
 
-// dataDir returns a folder in memory if the system has one, since only answers are
-// compared.
+// dataDir returns a temporary directory, on tmpfs if available, because only responses are compared.
 func dataDir(t testing.TB) string {
 	t.Helper()
 	if dir, err := os.MkdirTemp("/dev/shm", "difftest"); err == nil {
@@ -85,7 +82,7 @@ func dataDir(t testing.TB) string {
 	return t.TempDir()
 }
 
-// clientURL is where a server with its data in dir listens.
+// clientURL returns the listen URL for a server whose files are in dir.
 func (l limits) clientURL(t testing.TB, dir string) url.URL {
 	t.Helper()
 	scheme := "http"
@@ -98,7 +95,7 @@ func (l limits) clientURL(t testing.TB, dir string) url.URL {
 	return url.URL{Scheme: scheme, Host: freeport.On("127.0.0.1")}
 }
 
-// peerURL is for a member that has no peers.
+// peerURL is the peer URL of a single-member cluster.
 var peerURL = []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
 
 func startEtcd(t testing.TB, l limits) *side {
@@ -124,7 +121,7 @@ func startEtcd(t testing.TB, l limits) *side {
 	}
 	t.Cleanup(etcd.Close)
 	<-etcd.Server.ReadyNotify()
-	// Without a cluster version, etcd refuses to validate a downgrade, and panics when one is cancelled.
+	// Without a cluster version, etcd refuses to validate a downgrade, and panics when one is canceled.
 	for began := time.Now(); etcd.Server.ClusterVersion() == nil; time.Sleep(5 * time.Millisecond) {
 		if time.Since(began) > time.Minute {
 			t.Fatal("etcd has no cluster version after a minute")
@@ -164,7 +161,7 @@ func startMember(t testing.TB, engine string, l limits) *side {
 	return &side{name: engine, addr: u.Host + u.Path}
 }
 
-// dial connects without the retries of etcd's client.
+// dial opens a plain gRPC connection, without the retries of etcd's client.
 func dial(t testing.TB, addr string, options ...grpc.DialOption) *grpc.ClientConn {
 	t.Helper()
 	if filepath.IsAbs(addr) {

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Requests that would crash an etcd are refused, and the member goes on.
+// Requests that would crash etcd are rejected, and the member keeps serving.
 func TestWhatEtcdDoesNotSurvive(t *testing.T) {
 	key, all := []byte("a"), []byte{0}
 	keepAfterDelete := &pb.TxnRequest{Success: []*pb.RequestOp{
@@ -40,7 +40,7 @@ func TestWhatEtcdDoesNotSurvive(t *testing.T) {
 				t.Errorf("%s: %.100v: %v", engine, c.request, err)
 			}
 		}
-		// The longest name that is accepted fits into a snapshot.
+		// The longest accepted name fits in a snapshot.
 		if err := play(pb.Auth_RoleAdd_FullMethodName, &pb.AuthRoleAddRequest{Name: longName[1:]}); err != nil {
 			t.Errorf("%s: a long name: %v", engine, err)
 		}
@@ -53,7 +53,7 @@ func TestWhatEtcdDoesNotSurvive(t *testing.T) {
 	}
 }
 
-// Names that no method has, and the health service, which has its own errors.
+// Unknown method names and invalid health checks get the same errors as in etcd.
 func TestSameAnswersToOddMethods(t *testing.T) {
 	t.Parallel()
 	sides := startSides(t, limits{})

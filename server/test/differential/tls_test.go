@@ -20,15 +20,15 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 )
 
-// authority signs certificates.
+// testCA is a certificate authority for tests.
 type authority struct {
 	t    *testing.T
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 }
 
-// issue makes a certificate for this machine, changed as wanted; an authority
-// without one of its own signs itself.
+// issue issues a certificate for 127.0.0.1, after applying change to its template. The certificate is
+// self-signed if the CA has none yet.
 func (a *authority) issue(change func(*x509.Certificate)) tls.Certificate {
 	a.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -68,7 +68,7 @@ func newAuthority(t *testing.T) *authority {
 	return a
 }
 
-// write puts a certificate and its key into files.
+// writeKeyPair writes a certificate and its key to files, and returns their paths.
 func write(t *testing.T, c tls.Certificate) (cert, key string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -85,9 +85,8 @@ func write(t *testing.T, c tls.Certificate) (cert, key string) {
 	return cert, key
 }
 
-// knock does a TLS handshake and, with ask, asks for the version. It does not report
-// the negotiated protocol: a client that only knows HTTP/1 is told of it by a member,
-// and not by etcd.
+// probeTLS performs a TLS handshake and, if sendRequest is set, requests /version. It does not report the
+// negotiated protocol, because a member confirms HTTP/1 to a client that offers only that, and etcd does not.
 func knock(t *testing.T, addr string, c *tls.Config, ask bool) string {
 	t.Helper()
 	conn, err := tls.DialWithDialer(&net.Dialer{Timeout: callTimeout}, "tcp", addr, c)
@@ -108,7 +107,8 @@ func knock(t *testing.T, addr string, c *tls.Config, ask bool) string {
 	return fmt.Sprintf("%q, %v", b[:n], err)
 }
 
-// A port that needs certificates gets wrong ones, and connections without TLS.
+// A port that requires client certificates treats invalid certificates and plaintext connections as etcd
+// does.
 func TestSameTLSAsEtcd(t *testing.T) {
 	t.Parallel()
 	a, stranger := newAuthority(t), newAuthority(t)
@@ -139,8 +139,8 @@ func TestSameTLSAsEtcd(t *testing.T) {
 		for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
 			c := &tls.Config{RootCAs: pool, MinVersion: version, MaxVersion: version}
 			c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &client, nil }
-			// With TLS 1.3, the server refuses a certificate only after the handshake. A request
-			// that is sent meanwhile may cause a reset, which hides that answer.
+			// With TLS 1.3, the server rejects a certificate only after the handshake. A request that is sent
+			// meanwhile may cause a reset, which hides the rejection.
 			compare(fmt.Sprintf("%s, %s", name, tls.VersionName(version)), func(addr string) string { return knock(t, addr, c, false) })
 		}
 	}
@@ -161,7 +161,7 @@ func TestSameTLSAsEtcd(t *testing.T) {
 	}
 }
 
-// startTLS starts sides that are not dialled.
+// startServersWithoutDial is like startServers, but does not connect to the servers.
 func startTLS(t *testing.T, l limits) []*side {
 	t.Helper()
 	sides := []*side{startEtcd(t, l)}

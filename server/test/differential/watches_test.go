@@ -15,34 +15,34 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// watches are the watch streams of one side, one for each user.
+// watches holds the watch streams of one server, one per user.
 type watches struct {
 	streams map[string]*watchStream
 }
 
-// watchStream sorts what comes by watcher.
+// watchStream receives the responses on a watch stream, and groups them by watcher.
 type watchStream struct {
 	stream pb.Watch_WatchClient
 	cancel context.CancelFunc
-	done   chan struct{} // closed when nothing comes any more
-	// created are the answers to creations.
+	done   chan struct{} // closed when the stream has ended
+	// created receives the responses to create requests.
 	created chan *pb.WatchResponse
 
 	mu   sync.Mutex
-	news sync.Cond // something was received
+	news sync.Cond // signaled after each response
 	logs map[int64]*watchLog
-	// progress is the newest answer to a request for it.
+	// progress is the latest response to a progress request.
 	progress *pb.WatchResponse
 	err      error
 }
 
-// watchLog is what one watcher got since it was looked at.
+// watchLog is what one watcher has received since its log was last taken.
 type watchLog struct {
 	events   []*mvccpb.Event
 	canceled *pb.WatchResponse
 }
 
-// open gives the stream of a user.
+// open returns a user's stream, opening it if necessary.
 func (w *watches) open(ctx context.Context, s *side, user string) (*watchStream, error) {
 	if ws := w.streams[user]; ws != nil {
 		return ws, nil
@@ -86,10 +86,10 @@ func (ws *watchStream) receive() {
 	}
 }
 
-// progressID is the ID of the watcher in answers to requests for progress.
+// progressID is the watch ID in responses to progress requests.
 const progressID = -1
 
-// note adds a response to its watcher's log. The caller holds mu.
+// record adds a response to its watcher's log. The caller must hold mu.
 func (ws *watchStream) note(r *pb.WatchResponse) error {
 	if r.WatchId == progressID {
 		if !r.Created {
@@ -119,14 +119,14 @@ func (ws *watchStream) note(r *pb.WatchResponse) error {
 	return nil
 }
 
-// errStuck is the error for an answer that did not come in time.
+// errStuck reports a response that did not arrive in time.
 var errStuck = errors.New("did not come")
 
 func stuck(err error) bool {
 	return errors.Is(err, errStuck) || status.Code(err) == codes.DeadlineExceeded
 }
 
-// await waits until ready, which is called with mu held.
+// await waits until ready returns true. ready is called with mu held.
 func (ws *watchStream) await(what string, ready func() bool) error {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -150,7 +150,7 @@ func (ws *watchStream) await(what string, ready func() bool) error {
 	return nil
 }
 
-// take waits until the watcher's log is as wanted, and hands it over.
+// take waits until a watcher's log satisfies wanted, and then returns and resets the log.
 func (ws *watchStream) take(id int64, wanted func(*watchLog) bool) (log *watchLog, err error) {
 	err = ws.await(fmt.Sprintf("what watcher %d waits for", id), func() bool {
 		if log = ws.logs[id]; log == nil || !wanted(log) {
@@ -162,7 +162,7 @@ func (ws *watchStream) take(id int64, wanted func(*watchLog) bool) (log *watchLo
 	return log, err
 }
 
-// createWatch starts a watcher on its user's stream.
+// createWatch is a step that creates a watcher on its user's stream.
 type createWatch struct {
 	as      string
 	request *pb.WatchCreateRequest
@@ -192,7 +192,7 @@ func (c createWatch) play(ctx context.Context, s *side) answer {
 	}
 }
 
-// cancelWatch ends a watcher that lives.
+// cancelWatch is a step that cancels an existing watcher.
 type cancelWatch struct {
 	as string
 	id int64
@@ -214,8 +214,8 @@ func (c cancelWatch) play(_ context.Context, s *side) answer {
 	return answer{messages: []proto.Message{log.canceled}}
 }
 
-// requestProgress asks the watchers of a stream for their progress until they have
-// reached rev. Watchers that are behind do not answer.
+// requestProgress is a step that sends progress requests on a stream until its watchers have reached rev.
+// There is no response while a watcher is unsynced.
 type requestProgress struct {
 	as  string
 	rev int64
@@ -235,7 +235,7 @@ func (p requestProgress) play(_ context.Context, s *side) answer {
 			select {
 			case <-stop:
 				return
-			case <-time.After(50 * time.Millisecond): // ask again
+			case <-time.After(50 * time.Millisecond): // Retry.
 			}
 		}
 	}()
@@ -253,14 +253,15 @@ func (p requestProgress) play(_ context.Context, s *side) answer {
 	return answer{messages: []proto.Message{got}}
 }
 
-// expect waits until a watcher has got its number of events, or was cancelled.
+// expectEvents is a step that waits until a watcher has received a number of events and, if canceled is set,
+// was canceled.
 type expect struct {
 	as       string
 	id       int64
 	events   int
 	canceled bool
-	// early: etcd may have sent events before it knew that their previous values
-	// were asked for, since it looks back before it notes that.
+	// ignorePrevKV excludes previous values from the comparison. etcd may send historical events without
+	// them, because it starts to catch a watcher up before it records that they were requested.
 	early bool
 }
 
@@ -288,10 +289,10 @@ func (e expect) play(_ context.Context, s *side) answer {
 	return answer{messages: []proto.Message{got}}
 }
 
-// witness is the user of the watcher of all keys, which is always there and tells what happened.
+// witness is the user of a permanent watcher of all keys, which provides the reference history.
 const witness = "witness"
 
-// catchUp waits until the witness has seen a revision.
+// catchUp is a step that waits until the witness has seen a revision.
 type catchUp struct{ rev int64 }
 
 func (c catchUp) String() string { return fmt.Sprintf("all events up to revision %d", c.rev) }
@@ -306,8 +307,8 @@ func (c catchUp) play(_ context.Context, s *side) answer {
 	return answer{messages: []proto.Message{&pb.WatchResponse{Events: log.events}}}
 }
 
-// takesRights tells whether a step may take away the right to a watch. Watches then end here, but go on
-// in etcd.
+// mayRevokeWatchPermission reports whether a step may revoke the permission for an existing watch. MetaStore
+// then cancels the watch, but etcd does not.
 func takesRights(s step) bool {
 	c, ok := s.(call)
 	if !ok {
@@ -321,11 +322,12 @@ func takesRights(s step) bool {
 	return false
 }
 
-// closeWatches ends all streams. If losers is set, it ends only those of users who may lose rights.
+// closeWatches is a step that closes all watch streams. If nonRootOnly is set, it closes only those of users
+// who may lose permissions.
 type closeWatches struct{ losers bool }
 
 func (c closeWatches) String() string {
-	return fmt.Sprintf("close the watch streams, %+v", struct{ losers bool }(c))
+	return fmt.Sprintf("close the watch streams (non-root only: %v)", c.losers)
 }
 
 func (c closeWatches) has(user string) bool { return !c.losers || user != "root" && user != witness }

@@ -20,55 +20,54 @@ import (
 
 var (
 	// The default covers the NOSPACE alarm, and authentication both disabled and enabled.
-	wantedOps = flag.Int("difftest.ops", 9_000, "requests of the differential workload")
-	seed      = flag.Uint64("difftest.seed", 0, "seed of the differential workload; 0 takes a new one")
+	wantedOps = flag.Int("difftest.ops", 9_000, "number of requests in the differential workload")
+	seed      = flag.Uint64("difftest.seed", 0, "seed of the differential workload (default: random)")
 )
 
-// soakOps is enough to also cover lease expiry, the CORRUPT alarm, and every error in checkErrorsMet.
+// soakOps is enough to also cover lease expiry, the CORRUPT alarm, and every error in checkErrorCoverage.
 const soakOps = 50_000
 
-// The workload goes in rounds: batches of requests, then all watchers catch up
-// and are compared, then keys are compacted, and watchers end.
+// The workload runs in rounds. Each round sends batches of requests, waits for all watchers and compares
+// their events, and then cancels some watchers and compacts.
 const (
 	batchesPerRound = 5
 	opsPerBatch     = 200
-	roundsPerPhase  = 7 // with users checked, then without
+	roundsPerPhase  = 7 // Phases alternate between authentication disabled and enabled.
 	mostWatchers    = 60
 )
 
-// watcher is one that lives on every side.
+// watcher is a watcher that exists on every server.
 type watcher struct {
 	as      string
 	id      int64
 	request *pb.WatchCreateRequest
-	// from is the first revision that was not compared yet.
+	// from is the first revision that has not been compared yet.
 	from int64
-	// doomed: it asked for what is compacted.
+	// compacted is set if the watcher started at a compacted revision.
 	doomed bool
-	// settled: its first events were compared.
+	// compared is set once the watcher's first events have been compared.
 	settled bool
 }
 
-// workload is the progress of one run.
+// workload is the state of one run of the random workload.
 type workload struct {
 	t     *testing.T
 	seed  uint64
 	sides []*side
-	// inKeyspace: the clients of a keyspace may not change members.
+	// inKeyspace is set if the workload runs in a keyspace, whose clients may not change the membership.
 	inKeyspace bool
 	g          *generator
 	ops        int
 	watchers   []*watcher
 	// history has the events of the revisions that are not compacted.
 	history []*mvccpb.Event
-	// compactions are the revisions that were compacted to.
+	// compactions has the target revision of each compaction.
 	compactions []int64
-	// met counts the errors by their text, calls by their method.
+	// errorsSeen counts errors by message, and calls counts requests by method.
 	met, calls map[string]int
 }
 
-// The same long workload on a real etcd and on every engine: every answer,
-// every event and every error.
+// A long random workload produces the same responses, events and errors on a real etcd and on every engine.
 func TestSameAnswersAsEtcd(t *testing.T) { testSameAnswersAsEtcd(t, *wantedOps) }
 
 func TestSoakSameAnswersAsEtcd(t *testing.T) { testSameAnswersAsEtcd(t, soakOps) }
@@ -90,7 +89,7 @@ func newWorkload(t *testing.T, sides []*side) *workload {
 	return w
 }
 
-// run goes on until ops requests were compared.
+// run runs rounds until at least ops requests have been compared.
 func (w *workload) run(ops int) {
 	w.t.Logf("seed %d", w.seed)
 	defer w.play(closeWatches{})
@@ -120,13 +119,13 @@ func (w *workload) run(ops int) {
 	w.t.Logf("errors: %v", w.met)
 }
 
-// watchAll lets the witness watch from now on.
+// watchAll starts the witness's watcher at the next revision.
 func (w *workload) watchAll() {
 	w.t.Helper()
 	w.play(createWatch{witness, &pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}, PrevKv: true, StartRevision: w.g.rev + 1}})
 }
 
-// play does the steps in order on every side at once, and compares.
+// play runs the steps in order on all servers concurrently, and compares the results.
 func (w *workload) play(steps ...step) {
 	w.t.Helper()
 	answers := make([][]answer, len(w.sides))
@@ -169,7 +168,7 @@ func (w *workload) replayCommand() string {
 	return fmt.Sprintf("go test ./server/test/differential -run '%s$' -difftest.seed=%d -difftest.ops=%d", test, w.seed, ops)
 }
 
-// learn keeps what the next requests are made from.
+// observe updates the state from which later requests are generated.
 func (w *workload) learn(s step, a answer) {
 	if a.err != nil {
 		w.met[status.Convert(a.err).Message()]++
@@ -230,10 +229,11 @@ func (w *workload) forget(gone func(*watcher) bool) { w.watchers = slices.Delete
 
 func (w *workload) call(as, method string, r proto.Message) step { return call{as, method, r} }
 
-// settle waits until every watcher has got what the witness saw for it.
+// compareWatchers waits until every watcher has received the matching events that the witness saw, and
+// compares them.
 func (w *workload) settle() {
 	w.t.Helper()
-	// A revision of its own, so that there is something to wait for.
+	// Create a new revision, so that there is an event to wait for.
 	w.play(w.call("root", pb.KV_Put_FullMethodName, &pb.PutRequest{Key: []byte("a")}))
 	w.g.recreates = false
 	now := w.g.rev
@@ -252,12 +252,12 @@ func (w *workload) settle() {
 			streams[v.as] = true
 		}
 		if v.request.StartRevision > now {
-			streams[v.as] = false // a watcher of the future has no progress
+			streams[v.as] = false // A watcher on a future revision reports no progress.
 		}
 	}
 	w.play(steps...)
 	for _, v := range slices.Clone(w.watchers) {
-		if v.doomed { // etcd tells no progress until they are cancelled as well
+		if v.doomed { // etcd reports no progress until the client has also canceled these watchers.
 			w.play(cancelWatch{v.as, v.id})
 		}
 	}
@@ -269,7 +269,7 @@ func (w *workload) settle() {
 	}
 }
 
-// endRound ends some watchers, compacts, and now and then does what takes time.
+// endRound cancels some watchers, compacts, and occasionally tests an alarm or a lease expiry.
 func (w *workload) endRound(round int) {
 	w.t.Helper()
 	g := w.g
@@ -293,9 +293,8 @@ func (w *workload) endRound(round int) {
 	}
 }
 
-// recreates tells whether a revision deletes a key and writes it anew. At just that
-// revision etcd takes the key for deleted: a hash leaves it out, and a compaction removes
-// its row.
+// recreates reports whether a revision deletes a key and writes it again. At exactly that revision, etcd
+// treats the key as deleted: a hash omits it, and a compaction removes its row.
 func (w *workload) recreates(rev int64) bool {
 	deleted := map[string]bool{}
 	for _, e := range w.history {
@@ -324,27 +323,27 @@ func (w *workload) alarm(kind pb.AlarmType) {
 	w.play(append(steps, alarm(pb.AlarmRequest_DEACTIVATE, kind), alarm(pb.AlarmRequest_DEACTIVATE, kind), alarm(pb.AlarmRequest_GET, kind))...)
 }
 
-// expire lets a lease end, which takes a key along.
+// expireLease lets a lease expire, which deletes its key.
 func (w *workload) expire() {
 	w.t.Helper()
 	const id = 99
 	w.play(
-		w.call("root", pb.Lease_LeaseGrant_FullMethodName, &pb.LeaseGrantRequest{ID: id, TTL: 6}), // the put has to come in time
+		w.call("root", pb.Lease_LeaseGrant_FullMethodName, &pb.LeaseGrantRequest{ID: id, TTL: 6}), // The put must arrive before the lease expires.
 		w.call("root", pb.KV_Put_FullMethodName, &pb.PutRequest{Key: []byte("a/1"), Lease: id}),
 		awaitExpiry{id},
 		w.call("root", pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte("a/1")}),
 	)
 }
 
-// firstPermissions are the first permissions of the role r1.
+// initialPermissions are the initial permissions of the role r1.
 var firstPermissions = []*authpb.Permission{
 	{PermType: authpb.Permission_READWRITE, Key: []byte("a"), RangeEnd: []byte("c")},
 	{PermType: authpb.Permission_READ, Key: []byte("k/"), RangeEnd: []byte("k0")},
 	{PermType: authpb.Permission_WRITE, Key: []byte("k/1"), RangeEnd: []byte("k/3")},
 }
 
-// changePhase has users checked from now on, or not any more. No watch goes on: those without a user
-// would end here, but not in etcd.
+// toggleAuth enables or disables authentication. It closes all watches first, because MetaStore would cancel
+// anonymous ones and etcd would not.
 func (w *workload) changePhase() {
 	w.t.Helper()
 	w.settle()
@@ -375,7 +374,7 @@ func (w *workload) changePhase() {
 	w.play(steps...)
 }
 
-// count returns how many events of the history the watcher gets from v.from on.
+// count returns how many events in history the watcher receives, starting at v.from.
 func (v *watcher) count(history []*mvccpb.Event) int {
 	n := 0
 	for _, e := range history {
@@ -404,7 +403,7 @@ func (v *watcher) wants(e *mvccpb.Event) bool {
 	return bytes.Compare(e.Kv.Key, key) >= 0 && bytes.Compare(e.Kv.Key, end) < 0
 }
 
-// checkErrorsMet checks that a long run has met the errors that it should meet.
+// checkErrorCoverage checks that a long run has triggered every expected error.
 func (w *workload) checkErrorsMet() {
 	w.t.Helper()
 	for _, want := range []error{

@@ -13,16 +13,15 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// behindWriters are many, so that the revisions come fast.
+// farBehindWriters is high, so that revisions accumulate quickly.
 const behindWriters = 64
 
-// A member that was down for many revisions, far more than the log of the others
-// still holds, comes back by a snapshot while writes go on, also when it is
-// killed while the snapshot comes in.
+// A member that was down for far more revisions than its peers' Raft logs retain catches up from a snapshot
+// while writes continue, even if it is killed during the transfer.
 func TestFaultsFarBehind(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
-		// In proportion, these are the default values for a million revisions.
+		// These are the defaults for a million revisions, scaled down.
 		members := member.NewCluster(t, engine, 3, "--heartbeat-interval=50", "--election-timeout=500",
 			fmt.Sprintf("--snapshot-count=%d", *faultRevisions/100), fmt.Sprintf("--snapshot-catchup-entries=%d", *faultRevisions/200))
 		member.StartAll(members)
@@ -42,8 +41,8 @@ func TestFaultsFarBehind(t *testing.T) {
 		writes = l.Writes.Load() - writes
 		h.next()
 		h.progress(50)
-		// At most one more is needed: while a member fetches a snapshot, the others keep the
-		// entries that follow it.
+		// At most one more snapshot is needed: during the transfer, the peers retain the entries that follow
+		// the snapshot.
 		if received = strings.Count(late.Output.String(), "snapshot received") - received; received > 1 {
 			t.Errorf("it needed %d snapshots", received)
 		}
@@ -62,8 +61,8 @@ func TestFaultsFarBehind(t *testing.T) {
 	})
 }
 
-// fallBehind starts a member when it has been down for the wanted revisions, and
-// kills it when the snapshot is on its way.
+// fallBehind restarts a member after it has missed -faults.revisions revisions, and kills it while a snapshot
+// is being sent to it.
 func fallBehind(t *testing.T, h *history, late *member.Member, rest []*member.Member) (behind int64, filled time.Duration) {
 	t.Helper()
 	c := member.Connect(t, late)
@@ -76,7 +75,7 @@ func fallBehind(t *testing.T, h *history, late *member.Member, rest []*member.Me
 			if logged("sending snapshot", rest...) {
 				return nil
 			}
-			return answers(c) // the others had not shortened their logs yet
+			return answers(c) // The peers had not truncated their logs yet.
 		})
 		late.Kill()
 	}
@@ -92,9 +91,9 @@ func revision(t *testing.T, m *member.Member) int64 {
 	return s.Header.Revision
 }
 
-// waitRevisions waits until a member is ahead by that many revisions, and keeps the
-// rounds of the history short meanwhile. Half way it compacts: an engine that writes
-// dumps does so, and shortens the log, when the log has outgrown the dump.
+// waitRevisions waits until m is the given number of revisions past from, and keeps the history's rounds
+// short meanwhile. It compacts halfway, because the memory engine writes a snapshot and truncates the Raft
+// log only once the log is larger than that snapshot.
 func waitRevisions(t *testing.T, h *history, m *member.Member, from, ahead int64) (behind int64) {
 	t.Helper()
 	told, compacted := time.Now(), false
@@ -116,7 +115,7 @@ func waitRevisions(t *testing.T, h *history, m *member.Member, from, ahead int64
 	return behind
 }
 
-// answers tells whether linearizable reads are answered.
+// linearizableRead returns nil if c can perform a linearizable read.
 func answers(c *clientv3.Client) error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
@@ -124,7 +123,7 @@ func answers(c *clientv3.Client) error {
 	return err
 }
 
-// logged tells whether one of the members has logged a message.
+// logged reports whether any of the members has logged a message.
 func logged(message string, members ...*member.Member) bool {
 	return slices.ContainsFunc(members, func(m *member.Member) bool { return strings.Contains(m.Output.String(), message) })
 }

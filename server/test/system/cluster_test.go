@@ -26,7 +26,7 @@ func TestOneMember(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		// Twice: what one restart keeps, the next must keep as well.
+		// Restart twice: the data that survives one restart must also survive the next.
 		for range 2 {
 			m.Kill()
 			m.Start()
@@ -52,7 +52,7 @@ func TestThreeMembersAgree(t *testing.T) {
 			if _, err := member.Connect(t, m).Put(ctx, fmt.Sprintf("from-%d", i), "v"); err != nil {
 				t.Fatal(err)
 			}
-			// An acknowledged write is read on every other member at once.
+			// An acknowledged write is immediately readable on every member.
 			for _, other := range members {
 				r, err := member.Connect(t, other).Get(ctx, fmt.Sprintf("from-%d", i))
 				if err != nil || len(r.Kvs) != 1 {
@@ -64,7 +64,7 @@ func TestThreeMembersAgree(t *testing.T) {
 	})
 }
 
-// A planned stop of each member, the leader too, costs no client an error.
+// Gracefully stopping the leader, three times in a row, causes no client errors.
 func TestRollingRestart(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
@@ -100,14 +100,13 @@ func TestRollingRestart(t *testing.T) {
 	})
 }
 
-// A member that was down while the log was shortened comes back by a snapshot,
-// under load.
+// A member that was down while the Raft log was truncated catches up from a snapshot under load.
 func TestLaggingMemberGetsSnapshot(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
 		members := member.StartCluster(t, engine, 3, "--snapshot-count=20", "--snapshot-catchup-entries=10")
 		ctx := member.Within(t, 120*time.Second)
-		// Take a follower: requests on their way to a killed leader have no known outcome.
+		// Kill a follower, because requests in flight to a killed leader have an unknown outcome.
 		lag, rest := members[2], members[:2]
 		if member.Leader(t, members) == lag {
 			lag, rest = members[1], []*member.Member{members[0], members[2]}

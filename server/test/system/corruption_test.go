@@ -25,8 +25,8 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// changeStored gives a stored key another value, behind the back of a member that
-// does not run: no checksum finds that.
+// corruptValue changes a key's value directly in the engine of a stopped member, so that no checksum detects
+// it.
 func changeStored(t *testing.T, m *member.Member, key string) {
 	t.Helper()
 	var opener engine.Opener = memory.Opener{}
@@ -61,9 +61,8 @@ func changeStored(t *testing.T, m *member.Member, key string) {
 	}
 }
 
-// A member whose data were changed while it was down is found by its peers: at
-// its start, by the leader from time to time, or at a compaction. The alarm names
-// it, and nobody writes any more.
+// A member whose data was changed while it was down is detected by the initial, periodic or compaction hash
+// check. The CORRUPT alarm names the member, and writes are rejected.
 func TestCorruptMemberIsNamed(t *testing.T) {
 	t.Parallel()
 	flush := []string{"--snapshot-count=5", "--snapshot-catchup-entries=5"}
@@ -108,7 +107,7 @@ func TestCorruptMemberIsNamed(t *testing.T) {
 	}
 }
 
-// refuseAtStart wants the member to end before it serves.
+// checkInitialCorruptCheckFails checks that the member exits before it serves requests.
 func refuseAtStart(t *testing.T, m *member.Member) {
 	t.Helper()
 	m.StartArgs(append(m.Args(), "--feature-gates=InitialCorruptCheck=true"))
@@ -121,7 +120,7 @@ func refuseAtStart(t *testing.T, m *member.Member) {
 	}
 }
 
-// checkNamed wants the one alarm, and writes to be refused because of it.
+// checkCorruptAlarm checks that the only alarm is CORRUPT for the given member, and that writes are rejected.
 func checkNamed(t *testing.T, c *clientv3.Client, id uint64) {
 	t.Helper()
 	member.Eventually(t, 20*time.Second, func() error {

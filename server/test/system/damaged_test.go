@@ -15,8 +15,8 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// damages are files of a data dir, of either engine, and where a byte of them is
-// changed.
+// corruptionTargets has, for each kind of data file, its glob patterns for both engines and the offset of the
+// byte to corrupt.
 var damages = map[string]struct {
 	patterns []string
 	offset   int64
@@ -25,9 +25,8 @@ var damages = map[string]struct {
 	"engine": {[]string{"engine/*/*.sst", "engine/*/dump"}, 30},
 }
 
-// A member with a damaged file stops with an exit code of its own and names the
-// place; the others serve on, and another member that takes its place gets all
-// data.
+// A member with a corrupt file exits with a dedicated exit code, and names the file and the offset. The other
+// members keep serving, and a replacement member receives all data.
 func TestFaultsDamagedFile(t *testing.T) {
 	t.Parallel()
 	for what, damage := range damages {
@@ -62,7 +61,7 @@ func TestFaultsDamagedFile(t *testing.T) {
 	}
 }
 
-// waitFile waits until a member has a file of one of the kinds.
+// waitFile waits until a member has a file that matches one of the patterns.
 func waitFile(t *testing.T, h *history, m *member.Member, patterns []string) (file string) {
 	t.Helper()
 	for deadline := time.Now().Add(time.Minute); file == ""; {
@@ -96,8 +95,7 @@ func changeByte(t *testing.T, file string, offset int64) {
 	}
 }
 
-// readAll reads every key of a member until the member ends, since damage may only be
-// found when it is read.
+// readUntilExit reads all keys of a member until it exits, because corruption may be detected only on a read.
 func readAll(t *testing.T, m *member.Member) {
 	t.Helper()
 	c := member.Connect(t, m)
@@ -113,7 +111,7 @@ func readAll(t *testing.T, m *member.Member) {
 	})
 }
 
-// replace puts a fresh member in the place of one that is lost.
+// replaceMember removes a lost member and adds a new one.
 func replace(t *testing.T, lost *member.Member, id uint64, rest []*member.Member) *member.Member {
 	t.Helper()
 	c := member.Connect(t, rest...)

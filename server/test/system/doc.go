@@ -1,8 +1,10 @@
-// Package system has the tests of whole clusters: of members that come, go, check
-// users or find corrupt data, and of clusters under faults, whose members are killed,
-// paused, cut off, without power or room, behind, upgraded, or asked for more than they
-// can give. Clients check all answers meanwhile. make test-system runs a little of each;
-// make faults, overload, large and upgrade-test run much more of the faults.
+// Package system tests whole clusters of real server processes. It covers membership changes, authentication
+// and corruption checks, and behavior under faults: members are killed, paused or partitioned, lose power,
+// run out of disk space, fall behind, are upgraded, or are overloaded. Meanwhile, clients record their
+// histories, which are checked for linearizability.
 //
-// It holds tests alone. Package member runs the members.
+// "make test-system" runs a short version of each test. "make faults", "make overload", "make large" and
+// "make upgrade-test" run much longer ones.
+//
+// The package contains only tests. Package member runs the processes.
 package system

@@ -14,8 +14,8 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// A downgrade that is allowed is known to every member, also after a restart;
-// the cluster's version follows it, and comes back when it is cancelled.
+// Every member knows that a downgrade is enabled, even after a restart. The cluster version is lowered, and
+// raised again when the downgrade is canceled.
 func TestDowngrade(t *testing.T) {
 	t.Parallel()
 	members := member.StartCluster(t, member.Engines()[0], 3)

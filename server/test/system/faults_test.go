@@ -11,19 +11,17 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// How much of the faults a run sees: little by default, all of it by make
-// faults.
+// These flags scale the fault tests. The defaults are small; "make faults" raises them.
 var (
-	faultCycles    = flag.Int("faults.cycles", 4, "kill -9 cycles on each engine; a tenth of it are power cuts")
-	faultRevisions = flag.Int("faults.revisions", 5000, "revisions that a member is down for")
+	faultCycles    = flag.Int("faults.cycles", 4, "number of kill -9 cycles per engine; the power cut test runs a tenth as many")
+	faultRevisions = flag.Int("faults.revisions", 5000, "number of revisions that a member misses while it is down")
 )
 
-// faultFlags have snapshots and compactions of the log come often.
+// faultFlags make snapshots and Raft log truncation frequent.
 var faultFlags = []string{"--snapshot-count=200", "--snapshot-catchup-entries=100", "--log-level=warn", "--heartbeat-interval=50", "--election-timeout=500"}
 
-// TestFaultsKill kills one member, a majority or all, over and over, while
-// clients work: every answer has to fit one order of all calls, and at the end
-// every member holds the same.
+// TestFaultsKill repeatedly kills one member, a majority or all members under load. The history must be
+// linearizable, and all members must end with the same data.
 func TestFaultsKill(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
@@ -51,7 +49,8 @@ func TestFaultsKill(t *testing.T) {
 	})
 }
 
-// killSome kills a random member, every fourth time two, every eighth all.
+// killSome kills random members and returns how many. In every eight cycles, it kills two members once, all
+// members once, and otherwise one.
 func killSome(members []*member.Member, cycle int) int {
 	n := 1
 	switch cycle % 8 {
@@ -63,7 +62,7 @@ func killSome(members []*member.Member, cycle int) int {
 	some := slices.Clone(members)
 	rand.Shuffle(len(some), func(i, j int) { some[i], some[j] = some[j], some[i] })
 	for _, m := range some[:n] {
-		m.Signal(syscall.SIGKILL) // all of them before the first is waited for
+		m.Signal(syscall.SIGKILL) // Signal all of them before waiting for any.
 	}
 	for _, m := range some[:n] {
 		m.Kill()
@@ -71,15 +70,14 @@ func killSome(members []*member.Member, cycle int) int {
 	return n
 }
 
-// broken tells whether a history was found wrong already.
+// hasFailed reports whether a linearizability check has already failed.
 func (h *history) broken() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.failed != nil
 }
 
-// Five members lose any two at a time, by kill -9 and by SIGSTOP, without
-// a client that hears something wrong.
+// A five-member cluster stays linearizable while any two members are down, one by SIGKILL and one by SIGSTOP.
 func TestFaultsFiveMembers(t *testing.T) {
 	t.Parallel()
 	engine := member.Engines()[0]
@@ -109,8 +107,7 @@ func TestFaultsFiveMembers(t *testing.T) {
 	member.CheckHashes(t, members)
 }
 
-// A leader that is paused for longer than an election answers no read from its
-// past when it goes on.
+// A leader that is paused for longer than an election timeout serves no stale reads when it resumes.
 func TestFaultsPausedLeader(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
@@ -123,7 +120,7 @@ func TestFaultsPausedLeader(t *testing.T) {
 			old.Signal(syscall.SIGSTOP)
 			member.Leader(t, member.Others(members, old))
 			h.progress(30)
-			// The first requests reach it before it has heard of its successor.
+			// The first requests reach the old leader before it learns of the new one.
 			h.next()
 			old.Signal(syscall.SIGCONT)
 			h.progress(30)

@@ -13,8 +13,8 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// The last member of a lost cluster begins a new one with all its data, which
-// grows again to three.
+// The last surviving member of a cluster forces a new cluster with all its data, which then grows back to
+// three members.
 func TestForceNewCluster(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
@@ -35,7 +35,7 @@ func TestForceNewCluster(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// It has everything when it answers a read that the others confirm.
+		// After a linearizable read, the member has all data.
 		self := members[0]
 		if _, err := member.ConnectAs(t, "root", "top", self).Get(ctx, "k00"); err != nil {
 			t.Fatal(err)
@@ -59,7 +59,7 @@ func TestForceNewCluster(t *testing.T) {
 				t.Fatalf("lease %v, %v", ttl, err)
 			}
 		}
-		// Twice: the flag may have been left there.
+		// Start twice, because the flag may be left in place by mistake.
 		for range 2 {
 			self.StartArgs(append(self.Args(), "--force-new-cluster"))
 			waitUp(self)
@@ -70,7 +70,8 @@ func TestForceNewCluster(t *testing.T) {
 		waitUp(self)
 		forced()
 		if engine == member.Engines()[0] {
-			// The force with this word was carried out before, so nobody is forgotten now.
+			// --force-new-cluster-once removes the other members only the first time that it is given a
+			// value.
 			self.Kill()
 			self.StartArgs(append(self.Args(), "--force-new-cluster-once=one"))
 			waitUp(self)
@@ -93,8 +94,8 @@ func expectMembersAfterForce(t *testing.T, self *member.Member, word string, wan
 	}
 }
 
-// regrow makes three members of one again. A member of the lost cluster must
-// not come back: it was removed.
+// regrow grows a single-member cluster back to three members, and checks that a member of the old cluster is
+// rejected as removed.
 func regrow(t *testing.T, self, old *member.Member) {
 	t.Helper()
 	root := member.ConnectAs(t, "root", "top", self)
@@ -104,7 +105,7 @@ func regrow(t *testing.T, self, old *member.Member) {
 		id := member.AddLearner(t, root, m)
 		m.Start()
 		member.Promote(t, root, id)
-		waitUp(m) // it may still have to hear that it is no learner any more
+		waitUp(m) // The member may not have learned of its promotion yet.
 		grown = append(grown, m)
 	}
 	for _, m := range grown {
@@ -119,7 +120,7 @@ func regrow(t *testing.T, self, old *member.Member) {
 	}
 }
 
-// waitUp waits until a member with users is there again.
+// waitRootLogin waits until root can authenticate on a member.
 func waitUp(m *member.Member) {
 	m.T.Helper()
 	member.Eventually(m.T, member.StartPatience, func() error {

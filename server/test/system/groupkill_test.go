@@ -9,31 +9,31 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// The leader of one group is killed. Clients of the other groups do not notice, and all groups keep what
-// they have acknowledged. When the member is back, it leads a group again.
+// Killing the leader of one group does not affect the clients of other groups, and no group loses an
+// acknowledged write. After its restart, the member leads a group again.
 func TestKillTheLeaderOfAGroup(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
 		members := startWithGroups(t, engine)
-		for _, group := range []uint32{1, 3} { // the first one also has the members and the catalogue
+		for _, group := range []uint32{1, 3} { // The first group also stores the membership and the catalog.
 			loseLeaderOf(t, members, group, syscall.SIGKILL, 300)
 		}
 	})
 }
 
-// A leader that hangs keeps its connections for some seconds. Meanwhile no other group may get it as its
-// leader.
+// A paused leader keeps its connections open for several seconds. Meanwhile, no other group may transfer its
+// leadership to that member.
 func TestPauseTheLeaderOfAGroup(t *testing.T) {
 	t.Parallel()
 	loseLeaderOf(t, startWithGroups(t, member.Engines()[0]), 1, syscall.SIGSTOP, 600)
 }
 
-// scheduling is how much longer puts may take because the machine is busy with other processes. An outage of
-// an election timeout takes a second.
+// schedulingSlack is the extra put latency that is tolerated on a busy machine. An outage of one election
+// timeout would add a second.
 const scheduling = 250 * time.Millisecond
 
-// loseLeaderOf sends a signal to the leader of a group, and compares n puts of each client before that and
-// after it. Then the member starts again.
+// loseLeaderOf sends a signal to the leader of a group, and compares the latency of n puts per client before
+// and after. It then restarts the member.
 func loseLeaderOf(t *testing.T, members []*member.Member, group uint32, signal syscall.Signal, n int) {
 	t.Helper()
 	leader, prefix := awaitSpread(t, members)[group], fmt.Sprintf("lost-%d/", group)

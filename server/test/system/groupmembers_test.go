@@ -13,8 +13,8 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// With three groups, a member joins all of them, one that leads is removed, and then one that is down.
-// Clients of all groups go on meanwhile.
+// In a cluster with three groups, a new member joins all groups, then a group's leader is removed, and then a
+// member that is down. The clients of all groups continue throughout.
 func TestMembersOfThreeGroups(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
@@ -69,7 +69,7 @@ func TestMembersOfThreeGroups(t *testing.T) {
 		for g, s := range clients {
 			s.end()
 			for _, p := range s.failed {
-				if p.began.Before(changed) { // later ones may have been on their way to the member that is killed
+				if p.began.Before(changed) { // Later puts may have been in flight to the killed member.
 					t.Errorf("a put in group %d at %s failed after %s, while members came and went in order: %v", g, p.began.Format(time.StampMilli), p.took, p.err)
 				}
 			}
@@ -81,7 +81,7 @@ func TestMembersOfThreeGroups(t *testing.T) {
 	})
 }
 
-// removeMember removes a member once the cluster takes the others for healthy.
+// removeMember removes a member, retrying while the cluster reports that it is unhealthy.
 func removeMember(t *testing.T, c *clientv3.Client, id uint64) {
 	t.Helper()
 	member.Eventually(t, member.StartPatience, func() error {
@@ -102,7 +102,7 @@ func removeMember(t *testing.T, c *clientv3.Client, id uint64) {
 	}
 }
 
-// wantRemoved wants a member to end because it was removed.
+// checkExitsAsRemoved checks that a member exits because it was removed.
 func wantRemoved(t *testing.T, m *member.Member) {
 	t.Helper()
 	if code := m.ExitCode(member.StartPatience); code != exit.Removed {
@@ -110,7 +110,7 @@ func wantRemoved(t *testing.T, m *member.Member) {
 	}
 }
 
-// wantSameKeyspace wants all members to hold the same of a keyspace.
+// checkKeyspaceHashes checks that a keyspace has the same hash on all members.
 func wantSameKeyspace(t *testing.T, members []*member.Member, keyspace string) {
 	t.Helper()
 	ctx := member.Within(t, member.Patience)
@@ -118,7 +118,7 @@ func wantSameKeyspace(t *testing.T, members []*member.Member, keyspace string) {
 	for _, m := range members {
 		url := keyspaceURL(t, m, keyspace)
 		c := connectBy(t, url, m.ClientAddr)
-		if _, err := c.Get(ctx, "x"); err != nil { // linearizable: it has caught up
+		if _, err := c.Get(ctx, "x"); err != nil { // A linearizable read waits for the member to catch up.
 			t.Fatal(err)
 		}
 		h, err := c.HashKV(ctx, url, 0)

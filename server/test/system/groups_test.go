@@ -14,7 +14,7 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// groupIDs are the groups of the tests. Each has one keyspace, see keyspaceIn.
+// groupIDs lists the Raft groups in these tests. Each has one keyspace; see keyspaceIn.
 var groupIDs = []uint32{1, 2, 3}
 
 func keyspaceIn(group uint32) string { return fmt.Sprint("tenant-", group) }
@@ -33,8 +33,8 @@ func startWithGroups(t *testing.T, engine string) []*member.Member {
 	return members
 }
 
-// createIn makes the keyspace of a group, and repeats that if the keyspace has come into another
-// group. A new keyspace goes to the group with the fewest, unless that group is electing a leader.
+// createKeyspaceIn creates a group's keyspace, and retries if the keyspace is placed in another group. A new
+// keyspace goes to the group with the fewest keyspaces, unless that group is electing a leader.
 func createIn(t *testing.T, m *member.Member, group uint32) {
 	t.Helper()
 	c, name := metastorepb.NewKeyspacesClient(member.Connect(t, m).ActiveConnection()), keyspaceIn(group)
@@ -51,7 +51,7 @@ func createIn(t *testing.T, m *member.Member, group uint32) {
 	})
 }
 
-// leadersOf are the leaders that a member knows, by group.
+// groupLeaders returns the leader of each group, as known to a member.
 func leadersOf(t *testing.T, m *member.Member) (map[uint32]uint64, error) {
 	t.Helper()
 	c := member.Connect(t, m)
@@ -67,8 +67,8 @@ func leadersOf(t *testing.T, m *member.Member) (map[uint32]uint64, error) {
 	return leaders, nil
 }
 
-// awaitSpread waits until all members agree who leads, and none leads two groups more than another one. It
-// returns the leaders.
+// awaitBalancedLeaders waits until all members agree on the leaders, and no member leads more than its share
+// of the groups. It returns the leader of each group.
 func awaitSpread(t *testing.T, members []*member.Member) (leaders map[uint32]*member.Member) {
 	t.Helper()
 	byID := map[uint64]*member.Member{}
@@ -106,18 +106,18 @@ func awaitSpread(t *testing.T, members []*member.Member) (leaders map[uint32]*me
 	return leaders
 }
 
-// putEvery is the time between two puts of a steady client.
+// putInterval is the time between two puts of an openLoopWriter.
 const putEvery = 10 * time.Millisecond
 
-// steady is a client of a keyspace that sends a put at fixed times, whether or not earlier ones were
-// answered. So an outage slows down as many puts as belong to its time.
+// openLoopWriter sends puts to a keyspace at a fixed rate, without waiting for responses. An outage therefore
+// delays a number of puts that is proportional to its duration.
 type steady struct {
 	kv   clientv3.KV
 	stop context.CancelFunc
 	done sync.WaitGroup
 
 	mu sync.Mutex
-	// acked has the acknowledged puts by key, and failed the others. mu guards both.
+	// acked has the acknowledged puts by key, and failed has the others. mu guards both.
 	acked  map[string]ackedPut
 	failed []failedPut
 }
@@ -133,7 +133,7 @@ type ackedPut struct {
 	took  time.Duration
 }
 
-// startSteady has a client put through a member until end.
+// startOpenLoopWriter starts a writer that sends puts to a member until end is called.
 func startSteady(t *testing.T, m *member.Member, keyspace, prefix string) *steady {
 	t.Helper()
 	ctx, stop := context.WithCancel(context.Background())
@@ -164,10 +164,11 @@ func (s *steady) put(key string) {
 	s.acked[key] = ackedPut{began, time.Since(began)}
 }
 
-// end waits until all puts are answered.
+// end stops the writer and waits for all responses.
 func (s *steady) end() { s.stop(); s.done.Wait() }
 
-// after waits for n answers to puts that were sent after a time, and returns their 95th percentile.
+// p95After waits until n puts that were sent after from are acknowledged, and returns their 95th percentile
+// latency.
 func (s *steady) after(t *testing.T, from time.Time, n int) time.Duration {
 	t.Helper()
 	var took []time.Duration
@@ -189,7 +190,7 @@ func (s *steady) after(t *testing.T, from time.Time, n int) time.Duration {
 	return took[len(took)*95/100]
 }
 
-// verify wants a member to have all acknowledged puts.
+// verify checks that a member has all acknowledged puts.
 func (s *steady) verify(t *testing.T, m *member.Member, keyspace, prefix string) {
 	t.Helper()
 	r, err := connectBy(t, keyspaceURL(t, m, keyspace), m.ClientAddr).Get(member.Within(t, member.Patience), prefix, clientv3.WithPrefix())

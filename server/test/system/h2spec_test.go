@@ -13,10 +13,10 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// needServedRequest are cases of h2spec that look at what comes while a request is
-// served. Its requests are GETs of a page. Without TLS they are refused at once, as by
-// etcd, which has nothing but gRPC there. Over TLS, where they are served, the cases pass.
-// Four more cases skip themselves then, since the answer has no body.
+// casesNeedingActiveRequest lists the h2spec cases that send frames while a request is being served. h2spec
+// sends GET requests. Without TLS they are rejected immediately, as in etcd, which serves only gRPC over
+// cleartext HTTP/2. Four more cases then skip themselves, because the response has no body. Over TLS, the
+// requests are served and all cases pass.
 var needServedRequest = []string{
 	"Sends a WINDOW_UPDATE frame on half-closed (remote) stream",
 	"Sends a PRIORITY frame on half-closed (remote) stream",
@@ -26,7 +26,7 @@ var needServedRequest = []string{
 	`Sends a HEADERS frame with the "content-length" header field which does not equal the sum of the multiple DATA frames payload length`,
 }
 
-// h2spec tries each rule of HTTP/2, and then more that it calls strict.
+// The client port passes h2spec, the HTTP/2 conformance suite, in strict mode.
 func TestRulesOfHTTP2(t *testing.T) {
 	t.Parallel()
 	h2spec := member.Tool(t, "../../../hack/tools", "github.com/summerwind/h2spec/cmd/h2spec")
@@ -46,7 +46,7 @@ func TestRulesOfHTTP2(t *testing.T) {
 			t.Fatal(err)
 		}
 		cmd := exec.CommandContext(member.Within(t, 5*time.Minute), h2spec, append(c.flags, "--strict", "--path=/version", "--port="+port)...)
-		out, _ := cmd.CombinedOutput() // the text says what failed
+		out, _ := cmd.CombinedOutput() // The output lists the failures.
 		if !regexp.MustCompile(`(?m)^1\d\d tests, 1\d\d passed, ` + c.skipped + ` skipped, \d+ failed$`).Match(out) {
 			t.Errorf("%v: it did not come to its end:\n%s", c.flags, out)
 		}

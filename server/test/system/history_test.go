@@ -17,7 +17,7 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// keysOfRound is how many keys the clients of a history share at a time.
+// keysPerRound is how many keys the clients of a history share at a time.
 const keysOfRound = 6
 
 type callKind uint8
@@ -25,7 +25,7 @@ type callKind uint8
 const (
 	callPut callKind = iota
 	callDelete
-	callSwap // put if the value is the expected one, else get
+	callSwap // compare-and-swap, which reads the key if it fails
 	callGet
 )
 
@@ -34,13 +34,13 @@ type call struct {
 	kind               callKind
 	key, value, expect string
 	begin, end         int64
-	// known: the outcome is known, and what follows is it.
+	// known is set if the outcome is known. The following fields describe that outcome.
 	known bool
-	did   bool   // a delete or a swap had an effect
-	got   string // of a get or a swap without effect
+	did   bool   // the delete or swap took effect
+	got   string // the value read by a get or a failed swap
 }
 
-// keyModel is one key: its state is its value, empty for none.
+// keyModel is the Porcupine model of one key. Its state is the value, or "" if the key does not exist.
 var keyModel = porcupine.Model{
 	Init: func() any { return "" },
 	Step: func(state, input, _ any) (bool, any) {
@@ -60,7 +60,7 @@ var keyModel = porcupine.Model{
 	},
 }
 
-// round is the history of some keys, which are in use for a while.
+// round is the history of one set of keys, which the clients use for a while.
 type round struct {
 	n     int
 	calls sync.WaitGroup
@@ -71,42 +71,42 @@ type round struct {
 
 func (r *round) key(i int) string { return fmt.Sprintf("h/%d/%d", r.n, i) }
 
-// door is how a client reaches the cluster: through one member, or through any of
-// several.
+// endpoint is a client connection to either one member or any of several members.
 type door struct {
 	kv       clientv3.KV
 	answered atomic.Int64
 	mu       sync.Mutex
-	// took is how long each answer took. Guarded by mu.
+	// latencies has the latency of each response. It is guarded by mu.
 	took []time.Duration
 }
 
-// history is what concurrent clients of one cluster ask and hear. Rounds of
-// keys keep each key's history short: a check of it takes exponential time.
+// history records the operations of concurrent clients on one cluster, and checks that they are linearizable.
+// Checking takes exponential time, so the clients switch to new keys in each round to keep every key's
+// history short.
 type history struct {
 	t *testing.T
-	// any leads to all members, doors to one each.
+	// any connects to all members, and endpoints has one connection per member.
 	any   *door
 	doors map[*member.Member]*door
 	began time.Time
 	stop  context.CancelFunc
 	ctx   context.Context
-	// workers ask, settlers check rounds.
+	// workers tracks the clients, and checkers tracks the goroutines that check finished rounds.
 	workers, settlers sync.WaitGroup
 	values            atomic.Int64
-	// patience is how long the clients wait for an answer, in nanoseconds.
+	// timeoutNanos is the clients' request timeout.
 	patience       atomic.Int64
 	acked, unknown atomic.Int64
 
 	mu sync.Mutex
-	// now is the present round. settled has the possible final values of each key of
-	// earlier rounds. Guarded by mu.
+	// current is the active round. finalValues has the possible final values of each key of earlier rounds.
+	// Both are guarded by mu.
 	now     *round
 	settled map[string]map[string]bool
 	failed  error
 }
 
-// startHistory has clients work until end; each asks whichever member answers.
+// startHistory starts clients that send requests to any available member until end is called.
 func startHistory(t *testing.T, workers int, members ...*member.Member) *history {
 	t.Helper()
 	h := newHistory(t, members)
@@ -116,7 +116,7 @@ func startHistory(t *testing.T, workers int, members ...*member.Member) *history
 	return h
 }
 
-// startHistoryAtEach has some clients work at each member, and at no other.
+// startHistoryPerMember starts the given number of clients per member, each of which uses only that member.
 func startHistoryAtEach(t *testing.T, workers int, members ...*member.Member) *history {
 	t.Helper()
 	h := newHistory(t, members)
@@ -143,8 +143,8 @@ func newRound(n int) *round { return &round{n: n, byKey: map[string][]*call{}} }
 
 func (h *history) clock() int64 { return int64(time.Since(h.began)) }
 
-// work is one client: after an answer that did not come it reads until it is
-// heard again, so that an outage leaves few calls of unknown outcome.
+// work runs one client. After a failed request, the client only reads until it gets a response again, so that
+// an outage leaves few writes with an unknown outcome.
 func (h *history) work(d *door) {
 	guess := map[string]string{}
 	deaf := false
@@ -169,7 +169,7 @@ func (h *history) work(d *door) {
 	}
 }
 
-// pause lies between two attempts of a client that is not heard.
+// pause waits between two attempts of a client whose requests fail.
 func (h *history) pause() {
 	select {
 	case <-h.ctx.Done():
@@ -192,7 +192,7 @@ func (h *history) choose(key string, guess map[string]string, deaf bool) *call {
 	return c
 }
 
-// ask makes a call and records it.
+// execute performs a call and records it.
 func (h *history) ask(d *door, r *round, c *call) {
 	ctx, cancel := context.WithTimeout(h.ctx, time.Duration(h.patience.Load()))
 	defer cancel()
@@ -242,7 +242,7 @@ func (c *call) do(ctx context.Context, kv clientv3.KV) error {
 	return err
 }
 
-// next turns to fresh keys; the ones before are checked meanwhile.
+// nextRound switches to new keys, and checks the previous round in the background.
 func (h *history) next() {
 	h.mu.Lock()
 	old := h.now
@@ -251,8 +251,8 @@ func (h *history) next() {
 	h.settlers.Go(func() { h.settle(old) })
 }
 
-// settle ends a round: when its last call has ended, it reads each key once
-// more and has porcupine look for an order that explains all answers.
+// checkRound waits for the last call of a round, reads each key once more, and checks with Porcupine that
+// each key's history is linearizable.
 func (h *history) settle(r *round) {
 	r.calls.Wait()
 	for i := range keysOfRound {
@@ -263,7 +263,7 @@ func (h *history) settle(r *round) {
 				break
 			}
 			if h.ctx.Err() != nil {
-				return // the test has failed, and says why
+				return // The test has already failed.
 			}
 			h.pause()
 		}
@@ -277,7 +277,7 @@ func (h *history) check(key string, calls []*call, final string) {
 	for i, c := range calls {
 		ops[i] = porcupine.Operation{Input: c, Call: c.begin, Output: c, Return: c.end}
 		if !c.known {
-			may[c.value] = true // it may still come
+			may[c.value] = true // The write may still take effect.
 			if c.kind == callDelete {
 				may[""] = true
 			}
@@ -299,15 +299,14 @@ func story(calls []*call) (s string) {
 	return s
 }
 
-// end stops the clients; what they heard is still to be verified.
+// end stops the clients without verifying the history.
 func (h *history) end() {
 	h.stop()
 	h.workers.Wait()
 	h.settlers.Wait()
 }
 
-// verify settles what is open, ends the clients and wants each of the members
-// to hold what the history says.
+// verify checks the last round, stops the clients, and checks that each member's data matches the history.
 func (h *history) verify(members ...*member.Member) {
 	h.t.Helper()
 	h.next()
@@ -336,13 +335,13 @@ func (h *history) verify(members ...*member.Member) {
 	}
 }
 
-// progress waits for further answers.
+// awaitProgress waits for n more responses.
 func (h *history) progress(n int64) {
 	h.t.Helper()
 	h.further(n, "a member", &h.acked)
 }
 
-// progressAt waits for further answers of each of the members.
+// awaitProgressAt waits for n more responses from each of the members.
 func (h *history) progressAt(n int64, members ...*member.Member) {
 	h.t.Helper()
 	for _, m := range members {
@@ -368,7 +367,7 @@ func (d *door) note(took time.Duration) {
 	d.took = append(d.took, took)
 }
 
-// pace tells how long the members took to answer since it was last asked.
+// latencySummary describes the members' response latencies since the previous call.
 func (h *history) pace(members ...*member.Member) string {
 	var took []time.Duration
 	for _, m := range members {

@@ -13,11 +13,11 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// keyspaceNames are the keyspaces of the tests.
+// keyspaceNames lists the keyspaces in these tests.
 var keyspaceNames = []string{"tenant-a", "tenant-b"}
 
-// storeOf returns the keyspace that a client uses. Each keyspace holds its name under the same
-// key.
+// readKeyspaceName returns the name of the keyspace that a client is connected to, as stored by
+// putKeyspaceNames.
 func storeOf(ctx context.Context, c *clientv3.Client) (string, error) {
 	r, err := c.Get(ctx, "name")
 	if err != nil || len(r.Kvs) != 1 {
@@ -26,7 +26,7 @@ func storeOf(ctx context.Context, c *clientv3.Client) (string, error) {
 	return string(r.Kvs[0].Value), nil
 }
 
-// nameStores has every keyspace of the member hold its own name.
+// putKeyspaceNames stores each keyspace's name in that keyspace, under the key "name".
 func nameStores(t *testing.T, m *member.Member) {
 	t.Helper()
 	ctx := member.Within(t, member.Patience)
@@ -40,8 +40,8 @@ func nameStores(t *testing.T, m *member.Member) {
 	}
 }
 
-// The gRPC proxy serves the keyspace of its endpoints, whatever host name its clients use. The
-// gateway passes on what clients send, and so their host names.
+// The gRPC proxy serves the keyspace of its endpoints, regardless of the host name that clients use. The
+// gateway forwards traffic unchanged, so the client's host name selects the keyspace.
 func TestProxiesOfKeyspaces(t *testing.T) {
 	t.Parallel()
 	m := startWithKeyspaces(t, member.Engines()[0], keyspaceNames...)
@@ -49,7 +49,7 @@ func TestProxiesOfKeyspaces(t *testing.T) {
 	_, port, _ := net.SplitHostPort(m.ClientAddr)
 	for _, c := range []struct {
 		proxy []string
-		// stores are those that clients get by the host names in hosts.
+		// stores has the keyspace that a client reaches through each of the three host names below.
 		stores [3]string
 	}{
 		{[]string{"grpc-proxy", "start", "--endpoints=" + keyspaceURL(t, m, "tenant-a")}, [3]string{"tenant-a", "tenant-a", "tenant-a"}},

@@ -16,7 +16,7 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// keyspaceDomain is the members' domain for keyspaces.
+// keyspaceDomain is the members' --keyspace-domain.
 const keyspaceDomain = "stores.test"
 
 // startWithKeyspaces starts a member and creates keyspaces on it.
@@ -34,7 +34,7 @@ func startWithKeyspaces(t *testing.T, engine string, names ...string) *member.Me
 	return m
 }
 
-// keyspaceURL is where the clients of a keyspace reach the member.
+// keyspaceURL returns the client URL of a keyspace on a member.
 func keyspaceURL(t *testing.T, m *member.Member, keyspace string) string {
 	t.Helper()
 	_, port, err := net.SplitHostPort(m.ClientAddr)
@@ -44,7 +44,7 @@ func keyspaceURL(t *testing.T, m *member.Member, keyspace string) string {
 	return "http://" + keyspace + "." + keyspaceDomain + ":" + port
 }
 
-// connectBy makes a client that was given a URL whose host name leads to an address.
+// connectVia returns a client for url that dials address instead of resolving the URL's host name.
 func connectBy(t *testing.T, url, address string) *clientv3.Client {
 	t.Helper()
 	c, err := clientv3.New(clientv3.Config{
@@ -60,9 +60,9 @@ func connectBy(t *testing.T, url, address string) *clientv3.Client {
 	return c
 }
 
-// startKnowing starts a program that finds host names of keyspaces in its /etc/hosts, and kills
-// it at the end of the test. The channel is closed when the program has ended. It skips the
-// test where that file cannot be replaced.
+// startWithHostsFile starts a process with a private /etc/hosts that resolves the keyspaces' host names, and
+// kills it when the test ends. The returned channel is closed when the process exits. The test is skipped if
+// /etc/hosts cannot be replaced.
 func startKnowing(t *testing.T, keyspaces []string, program string, args ...string) (ended <-chan struct{}) {
 	t.Helper()
 	hosts := "127.0.0.1 localhost"
@@ -78,7 +78,7 @@ func startKnowing(t *testing.T, keyspaces []string, program string, args ...stri
 		through = append([]string{"--map-root-user"}, through...)
 	}
 	if out, err := exec.Command("unshare", append(through, "true")...).CombinedOutput(); err != nil {
-		t.Skipf("a program cannot have an /etc/hosts of its own here: %v: %s", err, strings.TrimSpace(string(out)))
+		t.Skipf("cannot give a process a private /etc/hosts: %v: %s", err, strings.TrimSpace(string(out)))
 	}
 	cmd := exec.Command("unshare", append(append(through, program), args...)...)
 	out := &member.Output{}
@@ -89,11 +89,11 @@ func startKnowing(t *testing.T, keyspaces []string, program string, args ...stri
 	}
 	done := make(chan struct{})
 	go func() {
-		_ = cmd.Wait() // its output says why
+		_ = cmd.Wait() // The output explains any failure.
 		close(done)
 	}()
 	t.Cleanup(func() {
-		_ = cmd.Process.Kill() // it may have ended
+		_ = cmd.Process.Kill() // The process may have already exited.
 		<-done
 		if t.Failed() {
 			t.Logf("output of %s:\n%s", filepath.Base(program), member.Tail(out.String(), 40))
@@ -102,7 +102,7 @@ func startKnowing(t *testing.T, keyspaces []string, program string, args ...stri
 	return done
 }
 
-// failIfClosed ends a test that waits for a program that has ended.
+// failIfExited fails the test if the process that it is waiting for has exited.
 func failIfClosed(t *testing.T, ended <-chan struct{}) {
 	t.Helper()
 	select {

@@ -22,13 +22,13 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// Two kube-apiservers store their objects in two keyspaces of one member. They know nothing of
-// keyspaces, and nothing of each other.
+// Two kube-apiservers store their objects in two keyspaces of one member. They are unaware of keyspaces, and
+// isolated from each other.
 func TestKubeAPIServersInKeyspaces(t *testing.T) {
 	t.Parallel()
 	program := filepath.Join(os.Getenv("KUBEBUILDER_ASSETS"), "kube-apiserver")
 	if _, err := os.Stat(program); err != nil || !filepath.IsAbs(program) {
-		t.Skip("KUBEBUILDER_ASSETS names no folder with a kube-apiserver; `make kube-assets` builds one")
+		t.Skip("KUBEBUILDER_ASSETS is not a directory with a kube-apiserver; `make kube-assets` builds one")
 	}
 	m := startWithKeyspaces(t, member.Engines()[0], keyspaceNames...)
 	servers := map[string]*kubeAPIServer{}
@@ -36,7 +36,7 @@ func TestKubeAPIServersInKeyspaces(t *testing.T) {
 		servers[name] = startKubeAPIServer(t, program, keyspaceURL(t, m, name))
 	}
 	for name, s := range servers {
-		member.Eventually(t, 5*time.Minute, func() error { // on a busy machine
+		member.Eventually(t, 5*time.Minute, func() error { // long enough for a busy machine
 			failIfClosed(t, s.ended)
 			_, err := s.call(http.MethodGet, "/readyz", nil)
 			return err
@@ -57,7 +57,7 @@ func TestKubeAPIServersInKeyspaces(t *testing.T) {
 			}
 		}
 	}
-	// All of it is in the keyspaces.
+	// Nothing was written to the default keyspace.
 	if r, err := member.Connect(t, m).Get(member.Within(t, member.Patience), "/registry/namespaces/of-tenant-a"); err != nil || r.Count != 0 {
 		t.Errorf("the default keyspace has %v, %v", r, err)
 	}
@@ -70,7 +70,7 @@ type kubeAPIServer struct {
 	client *http.Client
 }
 
-// adminToken belongs to a user who may do everything.
+// adminToken is the bearer token of a user in system:masters.
 const adminToken = "admin"
 
 func startKubeAPIServer(t *testing.T, program, etcd string) *kubeAPIServer {
@@ -96,12 +96,12 @@ func startKubeAPIServer(t *testing.T, program, etcd string) *kubeAPIServer {
 		"--cert-dir="+dir, "--token-auth-file="+filepath.Join(dir, "tokens.csv"), "--authorization-mode=RBAC",
 		"--endpoint-reconciler-type=none", "--service-cluster-ip-range=10.0.0.0/24", "--service-account-issuer=https://kubernetes.test",
 		"--service-account-key-file="+filepath.Join(dir, "accounts.key"), "--service-account-signing-key-file="+filepath.Join(dir, "accounts.key"))
-	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}} // it has signed its certificate itself
+	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}} // The certificate is self-signed.
 	t.Cleanup(transport.CloseIdleConnections)
 	return &kubeAPIServer{ended: ended, url: "https://" + address, client: &http.Client{Transport: transport, Timeout: member.Patience}}
 }
 
-// call returns the body of a good answer.
+// call sends a request and returns the response body. A status of 300 or above is an error.
 func (s *kubeAPIServer) call(method, path string, body []byte) ([]byte, error) {
 	r, err := http.NewRequest(method, s.url+path, bytes.NewReader(body))
 	if err != nil {

@@ -20,12 +20,12 @@ import (
 	"metastore.io/metastore/server/tools/bench"
 )
 
-var largeKeys = flag.Int("large.keys", 20_000, "keys of 32 bytes with values of 256 of one member with the memory of -overload.mib")
+var largeKeys = flag.Int("large.keys", 20_000, "number of keys (32-byte keys, 256-byte values) to load into a member that is limited to -overload.mib")
 
-// TestLarge loads many keys into a member with little memory, writes a tenth of
-// them again, compacts, reads at random and everything, and starts again.
+// TestLarge loads many keys into a member with little memory, overwrites a tenth of them, compacts, reads
+// random keys, scans all keys, and restarts the member.
 func TestLarge(t *testing.T) {
-	for _, engine := range member.Engines() { // one at a time, since it measures
+	for _, engine := range member.Engines() { // Run sequentially, because the test measures performance.
 		t.Run(engine, func(t *testing.T) { large(t, engine) })
 	}
 }
@@ -61,7 +61,7 @@ func large(t *testing.T, engine string) {
 		again.Total.P99, compacted.Round(time.Millisecond), p99, scanned.Round(time.Millisecond), float64(writtenBytes(t, m))/logical)
 	wantWithinLimit(t, m, "loaded")
 
-	// A stop amid a compaction leaves no image, and the next start reads all rows.
+	// A shutdown during a compaction writes no index checkpoint, and the next start would read all rows.
 	member.Eventually(t, 10*time.Minute, func() error {
 		if text := member.HTTPGet(t, "http://"+m.ClientAddr+"/metrics"); !strings.Contains(text, "compaction_total_duration_milliseconds_count 1\n") {
 			return errors.New("the compaction goes on")
@@ -81,14 +81,14 @@ func large(t *testing.T, engine string) {
 	wantWithinLimit(t, m, "started again")
 }
 
-// startLimited starts a member and waits until it serves.
+// startAndWait starts a member and waits until it serves requests.
 func startLimited(t *testing.T, m *member.Member) {
 	t.Helper()
 	m.Start()
-	m.WaitServingFor(10 * time.Minute) // very many keys take their time
+	m.WaitServingFor(10 * time.Minute) // Loading very many keys is slow.
 }
 
-// wantWithinLimit wants the peak of a member's memory to be below its limit.
+// checkPeakMemory checks that a member's peak RSS is within its memory limit.
 func wantWithinLimit(t *testing.T, m *member.Member, when string) {
 	t.Helper()
 	peak := peakBytes(t, m, "VmHWM")
@@ -98,7 +98,7 @@ func wantWithinLimit(t *testing.T, m *member.Member, when string) {
 	}
 }
 
-// runBench runs a scenario of metastore bench on a member.
+// runBench runs a "metastore bench" scenario against a member.
 func runBench(t *testing.T, scenario string, m *member.Member, flags ...string) (r bench.Report) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "report.json")
@@ -117,7 +117,7 @@ func runBench(t *testing.T, scenario string, m *member.Member, flags ...string) 
 	return r
 }
 
-// readRandom reads keys that the benchmark wrote and returns the p99.
+// readRandom reads random keys that the benchmark wrote, and returns the p99 latency.
 func readRandom(ctx context.Context, t *testing.T, c *clientv3.Client, n int) time.Duration {
 	t.Helper()
 	first, err := c.Get(ctx, "bench/", clientv3.WithPrefix(), clientv3.WithLimit(1))
@@ -147,7 +147,7 @@ func readRandom(ctx context.Context, t *testing.T, c *clientv3.Client, n int) ti
 	return p99Of(t, took)
 }
 
-// scanAll reads everything, 10,000 keys at a time.
+// scanAll reads all benchmark keys in pages of 10,000, and returns their number.
 func scanAll(ctx context.Context, t *testing.T, c *clientv3.Client) (n int) {
 	t.Helper()
 	for from := "bench/"; ; {
@@ -163,7 +163,7 @@ func scanAll(ctx context.Context, t *testing.T, c *clientv3.Client) (n int) {
 	}
 }
 
-// writtenBytes is what a member's process caused to be written to disks.
+// writtenBytes returns how many bytes a member's process has caused to be written to disk.
 func writtenBytes(t *testing.T, m *member.Member) (n int64) {
 	t.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", m.PID()))

@@ -10,8 +10,8 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// A follower hears its leader, but cannot connect to it. Its clients are told that their
-// writes failed. When the connection is back, those writes do not come over newer ones.
+// A follower receives from its leader but cannot connect to it, so its clients' writes fail. When the
+// connection is restored, those writes must not overwrite newer ones.
 func TestFaultsNoLateWrites(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
@@ -44,7 +44,7 @@ func TestFaultsNoLateWrites(t *testing.T) {
 			}
 		}
 		failing()
-		patient := make(chan error, 1) // a write that waits behind the one that has failed
+		patient := make(chan error, 1) // This write is queued behind the one that failed.
 		go func() {
 			_, err := at.Put(member.Within(t, member.Patience), "other", "")
 			patient <- err

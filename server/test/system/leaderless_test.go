@@ -12,12 +12,11 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// hang is how long a write may take in these tests, also on a busy machine. A write that gets no
-// answer takes the request timeout, which is longer.
+// maxWriteLatency is how long a write may take in these tests, even on a busy machine. It is shorter than the
+// request timeout, which a hung write would reach.
 const hang = 5 * time.Second
 
-// All connections of a leader end while its process lives. It goes on leading, and no write
-// hangs.
+// All connections of a leader close while its process stays alive. It remains the leader, and no write hangs.
 func TestConnectionsOfTheLeaderEnd(t *testing.T) {
 	t.Parallel()
 	members := member.NewCluster(t, member.Engines()[0], 3, patientFlags...)
@@ -37,8 +36,8 @@ func TestConnectionsOfTheLeaderEnd(t *testing.T) {
 	}
 }
 
-// A leader is killed. The others elect a new one long before the election timeout, and no
-// write hangs.
+// When the leader is killed, the other members elect a new one well before the election timeout, and no write
+// hangs.
 func TestLeaderIsKilled(t *testing.T) {
 	t.Parallel()
 	members := member.StartCluster(t, member.Engines()[0], 3, patientFlags...)
@@ -54,7 +53,7 @@ func TestLeaderIsKilled(t *testing.T) {
 	}
 }
 
-// patientFlags make a member that does not hear its leader wait for longer than hang.
+// slowElectionFlags set an election timeout that is longer than maxWriteLatency.
 var patientFlags = []string{"--election-timeout=10000"}
 
 func termOf(t *testing.T, m *member.Member) uint64 {
@@ -66,12 +65,13 @@ func termOf(t *testing.T, m *member.Member) uint64 {
 	return s.RaftTerm
 }
 
-// writes puts keys through some members all the time, and wants each answer in time.
+// timedWriters continuously put keys through some members, and check that each response arrives within
+// maxWriteLatency.
 type writes struct {
 	t    *testing.T
 	stop context.CancelFunc
 	all  sync.WaitGroup
-	// done gets a value for each put that succeeded.
+	// done receives a value for each successful put.
 	done chan struct{}
 }
 
@@ -102,7 +102,7 @@ func writeThrough(t *testing.T, members []*member.Member) *writes {
 	return w
 }
 
-// await waits for n further puts.
+// await waits for n more successful puts.
 func (w *writes) await(n int) {
 	w.t.Helper()
 	limit := time.After(member.StartPatience)

@@ -13,12 +13,13 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// A cluster uses new features when all members have been upgraded and somebody says so.
-// Until then each can go back, afterwards none, and it is told why.
+// A cluster enables new features only after all members are upgraded and an administrator finishes the
+// upgrade. Until then, any member can be rolled back. Afterwards, an older version refuses to start and
+// explains why.
 func TestFinishUpgrade(t *testing.T) {
 	t.Parallel()
 	if *olderProgram == "" {
-		t.Skip("it needs an older version's program: make upgrade-test builds one")
+		t.Skip("requires the server binary of an older version (-upgrade.from); make upgrade-test builds one")
 	}
 	members := member.NewCluster(t, member.Engines()[0], 3, "--heartbeat-interval=50", "--election-timeout=500")
 	for _, m := range members[:2] {
@@ -45,7 +46,7 @@ func TestFinishUpgrade(t *testing.T) {
 		m.Program = program
 		m.Start()
 	}
-	for _, program := range []string{"", *olderProgram, ""} { // there, back, and there again
+	for _, program := range []string{"", *olderProgram, ""} { // Upgrade, roll back, and upgrade again.
 		for _, m := range members[:2] {
 			restart(m, program)
 			m.WaitServing()
@@ -55,7 +56,7 @@ func TestFinishUpgrade(t *testing.T) {
 	if out := upgradeCommand(t, newest, "status", true); !strings.Contains(out, fmt.Sprint("all members support level ", state.NewestLevel)) {
 		t.Errorf("status before: %s", out)
 	}
-	run(t, newest, true, "keyspace", "create", "a") // it finishes the upgrade
+	run(t, newest, true, "keyspace", "create", "a") // This implicitly finishes the upgrade.
 	upgradeCommand(t, newest, "finish", true)
 	if out := upgradeCommand(t, members[0], "status", true); !strings.Contains(out, fmt.Sprintf("All features that the members support are enabled (feature level %d)", state.NewestLevel)) {
 		t.Errorf("status after: %s", out)
@@ -87,13 +88,13 @@ func TestFinishUpgrade(t *testing.T) {
 	member.CheckHashes(t, members)
 }
 
-// upgradeCommand runs "metastore upgrade", which has to succeed or to fail.
+// upgradeCommand runs "metastore upgrade" with runCLI.
 func upgradeCommand(t *testing.T, m *member.Member, verb string, succeeds bool) string {
 	t.Helper()
 	return run(t, m, succeeds, "upgrade", verb)
 }
 
-// run runs a command of metastore against a member, which has to succeed or to fail.
+// runCLI runs a metastore command against a member, checks whether it succeeds, and returns its output.
 func run(t *testing.T, m *member.Member, succeeds bool, args ...string) string {
 	t.Helper()
 	out, err := exec.Command(member.Program, append(args, "--endpoints="+m.ClientURL())...).CombinedOutput()

@@ -12,9 +12,9 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// The members run the program as users do, built once a run.
+// TestMain builds the server binary once, so that the members run the same binary as users do.
 func TestMain(m *testing.M) {
-	_ = flag.Set("test.parallel", "4") // unless the command line says otherwise
+	_ = flag.Set("test.parallel", "4") // The command line can override this.
 	dir, err := os.MkdirTemp("", "metastore")
 	if err == nil {
 		member.Program = filepath.Join(dir, "metastore")
@@ -26,12 +26,11 @@ func TestMain(m *testing.M) {
 	} else {
 		code = m.Run()
 	}
-	_ = os.RemoveAll(dir) // the system cleans up what is left
+	_ = os.RemoveAll(dir) // Best effort: this is a temporary directory.
 	os.Exit(code)
 }
 
-// build builds the program as this test was built: with the same engines, and with
-// the race detector where the test has it.
+// build builds the server with the same build tags and race detector setting as this test binary.
 func build(file string) error {
 	args := []string{"build", "-o", file}
 	if info, ok := debug.ReadBuildInfo(); ok {

@@ -16,8 +16,8 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// One member grows to three by learners, under load; one is removed and ends;
-// the rest goes on.
+// A single member grows to three through learners, under load. One member is then removed and exits, and the
+// others continue.
 func TestGrowAndShrink(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
@@ -58,7 +58,7 @@ func TestGrowAndShrink(t *testing.T) {
 		if code := gone.ExitCode(10 * time.Second); code != exit.Removed {
 			t.Fatalf("the removed member ended with code %d", code)
 		}
-		// It may not come back, neither with its data nor without.
+		// The removed member must not be able to rejoin.
 		gone.Start()
 		if code := gone.ExitCode(20 * time.Second); code != exit.Removed {
 			t.Fatalf("the removed member, started again, ended with code %d:\n%s", code, member.Tail(gone.Output.String(), 5))
@@ -72,9 +72,8 @@ func TestGrowAndShrink(t *testing.T) {
 	})
 }
 
-// A second voter that is still to be started leaves one member alone without a
-// quorum: the change itself is answered, and what cannot be done next is
-// refused, both within a client's patience.
+// Adding a second voter that has not started leaves a single member without a quorum. That request still gets
+// a response, and the next addition is rejected, both before the client times out.
 func TestGrowBeforeTheSecondStarts(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
@@ -119,7 +118,7 @@ func TestLearnerServesLittle(t *testing.T) {
 			t.Errorf("%s on a learner: %v", what, err)
 		}
 	}
-	// A second learner at a time is refused.
+	// Only one learner is allowed at a time.
 	if _, err := c.MemberAddAsLearner(ctx, []string{"http://127.0.0.1:1"}); !errors.Is(err, rpctypes.ErrTooManyLearners) {
 		t.Errorf("a second learner: %v", err)
 	}
@@ -127,15 +126,15 @@ func TestLearnerServesLittle(t *testing.T) {
 
 func second[T any](_ T, err error) error { return err }
 
-// A member that has lost its data must not go on under its old identity, neither with the
-// settings of its first start nor with a joiner's settings.
+// A member that has lost its data must not continue under its old identity, whether --initial-cluster-state
+// is "new" or "existing".
 func TestLostDataIsNoticed(t *testing.T) {
 	t.Parallel()
 	for _, state := range []string{"new", "existing"} {
 		t.Run(state, func(t *testing.T) {
 			t.Parallel()
 			members := member.StartCluster(t, config.EngineMemory, 3)
-			// Take the leader, so that the others do not even agree who leads when it asks.
+			// Use the leader, so that the other members do not even agree on a leader when it queries them.
 			m := member.Leader(t, members)
 			m.Kill()
 			m.Dir += "-emptied"
@@ -151,7 +150,7 @@ func TestLostDataIsNoticed(t *testing.T) {
 	}
 }
 
-// A member whose data is gone asks a member that hangs and one that lags. With the second
+// A member that has lost its data queries one hung peer and one lagging peer. Together with the lagging peer,
 // it could elect a leader that lacks an acknowledged write.
 func TestLostDataBesideMemberThatHangs(t *testing.T) {
 	t.Parallel()
@@ -181,7 +180,7 @@ func TestLostDataBesideMemberThatHangs(t *testing.T) {
 	})
 }
 
-// The last member of a new cluster may start late, also where members are far from each other.
+// The last member of a new cluster may start late, even with high latency between members.
 func TestLateFirstStartFarAway(t *testing.T) {
 	t.Parallel()
 	members := member.NewCluster(t, member.Engines()[0], 3, "--heartbeat-interval=300", "--election-timeout=3000")

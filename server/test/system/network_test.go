@@ -6,32 +6,32 @@ import (
 	"time"
 )
 
-// link is one direction of the way between two members.
+// link describes the faults on one direction of the path between two members.
 type link struct {
-	// cut lets nothing through. On a relay, data wait, like data that TCP sends again;
-	// packets are lost.
+	// cut blocks all traffic. A relay holds the data back, as TCP retransmission would. A packet network
+	// drops it.
 	cut bool
-	// reset ends connections that say something (relays only).
+	// reset closes any connection that sends data (relays only).
 	reset bool
-	// refused ends connections that the first member makes to the second one, but none the
-	// other way round (relays only).
+	// refused closes connections that the source dials to the destination, but not those in the other
+	// direction (relays only).
 	refused       bool
 	delay, jitter time.Duration
-	// rate is how many bytes a second each connection carries (relays only); 0: any number.
+	// rate is the bandwidth of each connection in bytes per second, or 0 for no limit (relays only).
 	rate int
-	// Shares of packets that are lost, come twice, and come late. A relay carries streams,
-	// so it delays a piece instead, and everything behind it.
+	// These are the fractions of packets that are dropped, duplicated and reordered. A relay carries byte
+	// streams, so it simulates a loss by delaying a chunk and everything after it.
 	lost, twice, late float64
 }
 
 const (
-	// resent is how long a lost piece of a stream takes to be sent again.
+	// retransmitDelay is how long a relay delays a lost chunk.
 	resent = 200 * time.Millisecond
-	// lateness is by how much a late packet is overtaken.
+	// reorderDelay is the extra delay of a reordered packet.
 	lateness = 20 * time.Millisecond
 )
 
-// latency returns a random travel time for this link.
+// latency returns a random one-way delay for this link.
 func (l link) latency() time.Duration {
 	d := l.delay
 	if l.jitter > 0 {
@@ -40,27 +40,27 @@ func (l link) latency() time.Duration {
 	return d
 }
 
-// links are the links between members, by the members' places. The zero link is a good
-// one. Clients do not use them.
+// links holds the state of the links between members, by member index. The zero link is healthy. Client
+// traffic does not use these links.
 type links struct {
-	// carried has the connections through relays, with their speakers.
+	// relayed maps each relayed connection to its connOrigin.
 	carried sync.Map
 	mu      sync.Mutex
-	// ways and changed are guarded by mu; changed is closed at each change.
+	// byPair and changed are guarded by mu. changed is closed and replaced on every change.
 	ways    map[[2]int]link
 	changed chan struct{}
 }
 
 func newLinks() *links { return &links{ways: map[[2]int]link{}, changed: make(chan struct{})} }
 
-// between returns the present link; changed is closed at the next change.
+// between returns the current state of a link, and a channel that is closed on the next change.
 func (l *links) between(from, to int) (now link, changed <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.ways[[2]int{from, to}], l.changed
 }
 
-// spoil makes links of n members bad, and all others good.
+// setFault applies a fault to the selected links between n members, and heals all other links.
 func (l *links) spoil(n int, bad link, which func(from, to int) bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -80,30 +80,30 @@ func (l *links) heal() {
 	l.spoil(0, link{}, nil)
 }
 
-// These functions choose the links that are bad.
+// allLinks selects every link. It and the following functions are selectors for setFault.
 
 func all(int, int) bool { return true }
 
-// of are all links of a member, in both directions.
+// linksOf selects all links of a member, in both directions.
 func of(m int) func(from, to int) bool {
 	return func(from, to int) bool { return from == m || to == m }
 }
 
-// mute is a member that hears and is not heard, deaf the other way round.
+// linksFrom selects a member's outgoing links, and linksTo selects its incoming links.
 func mute(m int) func(from, to int) bool { return func(from, _ int) bool { return from == m } }
 func deaf(m int) func(from, to int) bool { return func(_, to int) bool { return to == m } }
 
-// apart are two members that do not reach each other.
+// linksBetween selects both directions between two members.
 func apart(a, b int) func(from, to int) bool {
 	return func(from, to int) bool { return from == a && to == b || from == b && to == a }
 }
 
-// parted keeps some members from the others.
+// linksAcross selects the links between a set of members and all others.
 func parted(some map[int]bool) func(from, to int) bool {
 	return func(from, to int) bool { return some[from] != some[to] }
 }
 
-// chance chooses each link at random.
+// randomLinks selects each link with the given probability.
 func chance(share float64) func(from, to int) bool {
 	return func(int, int) bool { return rand.Float64() < share }
 }

@@ -28,26 +28,27 @@ import (
 )
 
 var (
-	overloadConns   = flag.Int("overload.conns", 100, "idle connections")
-	overloadWatches = flag.Int("overload.watches", 100, "watches of a client that reads nothing")
-	overloadStalled = flag.Int("overload.stalled", 5, "clients that ask for everything and read nothing")
-	overloadMBps    = flag.Int("overload.mbps", 5, "MB/s of large puts, as far as the disk can")
-	overloadFor     = flag.Duration("overload.for", 2*time.Second, "how long the overload lasts")
-	overloadMiB     = flag.Int64("overload.mib", 1024, "memory of the container")
-	overloadCgroup  = flag.String("overload.cgroup", "", "folder of cgroups in which to make one with that limit, v1 or v2; empty: the limit is GOMEMLIMIT and the peak of RSS is compared")
+	overloadConns   = flag.Int("overload.conns", 100, "number of idle connections")
+	overloadWatches = flag.Int("overload.watches", 100, "number of watches of a client that never reads")
+	overloadStalled = flag.Int("overload.stalled", 5, "number of clients that request all large values and never read")
+	overloadMBps    = flag.Int("overload.mbps", 5, "target throughput of large puts, in MB/s")
+	overloadFor     = flag.Duration("overload.for", 2*time.Second, "duration of the overload")
+	overloadMiB     = flag.Int64("overload.mib", 1024, "memory limit of each member, in MiB")
+	overloadCgroup  = flag.String("overload.cgroup", "", "cgroup directory (v1 or v2) in which to create a cgroup with that "+
+		"limit; if empty, set GOMEMLIMIT and only check the peak RSS")
 )
 
 const (
-	// Under overload, the p99 of other clients' small requests may be overloadFactor times
-	// as long as before, or overloadFloor, which a busy machine needs.
+	// Under overload, the p99 latency of other clients' small requests may grow by overloadFactor, or up to
+	// overloadFloor, which allows for a busy machine.
 	overloadFactor = 20
 	overloadFloor  = 5 * time.Second
 )
 
-// TestOverload: memory stays within the container, others are served, errors are
-// etcd's, nothing is lost and the leader leads on.
+// TestOverload checks that an overloaded member stays within its memory limit, keeps serving other clients,
+// returns etcd's errors, loses no writes, and keeps its leadership.
 func TestOverload(t *testing.T) {
-	for i, engine := range member.Engines() { // one at a time, since it measures
+	for i, engine := range member.Engines() { // Run sequentially, because the test measures performance.
 		t.Run(engine, func(t *testing.T) {
 			t.Run("members=1", func(t *testing.T) { overload(t, engine, 1) })
 			if i == 0 {
@@ -119,7 +120,7 @@ func overload(t *testing.T, engine string, n int) {
 	}
 }
 
-// limitServer gives a member the container's memory.
+// limitMemory limits a member to -overload.mib.
 func limitServer(t *testing.T, m *member.Member, engine string) {
 	t.Helper()
 	c := config.Default()
@@ -146,7 +147,7 @@ func limitServer(t *testing.T, m *member.Member, engine string) {
 	m.Cgroup = dir
 }
 
-// peakBytes reads a size from the status of a member's process.
+// procStatusBytes returns a size field from /proc/PID/status of a member's process.
 func peakBytes(t *testing.T, m *member.Member, field string) int64 {
 	t.Helper()
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", m.PID()))
@@ -163,8 +164,8 @@ func peakBytes(t *testing.T, m *member.Member, field string) int64 {
 	return 0
 }
 
-// probe is the p99 of small puts and reads of clients with connections of their
-// own, one to each member and one more.
+// probeLatency returns the p99 latency of small puts and reads. It uses one client per member and one more,
+// each with its own connection.
 func probe(ctx context.Context, t *testing.T, members []*member.Member, d time.Duration) time.Duration {
 	t.Helper()
 	var mu sync.Mutex
@@ -195,7 +196,7 @@ func probe(ctx context.Context, t *testing.T, members []*member.Member, d time.D
 	return p99Of(t, took)
 }
 
-// p99Of is what 99 of 100 requests took at most.
+// p99Of returns the 99th percentile of the latencies.
 func p99Of(t *testing.T, took []time.Duration) time.Duration {
 	t.Helper()
 	if len(took) == 0 {
@@ -205,7 +206,7 @@ func p99Of(t *testing.T, took []time.Duration) time.Duration {
 	return took[len(took)*99/100]
 }
 
-// watchNothing opens a stream of many watches and reads none of their events.
+// startStalledWatches opens a stream with many watches, and never reads their events.
 func watchNothing(t *testing.T, m *member.Member) {
 	t.Helper()
 	c := dialRaw(t, m.ClientAddr)
@@ -220,7 +221,7 @@ func watchNothing(t *testing.T, m *member.Member) {
 	}
 }
 
-// beyondLimits wants etcd's errors.
+// checkLimitErrors checks that requests that exceed a limit get etcd's errors.
 func beyondLimits(ctx context.Context, t *testing.T, m *member.Member) {
 	t.Helper()
 	c := member.Connect(t, m)
@@ -236,13 +237,12 @@ func beyondLimits(ctx context.Context, t *testing.T, m *member.Member) {
 	}
 }
 
-// flood puts values of 100 kB to 1 MB, and remembers the last acknowledged put of each
-// key.
+// flood puts values of 100 kB to 1 MB, and records the last acknowledged put of each key.
 type flood struct {
 	stop                 context.CancelFunc
 	wg                   sync.WaitGroup
 	acks, bytes, refused atomic.Int64
-	acked                sync.Map // key → the least that its sequence number is
+	acked                sync.Map // key → sequence number of the last acknowledged put
 }
 
 const floodWriters = 32
@@ -283,7 +283,7 @@ func (f *flood) write(ctx context.Context, t *testing.T, c *clientv3.Client, lim
 
 func (f *flood) end() { f.stop(); f.wg.Wait() }
 
-// verify wants the last acknowledged put of each key, or a later one.
+// verify checks that each key has its last acknowledged value, or a later one.
 func (f *flood) verify(ctx context.Context, t *testing.T, c *clientv3.Client) {
 	t.Helper()
 	f.acked.Range(func(key, least any) bool {

@@ -15,13 +15,12 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// packets carries the IP packets between members, each of which has a network
-// namespace. So single packets can be lost, delayed, doubled and reordered, and the
-// kernel's TCP has to cope with that. Clients use Unix sockets, which work across
-// namespaces.
+// packetNetwork forwards IP packets between members, each of which has its own network namespace. It can
+// therefore drop, delay, duplicate and reorder individual packets, which the kernel's TCP has to handle.
+// Clients use Unix sockets, which work across namespaces.
 type packets struct {
 	*links
-	// tunnels are the members' only ways out, by their places.
+	// tunnels has each member's TUN device, by member index. It is the only route out of the namespace.
 	tunnels []*os.File
 }
 
@@ -31,19 +30,19 @@ const (
 	peerPort = 2380
 )
 
-// namespaces counts the namespaces that this process has made.
+// namespaces counts the network namespaces that this process has created.
 var namespaces atomic.Int64
 
-// throughPackets has the members of a new cluster reach each other by packets,
-// or skips the test where that is not allowed.
-func throughPackets(t *testing.T, members []*member.Member) *links {
+// connectByPackets routes the peer traffic of a new cluster through a packetNetwork. It skips the test if it
+// lacks the privileges.
+func connectByPackets(t *testing.T, members []*member.Member) *links {
 	t.Helper()
 	needRoot(t, "ip")
 	if _, err := os.Stat("/dev/net/tun"); err != nil {
 		t.Skipf("no tunnels: %v", err)
 	}
 	p := &packets{links: newLinks()}
-	sockets, err := os.MkdirTemp("", "metastore") // a socket's path must be short
+	sockets, err := os.MkdirTemp("", "metastore") // Unix socket paths must be short.
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,7 +53,7 @@ func throughPackets(t *testing.T, members []*member.Member) *links {
 		m.ClientAddr = fmt.Sprintf("unix://%s/m%d", sockets, i)
 		m.PeerAddr = fmt.Sprintf("%s:%d", tunnelAddress(i), peerPort)
 		m.AdvertisedAddr = m.PeerAddr
-		t.Cleanup(m.Kill) // before its namespace goes
+		t.Cleanup(m.Kill) // Kill the member before its namespace is deleted.
 	}
 	member.Introduce(members)
 	p.serve(t)
@@ -63,14 +62,14 @@ func throughPackets(t *testing.T, members []*member.Member) *links {
 
 func tunnelAddress(place int) string { return fmt.Sprintf("10.0.0.%d", place+1) }
 
-// newTunnel makes a namespace with nothing in it but a tunnel to this process.
+// newTunnel creates a network namespace whose only route is a TUN device that this process reads.
 func newTunnel(t *testing.T, m *member.Member, place int) *os.File {
 	t.Helper()
 	do(t, "ip", "netns", "add", m.Netns)
 	t.Cleanup(func() { do(t, "ip", "netns", "del", m.Netns) })
 	opened := make(chan any, 1)
 	go func() {
-		// The namespace belongs to the thread, which ends with this goroutine.
+		// The namespace is a property of the thread, which exits with this goroutine.
 		runtime.LockOSThread()
 		f, err := openTunnel("/run/netns/" + m.Netns)
 		if err != nil {
@@ -93,7 +92,7 @@ func newTunnel(t *testing.T, m *member.Member, place int) *os.File {
 	return f
 }
 
-// openTunnel makes the tunnel in a namespace, which becomes this thread's.
+// openTunnel moves the current thread into a namespace, and creates a TUN device there.
 func openTunnel(netns string) (*os.File, error) {
 	ns, err := os.Open(netns)
 	if err != nil {
@@ -118,7 +117,7 @@ func openTunnel(netns string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), "tunnel"), nil
 }
 
-// serve carries packets until the test ends.
+// serve forwards packets until the test ends.
 func (p *packets) serve(t *testing.T) {
 	var running sync.WaitGroup
 	for from, tunnel := range p.tunnels {
@@ -127,7 +126,7 @@ func (p *packets) serve(t *testing.T) {
 				b := make([]byte, packetBytes)
 				n, err := tunnel.Read(b)
 				if err != nil {
-					return // the test is over
+					return // The test has ended.
 				}
 				p.carry(from, b[:n])
 			}
@@ -141,12 +140,12 @@ func (p *packets) serve(t *testing.T) {
 	})
 }
 
-// carry takes one packet on its way.
+// forward forwards one packet, subject to the faults of its link.
 func (p *packets) carry(from int, b []byte) {
 	if len(b) < 20 || b[0]>>4 != 4 {
-		return // no IPv4
+		return // not IPv4
 	}
-	to := int(b[19]) - 1 // the last byte of the destination
+	to := int(b[19]) - 1 // the last byte of the destination address
 	if to < 0 || to >= len(p.tunnels) || to == from {
 		return
 	}
@@ -165,7 +164,7 @@ func (p *packets) deliver(to int, b []byte, l link) {
 	if rand.Float64() < l.late {
 		d += lateness
 	}
-	// A packet that the kernel does not take is lost, which packets may be.
+	// If the kernel rejects a packet, it is simply lost.
 	if d == 0 {
 		_, _ = p.tunnels[to].Write(b)
 		return

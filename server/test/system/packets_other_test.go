@@ -8,8 +8,8 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-func throughPackets(t *testing.T, _ []*member.Member) *links {
+func connectByPackets(t *testing.T, _ []*member.Member) *links {
 	t.Helper()
-	t.Skip("network namespaces are Linux's")
+	t.Skip("network namespaces require Linux")
 	return nil
 }

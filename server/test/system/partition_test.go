@@ -9,8 +9,7 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// troubled is a cluster whose network tests spoil, and the clients that work at
-// each of its members.
+// faultyCluster is a cluster with injectable network faults, and with clients on each member.
 type troubled struct {
 	*testing.T
 	members []*member.Member
@@ -18,19 +17,18 @@ type troubled struct {
 	h       *history
 }
 
-// eachNetwork runs a test over relays, which need no privilege, and over packets,
-// which do.
+// eachNetwork runs a test once over TCP relays, which need no privileges, and once over a packet network,
+// which needs root.
 func eachNetwork(t *testing.T, n int, flags []string, test func(c *troubled)) {
-	networks := map[string]func(*testing.T, []*member.Member) *links{"relays": throughRelays, "packets": throughPackets}
+	networks := map[string]func(*testing.T, []*member.Member) *links{"relays": throughRelays, "packets": connectByPackets}
 	for _, name := range []string{"relays", "packets"} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel() // they wait more than they work
+			t.Parallel() // These tests mostly wait.
 			c := &troubled{T: t, members: member.NewCluster(t, member.Engines()[0], n, flags...)}
 			c.links = networks[name](t, c.members)
 			member.StartAll(c.members)
 			c.h = startHistoryAtEach(t, 2, c.members...)
-			// A client gives up a call after this time, and goes on with reads, also at a member
-			// that was cut off.
+			// After this timeout, a client continues with reads, even on a partitioned member.
 			c.h.patience.Store(int64(time.Second))
 			c.h.progressAt(5, c.members...)
 			test(c)
@@ -46,7 +44,7 @@ func (c *troubled) spoil(bad link, which func(from, to int) bool) {
 
 func (c *troubled) place(m *member.Member) int { return slices.Index(c.members, m) }
 
-// heal makes all links good and waits until every member answers its clients.
+// heal restores all links, and waits until every member serves its clients.
 func (c *troubled) heal(after string) {
 	c.Helper()
 	c.links.heal()
@@ -56,7 +54,7 @@ func (c *troubled) heal(after string) {
 	c.Logf("%s: every member answers %s after the end", after, time.Since(began).Round(time.Millisecond))
 }
 
-// silent expects that some members answer nothing while the rest goes on.
+// checkUnavailable checks that members serve no requests while the rest continue.
 func (c *troubled) silent(members, rest []*member.Member) {
 	c.Helper()
 	var before []int64
@@ -72,12 +70,12 @@ func (c *troubled) silent(members, rest []*member.Member) {
 	}
 }
 
-// partitionRounds is how often each partition comes.
+// partitionRounds returns how many times each partition is repeated.
 func partitionRounds() int { return max(1, *faultCycles/50) }
 
 var cut = link{cut: true}
 
-// A leader that is cut off from the others answers nothing, and they go on
+// isolateLeader checks that a partitioned leader serves no requests, and that the other members continue
 // without it.
 func (c *troubled) isolateLeader() {
 	old := member.Leader(c.T, c.members)
@@ -88,7 +86,7 @@ func (c *troubled) isolateLeader() {
 	c.heal("leader isolated")
 }
 
-// A leader that is not heard, or does not hear, does not lead for long.
+// halfIsolateLeader checks that a leader is replaced when it cannot send, or cannot receive.
 func (c *troubled) halfIsolateLeader() {
 	for name, half := range map[string]func(int) func(int, int) bool{"leader mute": mute, "leader deaf": deaf} {
 		old := member.Leader(c.T, c.members)
@@ -101,8 +99,8 @@ func (c *troubled) halfIsolateLeader() {
 	}
 }
 
-// A leader and one follower do not reach each other. The third member goes on, and so
-// do its clients.
+// cutOnePair partitions the leader from one follower, and checks that the third member keeps serving its
+// clients.
 func (c *troubled) cutOnePair() {
 	old := member.Leader(c.T, c.members)
 	rest := member.Others(c.members, old)
@@ -111,7 +109,7 @@ func (c *troubled) cutOnePair() {
 	c.heal("leader and one follower apart")
 }
 
-// Random links fail, and others a moment later. Nothing has to work meanwhile.
+// cutAtRandom cuts changing sets of random links. The cluster does not have to be available meanwhile.
 func (c *troubled) cutAtRandom() {
 	for range 4 {
 		c.spoil(cut, chance(0.4))
@@ -121,7 +119,7 @@ func (c *troubled) cutAtRandom() {
 	c.heal("random links cut")
 }
 
-// All links of a member come and go, by resets and by silence.
+// flap repeatedly breaks and restores all links of a member, with resets and with dropped traffic.
 func (c *troubled) flap() {
 	m := member.Leader(c.T, c.members)
 	for i := range 10 {
@@ -137,10 +135,10 @@ func (c *troubled) flap() {
 	c.heal("links of a member flapping")
 }
 
-// hold is how long a fault lasts that has no end to wait for.
+// hold lets a fault last for d. It is for faults that have no condition to wait for.
 func (c *troubled) hold(d time.Duration) { time.Sleep(d) }
 
-// Three members are parted in every way, while clients ask all of them.
+// A three-member cluster stays linearizable under every kind of partition, with clients on all members.
 func TestFaultsPartition(t *testing.T) {
 	t.Parallel()
 	eachNetwork(t, 3, faultFlags, func(c *troubled) {
@@ -154,7 +152,7 @@ func TestFaultsPartition(t *testing.T) {
 	})
 }
 
-// Five members fall into a majority and a minority that holds the leader.
+// Five members are split into a majority, and a minority that includes the leader.
 func TestFaultsSplit(t *testing.T) {
 	t.Parallel()
 	eachNetwork(t, 5, faultFlags, func(c *troubled) {
@@ -173,7 +171,7 @@ func TestFaultsSplit(t *testing.T) {
 	})
 }
 
-// Members 100 ms apart, with losses, answer slowly and rightly.
+// With 100 ms of latency and packet loss between members, responses are slow but correct.
 func TestFaultsSlowNetwork(t *testing.T) {
 	t.Parallel()
 	flags := append(slices.Clone(faultFlags[:3]), "--heartbeat-interval=200", "--election-timeout=2000")

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// rawClient speaks HTTP/2 by hand: it reads only what it is told to, as no
-// library's client does. It is one connection.
+// rawClient is a single hand-written HTTP/2 connection. Unlike a gRPC client, it does not read responses in
+// the background.
 type rawClient struct {
 	conn   net.Conn
 	framer *http2.Framer
@@ -23,7 +23,7 @@ type rawClient struct {
 	next   uint32
 }
 
-// dialRaw connects, and returns when the server has answered.
+// dialRaw connects, and waits until the server has acknowledged the client's settings.
 func dialRaw(t testing.TB, address string) *rawClient {
 	t.Helper()
 	conn, err := net.DialTimeout("tcp", address, 10*time.Second)
@@ -39,7 +39,7 @@ func dialRaw(t testing.TB, address string) *rawClient {
 	if err := c.framer.WriteSettings(); err != nil {
 		t.Fatal(err)
 	}
-	for { // the server's settings, and that it has ours
+	for { // Read until the SETTINGS acknowledgment.
 		f, err := c.framer.ReadFrame()
 		if err != nil {
 			t.Fatal(err)
@@ -50,7 +50,7 @@ func dialRaw(t testing.TB, address string) *rawClient {
 	}
 }
 
-// call begins a call and sends its request; it reads nothing.
+// call starts an RPC and sends its request, without reading anything.
 func (c *rawClient) call(t testing.TB, method string, req proto.Message, end bool) (stream uint32) {
 	t.Helper()
 	c.block.Reset()

@@ -14,8 +14,8 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// relay is a proxy for a member's peer address. The head of a connection's first request says
-// which member calls.
+// relay is a TCP proxy in front of a member's peer address. The headers of a connection's first request
+// identify the calling member.
 type relay struct {
 	*links
 	place  int
@@ -23,14 +23,14 @@ type relay struct {
 	known  *directory
 }
 
-// directory maps the member IDs in the heads of requests to the members' places.
+// memberIndexes maps the member IDs in request headers to member indexes.
 type directory struct {
 	mu sync.Mutex
-	// places is guarded by mu.
+	// byID is guarded by mu.
 	places map[string]int
 }
 
-// place returns the place of the member with an ID; -1 while nobody has called it yet.
+// lookup returns the index of the member with the given ID, or -1 if no member has connected to it yet.
 func (d *directory) place(id string) int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -46,8 +46,7 @@ func (d *directory) note(id string, place int) {
 	d.places[id] = place
 }
 
-// throughRelays has the members of a new cluster reach each other over relays.
-// It needs no privilege.
+// connectByRelays routes the peer traffic of a new cluster through relays. It needs no privileges.
 func throughRelays(t *testing.T, members []*member.Member) *links {
 	t.Helper()
 	l, known := newLinks(), &directory{places: map[string]int{}}
@@ -59,20 +58,20 @@ func throughRelays(t *testing.T, members []*member.Member) *links {
 	return l
 }
 
-// serve relays until the test ends.
+// serve relays connections until the test ends, and returns the listen address.
 func (r *relay) serve(t *testing.T) (address string) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	var open sync.Map // every connection, so that it ends with the test
+	var open sync.Map // All connections, so that cleanup can close them.
 	var running sync.WaitGroup
 	running.Go(func() {
 		for {
 			c, err := ln.Accept()
 			if err != nil {
-				return // the test is over
+				return // The test has ended.
 			}
 			open.Store(c, nil)
 			running.Go(func() { r.carry(c, &open) })
@@ -90,7 +89,7 @@ func (r *relay) serve(t *testing.T) (address string) {
 	return ln.Addr().String()
 }
 
-// carry relays one connection.
+// handle relays one connection.
 func (r *relay) carry(in net.Conn, open *sync.Map) {
 	defer func() { _ = in.Close(); open.Delete(in) }()
 	first, err := readHead(in)
@@ -99,7 +98,7 @@ func (r *relay) carry(in net.Conn, open *sync.Map) {
 	}
 	out, err := net.Dial("tcp", r.target)
 	if err != nil {
-		return // as when nobody listens: it ends
+		return // Close the connection, as if nothing were listening.
 	}
 	open.Store(out, nil)
 	defer func() { _ = out.Close(); open.Delete(out) }()
@@ -123,14 +122,14 @@ func (r *relay) carry(in net.Conn, open *sync.Map) {
 	both.Wait()
 }
 
-// speaker is the member that has made a connection, by its ID, and the relay that carries it.
+// connOrigin is the ID of the member that dialed a connection, and the relay that carries the connection.
 type speaker struct {
 	*relay
 	id string
 }
 
-// endConnections ends all connections from and to a member, as a proxy beside it does when
-// it is restarted. New ones may follow at once.
+// closeConnections closes all connections from and to a member, as the restart of a sidecar proxy would. The
+// members may reconnect immediately.
 func (l *links) endConnections(place int) {
 	l.carried.Range(func(c, by any) bool {
 		if s := by.(speaker); s.place == place || s.known.place(s.id) == place {
@@ -140,7 +139,7 @@ func (l *links) endConnections(place int) {
 	})
 }
 
-// readHead reads to the end of a request's head, and perhaps beyond.
+// readHeaders reads at least to the end of a request's headers.
 func readHead(c net.Conn) ([]byte, error) {
 	var head []byte
 	for chunk := make([]byte, 4096); !bytes.Contains(head, []byte("\r\n\r\n")); {
@@ -164,14 +163,14 @@ func headValue(head []byte, name string) string {
 	return ""
 }
 
-// piece is what was read at once, with the time when it may arrive.
+// chunk is the data from one read, and the earliest time at which it may be delivered.
 type piece struct {
 	b   []byte
 	due time.Time
 }
 
-// pump carries one direction of a connection, in order. Data that were sent before the sender
-// closed the connection still arrive.
+// pump copies one direction of a connection, in order. Data that was sent before the sender closed the
+// connection is still delivered.
 func pump(r io.Reader, from, to net.Conn, way func() (link, <-chan struct{})) {
 	pieces := make(chan piece, 64)
 	go func() {
@@ -193,20 +192,21 @@ func pump(r io.Reader, from, to net.Conn, way func() (link, <-chan struct{})) {
 		}
 	}()
 	for p := range pieces {
-		time.Sleep(time.Until(p.due)) // the delay that the link is to have
+		time.Sleep(time.Until(p.due)) // Simulate the link's latency.
 		if !pass(to, p.b, way) {
-			_, _ = from.Close(), to.Close() // one may be closed already
+			_, _ = from.Close(), to.Close() // Either may already be closed.
 			break
 		}
 	}
-	for range pieces { // so that the reader ends
+	for range pieces { // Drain the channel, so that the reader exits.
 	}
 	if half, ok := to.(interface{ CloseWrite() error }); ok {
-		_ = half.CloseWrite() // it may be closed already
+		_ = half.CloseWrite() // It may already be closed.
 	}
 }
 
-// pass delivers a piece as soon as the way is open; false when there is none.
+// deliverChunk writes a chunk as soon as the link is not cut. It returns false if the link is reset or the
+// write fails.
 func pass(to net.Conn, b []byte, way func() (link, <-chan struct{})) bool {
 	for {
 		l, changed := way()
@@ -222,7 +222,7 @@ func pass(to net.Conn, b []byte, way func() (link, <-chan struct{})) bool {
 	}
 }
 
-// carry waits for the time that the link needs for sizeBytes, or until the link changes.
+// throttle waits for as long as sizeBytes takes at the link's rate, or until the link changes.
 func (l link) carry(sizeBytes int, changed <-chan struct{}) {
 	if l.rate == 0 {
 		return
@@ -233,8 +233,8 @@ func (l link) carry(sizeBytes int, changed <-chan struct{}) {
 	}
 }
 
-// A relay can cut a single direction. Data that were on their way arrive after the cut. A delay
-// has its full length.
+// A relay can cut a single direction, delivers held data once the link is healed, applies the full delay, and
+// resets connections.
 func TestRelay(t *testing.T) {
 	l := newLinks()
 	a, b := relayed(t, l)
@@ -270,7 +270,7 @@ func TestRelay(t *testing.T) {
 	}
 }
 
-// relayed are the ends of a connection through a relay, from place 0 to 1.
+// relayedConns returns both ends of a connection from member 0 to member 1 through a relay.
 func relayed(t *testing.T, l *links) (a, b net.Conn) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")

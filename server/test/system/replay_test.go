@@ -15,9 +15,9 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// A restarted member may still have much of its log to apply. Until then, it does not say from
-// its old state who has ever started. Otherwise a member that has lost its data would join as a
-// new one.
+// A restarted member may have much of its Raft log left to apply. Until it has, it must not report from its
+// stale state which members have ever started. Otherwise, a member that has lost its data would be admitted
+// as a new one.
 func TestNoMembersFromThePast(t *testing.T) {
 	t.Parallel()
 	members := member.NewCluster(t, member.Engines()[0], 2, "--snapshot-count=1000000000")
@@ -49,7 +49,7 @@ func TestNoMembersFromThePast(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		req.Header.Set("User-Agent", "curl/8") // Go's default would pass for a member of the first release
+		req.Header.Set("User-Agent", "curl/8") // Go's default would be mistaken for a member of the first release.
 		r, err := client.Do(req)
 		if err != nil {
 			return err

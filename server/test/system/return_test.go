@@ -15,8 +15,8 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// A member that was killed answers nothing older than what it had answered before,
-// from its first answer on.
+// After a member is killed and restarted, not even its first response has a lower revision than it had
+// returned before.
 func TestNoAnswersFromThePast(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int{1, 3} {
@@ -64,8 +64,8 @@ func TestNoAnswersFromThePast(t *testing.T) {
 	}
 }
 
-// A member that was away while another one came and took the lead serves its clients
-// again, though its own state does not know the leader.
+// A member that was down while a new member joined and became the leader serves its clients again, although
+// its own state does not include the leader.
 func TestReturnToANewLeader(t *testing.T) {
 	t.Parallel()
 	members := member.NewCluster(t, member.Engines()[0], 3, "--strict-reconfig-check=false")
@@ -95,14 +95,14 @@ func TestReturnToANewLeader(t *testing.T) {
 	member.CheckHashes(t, append(voters, away))
 }
 
-// Members that come back while others write much need one snapshot each, although far more is
-// written during it than the log keeps for followers on a volume of that size.
+// Members that return under a heavy write load need one snapshot each, although far more is written during
+// the transfer than the Raft log normally retains for followers on a volume of that size.
 func TestReturnWhileOthersWrite(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
 		const size, megabytes, slow = 5, 256, 128 << 10
 		catchUpBytes := megabytes << 20 / 32
-		members := member.NewCluster(t, engine, size, "--election-timeout=5000") // another leader would send its own
+		members := member.NewCluster(t, engine, size, "--election-timeout=5000") // A new leader would send another snapshot.
 		links := throughRelays(t, members)
 		onVolumes(t, members, megabytes)
 		member.StartAll(members)
@@ -113,7 +113,7 @@ func TestReturnWhileOthersWrite(t *testing.T) {
 		for _, m := range away {
 			m.Kill()
 		}
-		writeMuch(t, c, 3*catchUpBytes) // the log of the others no longer has what they lack
+		writeMuch(t, c, 3*catchUpBytes) // The peers truncate the entries that the stopped members need.
 		links.spoil(size, link{rate: slow}, func(_, to int) bool { return slices.Contains(away, members[to]) })
 		for _, m := range away {
 			m.Start()
@@ -143,7 +143,7 @@ func TestReturnWhileOthersWrite(t *testing.T) {
 	})
 }
 
-// writeMuch puts so many bytes, from some clients at a time.
+// writeBytes puts a total of sizeBytes from several concurrent clients.
 func writeMuch(t *testing.T, c *clientv3.Client, sizeBytes int) {
 	t.Helper()
 	const clients, valueBytes, keys = 8, 64 << 10, 16
@@ -152,7 +152,7 @@ func writeMuch(t *testing.T, c *clientv3.Client, sizeBytes int) {
 		writing.Go(func() {
 			r, value := rand.NewChaCha8([32]byte{byte(i)}), make([]byte, valueBytes)
 			for n := range sizeBytes / clients / valueBytes {
-				_, _ = r.Read(value) // never fails; other values would be compressed
+				_, _ = r.Read(value) // Read never fails. Random values are incompressible.
 				if _, err := c.Put(member.Within(t, member.Patience), fmt.Sprintf("much/%d/%d", i, n%keys), string(value)); err != nil {
 					t.Errorf("put %d of client %d: %v", n, i, err)
 					return

@@ -10,8 +10,8 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// freeze stalls every write to the volume, and every sync, until thaw, like a disk that does
-// not answer. A process that waits for it cannot even be killed.
+// freeze blocks every write and sync on the volume until thaw, like an unresponsive disk. A process that is
+// blocked on the volume cannot even be killed.
 func (v *volume) freeze() {
 	v.t.Helper()
 	do(v.t, "fsfreeze", "--freeze", v.mount)
@@ -26,19 +26,19 @@ func (v *volume) thaw() {
 	}
 }
 
-// Disks are slow in two ways: they stand still for longer than an election takes, or they are
-// stuck and free in turns.
+// The tests slow a disk down in two ways: with one stall that is longer than an election timeout, and with
+// repeated short stalls.
 const (
 	still = time.Second
 	stuck = 150 * time.Millisecond
 	free  = 50 * time.Millisecond
-	// fits is the number of these turns.
+	// shortStalls is the number of short stalls.
 	fits = 5
 )
 
-// A disk that stands still, or is slow, stops nobody but its member. If that is the
-// leader, another member leads soon, and the others' clients keep their leases. Nothing
-// is answered that was not stored, and afterwards all go on.
+// A stalled or slow disk affects only its own member. If that member is the leader, another one soon takes
+// over, and the other members' clients keep their leases. No write is acknowledged before it is durable, and
+// all members recover afterwards.
 func TestFaultsSlowDisk(t *testing.T) {
 	t.Parallel()
 	needRoot(t, "fsfreeze")
@@ -46,7 +46,7 @@ func TestFaultsSlowDisk(t *testing.T) {
 		members := member.NewCluster(t, engine, 3, faultFlags...)
 		volumes := onVolumes(t, members, 256)
 		for _, v := range volumes {
-			t.Cleanup(v.thaw) // before the members are killed
+			t.Cleanup(v.thaw) // Thaw before the members are killed.
 		}
 		member.StartAll(members)
 		h := startHistoryAtEach(t, 2, members...)
@@ -67,8 +67,8 @@ func TestFaultsSlowDisk(t *testing.T) {
 	})
 }
 
-// keepLease renews a lease of a few seconds. The function that it returns waits until the lease
-// has lived for twice its TTL, and ends it.
+// keepLease keeps a short lease alive. The returned function waits until the lease has lived for twice its
+// TTL, and then stops the keep-alives.
 func keepLease(t *testing.T, members ...*member.Member) (renewed func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -119,8 +119,8 @@ func testSlowDisk(t *testing.T, h *history, members []*member.Member, m *member.
 	h.progressAt(20, members...)
 }
 
-// A leader that is told to stop while its disk hangs hands over first, and ends in order once
-// the disk goes on.
+// A leader that receives SIGTERM while its disk hangs first transfers its leadership, and shuts down
+// gracefully once the disk resumes.
 func TestFaultsStopWhileTheDiskHangs(t *testing.T) {
 	t.Parallel()
 	needRoot(t, "fsfreeze")
@@ -128,7 +128,7 @@ func TestFaultsStopWhileTheDiskHangs(t *testing.T) {
 		members := member.NewCluster(t, engine, 3, faultFlags...)
 		volumes := onVolumes(t, members, 256)
 		for _, v := range volumes {
-			t.Cleanup(v.thaw) // before the members are killed
+			t.Cleanup(v.thaw) // Thaw before the members are killed.
 		}
 		member.StartAll(members)
 		h := startHistoryAtEach(t, 2, members...)

@@ -8,8 +8,8 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// A request that needs several election timeouts to reach the followers does not cost the leader
-// its office: each new leader would have to send the request again.
+// A request that takes several election timeouts to replicate must not cause a leader change, because each
+// new leader would have to send the request again.
 func TestFaultsLargeRequestOnASlowLink(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
@@ -26,7 +26,7 @@ func TestFaultsLargeRequestOnASlowLink(t *testing.T) {
 		l.spoil(len(members), link{rate: sizeBytes / 7}, all)
 		began := time.Now()
 		_, err = c.Put(member.Within(t, member.Patience), key, strings.Repeat("x", sizeBytes))
-		t.Logf("after %s: %v", time.Since(began), err) // on a busy machine, the client may be told of a timeout
+		t.Logf("after %s: %v", time.Since(began), err) // On a busy machine, the client may get a timeout.
 		if r, err := c.Get(member.Within(t, member.Patience), key); err != nil || r.Count != 1 {
 			t.Errorf("the request has not taken effect: %v", err)
 		}

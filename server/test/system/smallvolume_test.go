@@ -17,9 +17,9 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// TestVolumeRefusesPutsBeforeItIsFull has clients write for as long as they can to a
-// member with default settings on a small volume. It refuses puts with NOSPACE and never
-// stops; reads, deletes and compactions go on; and after them it takes puts again.
+// TestVolumeRefusesPutsBeforeItIsFull writes as much as possible to a member with default settings on a small
+// volume. The member rejects puts with NOSPACE and never exits. Reads, deletes and compactions still work,
+// and puts succeed again once space is reclaimed.
 func TestVolumeRefusesPutsBeforeItIsFull(t *testing.T) {
 	t.Parallel()
 	sizes := []int{256}
@@ -46,7 +46,7 @@ func testSmallVolume(t *testing.T, engine string, megabytes int) {
 		f.fill(round)
 		t.Logf("%s, round %d: NOSPACE after %d MiB of puts, at least %d MiB of %d were free", engine, round, f.bytes.Swap(0)>>20, lowest.Load()>>20, megabytes)
 		f.serves()
-		if round == 1 { // on a volume that is as full as it gets
+		if round == 1 { // Restart while the volume is at its fullest.
 			m.Kill()
 			m.Start()
 			m.WaitServing()
@@ -56,7 +56,7 @@ func testSmallVolume(t *testing.T, engine string, megabytes int) {
 	}
 }
 
-// watchRoom tells the least room that the volume ever had.
+// trackMinFreeBytes continuously records the lowest free space on the volume.
 func (v *volume) watchRoom(t *testing.T) *atomic.Int64 {
 	var lowest atomic.Int64
 	lowest.Store(1 << 62)
@@ -67,14 +67,14 @@ func (v *volume) watchRoom(t *testing.T) *atomic.Int64 {
 			if now, err := disk.VolumeOf(v.mount); err == nil {
 				lowest.Store(min(lowest.Load(), now.FreeBytes))
 			}
-			time.Sleep(5 * time.Millisecond) // between two looks
+			time.Sleep(5 * time.Millisecond) // poll interval
 		}
 	})
 	t.Cleanup(func() { cancel(); watching.Wait() })
 	return &lowest
 }
 
-// filler is the clients of some members.
+// filler fills the volumes of some members through a client.
 type filler struct {
 	t       *testing.T
 	members []*member.Member
@@ -82,7 +82,7 @@ type filler struct {
 	bytes   atomic.Int64
 }
 
-// output is what the members have said last.
+// output returns the last lines of each member's output.
 func (f *filler) output() (last string) {
 	for _, m := range f.members {
 		last += member.Tail(m.Output.String(), 5)
@@ -97,8 +97,8 @@ func (f *filler) put(key, value string) {
 	}
 }
 
-// fill puts keys of their own from 16 clients until all are refused, and then some more:
-// real clients may go on, too.
+// fill puts distinct keys from 16 clients until each has been rejected repeatedly, because real clients may
+// keep retrying too.
 func (f *filler) fill(round int) {
 	f.t.Helper()
 	const clients, refusals, valueBytes = 16, 50, 16 << 10
@@ -107,7 +107,7 @@ func (f *filler) fill(round int) {
 		writing.Go(func() {
 			r, value := rand.NewChaCha8([32]byte{byte(i), byte(round)}), make([]byte, valueBytes)
 			for n, refused := 0, 0; refused < refusals; n++ {
-				_, _ = r.Read(value) // never fails
+				_, _ = r.Read(value) // Read never fails.
 				_, err := f.c.Put(member.Within(f.t, member.Patience), fmt.Sprintf("fill/%d/%d/%d", i, round, n), string(value))
 				switch {
 				case err == nil:
@@ -128,7 +128,7 @@ func (f *filler) fill(round int) {
 	}
 }
 
-// serves wants reads and deletes, and puts refused.
+// checkNoSpaceMode checks that reads and deletes succeed, and that puts are rejected.
 func (f *filler) serves() {
 	f.t.Helper()
 	ctx := member.Within(f.t, member.Patience)
@@ -146,11 +146,11 @@ func (f *filler) serves() {
 	}
 }
 
-// makeRoom deletes most keys, compacts, defragments and takes the alarm back.
+// reclaimSpace deletes most keys, compacts, defragments, and disarms the alarm.
 func (f *filler) makeRoom() {
 	f.t.Helper()
 	ctx := member.Within(f.t, 2*member.Patience)
-	for i := range 14 { // of 16 clients
+	for i := range 14 { // 14 of the 16 clients
 		if _, err := f.c.Delete(ctx, fmt.Sprintf("fill/%d/", i), clientv3.WithPrefix()); err != nil {
 			f.t.Fatalf("delete: %v", err)
 		}
@@ -172,8 +172,9 @@ func (f *filler) makeRoom() {
 	}
 }
 
-// A member that was away while others wrote needs their snapshot beside its own data. On a
-// volume without room for both it goes on and says so, and comes back once there is room.
+// A member that was down during many writes needs space for a snapshot in addition to its own data. If both
+// do not fit, the member keeps running and the problem is logged. The member catches up once there is enough
+// space.
 func TestVolumeOfAMemberThatWasAway(t *testing.T) {
 	t.Parallel()
 	members := member.NewCluster(t, member.Engines()[0], 3, "--heartbeat-interval=50", "--election-timeout=500")

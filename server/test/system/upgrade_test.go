@@ -11,11 +11,11 @@ import (
 )
 
 var (
-	olderProgram = flag.String("upgrade.from", "", "the server's program of an older version")
-	upgradeSeed  = flag.Uint64("upgrade.seed", 0, "in which order members are upgraded and killed; 0 takes another each time")
+	olderProgram = flag.String("upgrade.from", "", "path of the server binary of an older version")
+	upgradeSeed  = flag.Uint64("upgrade.seed", 0, "seed for the order in which members are upgraded and killed (default: random)")
 )
 
-// upgrade is a cluster whose members run one of two versions each.
+// mixedCluster is a cluster in which each member runs one of two versions.
 type upgrade struct {
 	t       *testing.T
 	members []*member.Member
@@ -23,13 +23,12 @@ type upgrade struct {
 	rng     *rand.Rand
 }
 
-// Members of an older version and of this one serve a cluster together, in any order
-// of upgrades and with kills between them. Each version takes the other's snapshots,
-// and a member may go back.
+// Members of an older version and of this version work together in any upgrade order, with kills in between.
+// Each version installs the other's snapshots, and a member can be rolled back.
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
 	if *olderProgram == "" {
-		t.Skip("it needs an older version's program: make upgrade-test builds one")
+		t.Skip("requires the server binary of an older version (-upgrade.from); make upgrade-test builds one")
 	}
 	seed := *upgradeSeed
 	if seed == 0 {
@@ -51,9 +50,9 @@ func TestRollingUpgrade(t *testing.T) {
 		first, second, third := u.members[order[0]], u.members[order[1]], u.members[order[2]]
 		u.run(first, "")
 		u.lead(first)
-		u.fallBehind(second) // and gets a snapshot of this version
+		u.fallBehind(second) // It receives a snapshot from this version.
 		u.lead(third)
-		u.fallBehind(first) // and gets one of the older version
+		u.fallBehind(first) // It receives a snapshot from the older version.
 		u.run(first, *olderProgram)
 		u.run(second, "")
 		u.run(first, "")
@@ -72,7 +71,7 @@ func TestRollingUpgrade(t *testing.T) {
 	})
 }
 
-// run stops a member, one way or the other, and starts it with another program.
+// restartWith kills or gracefully stops a member, and restarts it with another binary.
 func (u *upgrade) run(m *member.Member, program string) {
 	u.t.Helper()
 	if u.rng.IntN(2) == 0 {
@@ -80,7 +79,7 @@ func (u *upgrade) run(m *member.Member, program string) {
 	} else {
 		m.Terminate()
 	}
-	u.h.progress(50) // the others go on
+	u.h.progress(50) // The other members continue.
 	m.Program = program
 	m.Start()
 	m.WaitServing()
@@ -97,7 +96,7 @@ func (u *upgrade) killOne() {
 	u.h.progress(50)
 }
 
-// lead makes a member the leader.
+// moveLeaderTo transfers the leadership to a member.
 func (u *upgrade) lead(m *member.Member) {
 	u.t.Helper()
 	id := member.ID(u.t, m)
@@ -111,7 +110,7 @@ func (u *upgrade) lead(m *member.Member) {
 	})
 }
 
-// fallBehind keeps a member down until the leader can only send it a snapshot.
+// fallBehind keeps a member down until it can catch up only from a snapshot.
 func (u *upgrade) fallBehind(m *member.Member) {
 	u.t.Helper()
 	received := func() int { return strings.Count(m.Output.String(), "snapshot received") }

@@ -16,7 +16,8 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// guarded wants the member to refuse strangers, and users what is not theirs.
+// checkAuthEnforced checks that a member rejects anonymous requests, and requests beyond a user's
+// permissions.
 func guarded(t *testing.T, m *member.Member) {
 	t.Helper()
 	ctx := member.Within(t, 60*time.Second)
@@ -70,7 +71,7 @@ func takeSnapshot(ctx context.Context, c *clientv3.Client) error {
 	return err
 }
 
-// Users and permissions are everywhere, and outlive restarts and snapshots.
+// Users and permissions are replicated to all members, and survive restarts and snapshots.
 func TestAuthStaysOn(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
@@ -89,7 +90,7 @@ func TestAuthStaysOn(t *testing.T) {
 			waitUser(t, m)
 			guarded(t, m)
 		}
-		// A member that was away gets users and permissions by a snapshot.
+		// A member that was down receives users and permissions in a snapshot.
 		lag := members[2]
 		lag.Kill()
 		ctx := member.Within(t, 60*time.Second)
@@ -113,7 +114,7 @@ func TestAuthStaysOn(t *testing.T) {
 	})
 }
 
-// waitUser waits until a member answers users.
+// waitUserServed waits until a member serves authenticated requests.
 func waitUser(t *testing.T, m *member.Member) {
 	t.Helper()
 	c := member.ConnectAs(t, "user", "secret", m)
@@ -123,7 +124,7 @@ func waitUser(t *testing.T, m *member.Member) {
 	})
 }
 
-// A token of one member is good on the others at once.
+// A token that one member issues is immediately valid on the others.
 func TestTokensAreGoodEverywhere(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
@@ -137,7 +138,7 @@ func TestTokensAreGoodEverywhere(t *testing.T) {
 			}
 			for _, m := range members {
 				c := member.Connect(t, m)
-				// As a gateway's client would send it.
+				// Send the token as a client of the gRPC gateway would.
 				if _, err := c.Get(withToken(ctx, a.Token), "a/1", clientv3.WithSerializable()); err != nil {
 					t.Errorf("%s: %v", m.Name, err)
 				}
@@ -150,7 +151,7 @@ func withToken(ctx context.Context, token string) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, rpctypes.TokenFieldNameSwagger, "Bearer "+token)
 }
 
-// The common name of a client's certificate is its user.
+// The common name in a client certificate identifies the user.
 func TestUserByCertificate(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {

@@ -13,26 +13,22 @@ import (
 	"metastore.io/metastore/server/test/system/member"
 )
 
-// volume is a file system of its own for one data dir: ext4 in a file, on a
-// loop device.
+// volume is a dedicated file system for one data directory: an ext4 image on a loop device.
 //
-// For a power cut, the file is copied while the file system is still mounted and the
-// member's process is gone. The copy has everything that was synced. Data that the
-// kernel had not written to the device yet are lost. The copy is then mounted in its place, and
-// its journal is replayed, as after a real power cut. Only syncs commit the journal
-// (commit=300), and a rename does not sync by itself (noauto_da_alloc). Writes that a
-// device tears, reorders or loses after it has acknowledged them are left to the
-// simulator's disk.
+// To simulate a power cut, the image is copied after the member's process has exited, while the file system
+// is still mounted. The copy has everything that was synced, and lacks data that the kernel had not written
+// to the device yet. The copy is then mounted instead, and its journal is replayed, as after a real power
+// cut. Only syncs commit the journal (commit=300), and a rename does not imply a sync (noauto_da_alloc). The
+// simulator covers devices that tear, reorder or lose acknowledged writes.
 type volume struct {
 	t            *testing.T
 	image, mount string
 	mounted      bool
-	// frozen: nothing is written until thaw.
+	// frozen is set between freeze and thaw.
 	frozen bool
 }
 
-// newVolume makes and mounts a volume, or skips the test where that is not
-// allowed.
+// newVolume creates and mounts a volume. It skips the test if it lacks the privileges.
 func newVolume(t *testing.T, megabytes int) *volume {
 	t.Helper()
 	dir := t.TempDir()
@@ -56,11 +52,11 @@ func newVolume(t *testing.T, megabytes int) *volume {
 	return v
 }
 
-// needRoot skips tests of faults that only root can bring about.
+// needRoot skips the test unless it runs as root and the given tools are installed.
 func needRoot(t *testing.T, tools ...string) {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		t.Skip("needs root, to mount file systems and to make networks")
+		t.Skip("requires root to mount file systems and create network namespaces")
 	}
 	for _, tool := range tools {
 		if _, err := exec.LookPath(tool); err != nil {
@@ -89,7 +85,7 @@ func (v *volume) off() {
 	}
 }
 
-// cut is the power cut; no process uses the volume any more.
+// cutPower simulates a power cut. No process may be using the volume.
 func (v *volume) cut() {
 	v.t.Helper()
 	after := v.image + ".after"
@@ -101,20 +97,20 @@ func (v *volume) cut() {
 	v.on()
 }
 
-// onVolumes gives each member a volume.
+// attachVolumes puts each member's data directory on its own volume.
 func onVolumes(t *testing.T, members []*member.Member, megabytes int) []*volume {
 	t.Helper()
 	var vs []*volume
 	for _, m := range members {
 		v := newVolume(t, megabytes)
 		m.Dir = filepath.Join(v.mount, "data")
-		t.Cleanup(m.Kill) // before its volume goes
+		t.Cleanup(m.Kill) // Kill the member before its volume is unmounted.
 		vs = append(vs, v)
 	}
 	return vs
 }
 
-// A power cut keeps what was synced, and that alone.
+// A simulated power cut keeps only the data that was synced.
 func TestVolumeLosesWhatWasNotSynced(t *testing.T) {
 	v := newVolume(t, 32)
 	for _, sync := range []bool{true, false} {
@@ -141,7 +137,7 @@ func TestVolumeLosesWhatWasNotSynced(t *testing.T) {
 	}
 }
 
-// TestFaultsPowerCut cuts the power of one member or of all, over and over.
+// TestFaultsPowerCut repeatedly cuts the power of one member or of all members.
 func TestFaultsPowerCut(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) {
@@ -175,9 +171,9 @@ func TestFaultsPowerCut(t *testing.T) {
 	})
 }
 
-// A full volume stops its member with a plain message and no other one; what
-// was acknowledged is there when there is room again. With large values the log
-// is the first to want room, with small ones a flush of the engine.
+// A full volume stops only its own member, with a clear message. All acknowledged writes are still there once
+// space is freed. With large values the WAL runs out of space first, and with small values an engine flush
+// does.
 func TestFaultsFullVolume(t *testing.T) {
 	t.Parallel()
 	member.EachEngine(t, func(t *testing.T, engine string) { testFullVolume(t, engine, 64<<10) })
@@ -201,7 +197,7 @@ func testFullVolume(t *testing.T, engine string, valueBytes int) {
 		}
 	}
 	ballast := v.fill()
-	// Writes go on, until the log of the full member wants more room.
+	// Keep writing until the member with the full volume needs more space.
 	c := member.Connect(t, member.Others(members, full)...)
 	value := string(bytes.Repeat([]byte("x"), valueBytes))
 	for i := 0; full.Running(); i++ {
@@ -218,9 +214,8 @@ func testFullVolume(t *testing.T, engine string, valueBytes int) {
 	if out := full.Output.String(); !strings.Contains(strings.ToLower(out), "no space left on device") {
 		t.Errorf("it does not say why it stopped:\n%s", member.Tail(out, 5))
 	}
-	h.progress(50) // the others go on
-	// While there is no room it does not start, and does not say that its
-	// data were damaged.
+	h.progress(50) // The other members continue.
+	// While the volume is full, the member fails to start, and does not report corruption.
 	full.Start()
 	if code := full.ExitCode(member.Patience); code != exit.Full {
 		t.Errorf("exit code %d at a start without room, want %d:\n%s", code, exit.Full, member.Tail(full.Output.String(), 5))
@@ -235,7 +230,7 @@ func testFullVolume(t *testing.T, engine string, valueBytes int) {
 	member.CheckHashes(t, members)
 }
 
-// fill leaves the volume no room.
+// fill fills the volume with a ballast file, and returns its path.
 func (v *volume) fill() (ballast string) {
 	v.t.Helper()
 	ballast = filepath.Join(v.mount, "ballast")
@@ -245,7 +240,7 @@ func (v *volume) fill() (ballast string) {
 	}
 	for chunk := make([]byte, 1<<20); len(chunk) > 0; {
 		if _, err := f.Write(chunk); err != nil {
-			chunk = chunk[:len(chunk)/2] // down to the last bytes
+			chunk = chunk[:len(chunk)/2] // Fill the remaining bytes.
 		}
 	}
 	if err := f.Close(); err != nil {
